@@ -2,7 +2,7 @@
 
 #![allow(unsafe_code, reason = "these calls have no safe wrapper")]
 
-use std::{io, mem::MaybeUninit, net::TcpListener};
+use std::{io, mem::MaybeUninit, net::TcpListener, ptr};
 
 use nix::libc;
 use tokio::io::{Interest, ReadBuf, unix::AsyncFd};
@@ -11,6 +11,23 @@ use tokio::io::{Interest, ReadBuf, unix::AsyncFd};
 pub(crate) fn register(listener: TcpListener) -> io::Result<AsyncFd<TcpListener>> {
     // SAFETY: the listener owns its descriptor, which therefore stays open and the same until it is dropped.
     Ok(unsafe { AsyncFd::register_with_interest(listener, Interest::READABLE) }?)
+}
+
+/// Begins to load the first two cache lines of `value`, without waiting for them.
+pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+    let start = ptr::from_ref(value).cast::<i8>();
+    for line in [start, start.wrapping_add(64)] {
+        #[cfg(target_arch = "x86_64")]
+        // SAFETY: every such CPU has the instruction, and it faults at no address.
+        unsafe {
+            std::arch::x86_64::_mm_prefetch(line, std::arch::x86_64::_MM_HINT_T0);
+        }
+        #[cfg(target_arch = "aarch64")]
+        // SAFETY: as above.
+        unsafe {
+            std::arch::asm!("prfm pldl1keep, [{}]", in(reg) line, options(nostack, readonly));
+        }
+    }
 }
 
 /// [`release`] for the unfilled part of `buffer`.

@@ -9,11 +9,14 @@ use fairlead_proto::proxy::RouteTraffic;
 use http::StatusCode;
 
 /// Counts that all threads add to without a lock.
+///
+/// In this order, a quick answer touches only the first two cache lines.
 #[derive(Default)]
+#[repr(C)]
 pub struct Counters {
+    duration_sum_us: AtomicU64,
     statuses: [AtomicU64; 5],
     durations: [AtomicU64; Self::BOUNDS_US.len() + 1],
-    duration_sum_us: AtomicU64,
 }
 
 impl Counters {

@@ -5,14 +5,14 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use crate::{Map, Request, Route, names::Names, rule::Rule};
+use crate::{Few, Map, Request, Route, names::Names, rule::Rule};
 
 #[derive(Clone, Default)]
 pub(crate) struct Index {
-    /// By the site's key and the attachment's host name.
+    /// By the site's key and the attachment's host name. A site with any rule has a group for the empty name.
     groups: Names<Group>,
     /// By the group's id and the stem's hash. The best entry is first. Stems may collide: a rule checks its own path.
-    buckets: Map<(u64, u64), Arc<Vec<Entry>>>,
+    buckets: Map<(u64, u64), Few<Entry>>,
     last_id: u64,
 }
 
@@ -21,7 +21,9 @@ pub(crate) struct Index {
 struct Group {
     id: u64,
     /// Ascending.
-    stems: Vec<Stems>,
+    stems: Few<Stems>,
+    /// Only for the empty name: the site's rules for other names. Without any, a search needs no other group.
+    named_rules: usize,
 }
 
 /// Counts the rules whose stems have one length.
@@ -43,14 +45,11 @@ impl Index {
     pub(crate) fn insert(&mut self, route: &Arc<Route>) {
         for (site, hostname) in &route.places {
             for (rule_index, rule) in route.rules.iter().enumerate() {
-                let group = self.groups.get_or_insert(site, hostname, || {
-                    self.last_id += 1;
-                    let (id, stems) = (self.last_id, Vec::new());
-                    Group { id, stems }
-                });
+                self.group(site, "").named_rules += usize::from(!hostname.is_empty());
+                let group = self.group(site, hostname);
                 group.add(rule);
                 let key = (group.id, hash(HASH_START, rule.stem()));
-                let bucket = Arc::make_mut(self.buckets.entry(key).or_default());
+                let bucket = self.buckets.entry(key).or_default();
                 let route = route.clone();
                 let entry = Entry { route, rule_index };
                 let at = bucket.partition_point(|other| other.precedence(&entry).is_lt());
@@ -63,18 +62,20 @@ impl Index {
     pub(crate) fn remove(&mut self, route: &Arc<Route>) {
         for (site, hostname) in &route.places {
             for rule in &route.rules {
-                let group = self.groups.get_mut(site, hostname);
-                let group = group.expect("an inserted rule has a group");
+                let group = self.group(site, hostname);
                 group.subtract(rule);
                 let key = (group.id, hash(HASH_START, rule.stem()));
-                if group.stems.is_empty() {
-                    self.groups.remove(site, hostname);
+                self.group(site, "").named_rules -= usize::from(!hostname.is_empty());
+                for name in [hostname, ""] {
+                    if self.groups.get(site, name).is_some_and(Group::is_unused) {
+                        self.groups.remove(site, name);
+                    }
                 }
                 // An earlier rule of the route may have had the same stem.
                 let Some(bucket) = self.buckets.get_mut(&key) else {
                     continue;
                 };
-                Arc::make_mut(bucket).retain(|entry| !Arc::ptr_eq(&entry.route, route));
+                bucket.retain(|entry| !Arc::ptr_eq(&entry.route, route));
                 if bucket.is_empty() {
                     self.buckets.remove(&key);
                 }
@@ -88,9 +89,25 @@ impl Index {
         single_label: bool,
         request: &Request<'_>,
     ) -> Option<(&Arc<Route>, &Rule)> {
-        let mut groups = self.groups.covering(site, request.host, single_label);
-        let entry = groups.find_map(|group| self.best_of(group, request))?;
+        let unnamed = self.groups.get(site, "")?;
+        let entry = if unnamed.named_rules == 0 {
+            self.best_of(unnamed, request)
+        } else {
+            let mut groups = self.groups.covering(site, request.host, single_label);
+            groups.find_map(|group| self.best_of(group, request))
+        }?;
         Some((&entry.route, entry.rule()))
+    }
+
+    fn group(&mut self, site: &str, hostname: &str) -> &mut Group {
+        self.groups.get_or_insert(site, hostname, || {
+            self.last_id += 1;
+            Group {
+                id: self.last_id,
+                stems: Few::new(),
+                named_rules: 0,
+            }
+        })
     }
 
     fn best_of(&self, group: &Group, request: &Request<'_>) -> Option<&Entry> {
@@ -128,6 +145,10 @@ impl Index {
 }
 
 impl Group {
+    fn is_unused(&self) -> bool {
+        self.stems.is_empty() && self.named_rules == 0
+    }
+
     fn add(&mut self, rule: &Rule) {
         let length = rule.stem().len();
         let at = self.stems.partition_point(|stems| stems.length < length);

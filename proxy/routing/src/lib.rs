@@ -52,3 +52,6 @@ pub use users::{Login, PasswordCheck, Users};
 /// A map whose clone is cheap, and shares all that neither copy changes.
 type Map<K, V> =
     imbl::GenericHashMap<K, V, foldhash::quality::RandomState, imbl::shared_ptr::DefaultSharedPtr>;
+
+/// A list that mostly has one element, which then lies in its owner. Among thousands of routes, each pointer is a cache miss.
+type Few<T> = smallvec::SmallVec<[T; 1]>;

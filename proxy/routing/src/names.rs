@@ -26,6 +26,10 @@ struct Key {
 struct BorrowedKey<'a>(&'a str, &'a str);
 
 impl<T: Clone> Names<T> {
+    pub(crate) fn get(&self, owner: &str, name: &str) -> Option<&T> {
+        self.0.get(&BorrowedKey(owner, without_star(name)))
+    }
+
     pub(crate) fn get_mut(&mut self, owner: &str, name: &str) -> Option<&mut T> {
         self.0.get_mut(&BorrowedKey(owner, without_star(name)))
     }

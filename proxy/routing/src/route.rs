@@ -6,7 +6,7 @@ use fairlead_proto::proxy::{self as proto, Origin, Retry, Timeouts};
 use http::StatusCode;
 
 use crate::{
-    Affinity, Counters, Filters, Guards,
+    Affinity, Counters, Few, Filters, Guards,
     rule::Rule,
     unusable::{self, Unusable},
 };
@@ -24,7 +24,7 @@ pub struct Route {
     /// Its filters, unless it has none.
     pub filters: Option<Box<Filters>>,
     /// The targets whose weight is above 0.
-    pub targets: Vec<Target>,
+    pub targets: Few<Target>,
     /// As sent: a 0 stands for the default.
     pub timeouts: Timeouts,
     /// As sent.
@@ -35,7 +35,7 @@ pub struct Route {
     pub grpc: bool,
     /// Its requests so far.
     pub counters: Arc<Counters>,
-    pub(crate) rules: Vec<Rule>,
+    pub(crate) rules: Few<Rule>,
     /// Sites' keys with host names, each pair once.
     pub(crate) places: Vec<(String, String)>,
     /// The item, to recognise it when it comes again. Decoded, it would take ten times the memory.
@@ -76,7 +76,7 @@ impl Route {
             status: None,
             guards: None,
             filters: None,
-            targets: Vec::new(),
+            targets: Few::new(),
             timeouts: spec.timeouts.unwrap_or_default(),
             retry: spec.retry.clone(),
             affinity: None,

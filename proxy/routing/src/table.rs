@@ -8,7 +8,8 @@ use imbl::OrdMap;
 use prost::Message as _;
 
 use crate::{
-    Counters, Map, Networks, Refusal, Request, Route, index::Index, names::Names, path, rule::Rule,
+    Counters, Few, Map, Networks, Refusal, Request, Route, index::Index, names::Names, path,
+    rule::Rule,
 };
 
 /// The state that requests are routed by. It leaves upstreams and certificates to its user.
@@ -20,7 +21,7 @@ pub struct Table {
     listeners: Map<Arc<str>, Arc<Listener>>,
     sites: Map<Arc<str>, Arc<Site>>,
     /// By the listener's key. If sites share a name, the lowest key is first and serves it.
-    sites_by_name: Names<Vec<Arc<Site>>>,
+    sites_by_name: Names<Few<Arc<Site>>>,
     routes: Map<Arc<str>, Arc<Route>>,
     index: Index,
     challenges: Map<Arc<str>, Arc<Challenge>>,
@@ -281,7 +282,7 @@ impl Table {
         self.remove(&key);
         let site = Arc::new(Site { key, spec });
         let (listener, name) = (&site.spec.listener, &site.spec.hostname);
-        let namesakes = self.sites_by_name.get_or_insert(listener, name, Vec::new);
+        let namesakes = self.sites_by_name.get_or_insert(listener, name, Few::new);
         let at = namesakes.partition_point(|other| other.key < site.key);
         namesakes.insert(at, site.clone());
         self.sites.insert(site.key.clone(), site);

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     body::Body,
     client::Client,
+    sys,
     upstream::{Failure, Forward, Outcome},
 };
 
@@ -223,6 +224,11 @@ impl<'a> Exchange<'a> {
                 }
             })?;
         let route = found.route;
+        // Among thousands of routes, these are in no cache.
+        sys::prefetch(&*route.counters);
+        if let Some(target) = route.targets.first() {
+            sys::prefetch(&*target.upstream);
+        }
         self.found = Some(found);
         self.is_grpc |= route.grpc;
         if route.filters.is_some() || route.targets.iter().any(|t| t.filters.is_some()) {
