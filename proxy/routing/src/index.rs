@@ -5,7 +5,9 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use crate::{Few, Map, Request, Route, names::Names, rule::Rule};
+use smallvec::SmallVec;
+
+use crate::{Few, Map, Request, Route, Site, names::Names, rule::Rule};
 
 #[derive(Clone, Default)]
 pub(crate) struct Index {
@@ -22,7 +24,7 @@ struct Group {
     id: u64,
     /// Ascending.
     stems: Few<Stems>,
-    /// Only for the empty name: the site's rules for other names. Without any, a search needs no other group.
+    /// Only for the empty name: the site's rules for other names.
     named_rules: usize,
 }
 
@@ -34,6 +36,16 @@ struct Stems {
     /// Those whose stem may end inside a segment.
     open_rules: usize,
 }
+
+/// All that a search needs of a site's only group. The site holds it, which spares a request several cache misses.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Outline {
+    id: u64,
+    lengths: SmallVec<[Length; 6]>,
+}
+
+/// A length of stems, and whether one of them may end inside a segment.
+type Length = (u32, bool);
 
 #[derive(Clone)]
 struct Entry {
@@ -83,18 +95,25 @@ impl Index {
         }
     }
 
+    /// `None` unless the site has exactly one group. It changes with [`Self::insert`] and [`Self::remove`].
+    pub(crate) fn outline(&self, site: &str) -> Option<Outline> {
+        let group = self.groups.get(site, "")?;
+        (group.named_rules == 0).then(|| Outline {
+            id: group.id,
+            lengths: group.lengths().collect(),
+        })
+    }
+
     pub(crate) fn find(
         &self,
-        site: &str,
+        site: &Site,
         single_label: bool,
         request: &Request<'_>,
     ) -> Option<(&Arc<Route>, &Rule)> {
-        let unnamed = self.groups.get(site, "")?;
-        let entry = if unnamed.named_rules == 0 {
-            self.best_of(unnamed, request)
-        } else {
-            let mut groups = self.groups.covering(site, request.host, single_label);
-            groups.find_map(|group| self.best_of(group, request))
+        let entry = match &site.outline {
+            Some(Outline { id, lengths }) => self.best_of(*id, lengths.iter().copied(), request),
+            None => (self.groups.covering(&site.key, request.host, single_label))
+                .find_map(|group| self.best_of(group.id, group.lengths(), request)),
         }?;
         Some((&entry.route, entry.rule()))
     }
@@ -110,18 +129,24 @@ impl Index {
         })
     }
 
-    fn best_of(&self, group: &Group, request: &Request<'_>) -> Option<&Entry> {
+    fn best_of(
+        &self,
+        group: u64,
+        lengths: impl Iterator<Item = Length>,
+        request: &Request<'_>,
+    ) -> Option<&Entry> {
         let path = request.path.as_bytes();
         let (mut state, mut hashed) = (HASH_START, 0);
         let mut best: Option<&Entry> = None;
-        for stems in group.stems.iter().take_while(|s| s.length <= path.len()) {
-            let ends_segment = path.get(stems.length).is_none_or(|&byte| byte == b'/');
-            if !ends_segment && stems.open_rules == 0 {
+        let lengths = lengths.map(|(length, is_open)| (length as usize, is_open));
+        for (length, is_open) in lengths.take_while(|(length, _)| *length <= path.len()) {
+            let ends_segment = path.get(length).is_none_or(|&byte| byte == b'/');
+            if !ends_segment && !is_open {
                 continue;
             }
-            state = hash(state, &path[hashed..stems.length]);
-            hashed = stems.length;
-            let Some(bucket) = self.buckets.get(&(group.id, state)) else {
+            state = hash(state, &path[hashed..length]);
+            hashed = length;
+            let Some(bucket) = self.buckets.get(&(group, state)) else {
                 continue;
             };
             let better = bucket
@@ -147,6 +172,10 @@ impl Index {
 impl Group {
     fn is_unused(&self) -> bool {
         self.stems.is_empty() && self.named_rules == 0
+    }
+
+    fn lengths(&self) -> impl Iterator<Item = Length> {
+        (self.stems.iter()).map(|stems| (stems.length as u32, stems.open_rules > 0))
     }
 
     fn add(&mut self, rule: &Rule) {

@@ -12,13 +12,15 @@ use crate::{
 };
 
 /// One rule of an Ingress or of a Gateway's route.
+///
+/// Every request reads the fields up to `retry`. In this order, they share few cache lines.
+#[repr(C)]
 pub struct Route {
-    /// Its item's key.
-    pub key: Arc<str>,
-    /// The object that it comes from.
-    pub origin: Origin,
+    pub(crate) rules: Few<Rule>,
     /// The proxy's own answer to every request. It is 500 if a guard or a filter is unusable.
     pub status: Option<StatusCode>,
+    /// Whether all its requests are gRPC.
+    pub grpc: bool,
     /// Its guards, unless it has none.
     pub guards: Option<Box<Guards>>,
     /// Its filters, unless it has none.
@@ -27,15 +29,16 @@ pub struct Route {
     pub targets: Few<Target>,
     /// As sent: a 0 stands for the default.
     pub timeouts: Timeouts,
-    /// As sent.
-    pub retry: Option<Retry>,
     /// The cookie that names a client's endpoint.
     pub affinity: Option<Box<Affinity>>,
-    /// Whether all its requests are gRPC.
-    pub grpc: bool,
     /// Its requests so far.
     pub counters: Arc<Counters>,
-    pub(crate) rules: Few<Rule>,
+    /// As sent.
+    pub retry: Option<Retry>,
+    /// Its item's key.
+    pub key: Arc<str>,
+    /// The object that it comes from.
+    pub origin: Origin,
     /// Sites' keys with host names, each pair once.
     pub(crate) places: Vec<(String, String)>,
     /// The item, to recognise it when it comes again. Decoded, it would take ten times the memory.

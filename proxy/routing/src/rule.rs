@@ -2,6 +2,7 @@
 
 use fairlead_proto::proxy::{self as proto, r#match};
 use http::{HeaderName, Method};
+use smallvec::SmallVec;
 
 use crate::{
     Pattern, Request, path,
@@ -13,6 +14,11 @@ pub(crate) struct Rule {
     pub(crate) position: usize,
     pub(crate) path: PathRule,
     pub(crate) specificity: Specificity,
+    conditions: Option<Box<Conditions>>,
+}
+
+/// A rule's demands besides the path. Most rules have none.
+struct Conditions {
     method: Option<Method>,
     headers: Box<[(HeaderName, Expected)]>,
     query: Box<[(String, Expected)]>,
@@ -20,12 +26,15 @@ pub(crate) struct Rule {
 }
 
 pub(crate) enum PathRule {
-    Exact(String),
+    Exact(Text),
     /// Without a slash at its end, so the root is empty.
-    Prefix(String),
-    TextPrefix(String),
+    Prefix(Text),
+    TextPrefix(Text),
     Pattern(Pattern),
 }
+
+/// A short path lies in its rule, and so costs no cache miss.
+type Text = SmallVec<[u8; 24]>;
 
 /// The greatest wins.
 #[derive(Eq, Ord, PartialEq, PartialOrd)]
@@ -44,9 +53,12 @@ enum Expected {
 
 impl Rule {
     pub(crate) fn new(position: usize, spec: &proto::Match) -> Result<Self, Unusable> {
-        let spelled = |text: &str| path::respell(text).ok_or_else(|| Unusable::value("path", text));
+        let spelled = |text: &str| {
+            let spelled = path::respell(text).ok_or_else(|| Unusable::value("path", text))?;
+            Ok::<_, Unusable>(Text::from_slice(spelled.as_bytes()))
+        };
         let (path, path_length) = match &spec.path {
-            None => (PathRule::Prefix(String::new()), 1),
+            None => (PathRule::Prefix(Text::new()), 1),
             Some(r#match::Path::Exact(text)) => (PathRule::Exact(spelled(text)?), 0),
             Some(r#match::Path::Prefix(text)) => {
                 let prefix = spelled(text.trim_end_matches('/'))?;
@@ -67,29 +79,33 @@ impl Rule {
             .then(|| Method::try_from(&*spec.method))
             .transpose()
             .map_err(|_| Unusable::value("method", &spec.method))?;
-        Ok(Self {
-            position,
-            specificity: Specificity {
-                is_exact: matches!(path, PathRule::Exact(_)),
-                path_length,
-                has_method: method.is_some(),
-                headers_and_cookies: spec.headers.len() + spec.cookies.len(),
-                parameters: spec.query.len(),
-            },
-            path,
+        let specificity = Specificity {
+            is_exact: matches!(path, PathRule::Exact(_)),
+            path_length,
+            has_method: method.is_some(),
+            headers_and_cookies: spec.headers.len() + spec.cookies.len(),
+            parameters: spec.query.len(),
+        };
+        let has_conditions =
+            specificity.has_method || specificity.headers_and_cookies + specificity.parameters > 0;
+        let conditions = Conditions {
             method,
             headers: fields(&spec.headers, unusable::header_name)?,
             query: fields(&spec.query, |name| Ok(name.to_owned()))?,
             cookies: fields(&spec.cookies, |name| Ok(name.to_owned()))?,
+        };
+        Ok(Self {
+            position,
+            path,
+            specificity,
+            conditions: has_conditions.then(|| Box::new(conditions)),
         })
     }
 
     /// Text that every matching path begins with, if case is ignored.
     pub(crate) fn stem(&self) -> &[u8] {
         match &self.path {
-            PathRule::Exact(text) | PathRule::Prefix(text) | PathRule::TextPrefix(text) => {
-                text.as_bytes()
-            }
+            PathRule::Exact(text) | PathRule::Prefix(text) | PathRule::TextPrefix(text) => text,
             PathRule::Pattern(pattern) => pattern.stem(),
         }
     }
@@ -100,6 +116,13 @@ impl Rule {
     }
 
     pub(crate) fn holds(&self, request: &Request<'_>) -> bool {
+        self.path.holds(request.path.as_bytes())
+            && (self.conditions.as_ref()).is_none_or(|conditions| conditions.hold(request))
+    }
+}
+
+impl Conditions {
+    fn hold(&self, request: &Request<'_>) -> bool {
         let header = |(name, expected): &(HeaderName, Expected)| {
             request.header(name).is_some_and(|v| expected.is(&v))
         };
@@ -111,7 +134,6 @@ impl Rule {
             request.cookie(name).is_some_and(|v| expected.is(v))
         };
         self.method.as_ref().is_none_or(|m| m == request.method)
-            && self.path.holds(request.path)
             && self.headers.iter().all(header)
             && self.query.iter().all(parameter)
             && self.cookies.iter().all(cookie)
@@ -119,13 +141,13 @@ impl Rule {
 }
 
 impl PathRule {
-    fn holds(&self, path: &str) -> bool {
+    fn holds(&self, path: &[u8]) -> bool {
         match self {
-            Self::Exact(text) => path == text,
-            Self::Prefix(text) => (path.strip_prefix(text.as_str()))
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
-            Self::TextPrefix(text) => path.starts_with(text.as_str()),
-            Self::Pattern(pattern) => pattern.matches(path.as_bytes()),
+            Self::Exact(text) => path == text.as_slice(),
+            Self::Prefix(text) => (path.strip_prefix(text.as_slice()))
+                .is_some_and(|rest| matches!(rest, [] | [b'/', ..])),
+            Self::TextPrefix(text) => path.starts_with(text),
+            Self::Pattern(pattern) => pattern.matches(path),
         }
     }
 }

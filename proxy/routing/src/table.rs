@@ -8,7 +8,10 @@ use imbl::OrdMap;
 use prost::Message as _;
 
 use crate::{
-    Counters, Few, Map, Networks, Refusal, Request, Route, index::Index, names::Names, path,
+    Counters, Few, Map, Networks, Refusal, Request, Route,
+    index::{Index, Outline},
+    names::Names,
+    path,
     rule::Rule,
 };
 
@@ -44,6 +47,7 @@ pub struct Site {
     pub key: Arc<str>,
     /// Its item.
     pub spec: proto::Site,
+    pub(crate) outline: Option<Outline>,
 }
 
 /// The route of a request.
@@ -185,7 +189,7 @@ impl Table {
             headers: &HeaderMap::new(),
         };
         let single_label = listener.spec.single_label_wildcards;
-        Some(self.index.find(&site.key, single_label, &request)?.0)
+        Some(self.index.find(site, single_label, &request)?.0)
     }
 
     /// The answer, if `request` asks for a pending HTTP-01 challenge (RFC 8555 §8.3).
@@ -224,7 +228,7 @@ impl Table {
         request: &Request<'_>,
     ) -> Option<Found<'_>> {
         let single_label = listener.spec.single_label_wildcards;
-        let matched = site.and_then(|site| self.index.find(&site.key, single_label, request));
+        let matched = site.and_then(|site| self.index.find(site, single_label, request));
         let (route, rule) = match matched {
             Some((route, rule)) => (route, Some(rule)),
             None => (self.routes.get(&*listener.spec.fallback)?, None),
@@ -276,11 +280,15 @@ impl Table {
     }
 
     fn put_site(&mut self, key: Arc<str>, spec: proto::Site) {
-        if self.sites.get(&key).is_some_and(|old| old.spec == spec) {
-            return;
+        if self.sites.get(&key).is_none_or(|old| old.spec != spec) {
+            self.replace_site(key, spec);
         }
+    }
+
+    fn replace_site(&mut self, key: Arc<str>, spec: proto::Site) {
         self.remove(&key);
-        let site = Arc::new(Site { key, spec });
+        let outline = self.index.outline(&key);
+        let site = Arc::new(Site { key, spec, outline });
         let (listener, name) = (&site.spec.listener, &site.spec.hostname);
         let namesakes = self.sites_by_name.get_or_insert(listener, name, Few::new);
         let at = namesakes.partition_point(|other| other.key < site.key);
@@ -302,13 +310,26 @@ impl Table {
         }
         let route = Arc::new(route);
         self.index.insert(&route);
+        self.renew_outlines(&route);
         self.routes.insert(route.key.clone(), route);
+    }
+
+    /// Call it after `route` has entered or left the index.
+    fn renew_outlines(&mut self, route: &Route) {
+        for (key, _) in &route.places {
+            if let Some(site) = self.sites.get(key.as_str())
+                && site.outline != self.index.outline(key)
+            {
+                self.replace_site(site.key.clone(), site.spec.clone());
+            }
+        }
     }
 
     fn remove(&mut self, key: &str) {
         self.faults.remove(key);
         if let Some(route) = self.routes.remove(key) {
             self.index.remove(&route);
+            self.renew_outlines(&route);
         } else if let Some(site) = self.sites.remove(key) {
             let (listener, name) = (&site.spec.listener, &site.spec.hostname);
             let namesakes = self.sites_by_name.get_mut(listener, name);

@@ -65,7 +65,7 @@ pub(super) fn unserved(route: &Route, status: u16) -> String {
     ask_why(route, what)
 }
 
-pub(super) fn site(Site { key, spec }: &Site) -> Step {
+pub(super) fn site(Site { key, spec, .. }: &Site) -> Step {
     let mut parts = Parts::default();
     parts.add(match spec.hostname.as_str() {
         "" => "any host",
