@@ -22,8 +22,10 @@ use crate::policies::KEPT_MIN;
 use crate::report::median;
 use crate::site::{PORT, Pair};
 
-/// Each round is cut into this many turns.
-const TURNS_PER_ROUND: u32 = 10;
+/// A turn has this part of a round's time.
+const TURNS_PER_TIME: u32 = 10;
+/// Neighbouring turns differ by several percent, so a ratio needs many of them to be right to half a percent.
+const TURNS_PER_ROUND: u32 = 50;
 /// The ways from the client, each with its server.
 const WAYS: [(&str, &str); 2] = [("same node", "near"), ("across nodes", "far")];
 const CLUSTER_DNS: &str = "@10.96.0.10";
@@ -68,7 +70,7 @@ pub(crate) fn measure(workspace: &Workspace, time: Duration, rounds: u32) -> Res
     }
     let ruled = Vec::from_iter(ways.iter().map(|(_, [_, ruled])| ruled));
     restrict(&cluster, &ruled)?;
-    let turns = (time / TURNS_PER_ROUND, rounds * TURNS_PER_ROUND);
+    let turns = (time / TURNS_PER_TIME, rounds * TURNS_PER_ROUND);
     let _cpu = measure::OneCpu::take()?;
     let mut rows = Vec::new();
     for (way, pairs) in &ways {
