@@ -209,10 +209,14 @@ fn encapsulated(node: &NodeEntry, reason: String) -> Path {
     } else {
         protocol::VXLAN_OVERHEAD_V6
     };
+    let mtu = match node.tunnel() {
+        Some(_) => protocol::wireguard_mtu(node.mtu, node.is_v4()),
+        None => node.mtu,
+    };
     Path {
         mode: "vxlan",
         reason,
-        mtu: Some(node.mtu.saturating_sub(overhead)),
+        mtu: Some(mtu.saturating_sub(overhead)),
     }
 }
 
