@@ -89,7 +89,7 @@ pub(super) fn check(workspace: &Workspace, progress: &Progress, family: Family) 
         progress,
     };
     progress.step("check: both nodes are ready");
-    proof.run(files).with_context(|| proof.evidence())
+    proof.run(files, family).with_context(|| proof.evidence())
 }
 
 struct Proof<'a> {
@@ -104,7 +104,7 @@ struct Proof<'a> {
 }
 
 impl Proof<'_> {
-    fn run(&mut self, files: &Path) -> Result<()> {
+    fn run(&mut self, files: &Path, family: Family) -> Result<()> {
         let control = self.control;
         let workloads = include_str!("encryption/workloads.yaml");
         Deadline::seconds(30).wait_for("the workloads are accepted", || {
@@ -120,6 +120,7 @@ impl Proof<'_> {
         self.switch(true)?;
         self.expect_unbroken(&client, "turned on")?;
         self.ask(vip)?;
+        self.expect_mtu(family)?;
         self.replay(&plain)?;
 
         self.rotate(json!({"rotation": "now"}))?;
@@ -144,6 +145,18 @@ impl Proof<'_> {
         self.set(json!({"enabled": enabled}))?;
         self.wait_for_phase(if enabled { "Encrypted" } else { "Plain" })?;
         self.capture.take();
+        Ok(())
+    }
+
+    /// The route to the other node's pod must have the MTU of docs/wireguard.md.
+    fn expect_mtu(&mut self, family: Family) -> Result<()> {
+        let mtu = match family {
+            Family::Ipv4 => "1390",
+            Family::Ipv6 => "1338",
+        };
+        let pod = load::field(self.control, "pod server", "/status/podIP")?;
+        let route = self.a.netctl(&format!("route show {pod}"))?;
+        ensure!(route.contains(mtu), "the MTU is not {mtu}:\n{route}");
         Ok(())
     }
 

@@ -20,7 +20,7 @@ const NAMESPACES: [&str; 2] = ["default", "tenant"];
 const LOGS: [&str; 3] = ["/run/pod.log", "/run/tenant.log", "/run/node.log"];
 
 /// The text at a JSON pointer of an object.
-fn field(control: &Control, object: &str, pointer: &str) -> Result<String> {
+pub(super) fn field(control: &Control, object: &str, pointer: &str) -> Result<String> {
     let found = control.get(object)?;
     let text = found.pointer(pointer).and_then(|text| text.as_str());
     Ok(text
