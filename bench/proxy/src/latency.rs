@@ -21,7 +21,7 @@ const CONNECTIONS: u32 = 32;
 /// tokio's timers count milliseconds, so a client spins through the last part of its wait.
 const SPIN: Duration = Duration::from_millis(2);
 /// A sample's p99 rests on its few slowest requests, so it varies more than a rate does.
-const ROUNDS_FACTOR: u32 = 3;
+const ROUNDS_FACTOR: u32 = 6;
 /// The machine stalls in spells of a second or less. So a sample consists of many short turns, and the servers alternate.
 const TURNS: u32 = 25;
 
@@ -33,6 +33,8 @@ pub(crate) struct Delays {
     requests_per_s: u32,
     p50_us: f64,
     p99_us: f64,
+    /// The p99 divided by the first proxy's, as the median over the samples. These share the machine's noise.
+    p99_ratio: f64,
 }
 
 /// A proxy or the backend itself, with its clients.
@@ -67,8 +69,12 @@ pub(crate) async fn measure(
     let delays = sides.iter().map(|side| Delays {
         proxy: side.proxy.map(|proxy| proxy.kind),
         requests_per_s,
-        p50_us: side.median_of(50),
-        p99_us: side.median_of(99),
+        p50_us: percentile(side.samples(50), 50),
+        p99_us: percentile(side.samples(99), 50),
+        p99_ratio: {
+            let pairs = side.samples(99).zip(sides[0].samples(99));
+            percentile(pairs.map(|(own, first)| own / first), 50)
+        },
     });
     Ok(delays.collect())
 }
@@ -147,15 +153,14 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// The median of the samples' percentiles.
-    fn median_of(&self, percent: usize) -> f64 {
-        let samples = self.turns.chunks(TURNS as usize);
-        percentile(samples.map(|turns| percentile(turns.concat(), percent)), 50)
+    /// A percentile of each sample.
+    fn samples(&self, percent: usize) -> impl Iterator<Item = f64> {
+        (self.turns.chunks(TURNS as usize)).map(move |turns| percentile(turns.concat(), percent))
     }
 }
 
 pub(crate) fn table(all: &[Delays]) -> Table {
-    let columns = ["", "requests a second", "p50, µs", "p99, µs"];
+    let columns = ["", "requests a second", "p50, µs", "p99, µs", "ratio"];
     let mut table = Table::new("A request at a fixed rate", columns);
     for delays in all {
         table.add([
@@ -163,6 +168,7 @@ pub(crate) fn table(all: &[Delays]) -> Table {
             delays.requests_per_s.to_string(),
             format!("{:.0}", delays.p50_us),
             format!("{:.0}", delays.p99_us),
+            format!("{:.2}", delays.p99_ratio),
         ]);
     }
     table

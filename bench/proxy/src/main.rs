@@ -40,10 +40,10 @@ struct Options {
     /// Measure these proxies only.
     #[arg(long, value_enum, value_delimiter = ',')]
     proxy: Vec<Kind>,
-    /// How long each sample takes.
+    /// How long each proxy is measured in a round.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     milliseconds: u64,
-    /// How many samples each figure has; the median counts.
+    /// How many rounds each figure has; the median counts.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=99))]
     rounds: u8,
     /// Requests a second, in the part `latency`.

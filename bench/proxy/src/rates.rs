@@ -113,7 +113,7 @@ pub(crate) fn tables(all: &[Rates]) -> [Table; 2] {
         all,
         ("no proxy", |rates| rates.floor.as_ref().map(rate)),
         rate,
-        |ours, theirs| ours.requests_per_s / theirs.requests_per_s,
+        |ours, theirs| ours.rate_ratio / theirs.rate_ratio,
     );
     let costs = table(
         "The proxy's CPU time for a request, µs (in brackets: this, divided by Fairlead's)",
@@ -123,7 +123,7 @@ pub(crate) fn tables(all: &[Rates]) -> [Table; 2] {
             Some(format!("{:.1}", first.load_cpu_us))
         }),
         |sample| format!("{:.1}", sample.cpu_us),
-        |ours, theirs| theirs.cpu_us / ours.cpu_us,
+        |ours, theirs| theirs.cpu_ratio / ours.cpu_ratio,
     );
     [speeds, costs]
 }

@@ -106,7 +106,7 @@ impl Routes {
                 title.to_owned(),
                 grouped(sample.requests_per_s.round() as u64),
                 format!("{:.1}", sample.cpu_us),
-                format!("{:.2}", sample.cpu_us / self.one.cpu_us),
+                format!("{:.2}", sample.cpu_ratio),
             ]);
         }
         let mut changes = Table::new("A proxy with 10,000 routes", ["", "figure"]);

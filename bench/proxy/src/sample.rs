@@ -22,16 +22,18 @@ use crate::{
     proxies::Proxy,
 };
 
-/// The time for connections to open and for pools to fill, which does not count.
-const WARM_UP: Duration = Duration::from_millis(100);
-/// The machine's speed varies from second to second. So a sample consists of short turns, and the servers alternate.
-const TURNS: u32 = 4;
+/// A turn counts once the clients have had this many answers for each connection, or after [`WARM_UP_MAX`].
+const WARM_UP_ANSWERS: usize = 8;
+const WARM_UP_MAX: Duration = Duration::from_millis(100);
+const WARM_UP_POLL: Duration = Duration::from_millis(10);
+/// The machine's speed varies from second to second. So a round consists of short turns, and the servers alternate.
+const TURNS: u32 = 10;
 /// How long the last answers may take.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 pub(crate) struct Pace {
-    /// Of one sample.
+    /// Of one round.
     pub(crate) time: Duration,
     pub(crate) rounds: u8,
 }
@@ -63,6 +65,17 @@ pub(crate) struct Sample {
     pub(crate) cpu_us: f64,
     /// That of the client and the backend together. If it is the larger one, they limit the rate.
     pub(crate) load_cpu_us: f64,
+    /// The rate divided by the first load's, as the median over neighbouring turns. These share the machine's noise.
+    pub(crate) rate_ratio: f64,
+    /// The same for `cpu_us`.
+    pub(crate) cpu_ratio: f64,
+}
+
+#[derive(Clone, Copy)]
+struct Turn {
+    requests_per_s: f64,
+    cpu_us: f64,
+    load_cpu_us: f64,
 }
 
 #[derive(Default)]
@@ -73,32 +86,24 @@ struct Progress {
 }
 
 impl Sample {
-    /// Combines turns of equal length into one sample.
-    fn join(turns: &[Self]) -> Self {
-        let rate: f64 = turns.iter().map(|turn| turn.requests_per_s).sum();
-        let each = |time: fn(&Self) -> f64| {
-            let times = turns.iter().map(|turn| time(turn) * turn.requests_per_s);
-            times.sum::<f64>() / rate
+    /// The medians of `turns`. Those of the first load are `base`.
+    fn of(turns: &[Turn], base: &[Turn]) -> Self {
+        let median = |figure: fn(&Turn) -> f64| percentile(turns.iter().map(figure), 50);
+        let ratio = |figure: fn(&Turn) -> f64| {
+            let pairs = turns.iter().zip(base);
+            percentile(pairs.map(|(own, base)| figure(own) / figure(base)), 50)
         };
         Self {
-            requests_per_s: rate / turns.len() as f64,
-            cpu_us: each(|turn| turn.cpu_us),
-            load_cpu_us: each(|turn| turn.load_cpu_us),
-        }
-    }
-
-    /// Each figure's own.
-    fn median(samples: &[Self]) -> Self {
-        let of = |figure: fn(&Self) -> f64| percentile(samples.iter().map(figure), 50);
-        Self {
-            requests_per_s: of(|sample| sample.requests_per_s),
-            cpu_us: of(|sample| sample.cpu_us),
-            load_cpu_us: of(|sample| sample.load_cpu_us),
+            requests_per_s: median(|turn| turn.requests_per_s),
+            cpu_us: median(|turn| turn.cpu_us),
+            load_cpu_us: median(|turn| turn.load_cpu_us),
+            rate_ratio: ratio(|turn| turn.requests_per_s),
+            cpu_ratio: ratio(|turn| turn.cpu_us),
         }
     }
 }
 
-/// The median sample of each load. The proxy is `None` for a load that goes straight to the backend.
+/// The medians of each load. The proxy is `None` for a load that goes straight to the backend.
 pub(crate) async fn compare(loads: &[(Option<&Proxy>, Load)], pace: Pace) -> Result<Vec<Sample>> {
     let mut turns = vec![Vec::new(); loads.len()];
     for _ in 0..u32::from(pace.rounds) * TURNS {
@@ -107,16 +112,12 @@ pub(crate) async fn compare(loads: &[(Option<&Proxy>, Load)], pace: Pace) -> Res
             turns.push(turn.with_context(|| proxy.map_or("no proxy".into(), Proxy::describe))?);
         }
     }
-    let median = |turns: &Vec<Sample>| {
-        let samples: Vec<_> = turns.chunks(TURNS as usize).map(Sample::join).collect();
-        Sample::median(&samples)
-    };
-    Ok(turns.iter().map(median).collect())
+    Ok((turns.iter().map(|own| Sample::of(own, &turns[0]))).collect())
 }
 
 impl Load {
     /// Any failed request is an error.
-    async fn turn(&self, proxy: Option<u32>, time: Duration) -> Result<Sample> {
+    async fn turn(&self, proxy: Option<u32>, time: Duration) -> Result<Turn> {
         let progress = Arc::new(Progress::default());
         let clients = (0..self.connections).map(|_| self.clone().run(Arc::clone(&progress)));
         let clients: JoinSet<_> = clients.collect();
@@ -125,7 +126,12 @@ impl Load {
             let times = (Instant::now(), cpu, cpu_time(std::process::id())?);
             anyhow::Ok((progress.answered.load(Relaxed), times))
         };
-        sleep(WARM_UP).await;
+        let began = Instant::now();
+        while progress.answered.load(Relaxed) < WARM_UP_ANSWERS * self.connections
+            && began.elapsed() < WARM_UP_MAX
+        {
+            sleep(WARM_UP_POLL).await;
+        }
         let (answered_before, before) = read()?;
         sleep(time).await;
         let (answered, after) = read()?;
@@ -134,7 +140,7 @@ impl Load {
         ensure!(answered > answered_before, "no request was answered");
         let count = (answered - answered_before) as f64;
         let us_each = |time: Duration| time.as_secs_f64() * 1e6 / count;
-        Ok(Sample {
+        Ok(Turn {
             requests_per_s: count / (after.0 - before.0).as_secs_f64(),
             cpu_us: us_each(after.1.saturating_sub(before.1)),
             load_cpu_us: us_each(after.2.saturating_sub(before.2)),
