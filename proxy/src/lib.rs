@@ -31,7 +31,6 @@ mod stream;
 mod sys;
 mod tls;
 mod tunnel;
-mod turn;
 mod upstream;
 mod worker;
 

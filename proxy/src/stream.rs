@@ -1,8 +1,10 @@
 //! A connection's bytes, with or without TLS.
 
+mod outbox;
 mod socket;
 
 use std::{
+    cell::Ref,
     io::{self, IoSlice},
     mem::{self, MaybeUninit},
     pin::Pin,
@@ -16,7 +18,7 @@ use tokio::{
 };
 use tokio_rustls::TlsStream;
 
-pub(crate) use self::socket::Socket;
+pub(crate) use self::{outbox::Outbox, socket::Socket};
 use crate::sys;
 
 /// Either kind. Bytes that were read ahead can be put back.
@@ -49,7 +51,7 @@ impl Stream {
     }
 
     /// The socket, if it is registered and no TLS lies above it.
-    pub(crate) fn bare_socket(&self) -> Option<&TcpStream> {
+    pub(crate) fn bare_socket(&self) -> Option<Ref<'_, TcpStream>> {
         match &self.transport {
             Transport::Plain(socket) => socket.registered(),
             Transport::Tls(_) => None,
@@ -109,7 +111,7 @@ impl Stream {
 
     /// From now on, the kernel may hold back a packet that is not full, until the shutdown or for 200 ms (tcp(7)).
     pub(crate) fn expect_shutdown(&mut self) {
-        self.socket().expects_more = true;
+        self.socket().expect_more();
     }
 
     /// If the next read has to wait, the memory of its empty buffers goes back to the kernel. rustls and h2 never free them.

@@ -28,6 +28,7 @@ use crate::{
     serve,
     sockets::{self, Socket},
     state::State,
+    stream::Outbox,
     sys,
     upstream::{Pool, Spinner},
 };
@@ -54,6 +55,7 @@ pub(crate) struct Worker {
     pub(crate) serving: serve::Local,
     pub(crate) pool: Rc<Pool>,
     pub(crate) spinner: Spinner,
+    pub(crate) outbox: Outbox,
     state: RefCell<Rc<State>>,
     connections: Cell<usize>,
 }
@@ -137,12 +139,14 @@ async fn work(
         common,
         pool: Rc::default(),
         spinner: Spinner::default(),
+        outbox: Outbox::default(),
         state: RefCell::new(Rc::new(state)),
         connections: Cell::new(0),
     });
     spawn_local(Rc::clone(&worker).tick());
-    let spinning = Rc::clone(&worker);
+    let [spinning, sending] = [&worker; 2].map(Rc::clone);
     spawn_local(async move { spinning.spinner.run().await });
+    spawn_local(async move { sending.outbox.run().await });
     let mut acceptors = BTreeMap::new();
     while let Some((order, done)) = orders.recv().await {
         worker.obey(order, &mut acceptors).await;

@@ -81,17 +81,22 @@ impl Download {
         open: &mut Open,
         client: &mut Stream,
     ) -> Poll<Option<bool>> {
+        if ready!(client.socket().poll_send_held(cx)).is_err() {
+            return Poll::Ready(Some(false));
+        }
         for _ in 0..TURN_STEPS_MAX {
-            let step = match (self.pipe.is_empty(), client.bare_socket()) {
-                (true, _) if self.body.is_end_stream() => return Poll::Ready(Some(true)),
-                (true, _) => match self.body.poll_splice(cx, &mut self.pipe) {
+            let step = match self.pipe.is_empty() {
+                true if self.body.is_end_stream() => return Poll::Ready(Some(true)),
+                true => match self.body.poll_splice(cx, &mut self.pipe) {
                     Poll::Ready(filled) => filled.is_ok(),
                     Poll::Pending if !client.ahead().is_empty() => return Poll::Pending,
                     // This notices a client that leaves while the endpoint pauses.
                     Poll::Pending => ready!(client.poll_read_ahead(cx)).is_ok(),
                 },
-                (false, Some(socket)) => ready!(self.pipe.poll_drain(cx, socket)).is_ok(),
-                (false, None) => false,
+                false => match client.bare_socket() {
+                    Some(socket) => ready!(self.pipe.poll_drain(cx, &socket)).is_ok(),
+                    None => false,
+                },
             };
             if !step {
                 return Poll::Ready(Some(false));

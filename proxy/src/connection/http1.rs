@@ -92,7 +92,8 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             Pause::Expired => return,
         }
     };
-    if !is_clean || session.client.tls.is_some() || session.is_last.get() {
+    let holds_bytes = wire.stream.socket().holds_bytes();
+    if !is_clean || holds_bytes || session.client.tls.is_some() || session.is_last.get() {
         let closing = close(&mut wire.stream, is_clean);
         let _client_is_slow = Box::pin(timeout(LINGER_MAX, closing)).await;
     }

@@ -22,7 +22,6 @@ use crate::{
     client::{Client, Tls},
     hop, serve,
     state::State,
-    turn,
 };
 
 /// An answer's body, which keeps its request open.
@@ -75,9 +74,6 @@ pub(super) fn answer(
             Ok(()) if is_outdated(session, &state) => refusal(StatusCode::MISDIRECTED_REQUEST),
             Ok(()) => serve::serve(client, &state, &mut head, &mut body).await,
         };
-        if is_http1 {
-            turn::after_others(client.worker.spinner.waits()).await;
-        }
         if is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             client.upgraded.take();
             if normalised.is_err() || session.should_end() {

@@ -54,7 +54,11 @@ impl Wire {
     }
 
     /// The stream, for a write. The end of the last answer waits for the end of the connection, and shares its packet.
-    fn writer(&mut self) -> Pin<&mut Stream> {
+    fn writer(&mut self, cx: &Context<'_>) -> Pin<&mut Stream> {
+        let worker = &self.session.client.worker;
+        if self.framing.is_some() && worker.spinner.waits() > 0 {
+            worker.outbox.defer(cx, self.stream.socket());
+        }
         if self.session.is_last.get() && self.session.requests_open.get() == 0 {
             self.stream.expect_shutdown();
         }
@@ -130,7 +134,7 @@ impl AsyncWrite for Wire {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = self.writer().poll_write(cx, buf);
+        let written = self.writer(cx).poll_write(cx, buf);
         self.note_write(written)
     }
 
@@ -139,7 +143,7 @@ impl AsyncWrite for Wire {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = self.writer().poll_write_vectored(cx, bufs);
+        let written = self.writer(cx).poll_write_vectored(cx, bufs);
         self.note_write(written)
     }
 

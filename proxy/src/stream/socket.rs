@@ -1,10 +1,12 @@
 //! A TCP socket that needs few system calls and packets.
 
 use std::{
+    cell::{Ref, RefCell},
     io::{self, ErrorKind, IoSlice, Read as _},
     mem::{self, MaybeUninit},
     net::{self, Shutdown},
     pin::Pin,
+    rc::Rc,
     task::{Context, Poll, ready},
 };
 
@@ -18,12 +20,27 @@ use tokio::{
 /// The parts of a write are copied together if they fit into this size.
 const JOINED_BYTES_MAX: usize = 4000;
 
-pub(crate) struct Socket {
+pub(crate) struct Socket(Rc<RefCell<Line>>);
+
+/// The outbox's hold on a socket.
+pub(super) struct Deferred(Rc<RefCell<Line>>);
+
+struct Line {
     io: Io,
-    /// The bytes to send before the next read, while writes are gathered.
-    gathered: Option<Vec<u8>>,
+    /// The bytes that were written but not yet sent. They go out before any other byte is sent or read.
+    held: Vec<u8>,
+    writes: Writes,
     /// Whether the kernel may hold back a packet that is not full, until a later write, the shutdown, or for 200 ms.
-    pub(super) expects_more: bool,
+    expects_more: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writes {
+    Direct,
+    /// They are held until the next read.
+    Gathered,
+    /// Short ones are held for the outbox.
+    Deferred,
 }
 
 enum Io {
@@ -51,51 +68,85 @@ impl Socket {
     }
 
     fn new(io: Io) -> Self {
-        Self {
+        Self(Rc::new(RefCell::new(Line {
             io,
-            gathered: None,
+            held: Vec::new(),
+            writes: Writes::Direct,
             expects_more: false,
-        }
+        })))
     }
 
-    pub(crate) fn registered(&self) -> Option<&TcpStream> {
-        match &self.io {
+    pub(crate) fn registered(&self) -> Option<Ref<'_, TcpStream>> {
+        let socket = Ref::filter_map(self.0.borrow(), |line| match &line.io {
             Io::Registered(socket) => Some(socket),
             Io::Unregistered { .. } | Io::Closed => None,
-        }
+        });
+        socket.ok()
     }
 
     pub(crate) fn register(&mut self) -> io::Result<()> {
-        self.io.register().map(drop)
+        self.0.borrow_mut().io.register().map(drop)
     }
 
     /// Sends the ACK that would otherwise wait for the answer. With Nagle's algorithm, a client needs it to send more.
     pub(crate) fn acknowledge(&self) {
-        let _next_read_fails_too = match &self.io {
+        let _next_read_fails_too = match &self.0.borrow().io {
             Io::Unregistered { socket, .. } => SockRef::from(socket).set_tcp_quickack(true),
             Io::Registered(socket) => SockRef::from(socket).set_tcp_quickack(true),
             Io::Closed => Ok(()),
         };
     }
 
+    pub(super) fn expect_more(&mut self) {
+        self.0.borrow_mut().expects_more = true;
+    }
+
     /// From now on, writes are sent only at the next read, or by [`end_gathering`](Self::end_gathering).
     pub(crate) fn gather(&mut self) {
-        self.gathered = Some(Vec::new());
+        self.0.borrow_mut().writes = Writes::Gathered;
     }
 
     /// With `may_wait`, the gathered bytes share the packet of the next write, if that comes within 200 ms.
     pub(crate) async fn end_gathering(&mut self, may_wait: bool) -> io::Result<()> {
-        self.expects_more = may_wait;
-        let sent = std::future::poll_fn(|cx| self.poll_send_gathered(cx)).await;
-        (self.gathered, self.expects_more) = (None, false);
+        self.0.borrow_mut().expects_more = may_wait;
+        let sent = std::future::poll_fn(|cx| self.poll_send_held(cx)).await;
+        let line = &mut *self.0.borrow_mut();
+        (line.writes, line.expects_more) = (Writes::Direct, false);
         sent
     }
 
-    fn poll_send_gathered(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(bytes) = self.gathered.as_mut().filter(|bytes| !bytes.is_empty()) {
-            match ready!(self.io.poll_send(cx, bytes, self.expects_more))? {
+    pub(super) fn defer(&mut self) -> Deferred {
+        self.0.borrow_mut().writes = Writes::Deferred;
+        Deferred(Rc::clone(&self.0))
+    }
+
+    /// Whether bytes might be lost if the socket were dropped without a shutdown.
+    pub(crate) fn holds_bytes(&self) -> bool {
+        !self.0.borrow().held.is_empty()
+    }
+
+    /// It must be ready before anything is written to the [`registered`](Self::registered) socket.
+    pub(crate) fn poll_send_held(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.borrow_mut().poll_send_held(cx)
+    }
+}
+
+impl Deferred {
+    /// `cx` is that of the socket's task.
+    pub(super) fn send(self, cx: &mut Context<'_>) {
+        let mut line = self.0.borrow_mut();
+        line.writes = Writes::Direct;
+        let _its_task_notices_a_failure_when_it_reads = line.poll_send_held(cx);
+    }
+}
+
+impl Line {
+    fn poll_send_held(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.held.is_empty() {
+            match ready!(self.io.poll_send(cx, &self.held, self.expects_more))? {
                 0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                count => drop(bytes.drain(..count)),
+                count if count == self.held.len() => self.held = Vec::new(),
+                count => drop(self.held.drain(..count)),
             }
         }
         Poll::Ready(Ok(()))
@@ -141,13 +192,20 @@ impl Io {
 
 impl AsyncRead for Socket {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(self.poll_send_gathered(cx))?;
+        let line = &mut *self.0.borrow_mut();
+        if !line.held.is_empty() {
+            if line.writes == Writes::Deferred {
+                ready!(line.io.register()?.poll_read_ready(cx))?;
+            }
+            // A peer that takes no more may have answered nevertheless.
+            let _the_read_fails_too = ready!(line.poll_send_held(cx));
+        }
         // The first bytes have often arrived by the time that a connection is accepted.
-        if let Io::Unregistered { socket, is_read } = &mut self.io
+        if let Io::Unregistered { socket, is_read } = &mut line.io
             && !mem::replace(is_read, true)
         {
             match socket.read(buf.initialize_unfilled()) {
@@ -155,7 +213,7 @@ impl AsyncRead for Socket {
                 read => return Poll::Ready(read.map(|count| buf.advance(count))),
             }
         }
-        Pin::new(self.io.register()?).poll_read(cx, buf)
+        Pin::new(line.io.register()?).poll_read(cx, buf)
     }
 }
 
@@ -173,23 +231,25 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
+        let line = &mut *self.0.borrow_mut();
         let length = bufs.iter().map(|buf| buf.len()).sum();
-        if let Some(gathered) = &mut this.gathered {
-            gathered.reserve(length);
-            bufs.iter().for_each(|buf| gathered.extend_from_slice(buf));
+        let is_short = line.held.len() + length <= JOINED_BYTES_MAX;
+        if line.writes == Writes::Gathered || line.writes == Writes::Deferred && is_short {
+            line.held.reserve(length);
+            bufs.iter().for_each(|buf| line.held.extend_from_slice(buf));
             return Poll::Ready(Ok(length));
         }
+        ready!(line.poll_send_held(cx))?;
         // `send` skips the file layer that `writev` passes, which costs more than a short copy.
         match bufs {
-            [only] => this.io.poll_send(cx, only, this.expects_more),
+            [only] => line.io.poll_send(cx, only, line.expects_more),
             _ if length <= JOINED_BYTES_MAX => {
                 let mut space = [MaybeUninit::uninit(); JOINED_BYTES_MAX];
                 let mut joined = ReadBuf::uninit(&mut space);
                 bufs.iter().for_each(|buf| joined.put_slice(buf));
-                this.io.poll_send(cx, joined.filled(), this.expects_more)
+                line.io.poll_send(cx, joined.filled(), line.expects_more)
             }
-            _ => Pin::new(this.io.register()?).poll_write_vectored(cx, bufs),
+            _ => Pin::new(line.io.register()?).poll_write_vectored(cx, bufs),
         }
     }
 
@@ -197,12 +257,23 @@ impl AsyncWrite for Socket {
         true
     }
 
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut line = self.0.borrow_mut();
+        match line.writes {
+            Writes::Direct => line.poll_send_held(cx),
+            Writes::Gathered | Writes::Deferred => Poll::Ready(Ok(())),
+        }
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.io {
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let line = &mut *self.0.borrow_mut();
+        // The outbox is already due, so it runs before this task's next turn.
+        if line.writes == Writes::Deferred {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        ready!(line.poll_send_held(cx))?;
+        match &mut line.io {
             Io::Unregistered { socket, .. } => Poll::Ready(socket.shutdown(Shutdown::Write)),
             io => Pin::new(io.register()?).poll_shutdown(cx),
         }

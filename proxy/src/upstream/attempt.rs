@@ -19,7 +19,7 @@ use super::{
     retries::Miss,
     upload::{Source, Upload},
 };
-use crate::{alarm::Alarm, body::Body, client::Client, hop, tls, turn};
+use crate::{alarm::Alarm, body::Body, client::Client, hop, tls};
 
 pub(super) struct Attempt<'a> {
     pub(super) client: &'a Client,
@@ -83,10 +83,13 @@ impl Attempt<'_> {
     ) -> Answered {
         let mut clock = Clock::new(&self.limits, source, mem::take(&mut connection.alarm));
         connection.begin(head, source);
-        let spinner = &self.client.worker.spinner;
-        let mut wait = spinner.begin();
-        turn::after_others(spinner.waits() - 1).await;
+        let worker = &self.client.worker;
+        let mut should_defer = worker.spinner.waits() > 0;
+        let mut wait = worker.spinner.begin();
         let answered = poll_fn(|cx| {
+            if mem::take(&mut should_defer) {
+                worker.outbox.defer(cx, connection.socket());
+            }
             let polled = clock.limit(cx, |cx| connection.poll_head(cx));
             if polled.is_pending() {
                 wait.note_pending(Instant::now);
@@ -106,7 +109,7 @@ impl Attempt<'_> {
                     http1::Error::Upload => Miss::Sent(Failure::BadRequest),
                 }
             })?;
-        let pool = Rc::clone(&self.client.worker.pool);
+        let pool = Rc::clone(&worker.pool);
         Ok((answer, Feed::Http1(connection, pool), clock))
     }
 

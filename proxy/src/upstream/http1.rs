@@ -25,7 +25,12 @@ use self::{
     encoder::Encoder,
 };
 use super::upload::Source;
-use crate::{alarm::Alarm, pipe::Pipe, state::Limits, stream::Stream};
+use crate::{
+    alarm::Alarm,
+    pipe::Pipe,
+    state::Limits,
+    stream::{Socket, Stream},
+};
 
 /// The space for one read: at first, and once a read has filled it. 240 KiB with TLS's overhead make four full segments.
 const READ_BYTES_MIN: usize = 8 << 10;
@@ -70,6 +75,10 @@ impl Connection {
     pub(super) fn begin(&mut self, head: &Parts, source: &Source) {
         self.encoder.begin(head, source);
         self.decoder.begin(head.method == Method::HEAD);
+    }
+
+    pub(super) fn socket(&mut self) -> &mut Socket {
+        self.stream.socket()
     }
 
     pub(super) fn poll_head(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response<()>, Error>> {
@@ -126,7 +135,7 @@ impl Connection {
         let (Some(socket), Some(left)) = (self.stream.bare_socket(), self.bytes_to_splice()) else {
             unreachable!("it has no bytes to splice");
         };
-        Poll::Ready(match ready!(pipe.poll_fill(cx, socket, left)) {
+        Poll::Ready(match ready!(pipe.poll_fill(cx, &socket, left)) {
             Ok(0) => Err(Error::Closed(None)),
             Ok(count) => {
                 self.decoder.skip(count as u64);

@@ -204,3 +204,27 @@ async fn last_answer_is_whole_before_the_connection_ends() {
         assert_eq!(answer.split_once("\r\n\r\n").unwrap().1.len(), bytes);
     }
 }
+
+#[tokio::test]
+async fn busy_thread_sends_every_answer_whole_and_in_order() {
+    let pod = Pod::start("a").await;
+    let mut proxy = Proxy::start(&["--threads=1"]).await;
+    let web = [item("route", route("web")), item("web", upstream(&[&pod]))];
+    proxy.put(plain_door().into_iter().chain(web)).await;
+    let mut waiting = proxy.connect(HTTP).await;
+    write(&mut waiting, "GET /hang HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    until(async || pod.connections() == 1).await;
+
+    let lengths = [0, 100, 3_000, 5_000, 10, 1_000_000, 10, 20];
+    let get = |bytes| format!("GET /bytes/{bytes} HTTP/1.1\r\nHost: a\r\n\r\n");
+    for last in ["HTTP/1.0", "HTTP/1.1\r\nHost: a\r\nConnection: close"] {
+        let requests = lengths.map(get).concat() + &format!("GET /bytes/7 {last}\r\n\r\n");
+        let answers = proxy.exchange(requests).await;
+        let bodies = answers.split("\r\n\r\n").skip(1);
+        let got = bodies.map(|rest| rest.bytes().take_while(|&byte| byte == b'x').count());
+        assert_eq!(Vec::from_iter(got), [&lengths[..], &[7]].concat());
+    }
+    let mut socket = websocket(&proxy).await;
+    write(&mut socket, "ping!").await;
+    assert_eq!(read_until(&mut socket, "!").await, "ping!");
+}

@@ -1,0 +1,92 @@
+//! Sends a busy thread's short writes together.
+//!
+//! The thread then first reads and decides for all its ready requests, and afterwards writes for all. Each kind of step
+//! finds its code in the CPU's caches, and a local receiver is woken once for many writes.
+
+use std::{
+    cell::RefCell,
+    task::{Context, Waker},
+};
+
+use tokio::{sync::Notify, task::coop::unconstrained};
+
+use super::{Socket, socket::Deferred};
+
+/// A worker's sockets that hold bytes, each with its task.
+#[derive(Default)]
+pub(crate) struct Outbox {
+    sockets: RefCell<Vec<(Deferred, Waker)>>,
+    has_first: Notify,
+}
+
+impl Outbox {
+    /// Makes `socket` hold its short writes until the tasks that are ready now have run.
+    pub(crate) fn defer(&self, cx: &Context<'_>, socket: &mut Socket) {
+        let mut sockets = self.sockets.borrow_mut();
+        if sockets.is_empty() {
+            self.has_first.notify_one();
+        }
+        sockets.push((socket.defer(), cx.waker().clone()));
+    }
+
+    /// The task that sends. If a socket is full, the socket's own task sends the rest.
+    pub(crate) async fn run(&self) {
+        loop {
+            self.has_first.notified().await;
+            let send_all = async {
+                for (socket, waker) in self.sockets.borrow_mut().drain(..) {
+                    socket.send(&mut Context::from_waker(&waker));
+                }
+            };
+            unconstrained(send_all).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        future::poll_fn,
+        io::Write as _,
+        net::{TcpListener, TcpStream},
+        task::Poll,
+        time::Duration,
+    };
+
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        time::timeout,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn bytes_for_a_full_socket_arrive_while_its_task_only_reads() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (mut own, _) = listener.accept().unwrap();
+        for end in [&peer, &own] {
+            end.set_nonblocking(true).unwrap();
+        }
+        let mut peer = tokio::net::TcpStream::from_std(peer).unwrap();
+        let filled: usize = std::iter::from_fn(|| own.write(&[0; 64 << 10]).ok()).sum();
+        let (outbox, mut socket) = (Outbox::default(), Socket::accepted(own));
+        let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+        outbox.defer(&Context::from_waker(&waker), &mut socket);
+        socket.write_all(b"last").await.unwrap();
+        socket.flush().await.unwrap();
+        assert!(socket.holds_bytes());
+
+        let mut all = vec![0; filled + 4];
+        let arrival = async {
+            tokio::select! {
+                biased;
+                () = outbox.run() => unreachable!(),
+                read = socket.read_u8() => panic!("the peer sends nothing: {read:?}"),
+                read = peer.read_exact(&mut all) => read.unwrap(),
+            }
+        };
+        timeout(Duration::from_secs(30), arrival).await.unwrap();
+        assert_eq!(&all[filled..], b"last");
+    }
+}
