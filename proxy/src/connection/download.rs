@@ -81,9 +81,6 @@ impl Download {
         open: &mut Open,
         client: &mut Stream,
     ) -> Poll<Option<bool>> {
-        if ready!(client.socket().poll_send_held(cx)).is_err() {
-            return Poll::Ready(Some(false));
-        }
         for _ in 0..TURN_STEPS_MAX {
             let step = match self.pipe.is_empty() {
                 true if self.body.is_end_stream() => return Poll::Ready(Some(true)),

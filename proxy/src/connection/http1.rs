@@ -77,7 +77,9 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             Pause::Idle if unparsed.trim_ascii().is_empty() => {}
             Pause::Idle | Pause::Failed => break false,
             Pause::Download(mut download) => {
-                if !Box::pin(download.send(session, watch, &mut wire.stream)).await {
+                if !send_held(&mut wire.stream, watch).await
+                    || !Box::pin(download.send(session, watch, &mut wire.stream)).await
+                {
                     return;
                 }
             }
@@ -92,8 +94,10 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             Pause::Expired => return,
         }
     };
-    let holds_bytes = wire.stream.socket().holds_bytes();
-    if !is_clean || holds_bytes || session.client.tls.is_some() || session.is_last.get() {
+    if !send_held(&mut wire.stream, watch).await {
+        return;
+    }
+    if !is_clean || session.client.tls.is_some() || session.is_last.get() {
         let closing = close(&mut wire.stream, is_clean);
         let _client_is_slow = Box::pin(timeout(LINGER_MAX, closing)).await;
     }
@@ -102,6 +106,15 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
 /// Returns whether some came in time.
 async fn wait_for_bytes(stream: &mut Stream, watch: &mut Watch) -> bool {
     poll_fn(|cx| match stream.poll_read_ahead(cx) {
+        Poll::Ready(result) => Poll::Ready(result.is_ok()),
+        Poll::Pending => watch.poll_expired(cx).map(|()| false),
+    })
+    .await
+}
+
+/// Returns whether the socket has taken all that hyper wrote, within the client's time.
+async fn send_held(stream: &mut Stream, watch: &mut Watch) -> bool {
+    poll_fn(|cx| match stream.socket().poll_send_held(cx) {
         Poll::Ready(result) => Poll::Ready(result.is_ok()),
         Poll::Pending => watch.poll_expired(cx).map(|()| false),
     })

@@ -75,7 +75,6 @@ mod tests {
         outbox.defer(&Context::from_waker(&waker), &mut socket);
         socket.write_all(b"last").await.unwrap();
         socket.flush().await.unwrap();
-        assert!(socket.holds_bytes());
 
         let mut all = vec![0; filled + 4];
         let arrival = async {

@@ -120,14 +120,15 @@ impl Socket {
         Deferred(Rc::clone(&self.0))
     }
 
-    /// Whether bytes might be lost if the socket were dropped without a shutdown.
-    pub(crate) fn holds_bytes(&self) -> bool {
-        !self.0.borrow().held.is_empty()
-    }
-
-    /// It must be ready before anything is written to the [`registered`](Self::registered) socket.
+    /// It must be ready before the socket is dropped, and before anything is written to the [`registered`](Self::registered) one.
     pub(crate) fn poll_send_held(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.borrow_mut().poll_send_held(cx)
+        let mut line = self.0.borrow_mut();
+        // The outbox is already due, so it runs before this task's next turn.
+        if line.writes == Writes::Deferred {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        line.poll_send_held(cx)
     }
 }
 
@@ -239,6 +240,8 @@ impl AsyncWrite for Socket {
             bufs.iter().for_each(|buf| line.held.extend_from_slice(buf));
             return Poll::Ready(Ok(length));
         }
+        // A long write may fill the socket. Bytes that were held after it would keep an early answer from being read.
+        line.writes = Writes::Direct;
         ready!(line.poll_send_held(cx))?;
         // `send` skips the file layer that `writev` passes, which costs more than a short copy.
         match bufs {
@@ -265,15 +268,9 @@ impl AsyncWrite for Socket {
         }
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let line = &mut *self.0.borrow_mut();
-        // The outbox is already due, so it runs before this task's next turn.
-        if line.writes == Writes::Deferred {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        ready!(line.poll_send_held(cx))?;
-        match &mut line.io {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send_held(cx))?;
+        match &mut self.0.borrow_mut().io {
             Io::Unregistered { socket, .. } => Poll::Ready(socket.shutdown(Shutdown::Write)),
             io => Pin::new(io.register()?).poll_shutdown(cx),
         }
