@@ -1,6 +1,6 @@
 //! Requests a second under full load, and the proxy's CPU time for each.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use anyhow::Result;
 use bench_figures::table::{Table, grouped};
@@ -74,6 +74,7 @@ impl Row {
             manner,
             connections,
             requests: [request].into(),
+            begun: Arc::default(),
         }
     }
 }

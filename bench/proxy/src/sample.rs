@@ -22,8 +22,8 @@ use crate::{
     proxies::Proxy,
 };
 
-/// A turn counts once the clients have had this many answers for each connection, or after [`WARM_UP_MAX`].
-const WARM_UP_ANSWERS: usize = 8;
+/// A turn counts once each client has had this many answers, or after [`WARM_UP_MAX`].
+const WARM_UP_ANSWERS: usize = 4;
 const WARM_UP_MAX: Duration = Duration::from_millis(100);
 const WARM_UP_POLL: Duration = Duration::from_millis(10);
 /// The machine's speed varies from second to second. So a round consists of short turns, and the servers alternate.
@@ -46,6 +46,8 @@ pub(crate) struct Load {
     pub(crate) connections: usize,
     /// They are sent in turn. HTTP/2 repeats the first.
     pub(crate) requests: Arc<[Request]>,
+    /// The requests so far. A short turn goes on where the last one ended, so that all of `requests` are used.
+    pub(crate) begun: Arc<AtomicUsize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,7 +82,7 @@ struct Turn {
 
 #[derive(Default)]
 struct Progress {
-    begun: AtomicUsize,
+    warm_clients: AtomicUsize,
     answered: AtomicUsize,
     is_over: AtomicBool,
 }
@@ -127,7 +129,7 @@ impl Load {
             anyhow::Ok((progress.answered.load(Relaxed), times))
         };
         let began = Instant::now();
-        while progress.answered.load(Relaxed) < WARM_UP_ANSWERS * self.connections
+        while progress.warm_clients.load(Relaxed) < self.connections
             && began.elapsed() < WARM_UP_MAX
         {
             sleep(WARM_UP_POLL).await;
@@ -150,8 +152,15 @@ impl Load {
     async fn run(self, progress: Arc<Progress>) -> Result<()> {
         let (door, first) = (&self.door, &self.requests[0]);
         let goes_on = || !progress.is_over.load(Relaxed);
-        let next = || &self.requests[progress.begun.fetch_add(1, Relaxed) % self.requests.len()];
-        let count = |answers| progress.answered.fetch_add(answers, Relaxed);
+        let next = || &self.requests[self.begun.fetch_add(1, Relaxed) % self.requests.len()];
+        let mut own = 0;
+        let mut count = |answers| {
+            progress.answered.fetch_add(answers, Relaxed);
+            if own < WARM_UP_ANSWERS && own + answers >= WARM_UP_ANSWERS {
+                progress.warm_clients.fetch_add(1, Relaxed);
+            }
+            own += answers;
+        };
         match self.manner {
             Manner::Kept => {
                 let mut connection = Http1::open(door, first).await?;
