@@ -140,10 +140,13 @@ impl Machine {
     /// Types a line at the console.
     ///
     /// # Errors
-    /// The machine has ended.
+    /// The machine has ended; the error has its last lines, such as a kernel's panic.
     pub(super) fn type_line(&mut self, line: &str) -> Result<()> {
         let typed = writeln!(self.console, "{line}").and_then(|()| self.console.flush());
-        typed.context("type at the machine's console")
+        typed.with_context(|| {
+            let last = Vec::from_iter(self.lines.try_iter()).join("\n");
+            format!("the machine has ended; it printed:\n{last}")
+        })
     }
 
     /// Cuts the power.
