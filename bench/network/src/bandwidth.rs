@@ -24,12 +24,9 @@ use crate::site::{Path, SERVICE_PORT, cluster_ip, host_address};
 
 /// The limit in Mbit/s, the milliseconds of warm-up and of the count, and the cases that run at once.
 ///
-/// At the lowest rate, TCP would hold back seconds of a warm-up's bytes behind a lost segment, and add them to the count.
-const RUNS: [(u64, u64, u64, usize); 3] = [
-    (1, 0, 10_000, 24),
-    (30, 500, 1_500, 8),
-    (1_000, 200, 600, 1),
-];
+/// At the lower rates, TCP would hold back a warm-up's bytes behind a lost segment, and add them to the count.
+const RUNS: [(u64, u64, u64, usize); 3] =
+    [(1, 0, 10_000, 24), (30, 0, 8_000, 8), (1_000, 200, 600, 1)];
 /// The largest deviation from a limit.
 const AIM: f64 = 0.05;
 /// The number of the host outside the cluster.
