@@ -33,7 +33,7 @@ const FINISH_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 pub(crate) struct Pace {
-    /// Of one round.
+    /// The length of one round.
     pub(crate) time: Duration,
     pub(crate) rounds: u8,
 }
