@@ -2,19 +2,12 @@
 
 mod http1;
 mod http2;
+mod stream;
 
-use std::{
-    io::Write as _,
-    net::{self, Ipv4Addr},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
-    net::TcpStream,
-};
-use tokio_rustls::TlsConnector;
+use rustls::ClientConfig;
 
 pub(crate) use self::{http1::Http1, http2::Http2};
 use crate::{backend, tls::HOST};
@@ -25,7 +18,7 @@ const USER_AGENT: &str = "Mozilla/5.0 (X11; Linux x86_64) bench-proxy";
 #[derive(Clone)]
 pub(crate) struct Door {
     pub(crate) port: u16,
-    pub(crate) tls: Option<TlsConnector>,
+    pub(crate) tls: Option<Arc<ClientConfig>>,
 }
 
 /// A GET, and the size of its answer's body.
@@ -36,38 +29,12 @@ pub(crate) struct Request {
     body_bytes: usize,
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
 impl Door {
     /// The backend itself.
     pub(crate) const FLOOR: Self = Self {
         port: backend::PORT,
         tls: None,
     };
-
-    /// Connects, and sends `first`.
-    async fn open(&self, buffer_bytes: usize, first: &[u8]) -> Result<Box<dyn Stream>> {
-        // On the loopback, a connection is established within the call. tokio would spend a turn on learning that.
-        let mut socket = net::TcpStream::connect((Ipv4Addr::LOCALHOST, self.port))?;
-        if self.tls.is_none() {
-            socket.write_all(first)?;
-        }
-        socket.set_nonblocking(true)?;
-        let socket = TcpStream::from_std(socket)?;
-        let Some(tls) = &self.tls else {
-            return Ok(Box::new(socket));
-        };
-        // Only with TLS does a write follow another without an answer in between.
-        socket.set_nodelay(true)?;
-        // By itself, rustls reads 4 KiB at a time.
-        let socket = BufReader::with_capacity(buffer_bytes, socket);
-        let mut stream = tls.connect(HOST.try_into()?, socket).await?;
-        stream.write_all(first).await?;
-        stream.flush().await?;
-        Ok(Box::new(stream))
-    }
 }
 
 impl Request {

@@ -9,16 +9,17 @@ use std::{
     os::unix::process::CommandExt,
     path::PathBuf,
     process::{Child, Command, Stdio},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
 use bench_machine::Cpus;
 use clap::ValueEnum;
+use rustls::ClientConfig;
 use serde::Serialize;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
 
 use self::fairlead::{Agent, Rule};
 use crate::{
@@ -76,7 +77,7 @@ pub(crate) struct Proxy {
     /// For plain HTTP, and for TLS.
     ports: [u16; 2],
     /// For HTTP/1.1, and for HTTP/2.
-    connectors: [TlsConnector; 2],
+    clients: [Arc<ClientConfig>; 2],
 }
 
 impl Kind {
@@ -142,8 +143,8 @@ impl Bench {
     pub(crate) async fn start(&self, kind: Kind) -> Result<Proxy> {
         let port = self.next_port.replace(self.next_port.get() + 2);
         let ports = [port, port + 1];
-        let connector = |protocol| self.certificate.connector(protocol);
-        let connectors = [connector("http/1.1")?, connector("h2")?];
+        let client = |protocol| self.certificate.client(protocol);
+        let clients = [client("http/1.1")?, client("h2")?];
         let folder = self.folder(ports).context("write a proxy's files")?;
         let log = File::create(folder.path().join(LOG))?;
         let mut command = Command::new(self.program(kind));
@@ -162,7 +163,7 @@ impl Bench {
             process: process.with_context(|| format!("start {}", kind.name()))?,
             folder,
             ports,
-            connectors,
+            clients,
         };
         let began = Instant::now();
         loop {
@@ -219,7 +220,7 @@ impl Proxy {
     }
 
     pub(crate) fn door(&self, protocol: Protocol) -> Door {
-        let ([http, tls], [http1, http2]) = (self.ports, &self.connectors);
+        let ([http, tls], [http1, http2]) = (self.ports, &self.clients);
         let (port, tls) = match protocol {
             Protocol::Http => (http, None),
             Protocol::Tls => (tls, Some(http1.clone())),

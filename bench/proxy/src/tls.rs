@@ -13,7 +13,6 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
     version::TLS13,
 };
-use tokio_rustls::TlsConnector;
 
 pub(crate) const HOST: &str = "h0000.bench.example";
 
@@ -44,7 +43,7 @@ impl Certificate {
     }
 
     /// It leaves a proxy no choice: TLS 1.3, X25519, AES-128-GCM, a full handshake, and `protocol`.
-    pub(crate) fn connector(&self, protocol: &str) -> Result<TlsConnector> {
+    pub(crate) fn client(&self, protocol: &str) -> Result<Arc<ClientConfig>> {
         let mut provider = ring::default_provider();
         provider.kx_groups = vec![&BasePoint];
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
@@ -55,7 +54,8 @@ impl Certificate {
             .with_no_client_auth();
         config.resumption = Resumption::disabled();
         config.alpn_protocols = vec![protocol.into()];
-        Ok(Arc::new(config).into())
+        config.enable_secret_extraction = true;
+        Ok(Arc::new(config))
     }
 }
 

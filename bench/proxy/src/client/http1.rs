@@ -1,13 +1,12 @@
 //! A connection with HTTP/1.1.
 
 use anyhow::{Context, Result, ensure};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Door, Request, Stream};
+use super::{Door, Request, stream::Stream};
 use crate::backend::HEAD_END;
 
 pub(crate) struct Http1 {
-    stream: Box<dyn Stream>,
+    stream: Stream,
     buffer: Vec<u8>,
 }
 
@@ -22,7 +21,7 @@ impl Http1 {
         let mut this = Self::open_with(door, request, &request.http1).await?;
         check(request, this.answer().await?)?;
         this.buffer.clear();
-        let _end = this.stream.read_buf(&mut this.buffer).await;
+        let _end = this.read().await;
         Ok(())
     }
 
@@ -33,15 +32,14 @@ impl Http1 {
 
     /// The answer's status, and the size of its body.
     pub(crate) async fn ask(&mut self, request: &Request) -> Result<(u16, usize)> {
-        self.stream.write_all(&request.http1).await?;
-        self.stream.flush().await?;
+        self.stream.send(&request.http1).await?;
         self.answer().await
     }
 
     async fn open_with(door: &Door, request: &Request, first: &[u8]) -> Result<Self> {
         let bytes = request.buffer_bytes(1);
         Ok(Self {
-            stream: door.open(bytes, first).await?,
+            stream: Stream::open(door, bytes, first).await?,
             buffer: Vec::with_capacity(bytes),
         })
     }
@@ -66,9 +64,7 @@ impl Http1 {
     }
 
     async fn read(&mut self) -> Result<usize> {
-        let count = self.stream.read_buf(&mut self.buffer).await?;
-        ensure!(count > 0, "the connection was closed");
-        Ok(count)
+        self.stream.read(&mut self.buffer).await
     }
 }
 

@@ -1,9 +1,8 @@
 //! A connection with HTTP/2 (RFC 9113), on which one request is repeated.
 
 use anyhow::{Context, Result, bail, ensure};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Door, Request, Stream, USER_AGENT};
+use super::{Door, Request, USER_AGENT, stream::Stream};
 use crate::tls::HOST;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -29,7 +28,7 @@ const END_HEADERS: u8 = 4;
 const STATUS_200: u8 = 0x88;
 
 pub(crate) struct Http2 {
-    stream: Box<dyn Stream>,
+    stream: Stream,
     input: Vec<u8>,
     streams: Streams,
 }
@@ -50,7 +49,7 @@ impl Http2 {
     pub(crate) async fn open(door: &Door, request: &Request, streams: usize) -> Result<Self> {
         let bytes = request.buffer_bytes(streams);
         Ok(Self {
-            stream: door.open(bytes, &[]).await?,
+            stream: Stream::open(door, bytes, &[]).await?,
             input: Vec::with_capacity(bytes + PAYLOAD_BYTES_MAX),
             streams: Streams::new(request.clone()),
         })
@@ -62,8 +61,7 @@ impl Http2 {
             self.streams.begin();
         }
         self.flush().await?;
-        let count = self.stream.read_buf(&mut self.input).await?;
-        ensure!(count > 0, "the connection was closed");
+        self.stream.read(&mut self.input).await?;
         let open = self.streams.open.len();
         let used = self.streams.receive(&self.input)?;
         self.input.drain(..used);
@@ -79,9 +77,9 @@ impl Http2 {
     }
 
     async fn flush(&mut self) -> Result<()> {
-        self.stream.write_all(&self.streams.output).await?;
+        self.stream.send(&self.streams.output).await?;
         self.streams.output.clear();
-        Ok(self.stream.flush().await?)
+        Ok(())
     }
 }
 

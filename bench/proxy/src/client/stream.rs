@@ -1,0 +1,205 @@
+//! A connection's bytes, with or without TLS 1.3.
+//!
+//! rustls makes the handshake and the cryptography, but the records are read here. Its own reader copies each byte three
+//! times, which makes a download as dear for the client as for a proxy.
+
+use std::{
+    io::Write as _,
+    net::{self, Ipv4Addr},
+    sync::Arc,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use rustls::{
+    ClientConfig, ClientConnection, ConnectionTrafficSecrets, ContentType,
+    ProtocolVersion::TLSv1_2,
+    crypto::cipher::{
+        InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
+    },
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::Door;
+use crate::tls::HOST;
+
+/// A record's type, version and length (RFC 8446 §5.1).
+const HEADER_BYTES: usize = 5;
+
+pub(super) struct Stream {
+    socket: TcpStream,
+    tls: Option<Tls>,
+}
+
+struct Tls {
+    records: Records,
+    /// Each with the number of its next record.
+    encrypter: (u64, Box<dyn MessageEncrypter>),
+    decrypter: (u64, Box<dyn MessageDecrypter>),
+}
+
+/// The bytes from the socket.
+struct Records {
+    bytes: Vec<u8>,
+    taken: usize,
+}
+
+impl Stream {
+    /// Connects, and sends `first`. TLS reads up to `buffer_bytes` at a time.
+    pub(super) async fn open(door: &Door, buffer_bytes: usize, first: &[u8]) -> Result<Self> {
+        // On the loopback, a connection is established within the call. tokio would spend a turn on learning that.
+        let mut socket = net::TcpStream::connect((Ipv4Addr::LOCALHOST, door.port))?;
+        if door.tls.is_none() {
+            socket.write_all(first)?;
+        }
+        socket.set_nonblocking(true)?;
+        let mut socket = TcpStream::from_std(socket)?;
+        let Some(config) = &door.tls else {
+            return Ok(Self { socket, tls: None });
+        };
+        // Only with TLS does a write follow another without an answer in between.
+        socket.set_nodelay(true)?;
+        let tls = Some(Tls::connect(&mut socket, config, buffer_bytes).await?);
+        let mut stream = Self { socket, tls };
+        stream.send(first).await?;
+        Ok(stream)
+    }
+
+    /// `bytes` must fit into one record.
+    pub(super) async fn send(&mut self, bytes: &[u8]) -> Result<()> {
+        match &mut self.tls {
+            Some(tls) if !bytes.is_empty() => self.socket.write_all(&tls.seal(bytes)?).await?,
+            Some(_) | None => self.socket.write_all(bytes).await?,
+        }
+        Ok(())
+    }
+
+    /// Adds to `input`, and returns how many bytes. The connection's end is an error.
+    pub(super) async fn read(&mut self, input: &mut Vec<u8>) -> Result<usize> {
+        let Some(tls) = &mut self.tls else {
+            return read(&mut self.socket, input).await;
+        };
+        let before = input.len();
+        loop {
+            let is_open = tls.open_into(input)?;
+            if input.len() > before {
+                return Ok(input.len() - before);
+            }
+            ensure!(is_open, "the connection was closed with an alert");
+            tls.records.read(&mut self.socket).await?;
+        }
+    }
+}
+
+impl Tls {
+    async fn connect(
+        socket: &mut TcpStream,
+        config: &Arc<ClientConfig>,
+        buffer_bytes: usize,
+    ) -> Result<Self> {
+        let mut connection = ClientConnection::new(Arc::clone(config), HOST.try_into()?)?;
+        let mut records = Records {
+            bytes: Vec::with_capacity(buffer_bytes),
+            taken: 0,
+        };
+        let mut output = Vec::new();
+        loop {
+            // rustls gets whole records, so it holds no byte of a later one.
+            while connection.is_handshaking()
+                && let Some(record) = records.next()
+            {
+                let mut rest = &*record;
+                while !rest.is_empty() {
+                    connection.read_tls(&mut rest)?;
+                }
+                connection.process_new_packets()?;
+            }
+            while connection.wants_write() {
+                connection.write_tls(&mut output)?;
+            }
+            socket.write_all(&output).await?;
+            output.clear();
+            if !connection.is_handshaking() {
+                break;
+            }
+            records.read(socket).await?;
+        }
+        let suite = connection.negotiated_cipher_suite();
+        let cipher = (suite.and_then(|suite| suite.tls13()))
+            .context("the proxy speaks no TLS 1.3")?
+            .aead_alg;
+        let secrets = connection.dangerous_extract_secrets()?;
+        let (
+            (sent, ConnectionTrafficSecrets::Aes128Gcm { key, iv }),
+            (
+                received,
+                ConnectionTrafficSecrets::Aes128Gcm {
+                    key: peer,
+                    iv: peer_iv,
+                },
+            ),
+        ) = (secrets.tx, secrets.rx)
+        else {
+            bail!("the proxy chose another cipher than AES-128-GCM");
+        };
+        Ok(Self {
+            records,
+            encrypter: (sent, cipher.encrypter(key, iv)),
+            decrypter: (received, cipher.decrypter(peer, peer_iv)),
+        })
+    }
+
+    fn seal(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
+        let (number, encrypter) = &mut self.encrypter;
+        let plain = OutboundPlainMessage {
+            typ: ContentType::ApplicationData,
+            version: TLSv1_2,
+            payload: bytes.into(),
+        };
+        let record = encrypter.encrypt(plain, *number)?;
+        *number += 1;
+        Ok(record.encode())
+    }
+
+    /// Decrypts and checks all whole records. Returns `false` at an alert.
+    fn open_into(&mut self, input: &mut Vec<u8>) -> Result<bool> {
+        let (number, decrypter) = &mut self.decrypter;
+        while let Some(record) = self.records.next() {
+            let payload = &mut record[HEADER_BYTES..];
+            let sealed = InboundOpaqueMessage::new(ContentType::ApplicationData, TLSv1_2, payload);
+            let plain = decrypter.decrypt(sealed, *number)?;
+            *number += 1;
+            match plain.typ {
+                ContentType::ApplicationData => input.extend_from_slice(plain.payload),
+                ContentType::Alert => return Ok(false),
+                _session_ticket => {}
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Records {
+    /// Takes the next record, if it is whole.
+    fn next(&mut self) -> Option<&mut [u8]> {
+        let rest = &mut self.bytes[self.taken..];
+        let &[.., high, low] = rest.first_chunk::<HEADER_BYTES>()?;
+        let length = HEADER_BYTES + usize::from(u16::from_be_bytes([high, low]));
+        let record = rest.get_mut(..length)?;
+        self.taken += length;
+        Some(record)
+    }
+
+    async fn read(&mut self, socket: &mut TcpStream) -> Result<()> {
+        self.bytes.drain(..std::mem::take(&mut self.taken));
+        read(socket, &mut self.bytes).await.map(drop)
+    }
+}
+
+async fn read(socket: &mut TcpStream, input: &mut Vec<u8>) -> Result<usize> {
+    let count = socket.read_buf(input).await?;
+    ensure!(count > 0, "the connection was closed");
+    Ok(count)
+}
