@@ -33,7 +33,8 @@ const FORWARDED: [&str; 5] = [
 
 pub(crate) static HEAD_END: LazyLock<Finder> = LazyLock::new(|| Finder::new("\r\n\r\n"));
 static SMALL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", SMALL_BYTES));
-static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", LARGE_BYTES));
+/// The whole answer, with its head.
+pub(crate) static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", LARGE_BYTES));
 static LARGE_FILE: LazyLock<File> = LazyLock::new(|| {
     let written = tempfile::tempfile().and_then(|mut file| file.write_all(&LARGE).map(|()| file));
     written.expect("the temporary folder takes 1 MiB")

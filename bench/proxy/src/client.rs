@@ -25,7 +25,7 @@ pub(crate) struct Door {
 #[derive(Clone)]
 pub(crate) struct Request {
     path: Arc<str>,
-    http1: Arc<[u8]>,
+    pub(crate) http1: Arc<[u8]>,
     body_bytes: usize,
 }
 

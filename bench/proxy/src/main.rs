@@ -10,6 +10,8 @@ mod latency;
 mod memory;
 mod proxies;
 mod rates;
+mod records;
+mod relay;
 mod routes;
 mod sample;
 mod tls;

@@ -65,7 +65,7 @@ pub(crate) struct Bench {
     pub(crate) cpus: Cpus,
     fairlead: PathBuf,
     peers: Option<PathBuf>,
-    certificate: Certificate,
+    pub(crate) certificate: Certificate,
     next_port: Cell<u16>,
 }
 

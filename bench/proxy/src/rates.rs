@@ -11,6 +11,7 @@ use crate::{
     backend::LARGE_PATH,
     client::{Door, Request},
     proxies::{Bench, Kind, Protocol},
+    relay,
     sample::{Load, Manner, Pace, Sample, compare},
     tls::HOST,
 };
@@ -32,7 +33,7 @@ pub(crate) enum Row {
 #[derive(Serialize)]
 pub(crate) struct Rates {
     row: Row,
-    /// Without a proxy. The backend speaks only plain HTTP/1.1.
+    /// The backend itself, which speaks only plain HTTP/1.1. For the download with TLS, the relay.
     floor: Option<Sample>,
     proxies: BTreeMap<Kind, Sample>,
 }
@@ -94,6 +95,8 @@ pub(crate) async fn measure(
             .collect();
         if row.protocol() == Protocol::Http {
             loads.push((None, row.load(Door::FLOOR)));
+        } else if row == Row::TlsDownload {
+            loads.push((None, row.load(relay::start(bench).await?)));
         }
         let samples = compare(&loads, pace).await?;
         all.push(Rates {
@@ -109,12 +112,19 @@ pub(crate) async fn measure(
 
 pub(crate) fn tables(all: &[Rates]) -> [Table; 2] {
     let rate = |sample: &Sample| grouped(sample.requests_per_s.round() as u64);
+    let lead = |ours: &Sample, theirs: &Sample| ours.rate_ratio / theirs.rate_ratio;
     let speeds = table(
         "Requests a second (in brackets: Fairlead's, divided by this)",
         all,
-        ("no proxy", |rates| rates.floor.as_ref().map(rate)),
+        ("floor", |rates| {
+            let floor = rates.floor.as_ref()?;
+            Some(match rates.proxies.get(&Kind::Fairlead) {
+                Some(ours) => format!("{} ({:.2})", rate(floor), lead(ours, floor)),
+                None => rate(floor),
+            })
+        }),
         rate,
-        |ours, theirs| ours.rate_ratio / theirs.rate_ratio,
+        lead,
     );
     let costs = table(
         "The proxy's CPU time for a request, µs (in brackets: this, divided by Fairlead's)",

@@ -105,13 +105,13 @@ impl Sample {
     }
 }
 
-/// The medians of each load. The proxy is `None` for a load that goes straight to the backend.
+/// The medians of each load. The proxy is `None` for the floor.
 pub(crate) async fn compare(loads: &[(Option<&Proxy>, Load)], pace: Pace) -> Result<Vec<Sample>> {
     let mut turns = vec![Vec::new(); loads.len()];
     for _ in 0..u32::from(pace.rounds) * TURNS {
         for ((proxy, load), turns) in loads.iter().zip(&mut turns) {
             let turn = load.turn(proxy.map(Proxy::pid), pace.time / TURNS).await;
-            turns.push(turn.with_context(|| proxy.map_or("no proxy".into(), Proxy::describe))?);
+            turns.push(turn.with_context(|| proxy.map_or("the floor".into(), Proxy::describe))?);
         }
     }
     Ok((turns.iter().map(|own| Sample::of(own, &turns[0]))).collect())

@@ -1,16 +1,16 @@
-//! The certificate that all proxies serve, and the client's side of TLS.
+//! The certificate that all proxies serve, and the settings of the client and the relay.
 
 use std::sync::Arc;
 
 use anyhow::Result;
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, NamedGroup, SignatureScheme,
+    ClientConfig, DigitallySignedStruct, Error, NamedGroup, ServerConfig, SignatureScheme,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
     crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup, ring},
-    pki_types::{CertificateDer, ServerName, UnixTime},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     version::TLS13,
 };
 
@@ -54,6 +54,17 @@ impl Certificate {
             .with_no_client_auth();
         config.resumption = Resumption::disabled();
         config.alpn_protocols = vec![protocol.into()];
+        config.enable_secret_extraction = true;
+        Ok(Arc::new(config))
+    }
+
+    /// The relay's.
+    pub(crate) fn server(&self) -> Result<Arc<ServerConfig>> {
+        let key = PrivateKeyDer::from_pem_slice(self.key_pem.as_bytes())?;
+        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_protocol_versions(&[&TLS13])?
+            .with_no_client_auth()
+            .with_single_cert(vec![self.der.clone()], key)?;
         config.enable_secret_extraction = true;
         Ok(Arc::new(config))
     }

@@ -1,7 +1,6 @@
 //! A connection's bytes, with or without TLS 1.3.
 //!
-//! rustls makes the handshake and the cryptography, but the records are read here. Its own reader copies each byte three
-//! times, which makes a download as dear for the client as for a proxy.
+//! rustls' own reader copies each byte three times, which would make a download as dear for the client as for a proxy.
 
 use std::{
     io::Write as _,
@@ -9,9 +8,9 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, ensure};
 use rustls::{
-    ClientConfig, ClientConnection, ConnectionTrafficSecrets, ContentType,
+    ClientConfig, ClientConnection, ContentType,
     ProtocolVersion::TLSv1_2,
     crypto::cipher::{
         InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
@@ -23,10 +22,10 @@ use tokio::{
 };
 
 use super::Door;
-use crate::tls::HOST;
-
-/// A record's type, version and length (RFC 8446 §5.1).
-const HEADER_BYTES: usize = 5;
+use crate::{
+    records::{HEADER_BYTES, Keys, Records},
+    tls::HOST,
+};
 
 pub(super) struct Stream {
     socket: TcpStream,
@@ -38,12 +37,6 @@ struct Tls {
     /// Each with the number of its next record.
     encrypter: (u64, Box<dyn MessageEncrypter>),
     decrypter: (u64, Box<dyn MessageDecrypter>),
-}
-
-/// The bytes from the socket.
-struct Records {
-    bytes: Vec<u8>,
-    taken: usize,
 }
 
 impl Stream {
@@ -79,7 +72,9 @@ impl Stream {
     /// Adds to `input`, and returns how many bytes. The connection's end is an error.
     pub(super) async fn read(&mut self, input: &mut Vec<u8>) -> Result<usize> {
         let Some(tls) = &mut self.tls else {
-            return read(&mut self.socket, input).await;
+            let count = self.socket.read_buf(input).await?;
+            ensure!(count > 0, "the connection was closed");
+            return Ok(count);
         };
         let before = input.len();
         loop {
@@ -99,55 +94,20 @@ impl Tls {
         config: &Arc<ClientConfig>,
         buffer_bytes: usize,
     ) -> Result<Self> {
-        let mut connection = ClientConnection::new(Arc::clone(config), HOST.try_into()?)?;
-        let mut records = Records {
-            bytes: Vec::with_capacity(buffer_bytes),
-            taken: 0,
-        };
-        let mut output = Vec::new();
-        loop {
-            // rustls gets whole records, so it holds no byte of a later one.
-            while connection.is_handshaking()
-                && let Some(record) = records.next()
-            {
-                let mut rest = &*record;
-                while !rest.is_empty() {
-                    connection.read_tls(&mut rest)?;
-                }
-                connection.process_new_packets()?;
-            }
-            while connection.wants_write() {
-                connection.write_tls(&mut output)?;
-            }
-            socket.write_all(&output).await?;
-            output.clear();
-            if !connection.is_handshaking() {
-                break;
-            }
-            records.read(socket).await?;
-        }
-        let suite = connection.negotiated_cipher_suite();
-        let cipher = (suite.and_then(|suite| suite.tls13()))
-            .context("the proxy speaks no TLS 1.3")?
-            .aead_alg;
-        let secrets = connection.dangerous_extract_secrets()?;
-        let (
-            (sent, ConnectionTrafficSecrets::Aes128Gcm { key, iv }),
-            (
-                received,
-                ConnectionTrafficSecrets::Aes128Gcm {
-                    key: peer,
-                    iv: peer_iv,
-                },
-            ),
-        ) = (secrets.tx, secrets.rx)
-        else {
-            bail!("the proxy chose another cipher than AES-128-GCM");
-        };
+        let connection = ClientConnection::new(Arc::clone(config), HOST.try_into()?)?;
+        let mut records = Records::new(buffer_bytes);
+        let Keys {
+            cipher,
+            sending,
+            receiving,
+        } = records.shake_hands(socket, connection.into()).await?;
         Ok(Self {
             records,
-            encrypter: (sent, cipher.encrypter(key, iv)),
-            decrypter: (received, cipher.decrypter(peer, peer_iv)),
+            encrypter: (sending.number, cipher.encrypter(sending.key, sending.iv)),
+            decrypter: (
+                receiving.number,
+                cipher.decrypter(receiving.key, receiving.iv),
+            ),
         })
     }
 
@@ -166,7 +126,7 @@ impl Tls {
     /// Decrypts and checks all whole records. Returns `false` at an alert.
     fn open_into(&mut self, input: &mut Vec<u8>) -> Result<bool> {
         let (number, decrypter) = &mut self.decrypter;
-        while let Some(record) = self.records.next() {
+        while let Some(record) = self.records.take() {
             let payload = &mut record[HEADER_BYTES..];
             let sealed = InboundOpaqueMessage::new(ContentType::ApplicationData, TLSv1_2, payload);
             let plain = decrypter.decrypt(sealed, *number)?;
@@ -179,27 +139,4 @@ impl Tls {
         }
         Ok(true)
     }
-}
-
-impl Records {
-    /// Takes the next record, if it is whole.
-    fn next(&mut self) -> Option<&mut [u8]> {
-        let rest = &mut self.bytes[self.taken..];
-        let &[.., high, low] = rest.first_chunk::<HEADER_BYTES>()?;
-        let length = HEADER_BYTES + usize::from(u16::from_be_bytes([high, low]));
-        let record = rest.get_mut(..length)?;
-        self.taken += length;
-        Some(record)
-    }
-
-    async fn read(&mut self, socket: &mut TcpStream) -> Result<()> {
-        self.bytes.drain(..std::mem::take(&mut self.taken));
-        read(socket, &mut self.bytes).await.map(drop)
-    }
-}
-
-async fn read(socket: &mut TcpStream, input: &mut Vec<u8>) -> Result<usize> {
-    let count = socket.read_buf(input).await?;
-    ensure!(count > 0, "the connection was closed");
-    Ok(count)
 }
