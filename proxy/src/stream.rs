@@ -5,7 +5,7 @@ mod socket;
 
 use std::{
     cell::Ref,
-    io::{self, IoSlice},
+    io::{self, IoSlice, Write as _},
     mem::{self, MaybeUninit},
     pin::Pin,
     task::{Context, Poll},
@@ -107,6 +107,17 @@ impl Stream {
 
     pub(crate) async fn read_ahead(&mut self) -> io::Result<()> {
         std::future::poll_fn(|cx| self.poll_read_ahead(cx)).await
+    }
+
+    /// Encrypts the start of `parts` for the next write or flush, and returns its length. Without TLS, that is 0.
+    pub(crate) fn seal(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        match &mut self.transport {
+            Transport::Plain(_) => Ok(0),
+            Transport::Tls(stream) => match &mut **stream {
+                TlsStream::Server(stream) => stream.get_mut().1.writer().write_vectored(parts),
+                TlsStream::Client(stream) => stream.get_mut().1.writer().write_vectored(parts),
+            },
+        }
     }
 
     /// From now on, the kernel may hold back a packet that is not full, until the shutdown or for 200 ms (tcp(7)).

@@ -12,8 +12,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::wire::Wire;
 
-/// A batch of this size is sent before it takes more. With one more frame, it fits into rustls' buffer.
-const FULL_BYTES: usize = 47 << 10;
+/// A batch of this size is sent before it takes more. It fits into rustls' buffer.
+const FULL_BYTES: usize = 240 << 10;
+/// So is one with this many bytes that rustls has not taken.
+const REST_BYTES_MAX: usize = 47 << 10;
+/// The most that one TLS record carries (RFC 8446 §5.1).
+const RECORD_BYTES: usize = 16 << 10;
 
 thread_local! {
     /// A connection holds a buffer only while it has bytes to send.
@@ -23,16 +27,17 @@ thread_local! {
 /// Its `poll_flush` does nothing. The connection's task must call [`Batch::poll_send`] afterwards.
 pub(super) struct Batch {
     wire: RefCell<Wire>,
-    bytes: RefCell<Vec<u8>>,
-    sent: Cell<usize>,
+    /// The batch's end. With TLS, all before it waits in rustls, as whole records.
+    rest: RefCell<Vec<u8>>,
+    length: Cell<usize>,
 }
 
 impl Batch {
     pub(super) fn new(wire: Wire) -> Self {
         Self {
             wire: RefCell::new(wire),
-            bytes: RefCell::default(),
-            sent: Cell::new(0),
+            rest: RefCell::default(),
+            length: Cell::new(0),
         }
     }
 
@@ -41,19 +46,50 @@ impl Batch {
     }
 
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let (mut wire, mut bytes) = (self.wire.borrow_mut(), self.bytes.borrow_mut());
-        while let rest @ [_, ..] = &bytes[self.sent.get()..] {
-            match ready!(Pin::new(&mut *wire).poll_write(cx, rest))? {
+        let (mut wire, mut rest) = (self.wire.borrow_mut(), self.rest.borrow_mut());
+        while !rest.is_empty() {
+            match ready!(Pin::new(&mut *wire).poll_write(cx, &rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => self.sent.update(|sent| sent + count),
+                count => drop(rest.drain(..count)),
             }
         }
-        if self.sent.take() > 0 {
-            bytes.clear();
-            SPARE.set(mem::take(&mut bytes));
+        if rest.capacity() > 0 {
+            SPARE.set(mem::take(&mut rest));
         }
+        self.length.set(0);
         Pin::new(&mut *wire).poll_flush(cx)
     }
+
+    /// Takes the start of `parts`, and returns its length. Bytes that complete a record go to rustls without a copy.
+    fn take(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        let mut rest = self.rest.borrow_mut();
+        if let Some(record) = record(&rest, parts) {
+            let sealed = self.wire.borrow_mut().seal(&record)?;
+            let own = sealed.min(rest.len());
+            rest.drain(..own);
+            if sealed > own {
+                return Ok(sealed - own);
+            }
+        }
+        if rest.capacity() == 0 {
+            *rest = SPARE.take();
+        }
+        let before = rest.len();
+        parts.iter().for_each(|part| rest.extend_from_slice(part));
+        Ok(rest.len() - before)
+    }
+}
+
+/// One record's bytes, if there are enough. h2 writes a frame's header and its data as two parts.
+fn record<'a>(rest: &'a [u8], parts: &'a [IoSlice<'_>]) -> Option<[IoSlice<'a>; 3]> {
+    let mut record = [IoSlice::new(rest); 3];
+    let mut missing = RECORD_BYTES.checked_sub(rest.len())?;
+    for (index, slot) in record[1..].iter_mut().enumerate() {
+        let part = parts.get(index).map_or(&[][..], |part| part);
+        *slot = IoSlice::new(&part[..part.len().min(missing)]);
+        missing -= slot.len();
+    }
+    (missing == 0).then_some(record)
 }
 
 impl AsyncRead for &Batch {
@@ -80,16 +116,12 @@ impl AsyncWrite for &Batch {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if self.bytes.borrow().len() >= FULL_BYTES {
+        if self.length.get() >= FULL_BYTES || self.rest.borrow().len() >= REST_BYTES_MAX {
             ready!(self.poll_send(cx))?;
         }
-        let mut bytes = self.bytes.borrow_mut();
-        if bytes.capacity() == 0 {
-            *bytes = SPARE.take();
-        }
-        let before = bytes.len();
-        bufs.iter().for_each(|buf| bytes.extend_from_slice(buf));
-        Poll::Ready(Ok(bytes.len() - before))
+        let count = self.take(bufs)?;
+        self.length.update(|length| length + count);
+        Poll::Ready(Ok(count))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -53,6 +53,13 @@ impl Wire {
         self.refusal.is_none()
     }
 
+    /// [`Stream::seal`], which counts as progress.
+    pub(super) fn seal(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        let count = self.stream.seal(parts)?;
+        self.session.has_moved.update(|moved| moved || count > 0);
+        Ok(count)
+    }
+
     /// The stream, for a write. The end of the last answer waits for the end of the connection, and shares its packet.
     fn writer(&mut self, cx: &Context<'_>) -> Pin<&mut Stream> {
         let worker = &self.session.client.worker;

@@ -13,8 +13,8 @@ use crate::stream::Stream;
 
 /// A ClientHello has at most 64 KiB, but a client could spread it over ever more records.
 const BYTES_MAX: usize = 80 << 10;
-/// Holds the records for one read from an endpoint, so that one system call sends them.
-const SEND_BYTES_MAX: usize = 244 << 10;
+/// Holds the records for an answer's start and one read of its rest, so that one system call sends them.
+const SEND_BYTES_MAX: usize = 252 << 10;
 
 /// A ClientHello that is still ahead in its stream, so that it can be answered or passed on.
 pub(crate) struct Hello {

@@ -193,6 +193,25 @@ async fn both_versions_are_served_and_sessions_resume() {
 }
 
 #[tokio::test]
+async fn answers_of_any_length_share_a_connection_and_arrive_whole() {
+    let pod = Pod::start("a").await;
+    let proxy = Proxy::with(secure_door(secure_site("", &[]), upstream(&[&pod]))).await;
+    let stream = shake(&proxy, &connector("h2", None), "a").await.unwrap();
+    let Client::Http2(sender) = Client::http2(stream).await else {
+        unreachable!();
+    };
+    // Around a record's size, with and without a frame's header; and enough to fill the socket.
+    let lengths = [1, 16_374, 16_375, 16_384, 16_385, 3 << 20, 250_000, 5 << 20];
+    let echo = async |length: usize| {
+        let body: Vec<u8> = (length..2 * length).map(|at| (at % 251) as u8).collect();
+        let request = request("POST", "/collect", &[], full(body.clone()));
+        let answer = Client::Http2(sender.clone()).send(request).await;
+        assert!(answer.body == body, "{length}");
+    };
+    futures::future::join_all(lengths.map(echo)).await;
+}
+
+#[tokio::test]
 async fn idle_client_takes_at_most_25_kib() {
     const CLIENTS: u64 = 200;
     let pod = Pod::start("a").await;
