@@ -49,26 +49,34 @@ mod tests {
         future::poll_fn,
         io::Write as _,
         net::{TcpListener, TcpStream},
+        pin::Pin,
         task::Poll,
         time::Duration,
     };
 
     use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
+        io::{AsyncReadExt, AsyncWrite, AsyncWriteExt},
         time::timeout,
     };
 
     use super::*;
 
-    #[tokio::test]
-    async fn bytes_for_a_full_socket_arrive_while_its_task_only_reads() {
+    const DEADLINE: Duration = Duration::from_secs(30);
+
+    /// The proxy's end of a connection, and its peer's.
+    fn pair() -> (TcpStream, tokio::net::TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (mut own, _) = listener.accept().unwrap();
+        let (own, _) = listener.accept().unwrap();
         for end in [&peer, &own] {
             end.set_nonblocking(true).unwrap();
         }
-        let mut peer = tokio::net::TcpStream::from_std(peer).unwrap();
+        (own, tokio::net::TcpStream::from_std(peer).unwrap())
+    }
+
+    #[tokio::test]
+    async fn bytes_for_a_full_socket_arrive_while_its_task_only_reads() {
+        let (mut own, mut peer) = pair();
         let filled: usize = std::iter::from_fn(|| own.write(&[0; 64 << 10]).ok()).sum();
         let (outbox, mut socket) = (Outbox::default(), Socket::accepted(own));
         let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
@@ -85,7 +93,28 @@ mod tests {
                 read = peer.read_exact(&mut all) => read.unwrap(),
             }
         };
-        timeout(Duration::from_secs(30), arrival).await.unwrap();
+        timeout(DEADLINE, arrival).await.unwrap();
         assert_eq!(&all[filled..], b"last");
+    }
+
+    #[tokio::test]
+    async fn early_answer_is_read_while_a_long_request_fills_the_socket() {
+        let (own, mut peer) = pair();
+        let mut socket = Socket::accepted(own);
+        let outbox = Outbox::default();
+        poll_fn(|cx| {
+            outbox.defer(cx, &mut socket);
+            for length in [64 << 10, 1] {
+                let piece = vec![0; length];
+                while let Poll::Ready(written) = Pin::new(&mut socket).poll_write(cx, &piece) {
+                    written.unwrap();
+                }
+            }
+            Poll::Ready(())
+        })
+        .await;
+        peer.write_u8(7).await.unwrap();
+        let answer = timeout(DEADLINE, socket.read_u8()).await.unwrap();
+        assert_eq!(answer.unwrap(), 7);
     }
 }
