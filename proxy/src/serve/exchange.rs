@@ -230,7 +230,6 @@ impl<'a> Exchange<'a> {
             sys::prefetch(&*target.upstream);
         }
         self.found = Some(found);
-        self.is_grpc |= route.grpc;
         if route.filters.is_some() || route.targets.iter().any(|t| t.filters.is_some()) {
             self.origin = request.headers.get(header::ORIGIN).cloned();
         }

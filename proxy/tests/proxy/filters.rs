@@ -95,6 +95,7 @@ async fn own_errors_are_text_or_grpc_statuses() {
     );
     let fixed = Route {
         status: 403,
+        grpc: true,
         ..route("empty")
     };
     let routes = [
