@@ -85,7 +85,7 @@ pub(crate) async fn serve(
         return Box::pin(pass_on(&client, stream, local)).await;
     }
     let session = Session::new(client, limits);
-    let mut watch = Watch::new(&session);
+    let mut watch = Watch::new(&session, stream.socket().backlog());
     let is_http2 = match protocol {
         Protocol::Http => match begins_with_preface(&mut stream, &mut watch).await {
             Some(is_http2) => is_http2,

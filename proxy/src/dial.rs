@@ -17,6 +17,7 @@ use std::{
 };
 
 use fairlead_supervisor::descriptors::receive;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::Interest,
     net::{TcpSocket, TcpStream, UnixStream, lookup_host},
@@ -34,6 +35,12 @@ const REQUESTS_MAX: usize = 64;
 /// may be restarting.
 const PATIENCE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// A deleted pod or a dead node may send no FIN. Its silent connections then fail after 30 s.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(15))
+    .with_interval(Duration::from_secs(5))
+    .with_retries(3);
 
 /// Opens connections, from any thread. The default has no legs: it dials the default VPC from the proxy's own
 /// namespace, and reaches no other.
@@ -79,6 +86,7 @@ impl Dialer {
             None => return Err(without_leg(vpc, &ErrorKind::NotFound.into())),
         };
         stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
         Ok(stream)
     }
 

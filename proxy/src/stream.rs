@@ -18,7 +18,10 @@ use tokio::{
 };
 use tokio_rustls::TlsStream;
 
-pub(crate) use self::{outbox::Outbox, socket::Socket};
+pub(crate) use self::{
+    outbox::Outbox,
+    socket::{Backlog, Socket},
+};
 use crate::sys;
 
 /// Either kind. Bytes that were read ahead can be put back.

@@ -2,7 +2,14 @@
 
 #![allow(unsafe_code, reason = "these calls have no safe wrapper")]
 
-use std::{io, mem::MaybeUninit, net::TcpListener, ptr};
+use std::{
+    io,
+    mem::{self, MaybeUninit},
+    net::TcpListener,
+    os::fd::{AsRawFd, BorrowedFd},
+    ptr,
+    time::Duration,
+};
 
 use nix::libc;
 use tokio::io::{Interest, ReadBuf, unix::AsyncFd};
@@ -11,6 +18,31 @@ use tokio::io::{Interest, ReadBuf, unix::AsyncFd};
 pub(crate) fn register(listener: TcpListener) -> io::Result<AsyncFd<TcpListener>> {
     // SAFETY: the listener owns its descriptor, which therefore stays open and the same until it is dropped.
     Ok(unsafe { AsyncFd::register_with_interest(listener, Interest::READABLE) }?)
+}
+
+/// How long ago the peer of a TCP socket last took bytes, if more are waiting for it.
+pub(crate) fn since_delivery(socket: BorrowedFd<'_>) -> Option<Duration> {
+    let (socket, mut unsent) = (socket.as_raw_fd(), 0 as libc::c_int);
+    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+    // SAFETY: any bytes are a valid `tcp_info`. The calls write one `int`, and at most `length` bytes (tcp(7)).
+    let (info, results) = unsafe {
+        let mut info: libc::tcp_info = mem::zeroed();
+        let space = (&raw mut info).cast();
+        let results = [
+            libc::ioctl(socket, libc::SIOCOUTQNSD as _, &raw mut unsent),
+            libc::getsockopt(
+                socket,
+                libc::SOL_TCP,
+                libc::TCP_INFO,
+                space,
+                &raw mut length,
+            ),
+        ];
+        (info, results)
+    };
+    // A dead peer is still sent data, and one with a closed window still acknowledges.
+    let ms = info.tcpi_last_data_sent.max(info.tcpi_last_ack_recv);
+    (results == [0, 0] && unsent > 0).then(|| Duration::from_millis(ms.into()))
 }
 
 /// Begins to load the first two cache lines of `value`, without waiting for them.

@@ -10,7 +10,7 @@ use super::{
     download::Download,
     framing::Framing,
     request,
-    session::{Session, Watch},
+    session::{Break, Session, Watch},
     wire::Wire,
 };
 use crate::stream::Stream;
@@ -52,6 +52,9 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
                 && let Some(download) = session.download.take()
             {
                 return Poll::Ready(Pause::Download(download));
+            }
+            if session.is_flushed.get() && session.broken.get().is_some() {
+                return Poll::Ready(Pause::Failed);
             }
             let is_idle = session.requests_open.get() == 0
                 && session.is_flushed.get()
@@ -96,6 +99,9 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
     };
     if !send_held(&mut wire.stream, watch).await {
         return;
+    }
+    if let Some(Break::Reset) = session.broken.get() {
+        return wire.stream.socket().abort();
     }
     if !is_clean || session.client.tls.is_some() || session.is_last.get() {
         let closing = close(&mut wire.stream, is_clean);

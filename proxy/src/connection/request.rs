@@ -16,7 +16,10 @@ use http::{
 };
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
-use super::{download::Download, session::Session};
+use super::{
+    download::Download,
+    session::{Break, Session},
+};
 use crate::{
     body::{Body, BodyError, Lingering},
     client::{Client, Tls},
@@ -30,6 +33,8 @@ pub(super) struct Reply {
     open: Open,
     /// Whether the connection has no TLS, and goes on with another request after this answer.
     may_splice: bool,
+    /// `None` for HTTP/2, which resets the stream.
+    if_broken: Option<Break>,
 }
 
 /// Counts a request in its session.
@@ -53,7 +58,8 @@ pub(super) fn answer(
     let may_splice = is_kept && session.client.tls.is_none() && request.body().is_end_stream();
     session.is_last.set(is_last);
     let normalised = normalise(&mut request);
-    let is_http1 = request.version() < Version::HTTP_2;
+    let version = request.version();
+    let is_http1 = version < Version::HTTP_2;
     let is_head = request.method() == Method::HEAD;
     // The steps borrow them. Each one that owned them would enlarge this future, which hyper copies.
     let (mut head, body) = request.into_parts();
@@ -95,10 +101,17 @@ pub(super) fn answer(
         }
         open.is_answered = true;
         let may_splice = may_splice && Download::suits(&response);
+        let if_broken = is_http1.then(|| {
+            match version < Version::HTTP_11 && response.body().size_hint().exact().is_none() {
+                true => Break::Reset,
+                false => Break::Close,
+            }
+        });
         Ok(response.map(|body| Reply {
             body,
             open,
             may_splice,
+            if_broken,
         }))
     }
 }
@@ -235,12 +248,17 @@ impl Reply {
             return false;
         };
         session.download.replace(Some(download));
-        session.is_flushed.set(false);
+        self.await_flush(cx);
+        true
+    }
+
+    /// `http1` takes the stream from hyper once that has written all that it holds.
+    fn await_flush(&mut self, cx: &Context<'_>) {
+        self.open.session.is_flushed.set(false);
         // Nobody polls the body and its time-outs until the client has taken the head.
         self.open.set_waiting(true);
         // hyper may return without another flush, and no socket has this task's waker yet.
         cx.waker().wake_by_ref();
-        true
     }
 }
 
@@ -252,10 +270,16 @@ impl hyper::body::Body for Reply {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        if self.may_splice && self.hand_over(cx) {
+        if self.open.session.broken.get().is_some() || self.may_splice && self.hand_over(cx) {
             return Poll::Pending;
         }
         let frame = Pin::new(&mut self.body).poll_frame(cx);
+        // At an error, hyper would drop the head and the bytes that it has not yet written.
+        if matches!(frame, Poll::Ready(Some(Err(_)))) && self.if_broken.is_some() {
+            self.open.session.broken.set(self.if_broken);
+            self.await_flush(cx);
+            return Poll::Pending;
+        }
         if frame.is_ready() || self.open.is_waiting {
             self.open.set_waiting(frame.is_ready());
         }
@@ -263,7 +287,10 @@ impl hyper::body::Body for Reply {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream() && self.open.session.download.borrow().is_none()
+        let session = &self.open.session;
+        self.body.is_end_stream()
+            && session.download.borrow().is_none()
+            && session.broken.get().is_none()
     }
 
     fn size_hint(&self) -> SizeHint {

@@ -10,7 +10,7 @@ use std::{
 use tokio::time::Instant;
 
 use super::download::Download;
-use crate::{alarm::Alarm, client::Client, state::Limits};
+use crate::{alarm::Alarm, client::Client, state::Limits, stream::Backlog};
 
 /// While a port drains, a connection without a request is closed after this. Until then its next answer can announce
 /// the end, which no request can race with.
@@ -18,6 +18,8 @@ const DRAIN_IDLE: Duration = Duration::from_secs(10);
 /// A connection is closed if its client cancels more requests than this within [`CANCEL_WINDOW`] (CVE-2023-44487).
 const CANCELS_MAX: u32 = 500;
 const CANCEL_WINDOW: Duration = Duration::from_secs(10);
+/// The kernel counts the time since a delivery in ticks.
+const DELIVERY_ERROR_MAX: Duration = Duration::from_millis(50);
 
 /// The state that a connection's task, its stream and its requests share.
 pub(super) struct Session {
@@ -38,6 +40,8 @@ pub(super) struct Session {
     pub(super) is_last: Cell<bool>,
     /// HTTP/1 only: the rest of the current answer, which waits until hyper has written its start.
     pub(super) download: RefCell<Option<Box<Download>>>,
+    /// HTTP/1 only: how the connection ends, once hyper has written the start of an answer that broke off.
+    pub(super) broken: Cell<Option<Break>>,
     /// Whether the client needs another handshake.
     pub(super) is_outdated: Cell<bool>,
     /// The `State::serial` by which that was last checked.
@@ -47,9 +51,19 @@ pub(super) struct Session {
     cancels: Cell<Option<(Instant, u32)>>,
 }
 
+/// How an HTTP/1 client learns that its answer is incomplete.
+#[derive(Clone, Copy)]
+pub(super) enum Break {
+    /// Bytes or the last chunk are missing at the close.
+    Close,
+    /// HTTP/1.0 has no chunks, so a close would be the proper end of an answer without a length.
+    Reset,
+}
+
 /// Tells when a client has been silent or slow for too long.
 pub(super) struct Watch {
     pub(super) session: Rc<Session>,
+    backlog: Backlog,
     alarm: Alarm,
     moved: Instant,
 }
@@ -67,6 +81,7 @@ impl Session {
             is_flushed: Cell::new(true),
             is_last: Cell::new(false),
             download: RefCell::new(None),
+            broken: Cell::new(None),
             is_outdated: Cell::new(false),
             checked_serial: Cell::new(None),
             head_began: Cell::new(None),
@@ -104,9 +119,10 @@ impl Session {
 }
 
 impl Watch {
-    pub(super) fn new(session: &Rc<Session>) -> Self {
+    pub(super) fn new(session: &Rc<Session>, backlog: Backlog) -> Self {
         Self {
             session: Rc::clone(session),
+            backlog,
             alarm: Alarm::default(),
             moved: Instant::now(),
         }
@@ -127,12 +143,23 @@ impl Watch {
             let early = (self.moved.checked_add(silence)).filter(|early| *early < deadline);
             std::task::ready!(self.alarm.poll(cx, early.unwrap_or(deadline)));
             let session = &self.session;
-            if session.requests_open.get() == 0 || session.answers_waiting.get() > 0 {
+            if session.requests_open.get() > 0 && session.answers_waiting.get() == 0 {
+                // The requests wait for their endpoints, under their routes' time-outs.
+                session.has_moved.set(true);
+            } else if early.is_some() || !self.note_delivery() {
                 return Poll::Ready(early.is_none());
             }
-            // The requests wait for their endpoints, under their routes' time-outs.
-            session.has_moved.set(true);
         }
+    }
+
+    /// Returns whether the client has taken bytes since its last progress. A full socket takes no write until a third of
+    /// it is free, and a slow client needs minutes for that.
+    fn note_delivery(&mut self) -> bool {
+        let delivered = (self.backlog.since_delivery())
+            .and_then(|time| Instant::now().checked_sub(time))
+            .filter(|&delivered| delivered > self.moved + DELIVERY_ERROR_MAX);
+        self.moved = delivered.unwrap_or(self.moved);
+        delivered.is_some()
     }
 
     fn deadline(&self) -> Instant {

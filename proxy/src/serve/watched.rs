@@ -21,6 +21,8 @@ pub(super) type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 pub(crate) struct Watched {
     pub(crate) body: Body,
     entry: Option<Box<Entry>>,
+    /// Whether the body has yielded its end or an error.
+    has_ended: bool,
     _permit: Option<Permit>,
 }
 
@@ -35,6 +37,7 @@ impl Watched {
         Body::Watched(Box::new(Self {
             body,
             entry,
+            has_ended: false,
             _permit,
         }))
     }
@@ -44,6 +47,7 @@ impl Watched {
         if let Some(frame) = &polled {
             self.note(frame.as_ref().map(length));
         }
+        self.has_ended |= !matches!(&polled, Some(Ok(frame)) if frame.is_data());
         Poll::Ready(polled)
     }
 
@@ -54,6 +58,7 @@ impl Watched {
     ) -> Poll<Result<usize, BodyError>> {
         let filled = ready!(self.body.poll_splice(cx, pipe));
         self.note(filled.as_ref().map(|&count| count as u64));
+        self.has_ended |= filled.is_err();
         Poll::Ready(filled)
     }
 
@@ -62,6 +67,22 @@ impl Watched {
             (Some(entry), Ok(bytes)) => entry.bytes += bytes,
             (Some(entry), Err(error)) => entry.text("bodyError", error.to_string().as_bytes()),
             (None, _) => {}
+        }
+    }
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        // A body that lies ready is dropped unread after a HEAD. hyper does not ask for the end of one with a length.
+        let is_whole = self.has_ended
+            || matches!(self.body, Body::Full(_))
+            || self.body.is_end_stream()
+            || self.body.size_hint().exact() == Some(0);
+        if let Some(entry) = self.entry.as_mut().filter(|_| !is_whole) {
+            entry.text(
+                "bodyError",
+                b"the client left, or took nothing for too long",
+            );
         }
     }
 }

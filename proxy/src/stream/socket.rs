@@ -5,9 +5,11 @@ use std::{
     io::{self, ErrorKind, IoSlice, Read as _},
     mem::{self, MaybeUninit},
     net::{self, Shutdown},
+    os::fd::AsFd,
     pin::Pin,
-    rc::Rc,
+    rc::{Rc, Weak},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use nix::libc::{MSG_MORE, MSG_NOSIGNAL};
@@ -17,6 +19,8 @@ use tokio::{
     net::TcpStream,
 };
 
+use crate::sys;
+
 /// The parts of a write are copied together if they fit into this size.
 const JOINED_BYTES_MAX: usize = 4000;
 
@@ -24,6 +28,9 @@ pub(crate) struct Socket(Rc<RefCell<Line>>);
 
 /// The outbox's hold on a socket.
 pub(super) struct Deferred(Rc<RefCell<Line>>);
+
+/// A view of the bytes that wait in the kernel for a socket's peer.
+pub(crate) struct Backlog(Weak<RefCell<Line>>);
 
 struct Line {
     io: Io,
@@ -88,13 +95,22 @@ impl Socket {
         self.0.borrow_mut().io.register().map(drop)
     }
 
+    pub(crate) fn backlog(&self) -> Backlog {
+        Backlog(Rc::downgrade(&self.0))
+    }
+
     /// Sends the ACK that would otherwise wait for the answer. With Nagle's algorithm, a client needs it to send more.
     pub(crate) fn acknowledge(&self) {
-        let _next_read_fails_too = match &self.0.borrow().io {
-            Io::Unregistered { socket, .. } => SockRef::from(socket).set_tcp_quickack(true),
-            Io::Registered(socket) => SockRef::from(socket).set_tcp_quickack(true),
-            Io::Closed => Ok(()),
-        };
+        if let Some(socket) = self.0.borrow().io.socket() {
+            let _next_read_fails_too = socket.set_tcp_quickack(true);
+        }
+    }
+
+    /// Makes the connection end with a reset when the socket is dropped.
+    pub(crate) fn abort(&self) {
+        if let Some(socket) = self.0.borrow().io.socket() {
+            let _has_failed_already = socket.set_linger(Some(Duration::ZERO));
+        }
     }
 
     pub(super) fn expect_more(&mut self) {
@@ -132,6 +148,13 @@ impl Socket {
     }
 }
 
+impl Backlog {
+    /// How long ago the peer last took bytes. `None` if none are waiting.
+    pub(crate) fn since_delivery(&self) -> Option<Duration> {
+        sys::since_delivery(self.0.upgrade()?.borrow().io.socket()?.as_fd())
+    }
+}
+
 impl Deferred {
     /// `cx` is that of the socket's task.
     pub(super) fn send(self, cx: &mut Context<'_>) {
@@ -155,6 +178,14 @@ impl Line {
 }
 
 impl Io {
+    fn socket(&self) -> Option<SockRef<'_>> {
+        match self {
+            Self::Unregistered { socket, .. } => Some(socket.into()),
+            Self::Registered(socket) => Some(socket.into()),
+            Self::Closed => None,
+        }
+    }
+
     fn register(&mut self) -> io::Result<&mut TcpStream> {
         if let Self::Unregistered { .. } = self
             && let Self::Unregistered { socket, .. } = mem::replace(self, Self::Closed)

@@ -1,10 +1,15 @@
-//! Long answers, whose bytes bypass hyper.
+//! Long answers, whose bytes bypass hyper, and answers that break off.
+
+use std::{io::ErrorKind, time::Duration};
 
 use fairlead_proto::proxy::Settings;
+use nix::libc::{BPF_K, BPF_RET};
+use socket2::{SockFilter, SockRef};
 use tokio::{
     io::AsyncReadExt,
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
     sync::{mpsc, watch},
+    time::interval,
 };
 
 use crate::{access_log, harness::*};
@@ -56,7 +61,9 @@ async fn download_arrives_whole_and_both_connections_go_on() {
     assert!(next.starts_with("HTTP/1.1 200 OK"), "{next}");
     assert_eq!(pod.connections(), 1);
     until(async || !access_log::lines(&proxy).is_empty()).await;
-    assert_eq!(access_log::lines(&proxy)[0]["bytes"], BYTES);
+    let line = &access_log::lines(&proxy)[0];
+    assert_eq!(line["bytes"], BYTES);
+    assert_eq!(line.get("bodyError"), None);
 }
 
 #[tokio::test]
@@ -71,6 +78,69 @@ async fn download_that_breaks_off_ends_the_clients_connection() {
 }
 
 #[tokio::test]
+async fn start_of_an_answer_arrives_and_its_break_is_noticed() {
+    let pod = Pod::raw("a", async |mut stream| {
+        read_until(&mut stream, "\r\n\r\n").await;
+        // The malformed chunk comes in the same read as the head.
+        let start = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nstart\r\n?\r\n";
+        write(&mut stream, start).await;
+    })
+    .await;
+    let proxy = Proxy::before(&[&pod]).await;
+    let answer = proxy.exchange(GET).await;
+    assert!(answer.ends_with("\r\n\r\n5\r\nstart\r\n"), "{answer}");
+
+    let mut client = proxy.connect(HTTP).await;
+    write(&mut client, GET.replace("1.1", "1.0")).await;
+    let end = in_time(client.read_to_end(&mut Vec::new())).await;
+    assert_eq!(end.unwrap_err().kind(), ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
+async fn pod_that_vanishes_without_a_word_ends_its_answer() {
+    let pod = Pod::raw("a", async |mut stream| {
+        read_until(&mut stream, "\r\n\r\n").await;
+        let drop_all = SockFilter::new((BPF_RET | BPF_K) as u16, 0, 0, 0);
+        write(
+            &mut stream,
+            "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nstart",
+        )
+        .await;
+        SockRef::from(&stream).attach_filter(&[drop_all]).unwrap();
+        std::future::pending().await
+    })
+    .await;
+    let proxy = Proxy::before(&[&pod]).await;
+    assert!(proxy.exchange(GET).await.ends_with("start"));
+}
+
+#[tokio::test]
+async fn slow_client_is_not_idle_while_the_socket_stays_full() {
+    const STEPS: usize = 140;
+    const STEP_BYTES: usize = 2_000;
+    let pod = Pod::start("a").await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    let settings = Settings {
+        client_idle_ms: 3_000,
+        ..Settings::default()
+    };
+    proxy.put([item("settings", settings)]).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(16 << 10).unwrap();
+    let mut client = socket.connect(proxy.at(HTTP)).await.unwrap();
+    write(&mut client, GET.replacen('/', "/bytes/12000000", 1)).await;
+    read_until(&mut client, "\r\n\r\n").await;
+    // A fast start lets the proxy's socket grow.
+    read(&mut client, 2_000_000).await;
+    let mut pace = interval(Duration::from_millis(50));
+    for _ in 0..STEPS {
+        pace.tick().await;
+        read(&mut client, STEP_BYTES).await;
+    }
+    read(&mut client, 10_000_000 - STEPS * STEP_BYTES).await;
+}
+
+#[tokio::test]
 async fn client_that_leaves_during_a_pause_frees_the_endpoint() {
     let (report, mut reports) = mpsc::unbounded_channel();
     let pod = Pod::raw("a", move |mut stream| {
@@ -81,13 +151,17 @@ async fn client_that_leaves_during_a_pause_frees_the_endpoint() {
         }
     })
     .await;
-    let proxy = Proxy::before(&[&pod]).await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    access_log::start_logging(&mut proxy).await;
     let mut client = proxy.connect(HTTP).await;
     write(&mut client, GET).await;
     read_until(&mut client, "\r\n\r\n").await;
     read(&mut client, BYTES / 2).await;
     drop(client);
     assert_eq!(in_time(reports.recv()).await.unwrap(), "");
+    until(async || !access_log::lines(&proxy).is_empty()).await;
+    let why = "the client left, or took nothing for too long";
+    assert_eq!(access_log::lines(&proxy)[0]["bodyError"], why);
 }
 
 #[tokio::test]
