@@ -179,8 +179,8 @@ impl Asked {
         let bad_url = || QuestionError::Url(question.url.clone());
         let uri = Uri::try_from(&question.url).map_err(|_| bad_url())?;
         let (is_https, authority) = match (uri.scheme_str(), uri.authority()) {
-            (Some("http"), Some(authority)) => (false, authority),
-            (Some("https"), Some(authority)) => (true, authority),
+            (Some("http" | "ws"), Some(authority)) => (false, authority),
+            (Some("https" | "wss"), Some(authority)) => (true, authority),
             _ => return Err(bad_url()),
         };
         let method = match question.method.as_str() {

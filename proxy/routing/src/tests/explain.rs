@@ -173,6 +173,11 @@ fn account_says_where_a_request_ends() {
         explain(&items, &elsewhere).unwrap().outcome,
         "no listener takes https at port 443 of 192.0.2.2"
     );
+    let [socket, page] = ["wss", "https"].map(|scheme| format!("{scheme}://shop.example/cart"));
+    assert_eq!(
+        explain(&items, &question(&socket)),
+        explain(&items, &question(&page))
+    );
     let error = explain(&items, &question("shop/cart"));
     assert_eq!(error, Err(QuestionError::Url("shop/cart".into())));
 }
