@@ -22,7 +22,7 @@ use crate::{
 const POLLING: RetryPolicy = RetryPolicy::new()
     .backoff(1.5)
     .timeout(Duration::from_secs(120));
-const CHECK_SETTINGS: &str = "no account at the issuer; check spec.acme of the ProxySettings";
+const CHECK_SETTINGS: &str = "no account at the issuer; check directory, caBundle and email in spec.acme of the ProxySettings";
 
 pub(crate) struct Issuer<'a> {
     pub(crate) settings: &'a acme::Issuer,

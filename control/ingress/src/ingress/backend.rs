@@ -63,7 +63,7 @@ impl Backend {
             }
             Self::Missing => {
                 let upstream = Upstream {
-                    name: "a missing backend".to_owned(),
+                    name: "a missing Service or port".to_owned(),
                     ..Upstream::default()
                 };
                 part.add("upstream/missing".to_owned(), Value::Upstream(upstream))
