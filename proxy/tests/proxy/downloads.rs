@@ -35,6 +35,17 @@ async fn read(stream: &mut TcpStream, count: usize) -> Vec<u8> {
     bytes
 }
 
+/// The bytes that `stream` has sent without an ACK so far.
+fn unacknowledged(stream: &TcpStream) -> u64 {
+    let [own, peer] = [stream.local_addr(), stream.peer_addr()].map(|at| at.unwrap().port());
+    let ends = format!("0100007F:{own:04X} 0100007F:{peer:04X} 01 ");
+    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    // A socket may be skipped while others come and go.
+    (table.split_once(&ends)).map_or(u64::MAX, |(_, rest)| {
+        u64::from_str_radix(&rest[..8], 16).unwrap()
+    })
+}
+
 #[tokio::test]
 async fn download_arrives_whole_and_both_connections_go_on() {
     let (resume, is_resumed) = watch::channel(false);
@@ -98,20 +109,26 @@ async fn start_of_an_answer_arrives_and_its_break_is_noticed() {
 
 #[tokio::test]
 async fn pod_that_vanishes_without_a_word_ends_its_answer() {
-    let pod = Pod::raw("a", async |mut stream| {
-        read_until(&mut stream, "\r\n\r\n").await;
-        let drop_all = SockFilter::new((BPF_RET | BPF_K) as u16, 0, 0, 0);
-        write(
-            &mut stream,
-            "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nstart",
-        )
-        .await;
-        SockRef::from(&stream).attach_filter(&[drop_all]).unwrap();
-        std::future::pending().await
+    let (hand_over, mut streams) = mpsc::unbounded_channel();
+    let pod = Pod::raw("a", move |mut stream| {
+        let hand_over = hand_over.clone();
+        async move {
+            send_half(&mut stream).await;
+            hand_over.send(stream).unwrap();
+        }
     })
     .await;
     let proxy = Proxy::before(&[&pod]).await;
-    assert!(proxy.exchange(GET).await.ends_with("start"));
+    let mut client = proxy.connect(HTTP).await;
+    write(&mut client, GET).await;
+    read_until(&mut client, "\r\n\r\n").await;
+    read(&mut client, BYTES / 2).await;
+    let stream = in_time(streams.recv()).await.unwrap();
+    // The pod falls silent only once it has nothing left to repeat.
+    until(async || unacknowledged(&stream) == 0).await;
+    let drop_all = SockFilter::new((BPF_RET | BPF_K) as u16, 0, 0, 0);
+    SockRef::from(&stream).attach_filter(&[drop_all]).unwrap();
+    assert_eq!(read_to_end(&mut client).await, "");
 }
 
 #[tokio::test]
