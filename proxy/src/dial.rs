@@ -36,11 +36,12 @@ const REQUESTS_MAX: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A deleted pod or a dead node may send no FIN. Its silent connections then fail after 30 s.
+/// A deleted pod or a dead node may send no FIN. Its silent connections then fail after 45 s. Fewer probes would end
+/// idle WebSockets during a short partition.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
     .with_interval(Duration::from_secs(5))
-    .with_retries(3);
+    .with_retries(6);
 
 /// Opens connections, from any thread. The default has no legs: it dials the default VPC from the proxy's own
 /// namespace, and reaches no other.

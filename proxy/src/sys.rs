@@ -40,7 +40,7 @@ pub(crate) fn since_delivery(socket: BorrowedFd<'_>) -> Option<Duration> {
         ];
         (info, results)
     };
-    // A dead peer is still sent data, and one with a closed window still acknowledges.
+    // Take the older time: the kernel retransmits to a dead peer, and a peer with a closed window acknowledges probes.
     let ms = info.tcpi_last_data_sent.max(info.tcpi_last_ack_recv);
     (results == [0, 0] && unsent > 0).then(|| Duration::from_millis(ms.into()))
 }

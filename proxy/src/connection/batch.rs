@@ -14,7 +14,7 @@ use super::wire::Wire;
 
 /// A batch of this size is sent before it takes more. It fits into rustls' buffer.
 const FULL_BYTES: usize = 240 << 10;
-/// So is one with this many bytes that rustls has not taken.
+/// A batch is also sent once its `rest` has this size.
 const REST_BYTES_MAX: usize = 47 << 10;
 /// The most that one TLS record carries (RFC 8446 §5.1).
 const RECORD_BYTES: usize = 16 << 10;
@@ -27,7 +27,7 @@ thread_local! {
 /// Its `poll_flush` does nothing. The connection's task must call [`Batch::poll_send`] afterwards.
 pub(super) struct Batch {
     wire: RefCell<Wire>,
-    /// The batch's end. With TLS, all before it waits in rustls, as whole records.
+    /// The bytes that rustls has not got yet. The batch's earlier bytes wait there, as whole records.
     rest: RefCell<Vec<u8>>,
     length: Cell<usize>,
 }

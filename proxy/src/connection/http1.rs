@@ -10,7 +10,7 @@ use super::{
     download::Download,
     framing::Framing,
     request,
-    session::{Break, Session, Watch},
+    session::{Session, Watch},
     wire::Wire,
 };
 use crate::stream::Stream;
@@ -53,7 +53,7 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             {
                 return Poll::Ready(Pause::Download(download));
             }
-            if session.is_flushed.get() && session.broken.get().is_some() {
+            if session.is_flushed.get() && session.is_broken.get() {
                 return Poll::Ready(Pause::Failed);
             }
             let is_idle = session.requests_open.get() == 0
@@ -78,6 +78,7 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
         match pause {
             // Anything but empty lines would be the rest of a body, which must not be taken for a request.
             Pause::Idle if unparsed.trim_ascii().is_empty() => {}
+            Pause::Failed if session.is_unframed.get() => return,
             Pause::Idle | Pause::Failed => break false,
             Pause::Download(mut download) => {
                 if !send_held(&mut wire.stream, watch).await
@@ -100,8 +101,8 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
     if !send_held(&mut wire.stream, watch).await {
         return;
     }
-    if let Some(Break::Reset) = session.broken.get() {
-        return wire.stream.socket().abort();
+    if session.is_unframed.get() {
+        wire.stream.socket().reset_at_close(false);
     }
     if !is_clean || session.client.tls.is_some() || session.is_last.get() {
         let closing = close(&mut wire.stream, is_clean);

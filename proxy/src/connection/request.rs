@@ -16,10 +16,7 @@ use http::{
 };
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
-use super::{
-    download::Download,
-    session::{Break, Session},
-};
+use super::{download::Download, session::Session};
 use crate::{
     body::{Body, BodyError, Lingering},
     client::{Client, Tls},
@@ -33,8 +30,7 @@ pub(super) struct Reply {
     open: Open,
     /// Whether the connection has no TLS, and goes on with another request after this answer.
     may_splice: bool,
-    /// `None` for HTTP/2, which resets the stream.
-    if_broken: Option<Break>,
+    is_http1: bool,
 }
 
 /// Counts a request in its session.
@@ -101,17 +97,14 @@ pub(super) fn answer(
         }
         open.is_answered = true;
         let may_splice = may_splice && Download::suits(&response);
-        let if_broken = is_http1.then(|| {
-            match version < Version::HTTP_11 && response.body().size_hint().exact().is_none() {
-                true => Break::Reset,
-                false => Break::Close,
-            }
-        });
+        if version < Version::HTTP_11 && response.body().size_hint().exact().is_none() {
+            open.session.is_unframed.set(true);
+        }
         Ok(response.map(|body| Reply {
             body,
             open,
             may_splice,
-            if_broken,
+            is_http1,
         }))
     }
 }
@@ -252,7 +245,7 @@ impl Reply {
         true
     }
 
-    /// `http1` takes the stream from hyper once that has written all that it holds.
+    /// `http1` takes the stream from hyper once hyper has written all that it holds.
     fn await_flush(&mut self, cx: &Context<'_>) {
         self.open.session.is_flushed.set(false);
         // Nobody polls the body and its time-outs until the client has taken the head.
@@ -270,13 +263,17 @@ impl hyper::body::Body for Reply {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        if self.open.session.broken.get().is_some() || self.may_splice && self.hand_over(cx) {
+        if self.open.session.is_broken.get() {
+            return Poll::Pending;
+        }
+        if self.may_splice && self.hand_over(cx) {
             return Poll::Pending;
         }
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         // At an error, hyper would drop the head and the bytes that it has not yet written.
-        if matches!(frame, Poll::Ready(Some(Err(_)))) && self.if_broken.is_some() {
-            self.open.session.broken.set(self.if_broken);
+        if self.is_http1 && matches!(frame, Poll::Ready(Some(Err(_)))) {
+            self.body = Body::Empty;
+            self.open.session.is_broken.set(true);
             self.await_flush(cx);
             return Poll::Pending;
         }
@@ -288,9 +285,7 @@ impl hyper::body::Body for Reply {
 
     fn is_end_stream(&self) -> bool {
         let session = &self.open.session;
-        self.body.is_end_stream()
-            && session.download.borrow().is_none()
-            && session.broken.get().is_none()
+        self.body.is_end_stream() && session.download.borrow().is_none() && !session.is_broken.get()
     }
 
     fn size_hint(&self) -> SizeHint {

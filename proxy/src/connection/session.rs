@@ -19,7 +19,7 @@ const DRAIN_IDLE: Duration = Duration::from_secs(10);
 const CANCELS_MAX: u32 = 500;
 const CANCEL_WINDOW: Duration = Duration::from_secs(10);
 /// The kernel counts the time since a delivery in ticks.
-const DELIVERY_ERROR_MAX: Duration = Duration::from_millis(50);
+const DELIVERY_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// The state that a connection's task, its stream and its requests share.
 pub(super) struct Session {
@@ -40,8 +40,10 @@ pub(super) struct Session {
     pub(super) is_last: Cell<bool>,
     /// HTTP/1 only: the rest of the current answer, which waits until hyper has written its start.
     pub(super) download: RefCell<Option<Box<Download>>>,
-    /// HTTP/1 only: how the connection ends, once hyper has written the start of an answer that broke off.
-    pub(super) broken: Cell<Option<Break>>,
+    /// HTTP/1 only: whether the current answer has broken off. The connection ends once hyper has written its start.
+    pub(super) is_broken: Cell<bool>,
+    /// HTTP/1.0 only: whether an answer has no length. A close is its proper end, so any other end must be a reset.
+    pub(super) is_unframed: Cell<bool>,
     /// Whether the client needs another handshake.
     pub(super) is_outdated: Cell<bool>,
     /// The `State::serial` by which that was last checked.
@@ -49,15 +51,6 @@ pub(super) struct Session {
     head_began: Cell<Option<Instant>>,
     /// The start of the window, and the count in it.
     cancels: Cell<Option<(Instant, u32)>>,
-}
-
-/// How an HTTP/1 client learns that its answer is incomplete.
-#[derive(Clone, Copy)]
-pub(super) enum Break {
-    /// Bytes or the last chunk are missing at the close.
-    Close,
-    /// HTTP/1.0 has no chunks, so a close would be the proper end of an answer without a length.
-    Reset,
 }
 
 /// Tells when a client has been silent or slow for too long.
@@ -81,7 +74,8 @@ impl Session {
             is_flushed: Cell::new(true),
             is_last: Cell::new(false),
             download: RefCell::new(None),
-            broken: Cell::new(None),
+            is_broken: Cell::new(false),
+            is_unframed: Cell::new(false),
             is_outdated: Cell::new(false),
             checked_serial: Cell::new(None),
             head_began: Cell::new(None),
@@ -155,9 +149,13 @@ impl Watch {
     /// Returns whether the client has taken bytes since its last progress. A full socket takes no write until a third of
     /// it is free, and a slow client needs minutes for that.
     fn note_delivery(&mut self) -> bool {
+        // The time for a head is not prolonged.
+        if self.session.requests_open.get() == 0 && self.session.head_began.get().is_some() {
+            return false;
+        }
         let delivered = (self.backlog.since_delivery())
             .and_then(|time| Instant::now().checked_sub(time))
-            .filter(|&delivered| delivered > self.moved + DELIVERY_ERROR_MAX);
+            .filter(|&delivered| delivered > self.moved + DELIVERY_TOLERANCE);
         self.moved = delivered.unwrap_or(self.moved);
         delivered.is_some()
     }

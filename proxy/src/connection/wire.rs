@@ -69,6 +69,9 @@ impl Wire {
         if self.session.is_last.get() && self.session.requests_open.get() == 0 {
             self.stream.expect_shutdown();
         }
+        if self.session.is_unframed.get() {
+            self.stream.socket().reset_at_close(true);
+        }
         Pin::new(&mut self.stream)
     }
 

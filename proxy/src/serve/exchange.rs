@@ -6,7 +6,9 @@ use fairlead_routing::{
     self as routing, Filters, Found, Guards, Location, Peer, Permit, Refusal, Route, Stop, Table,
     Target,
 };
-use http::{HeaderValue, Response, StatusCode, Uri, header, request::Parts, uri::PathAndQuery};
+use http::{
+    HeaderValue, Method, Response, StatusCode, Uri, header, request::Parts, uri::PathAndQuery,
+};
 use hyper::body::Body as _;
 
 use super::{
@@ -34,6 +36,7 @@ pub(super) struct Exchange<'a> {
     preferred: Option<u64>,
     is_https: bool,
     is_grpc: bool,
+    is_head: bool,
     accepts_gzip: bool,
     is_preflight: bool,
     /// The request's `Origin`, if its route has filters.
@@ -60,6 +63,7 @@ impl<'a> Exchange<'a> {
             preferred: None,
             is_https: false,
             is_grpc: own_answer::is_grpc(&request.headers),
+            is_head: request.method == Method::HEAD,
             accepts_gzip: settings.compresses && compression::is_accepted(request),
             is_preflight: false,
             origin: None,
@@ -196,7 +200,8 @@ impl<'a> Exchange<'a> {
         if permit.is_none() && entry.is_none() {
             return answer;
         }
-        answer.map(|body| Watched::wrap(body, entry, permit))
+        let is_due = !self.is_head && !matches!(status.as_u16(), 204 | 304);
+        answer.map(|body| Watched::wrap(body, is_due, entry, permit))
     }
 
     fn peer(&self, listener: &routing::Listener) -> &'a Peer {

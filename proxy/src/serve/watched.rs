@@ -21,7 +21,7 @@ pub(super) type Polled = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 pub(crate) struct Watched {
     pub(crate) body: Body,
     entry: Option<Box<Entry>>,
-    /// Whether the body has yielded its end or an error.
+    /// Whether the body has yielded its end or an error, or need not be sent.
     has_ended: bool,
     _permit: Option<Permit>,
 }
@@ -33,11 +33,17 @@ pub(super) struct Limited {
 }
 
 impl Watched {
-    pub(super) fn wrap(body: Body, entry: Option<Box<Entry>>, _permit: Option<Permit>) -> Body {
+    /// Without `is_due`, the client gets no body.
+    pub(super) fn wrap(
+        body: Body,
+        is_due: bool,
+        entry: Option<Box<Entry>>,
+        _permit: Option<Permit>,
+    ) -> Body {
         Body::Watched(Box::new(Self {
             body,
             entry,
-            has_ended: false,
+            has_ended: !is_due,
             _permit,
         }))
     }
@@ -73,15 +79,13 @@ impl Watched {
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        // A body that lies ready is dropped unread after a HEAD. hyper does not ask for the end of one with a length.
-        let is_whole = self.has_ended
-            || matches!(self.body, Body::Full(_))
-            || self.body.is_end_stream()
-            || self.body.size_hint().exact() == Some(0);
+        // hyper does not ask for a body's end once it has written its `Content-Length`.
+        let is_whole =
+            self.has_ended || self.body.is_end_stream() || self.body.size_hint().exact() == Some(0);
         if let Some(entry) = self.entry.as_mut().filter(|_| !is_whole) {
             entry.text(
                 "bodyError",
-                b"the client left, or took nothing for too long",
+                b"the client's connection or stream ended first",
             );
         }
     }

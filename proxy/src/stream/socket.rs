@@ -106,10 +106,10 @@ impl Socket {
         }
     }
 
-    /// Makes the connection end with a reset when the socket is dropped.
-    pub(crate) fn abort(&self) {
+    /// Sets whether the connection ends with a reset when the socket is dropped, or when the process dies.
+    pub(crate) fn reset_at_close(&self, resets: bool) {
         if let Some(socket) = self.0.borrow().io.socket() {
-            let _has_failed_already = socket.set_linger(Some(Duration::ZERO));
+            let _has_failed_already = socket.set_linger(resets.then_some(Duration::ZERO));
         }
     }
 

@@ -82,11 +82,13 @@ async fn client_that_leaves_is_logged_and_counted() {
 async fn last_lines_are_written_before_the_process_ends() {
     let mut proxy = Proxy::with([]).await;
     start_logging(&mut proxy).await;
-    proxy.get("/").await;
+    let head = request("HEAD", "/", &[], full(""));
+    proxy.http1().await.send(head).await;
     proxy.stop().await;
     in_time(proxy.process.wait()).await.unwrap();
     assert_eq!(
         lines(&proxy)[0]["error"],
         "no route matches this host and path"
     );
+    assert_eq!(lines(&proxy)[0].get("bodyError"), None);
 }

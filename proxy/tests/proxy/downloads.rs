@@ -108,7 +108,30 @@ async fn start_of_an_answer_arrives_and_its_break_is_noticed() {
 }
 
 #[tokio::test]
-async fn pod_that_vanishes_without_a_word_ends_its_answer() {
+async fn answer_without_a_length_ends_with_a_fin_only_if_whole() {
+    let pod = Pod::raw("a", async |mut stream| {
+        let is_whole = read_until(&mut stream, "\r\n\r\n").await.contains("/whole");
+        write(&mut stream, "HTTP/1.1 200 OK\r\n\r\nstart").await;
+        if !is_whole {
+            std::future::pending().await
+        }
+    })
+    .await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    for (path, end) in [("/whole", Ok(0)), ("/", Err(ErrorKind::ConnectionReset))] {
+        let mut client = proxy.connect(HTTP).await;
+        write(&mut client, format!("GET {path} HTTP/1.0\r\n\r\n")).await;
+        read_until(&mut client, "start").await;
+        if end.is_err() {
+            proxy.process.kill().await.unwrap();
+        }
+        let rest = in_time(client.read_to_end(&mut Vec::new())).await;
+        assert_eq!(rest.map_err(|error| error.kind()), end);
+    }
+}
+
+#[tokio::test]
+async fn pod_that_vanishes_without_a_fin_ends_its_answer() {
     let (hand_over, mut streams) = mpsc::unbounded_channel();
     let pod = Pod::raw("a", move |mut stream| {
         let hand_over = hand_over.clone();
@@ -133,12 +156,12 @@ async fn pod_that_vanishes_without_a_word_ends_its_answer() {
 
 #[tokio::test]
 async fn slow_client_is_not_idle_while_the_socket_stays_full() {
-    const STEPS: usize = 140;
+    const STEPS: usize = 280;
     const STEP_BYTES: usize = 2_000;
     let pod = Pod::start("a").await;
     let mut proxy = Proxy::before(&[&pod]).await;
     let settings = Settings {
-        client_idle_ms: 3_000,
+        client_idle_ms: 6_000,
         ..Settings::default()
     };
     proxy.put([item("settings", settings)]).await;
@@ -177,7 +200,7 @@ async fn client_that_leaves_during_a_pause_frees_the_endpoint() {
     drop(client);
     assert_eq!(in_time(reports.recv()).await.unwrap(), "");
     until(async || !access_log::lines(&proxy).is_empty()).await;
-    let why = "the client left, or took nothing for too long";
+    let why = "the client's connection or stream ended first";
     assert_eq!(access_log::lines(&proxy)[0]["bodyError"], why);
 }
 
