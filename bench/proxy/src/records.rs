@@ -1,4 +1,5 @@
-//! TLS 1.3 as far as the keys of a connection. rustls makes the handshake, and its users handle the later records.
+//! TLS 1.3 as far as the keys of a connection. rustls makes the handshake, and the client and the relay handle
+//! the later records.
 
 use anyhow::{Context, Result, bail, ensure};
 use rustls::{
@@ -26,7 +27,7 @@ pub(crate) struct Keys {
     pub(crate) receiving: Key,
 }
 
-/// One direction's, for AES-128-GCM.
+/// The AES-128-GCM key of one direction.
 pub(crate) struct Key {
     pub(crate) key: AeadKey,
     pub(crate) iv: Iv,

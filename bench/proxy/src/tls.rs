@@ -58,7 +58,7 @@ impl Certificate {
         Ok(Arc::new(config))
     }
 
-    /// The relay's.
+    /// The relay's settings.
     pub(crate) fn server(&self) -> Result<Arc<ServerConfig>> {
         let key = PrivateKeyDer::from_pem_slice(self.key_pem.as_bytes())?;
         let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))

@@ -176,7 +176,7 @@ impl Step {
         let mut message = format!("Secret {secret}: {}", delay.why);
         if let Some(certificate) = present {
             let end = shown(certificate.not_after);
-            message = format!("{message}; the end of its certificate is {end}");
+            message = format!("{message}; its certificate's expiry date is {end}");
         }
         self.remarks
             .extend(demand.sources.iter().map(|source| Remark {

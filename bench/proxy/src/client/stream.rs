@@ -1,6 +1,6 @@
 //! A connection's bytes, with or without TLS 1.3.
 //!
-//! rustls' own reader copies each byte three times, which would make a download as dear for the client as for a proxy.
+//! rustls' own reader copies each byte three times, which would make a download as costly for the client as for a proxy.
 
 use std::{
     io::Write as _,
