@@ -9,6 +9,8 @@
 //! thousand nodes register and repeat their reports, the leader reads their heartbeats late. Its first timeouts
 //! therefore grow with the number of nodes.
 
+mod congestion;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Mutex, MutexGuard, PoisonError},
@@ -16,6 +18,8 @@ use std::{
 };
 
 use tokio::time::Instant;
+
+use self::congestion::Congestion;
 
 /// The shortest time between two checks for silent nodes. It delays a takeover by as much.
 pub(crate) const LOOK_PERIOD: Duration = Duration::from_millis(50);
@@ -27,7 +31,7 @@ const LOOK_PERIOD_PER_NODE: Duration = Duration::from_micros(150);
 pub(crate) struct Limits {
     /// A node that is not heard for longer is silent.
     pub(crate) silence_max: Duration,
-    /// How long a new leader waits for nodes that it has not heard of.
+    /// How long a new leader waits for nodes that it has not heard of, and a congested one for any node.
     pub(crate) grace: Duration,
     /// How long it waits for a further node once more than half of the nodes are back.
     pub(crate) return_max: Duration,
@@ -79,6 +83,7 @@ struct Heard {
     /// The nodes there are.
     known: BTreeSet<String>,
     nodes: HashMap<String, Run>,
+    congestion: Congestion,
 }
 
 impl Heard {
@@ -99,9 +104,13 @@ impl Heard {
 
     /// How long a node that this leader has heard may be quiet now.
     fn silence_max(&self, limits: &Limits) -> Duration {
-        match self.slack(limits) {
+        let usual = match self.slack(limits) {
             Some(_) if Instant::now() < self.judges_from => Duration::MAX,
             slack => limits.silence_max + slack.unwrap_or_default(),
+        };
+        match self.congestion.lasts() {
+            true => usual.max(limits.grace),
+            false => usual,
         }
     }
 
@@ -136,6 +145,8 @@ struct Run {
     last: Instant,
     /// Whether its agent ended the session, and has not been heard since.
     has_left: bool,
+    /// When it was last heard late, also in an earlier run.
+    was_late: Option<Instant>,
 }
 
 impl Liveness {
@@ -146,6 +157,7 @@ impl Liveness {
             most_since: None,
             known: BTreeSet::new(),
             nodes: HashMap::new(),
+            congestion: Congestion::new(limits.grace),
         };
         Self {
             limits,
@@ -162,6 +174,7 @@ impl Liveness {
         heard.most_since = None;
         heard.known.clear();
         heard.nodes.clear();
+        heard.congestion = Congestion::new(self.limits.grace);
     }
 
     /// Sets the nodes to expect, without those that were declared dead. Their number defines "most nodes".
@@ -180,15 +193,22 @@ impl Liveness {
             began: now,
             last: now,
             has_left: false,
+            was_late: None,
         };
-        let mut heard = self.heard();
-        match heard.nodes.get_mut(node) {
-            Some(run) if run.last.elapsed() <= self.limits.silence_max => {
-                (run.last, run.has_left) = (now, false);
-            }
-            Some(run) => *run = fresh,
-            None => heard.welcome(node, fresh, &self.limits),
+        let (heard, limits) = (&mut *self.heard(), &self.limits);
+        let Some(run) = heard.nodes.get_mut(node) else {
+            return heard.welcome(node, fresh, limits);
+        };
+        let quiet = now.saturating_duration_since(run.last);
+        // This is twice the time between two heartbeats of a large cluster. After a longer pause, the node was away.
+        if !run.has_left && (limits.silence_max * 2 / 3..limits.grace).contains(&quiet) {
+            let was_late = run.was_late.replace(now);
+            heard.congestion.note_late(was_late, heard.known.len());
         }
+        if quiet > limits.silence_max {
+            run.began = now;
+        }
+        (run.last, run.has_left) = (now, false);
     }
 
     /// Records that a node's agent, or its kernel, closed the session. A dead machine closes nothing.
@@ -459,6 +479,45 @@ mod tests {
                 advance(limits.silence_max + ms(1)).await;
                 assert_eq!(is_dead(), (true, true), "{count} {election} {is_back}");
             }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn leader_that_hears_many_nodes_late_waits_longer_for_all() {
+        let ms = Duration::from_millis;
+        // The nodes, those that are late twice, by how much, whether their agents restart, and the wait for a dead one.
+        for (count, late, pause, restarts, waits) in [
+            (100, 25, ms(1_200), false, LIMITS.grace),
+            (100, 24, ms(1_200), false, LIMITS.silence_max),
+            (100, 99, ms(900), false, LIMITS.silence_max),
+            (100, 99, ms(1_200), true, LIMITS.silence_max),
+            (100, 99, ms(11_000), false, LIMITS.silence_max),
+            (9, 8, ms(3_000), false, LIMITS.grace),
+            (8, 7, ms(3_000), false, LIMITS.silence_max),
+        ] {
+            let liveness = Liveness::new(LIMITS);
+            let nodes = Vec::from_iter((1..=count).rev().map(|n| format!("n{n}")));
+            liveness.expect(nodes.iter().cloned().collect());
+            advance(LIMITS.grace * 3).await;
+            nodes.iter().for_each(|node| liveness.heard_of(node));
+            for _ in 0..2 {
+                if restarts {
+                    nodes.iter().for_each(|node| liveness.left(node));
+                }
+                advance(pause).await;
+                nodes[..late]
+                    .iter()
+                    .for_each(|node| liveness.heard_of(node));
+            }
+            // n1 dies now, and was not late before.
+            liveness.left("n1");
+            liveness.heard_of("n1");
+            let case = format!("{late} of {count}, {pause:?}, {restarts}");
+            advance(waits - ms(1)).await;
+            assert_eq!(standing(&liveness), Standing::Live, "{case}");
+            assert_ne!(liveness.contact("n1"), Contact::Lost, "{case}");
+            advance(ms(2)).await;
+            assert_eq!(liveness.contact("n1"), Contact::Lost, "{case}");
         }
     }
 
