@@ -60,8 +60,12 @@ pub(crate) async fn measure(
         sides.push(Side::open(proxy).await?);
     }
     let gap = Duration::from_secs(1) / requests_per_s;
+    let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..u32::from(pace.rounds) * ROUNDS_FACTOR * TURNS {
-        for side in &mut sides {
+        // A server may leave work or cold caches to the next one. A random order spreads that over all.
+        let mut order: Vec<_> = sides.iter_mut().collect();
+        random.shuffle(&mut order);
+        for side in order {
             let turn = side.turn(gap, pace.time / TURNS).await;
             turn.with_context(|| side.proxy.map_or("no proxy".into(), Proxy::describe))?;
         }
