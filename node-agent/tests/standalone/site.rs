@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -130,8 +131,7 @@ impl Site {
 
     /// Changes the switch's port of such a host, in the words of `ip link set`.
     pub(crate) fn set_port(&self, number: u8, change: &str) {
-        let command = format!("link set port0-{number} {change}");
-        self.switch.ip(&command).unwrap();
+        quick_ip(&self.switch, &format!("link set port0-{number} {change}"));
     }
 
     fn file(&self) -> PathBuf {
@@ -325,4 +325,14 @@ fn device(host: &NetNs) -> String {
     let links = host.ip("-oneline link show").unwrap();
     let count = links.lines().filter(|line| line.contains(": eth")).count();
     format!("eth{count}")
+}
+
+/// `NetNs::ip` for timed steps. That one forks, which takes 150 ms once the servers have a thread for each of thousands of
+/// connections.
+pub(crate) fn quick_ip(host: &NetNs, arguments: &str) -> String {
+    let mut ip = Command::new("ip");
+    ip.args(arguments.split(' '));
+    let done = host.run(|| ip.output()).unwrap().unwrap();
+    assert!(done.status.success(), "ip {arguments}: {done:?}");
+    String::from_utf8(done.stdout).unwrap()
 }
