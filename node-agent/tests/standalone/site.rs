@@ -327,8 +327,8 @@ fn device(host: &NetNs) -> String {
     format!("eth{count}")
 }
 
-/// `NetNs::ip` for timed steps. That one forks, which takes 150 ms once the servers have a thread for each of thousands of
-/// connections.
+/// Runs `ip` without a fork, for timed steps. With thousands of threads in this process, the fork in `NetNs::ip` takes
+/// 150 ms.
 pub(crate) fn quick_ip(host: &NetNs, arguments: &str) -> String {
     let mut ip = Command::new("ip");
     ip.args(arguments.split(' '));
