@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use testbed::{Deadline, Launch};
 
-/// How long a machine may take to print what is waited for. Without hardware's help it takes a minute on a
-/// busy machine.
-const ALLOWED: Duration = Duration::from_secs(300);
+/// How long a machine may take to print what is waited for. Its verifier alone can take 150 s on a slow CPU, and
+/// several times that beside the packet tests.
+const ALLOWED: Duration = Duration::from_mins(20);
 
 /// What a machine is made of.
 pub(super) struct Hardware<'a> {
