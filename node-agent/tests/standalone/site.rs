@@ -6,7 +6,6 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -131,7 +130,8 @@ impl Site {
 
     /// Changes the switch's port of such a host, in the words of `ip link set`.
     pub(crate) fn set_port(&self, number: u8, change: &str) {
-        quick_ip(&self.switch, &format!("link set port0-{number} {change}"));
+        let command = format!("link set port0-{number} {change}");
+        self.switch.ip(&command).unwrap();
     }
 
     fn file(&self) -> PathBuf {
@@ -325,14 +325,4 @@ fn device(host: &NetNs) -> String {
     let links = host.ip("-oneline link show").unwrap();
     let count = links.lines().filter(|line| line.contains(": eth")).count();
     format!("eth{count}")
-}
-
-/// Runs `ip` without a fork, for timed steps. With thousands of threads in this process, the fork in `NetNs::ip` takes
-/// 150 ms.
-pub(crate) fn quick_ip(host: &NetNs, arguments: &str) -> String {
-    let mut ip = Command::new("ip");
-    ip.args(arguments.split(' '));
-    let done = host.run(|| ip.output()).unwrap().unwrap();
-    assert!(done.status.success(), "ip {arguments}: {done:?}");
-    String::from_utf8(done.stdout).unwrap()
 }

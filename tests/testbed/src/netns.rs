@@ -193,9 +193,8 @@ impl NetNsHandle {
     /// # Errors
     /// The command failed; the error holds what it printed.
     pub fn ip(&self, arguments: &str) -> Result<String> {
-        let mut command = self.command("ip")?;
-        command.args(arguments.split_whitespace());
-        output(&mut command)
+        // `Self::command` would fork, which takes 150 ms in a process with thousands of threads.
+        self.run(|| output(Command::new("ip").args(arguments.split_whitespace())))?
     }
 
     /// Runs many `ip` commands in the namespace by one process.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use nix::sys::signal::Signal;
 use testbed::{Deadline, Launch, NetNs, ProcessId, Workspace};
 
-use crate::site::{Family, Site, TIMEOUT, quick_ip, view_at};
+use crate::site::{Family, Site, TIMEOUT, view_at};
 
 /// A host on the site's segment, with the program that speaks VRRP there.
 pub(super) struct Partner {
@@ -115,9 +115,9 @@ impl Partner {
 
     /// Waits until `host` sends the packets for `address` here. It must have an entry for it.
     pub(super) fn wait_until_chosen(&self, host: &NetNs, address: IpAddr) {
-        let link = quick_ip(&self.host, "-brief link show eth0");
+        let link = self.host.ip("-brief link show eth0").unwrap();
         let mac = link.split_whitespace().nth(2).unwrap();
-        let entry = || quick_ip(host, &format!("neighbour show {address}"));
+        let entry = || host.ip(&format!("neighbour show {address}")).unwrap();
         self.wait_until(&format!("{address} is here"), || entry().contains(mac));
     }
 
