@@ -138,6 +138,12 @@ impl Failover {
                 }
             }
         }
+        // The new master lacks the flows since the last round.
+        if let Some(sync) = &self.sync
+            && changes.announcements.values().any(Option::is_none)
+        {
+            sync.hurry();
+        }
         if !changes.announcements.is_empty() {
             let generation = self.dataplane.generation();
             if let Err(error) = self.dataplane.apply(Arc::new(changes), generation).await {

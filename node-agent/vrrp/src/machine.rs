@@ -39,7 +39,7 @@ pub(crate) enum Action {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Flows {
     NotSynced,
-    /// When this machine last had all flows of a peer.
+    /// This machine has all flows that a peer had at this time.
     CompleteAt(Option<Instant>),
 }
 

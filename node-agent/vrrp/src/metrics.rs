@@ -90,8 +90,10 @@ impl Metrics {
         }
         let help = "Whether this machine had all flows of the peer within the last 5 s.";
         let mut family = page.family("fairlead_flow_sync_current", Gauge, help);
-        for (peer, at) in self.completions.borrow().iter() {
-            let is_current = at.is_some_and(|at| at.elapsed() < CURRENT_FOR);
+        for (peer, round) in self.completions.borrow().iter() {
+            let is_current = round
+                .as_ref()
+                .is_some_and(|round| round.end.elapsed() < CURRENT_FOR);
             family.sample(&[("peer", peer.to_string().as_str())], is_current);
         }
     }

@@ -241,8 +241,9 @@ async fn receive(socket: Option<&Socket>) -> io::Result<Packet> {
 }
 
 fn flows(completions: &Completions) -> Flows {
-    match completions.values().max() {
-        Some(newest) => Flows::CompleteAt(*newest),
-        None => Flows::NotSynced,
+    if completions.is_empty() {
+        return Flows::NotSynced;
     }
+    let starts = completions.values().flatten().map(|round| round.start);
+    Flows::CompleteAt(starts.max())
 }

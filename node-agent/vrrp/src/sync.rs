@@ -2,7 +2,9 @@
 //!
 //! Each balancer dials each peer and sends its whole table, and then the changes. It finds them by
 //! reading the maps in rounds, so the packet path does no extra work. A frame without records ends
-//! a round. Nothing is sent about removals: each balancer's sweep expires its own entries.
+//! a round, and the peer asks for the next by another. So rounds cannot queue up while a link is
+//! down, and later pass for new ones. Nothing is sent about removals: each balancer's sweep expires
+//! its own entries.
 
 pub(crate) mod channel;
 mod ledger;
@@ -12,6 +14,7 @@ pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,15 +26,17 @@ use crate::settings::SyncSettings;
 
 /// The longest wait for the peers to get the newest flows.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
+/// A connection ends after this time without a frame.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// For each peer, when this machine last had all its flows.
-pub(crate) type Completions = BTreeMap<IpAddr, Option<Instant>>;
+/// For each peer, the time of its last whole round. This machine has all flows from before its start.
+pub(crate) type Completions = BTreeMap<IpAddr, Option<Range<Instant>>>;
 
 /// The tasks of the sync. They end with this value.
 pub(crate) struct FlowSync {
     settings: SyncSettings,
     tasks: JoinSet<()>,
-    /// For each connected peer, the start of the last round that was sent whole.
+    /// For each connected peer, the start of the last round that it has whole.
     rounds: Vec<watch::Receiver<Option<Instant>>>,
     /// A change ends the senders' pauses.
     hurry: watch::Sender<()>,
@@ -86,10 +91,15 @@ impl FlowSync {
         &self.settings
     }
 
-    /// Waits until the flows of this moment are on their way to all connected peers.
+    /// Starts the next rounds without their pauses.
+    pub(crate) fn hurry(&self) {
+        self.hurry.send_replace(());
+    }
+
+    /// Waits until all connected peers have the flows of this moment.
     pub(crate) async fn flush(&mut self) {
         let now = Instant::now();
-        self.hurry.send_replace(());
+        self.hurry();
         for round in &mut self.rounds {
             let sent = round.wait_for(|began| began.is_none_or(|began| began >= now));
             let _late = tokio::time::timeout_at((now + FLUSH_MAX).into(), sent).await;

@@ -12,11 +12,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::channel::{Channel, End, invalid};
-use super::{Completions, Peer, wire};
+use super::{Completions, Peer, SILENCE_MAX, wire};
 
 const LISTEN_PAUSE: Duration = Duration::from_secs(1);
-/// A connection ends after this time without a frame.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Hands each peer's connections to its inbox, and closes all others.
 pub(super) async fn keep_listening(port: u16, inboxes: BTreeMap<IpAddr, mpsc::Sender<TcpStream>>) {
@@ -86,6 +84,7 @@ async fn receive(
     timeout(SILENCE_MAX, channel.receive()).await??;
     tracing::info!(peer = %peer.address, "receiving the peer's flows");
     let (mut unknown, mut was_full) = (BTreeSet::new(), false);
+    let mut asked_at = channel.ask_for_round().await?;
     loop {
         let frame = timeout(SILENCE_MAX, channel.receive()).await??;
         let records = wire::decode(&frame).ok_or_else(|| invalid("a record is malformed"))?;
@@ -100,8 +99,9 @@ async fn receive(
                 ));
             }
             completions.send_modify(|completions| {
-                completions.insert(peer.address, Some(Instant::now()));
+                completions.insert(peer.address, Some(asked_at..Instant::now()));
             });
+            asked_at = channel.ask_for_round().await?;
             continue;
         }
         let dataplane = Arc::clone(&peer.dataplane);

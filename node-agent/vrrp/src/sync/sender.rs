@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::channel::{Channel, End};
 use super::ledger::Ledger;
-use super::{Peer, wire};
+use super::{Peer, SILENCE_MAX, wire};
 
 /// The least pause between two rounds. A takeover finds the flows that are older.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
@@ -23,11 +23,11 @@ const PAUSE_PER_READING: u32 = 9;
 const DIAL_PAUSE: Duration = Duration::from_millis(500);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection ends if the peer acknowledges nothing for this long.
-const SILENCE_MS_MAX: u32 = 5_000;
+const UNACKNOWLEDGED_MS_MAX: u32 = 5_000;
 /// A frame is closed once it has this size.
 const FRAME_BYTES: usize = 1 << 16;
 
-/// Dials the peer again and again. `sent` gets the start of each round that was sent whole.
+/// Dials the peer again and again. `sent` gets the start of each round that the peer has whole.
 /// A change of `hurry` starts the next round without a pause.
 pub(super) async fn keep_sending(
     peer: Peer,
@@ -53,7 +53,7 @@ async fn send(
     let mut channel = timeout(DIAL_TIMEOUT, dial(peer)).await??;
     let mut ledger = Ledger::default();
     // The peer checks the secret before the table is read for it.
-    channel.send(Vec::new()).await?;
+    timeout(SILENCE_MAX, channel.end_round()).await??;
     let mut pause = ROUND_PAUSE;
     loop {
         let _paused_in_full = timeout(pause, hurry.changed()).await;
@@ -65,7 +65,7 @@ async fn send(
         for frame in frames? {
             channel.send(frame).await?;
         }
-        channel.send(Vec::new()).await?;
+        timeout(SILENCE_MAX, channel.end_round()).await??;
         sent.send_replace(Some(began));
     }
 }
@@ -73,7 +73,7 @@ async fn send(
 async fn dial(peer: &Peer) -> io::Result<Channel<TcpStream>> {
     let stream = TcpStream::connect(SocketAddr::new(peer.address, peer.settings.port)).await?;
     stream.set_nodelay(true)?;
-    setsockopt(&stream, sockopt::TcpUserTimeout, &SILENCE_MS_MAX)?;
+    setsockopt(&stream, sockopt::TcpUserTimeout, &UNACKNOWLEDGED_MS_MAX)?;
     Channel::open(stream, &peer.secret(), End::Sender).await
 }
 
