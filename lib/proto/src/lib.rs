@@ -8,6 +8,8 @@
 
 #![forbid(unsafe_code)]
 
+mod codec;
+
 use std::{net::IpAddr, ops::RangeInclusive};
 
 use prost::{DecodeError, Message as _, bytes::Bytes};

@@ -19,11 +19,13 @@ fn generated_code_is_current() {
             .compile_protos(&files, &[root.join("proto")])
             .expect("protoc accepts the files (Debian: protobuf-compiler)");
     };
-    let servers = tonic_prost_build::configure().extern_path(".fairlead.proxy.v1", "crate::proxy");
-    generate(servers, &["node", "raft", "device_plugin"]);
+    let node = tonic_prost_build::configure()
+        .extern_path(".fairlead.proxy.v1", "crate::proxy")
+        .codec_path("crate::codec::Codec");
+    generate(node, &["node"]);
     generate(
         tonic_prost_build::configure(),
-        &["proxy", "log_output", "bgp"],
+        &["raft", "device_plugin", "proxy", "log_output", "bgp"],
     );
     let follower =
         tonic_prost_build::configure().extern_path(".fairlead.log_output.v1", "crate::log_output");
