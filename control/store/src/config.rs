@@ -88,7 +88,7 @@ impl Default for Limits {
             ring_bytes: 32 << 20,
             all_rings_bytes: 128 << 20,
             history_events: 65_536,
-            history_bytes: 128 << 20,
+            history_bytes: 64 << 20,
             history_age: Duration::from_secs(300),
             quota_bytes: 2 << 30,
         }
