@@ -78,6 +78,7 @@ struct Shared {
     is_stopping: AtomicBool,
     /// Chooses the voters that confirm a read. It changes when they fail to.
     witness_turn: AtomicUsize,
+    last_claim: std::sync::Mutex<Option<Arc<reading::Claim>>>,
     vitals: OnceLock<VitalsSource>,
     data_dir: PathBuf,
 }
@@ -137,6 +138,7 @@ impl Consensus {
             cut_off: watch::Sender::new(false),
             is_stopping: AtomicBool::new(false),
             witness_turn: AtomicUsize::new(0),
+            last_claim: std::sync::Mutex::default(),
             vitals: OnceLock::new(),
             data_dir,
         };

@@ -5,7 +5,10 @@
 //! began, with no vote for a later leader. The leader is one of them, and a follower that asks is another. With three
 //! voters, a read thus costs one round trip on any member, where openraft's heartbeats cost up to three.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{Arc, PoisonError, atomic::Ordering},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use openraft::{
@@ -29,7 +32,7 @@ pub(crate) type Witness = (MemberId, Allegiance);
 
 /// What a member that takes itself for the leader would answer.
 #[derive(Debug)]
-struct Claim {
+pub(super) struct Claim {
     term: u64,
     leader: MemberId,
     index: LogIndex,
@@ -78,11 +81,7 @@ impl Consensus {
         &self,
         witness: Option<Witness>,
     ) -> Result<Result<LogIndex, NotLeader>, String> {
-        let own = self.shared.member;
-        let claim = self
-            .raft()
-            .with_raft_state(move |state| Claim::of(state, own));
-        let Some(claim) = claim.await.map_err(|e| e.to_string())? else {
+        let Some(claim) = self.claim().await? else {
             return self.read_index_by_heartbeats().await;
         };
         let turn = self.shared.witness_turn.load(Ordering::Relaxed);
@@ -110,6 +109,32 @@ impl Consensus {
         }
         pass_turn();
         self.read_index_by_heartbeats().await
+    }
+
+    /// The last claim holds while the log ends at its index and has no newer vote. Nothing more can then be committed,
+    /// and the voters are the same. Otherwise openraft's task must be asked.
+    async fn claim(&self) -> Result<Option<Arc<Claim>>, String> {
+        let last = || {
+            self.shared
+                .last_claim
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let holds = |claim: &Arc<Claim>| {
+            self.shared.log.last_index() == Some(claim.index)
+                && claim.is_backed_by(self.allegiance())
+        };
+        let known = last().clone();
+        if known.as_ref().is_some_and(holds) {
+            return Ok(known);
+        }
+        let own = self.shared.member;
+        let claim = self
+            .raft()
+            .with_raft_state(move |state| Claim::of(state, own));
+        let claim = claim.await.map_err(|e| e.to_string())?.map(Arc::new);
+        last().clone_from(&claim);
+        Ok(claim)
     }
 
     /// openraft's way. It also serves a new leader, a change of voters, and members of earlier versions.

@@ -94,6 +94,11 @@ impl Log {
         self.contents().newest_beyond(range, bytes)
     }
 
+    /// The index of the last entry, which may still be on its way to the disk.
+    pub(crate) fn last_index(&self) -> Option<u64> {
+        self.contents().last().map(|last| last.index)
+    }
+
     /// The latest vote, which may still be on its way to the disk.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.contents().vote
