@@ -20,7 +20,6 @@ use fairlead_pki::{Leaf, Validity};
 use fairlead_store::{Key, MemberId, Store};
 use fairlead_views::vitals::Certificate;
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
-use tonic::transport::ClientTlsConfig;
 
 use self::issued::Issued;
 use crate::{
@@ -87,7 +86,7 @@ impl Credentials {
     }
 
     /// How this member dials the others now.
-    pub(crate) fn peer_tls(&self) -> ClientTlsConfig {
+    pub(crate) fn peer_tls(&self) -> anyhow::Result<fairlead_store::Tls> {
         self.issued.borrow().peer_tls()
     }
 
@@ -205,7 +204,7 @@ impl Credentials {
         let old = self.issued.send_replace(Arc::clone(issued));
         let is_rotated = old.authorities.trust.step != trust.step;
         if is_rotated || old.peer != issued.peer {
-            store.replace_tls(issued.peer_tls());
+            store.replace_tls(issued.peer_tls()?);
         }
         if is_rotated {
             self.trust.send_replace(Arc::clone(trust));

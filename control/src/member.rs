@@ -128,7 +128,7 @@ async fn force_new_cluster(layout: &Layout, key_file: Option<PathBuf>) -> anyhow
         layout,
         &config,
         &*Credentials::load(layout, config.clone())?,
-    );
+    )?;
     let survivor = Survivor::open(store, &keys).await;
     let survivor = survivor.map_err(|error| explain_open(error, layout))?;
     // If the address has changed, the next run must still find that out, and mend its kubeconfig.

@@ -68,7 +68,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let peers = bind(&config, PEER_PORT)?;
     let signal = stop_signal()?;
 
-    let mut store = store_config(&layout, &config, &credentials);
+    let mut store = store_config(&layout, &config, &credentials)?;
     store.limits = options.store_limits()?;
     let store = Store::open_with(store, keys)
         .await
@@ -79,7 +79,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let mut peer_server = tokio::spawn(
         server()
             .add_service(store.raft_service())
-            .serve_with_incoming(peers),
+            .serve_with_incoming(store.serve_links(peers)),
     );
     tokio::select! {
         entered = membership::enter(&store, &layout, &config, &credentials) => entered?,
@@ -330,16 +330,16 @@ pub(crate) fn store_config(
     layout: &Layout,
     config: &Config,
     credentials: &Credentials,
-) -> fairlead_store::Config {
-    fairlead_store::Config {
+) -> anyhow::Result<fairlead_store::Config> {
+    Ok(fairlead_store::Config {
         data_dir: layout.store(),
         member: MemberId(config.member.id),
         cluster_id: config.cluster.id.clone(),
         endpoint: config.member.peer_endpoint(),
-        tls: Some(credentials.peer_tls()),
+        tls: Some(credentials.peer_tls()?),
         timing: Timing::default(),
         limits: Limits::default(),
-    }
+    })
 }
 
 fn publisher_config(

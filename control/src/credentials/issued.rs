@@ -2,7 +2,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use fairlead_client::Kubeconfig;
 use fairlead_pki::{Leaf, Validity};
-use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+use fairlead_store::Tls;
 
 use crate::{
     certificates::{Authorities, Own, load_leaf, save_leaf},
@@ -80,15 +80,12 @@ impl Issued {
             .collect()
     }
 
-    pub(super) fn peer_tls(&self) -> ClientTlsConfig {
+    pub(super) fn peer_tls(&self) -> anyhow::Result<Tls> {
         let trusted = self.authorities.trust.peers.trusted_pem();
-        ClientTlsConfig::new()
-            .identity(Identity::from_pem(
-                &self.peer.certificate_pem,
-                &self.peer.key_pem,
-            ))
-            .ca_certificate(Certificate::from_pem(trusted))
-            .domain_name(fairlead_pki::CONTROL_SERVER_NAME)
+        Ok(Tls {
+            client: fairlead_pki::client_config(Some(&self.peer), &trusted)?.into(),
+            name: fairlead_pki::CONTROL_SERVER_NAME.try_into()?,
+        })
     }
 
     pub(super) fn front_proxy_tls(&self) -> anyhow::Result<Arc<rustls::ClientConfig>> {

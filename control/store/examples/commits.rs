@@ -58,7 +58,7 @@ async fn start(size: u64, dir: &Path) -> Result<Vec<Store>, Box<dyn std::error::
         let serve = Server::builder().add_service(store.raft_service());
         // Without it Nagle's algorithm holds answers back for 40 ms.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-        tokio::spawn(serve.serve_with_incoming(incoming));
+        tokio::spawn(serve.serve_with_incoming(store.serve_links(incoming)));
         if id == 1 {
             store.initialize().await?;
             first = endpoint;

@@ -1,6 +1,6 @@
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use tonic::transport::ClientTlsConfig;
+use tokio_rustls::rustls::{ClientConfig, pki_types::ServerName};
 
 use crate::MemberId;
 
@@ -16,11 +16,20 @@ pub struct Config {
     /// How peers reach this member, `https://IP:6445`.
     pub endpoint: String,
     /// How to talk to peers; `None` is plain text, for tests.
-    pub tls: Option<ClientTlsConfig>,
+    pub tls: Option<Tls>,
     /// The timeouts of elections and requests.
     pub timing: Timing,
     /// How much is kept.
     pub limits: Limits,
+}
+
+/// How a member proves itself to its peers, and checks them.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    /// Its certificate, and the authorities that it trusts.
+    pub client: Arc<ClientConfig>,
+    /// The name in every peer's certificate.
+    pub name: ServerName<'static>,
 }
 
 /// Durations of the consensus.

@@ -230,13 +230,21 @@ impl Consensus {
             };
         }
         let peer = self.shared.network.peer(leader.id, &leader.endpoint);
-        let index = forwarded(peer.forward(command, remaining(deadline)).await)?;
-        self.wait_applied(index).await;
-        match self
-            .shared
-            .published
-            .look_up(command.proposer, command.sequence)
-        {
+        let published = &self.shared.published;
+        let look_up = || published.look_up(command.proposer, command.sequence);
+        let mut applied = published.applied();
+        let found = async { while look_up() == Known::New && applied.changed().await.is_ok() {} };
+        let forwarding = async {
+            let index = forwarded(peer.forward(command, remaining(deadline)).await)?;
+            self.wait_applied(index).await;
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            () = found => {}
+            answered = forwarding => answered?,
+        }
+        match look_up() {
             Known::Answered(outcome) => Ok(outcome),
             // Another leader's entry was committed at the index that this entry had.
             Known::New => Err(Failure::Again(

@@ -1,4 +1,5 @@
-mod exchange;
+mod link;
+mod port;
 
 use std::{
     io,
@@ -6,15 +7,19 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_proto::raft::{Call, Payload, SnapshotChunk, raft_server};
+use fairlead_proto::raft::{Payload, SnapshotChunk, raft_server};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status, Streaming};
 
+pub use self::port::Peeked;
 use crate::{
     codec,
     consensus::Consensus,
-    raft::RaftSnapshot,
+    raft::{
+        RaftSnapshot,
+        wire::{LogIndex, NotLeader},
+    },
     raft_types::{SnapshotMeta, Vote},
     snapshots::{self, Snapshots},
 };
@@ -80,6 +85,15 @@ impl Service {
         })
     }
 
+    async fn propose(
+        &self,
+        request: Request<Payload>,
+    ) -> Result<Result<LogIndex, NotLeader>, Status> {
+        let command = self.open(request)?;
+        let answer = self.consensus.propose_as_leader(command).await;
+        Ok(answer.map_err(Status::unavailable)?.map(|(index, _)| index))
+    }
+
     async fn receive_snapshot(
         &self,
         mut stream: Streaming<SnapshotChunk>,
@@ -111,15 +125,6 @@ impl Service {
 
 #[tonic::async_trait]
 impl raft_server::Raft for Service {
-    type ExchangeStream = exchange::Replies;
-
-    async fn exchange(
-        &self,
-        request: Request<Streaming<Call>>,
-    ) -> Result<Response<Self::ExchangeStream>, Status> {
-        Ok(Response::new(self.replies(request.into_inner())))
-    }
-
     async fn append_entries(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let append = self.open(request)?;
         let answer = self.consensus.raft().append_entries(append).await;
@@ -182,10 +187,7 @@ impl raft_server::Raft for Service {
     }
 
     async fn forward(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
-        let command = self.open(request)?;
-        let answer = self.consensus.propose_as_leader(command).await;
-        let answer = answer.map_err(Status::unavailable)?;
-        Ok(self.answer(&answer.map(|(index, _)| index)))
+        Ok(self.answer(&self.propose(request).await?))
     }
 
     async fn add_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {

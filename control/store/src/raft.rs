@@ -1,6 +1,7 @@
 //! The state machine and the network that openraft drives. Its storage is `crate::log`.
 
 mod contact;
+mod dial;
 pub(crate) mod link;
 pub(crate) mod machine;
 pub(crate) mod network;

@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Instant};
 use fairlead_metrics::Page;
 use fairlead_proto::raft::raft_server::RaftServer;
 use fairlead_types::Revision;
-use futures::future::BoxFuture;
+use futures::{Stream, future::BoxFuture};
 use openraft::{
     RaftState, ServerState, SnapshotPolicy, async_runtime::WatchReceiver, errors::Fatal,
 };
 use tokio::{
+    io::{AsyncRead, AsyncWrite},
     sync::{Notify, watch},
     task::{AbortHandle, spawn_blocking},
 };
@@ -17,13 +18,13 @@ use tracing::warn;
 
 use crate::{
     CommitError, Committed, Config, JoinError, Keys, Leadership, Limits, Member, MemberId, Merge,
-    OpenError, RevisionError, Snapshot, Timing, Transaction, Watch,
+    OpenError, RevisionError, Snapshot, Timing, Tls, Transaction, Watch,
     consensus::{Consensus, Parts},
     data_dir::DataDir,
     log::Log,
     metrics::{self, Commits},
     names::Names,
-    peer_service::Service,
+    peer_service::{Peeked, Service},
     proposals::Proposals,
     published::Published,
     raft::{
@@ -173,15 +174,31 @@ impl Store {
     /// The gRPC service for peers. Serve it at this member's endpoint, over sockets with `TCP_NODELAY`; otherwise
     /// replies are delayed by up to 40 ms.
     pub fn raft_service(&self) -> RaftServer<Service> {
-        let consensus = self.shared.consensus.clone();
-        let service = Service::new(consensus, Arc::clone(&self.shared.snapshots));
-        RaftServer::new(service)
+        RaftServer::new(self.peer_service())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    /// Serves the peers' links among the connections to this member's endpoint, and returns the others, which are for
+    /// [`Store::raft_service`]. Without links, peers make all their calls by gRPC, which is slower.
+    pub fn serve_links<S, T, E>(
+        &self,
+        incoming: S,
+    ) -> impl Stream<Item = Result<Peeked<T>, E>> + use<S, T, E>
+    where
+        S: Stream<Item = Result<T, E>>,
+        T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        self.peer_service().serve_links(incoming)
+    }
+
+    fn peer_service(&self) -> Service {
+        let consensus = self.shared.consensus.clone();
+        Service::new(consensus, Arc::clone(&self.shared.snapshots))
+    }
+
     /// Replaces [`Config::tls`], as after the renewal of a certificate. No request fails for it.
-    pub fn replace_tls(&self, tls: tonic::transport::ClientTlsConfig) {
+    pub fn replace_tls(&self, tls: Tls) {
         self.shared.network.replace_tls(tls);
     }
 

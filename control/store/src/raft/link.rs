@@ -1,59 +1,86 @@
-//! Carries the frequent calls to a peer on one lasting gRPC stream. A call of its own costs several times as much: a
-//! stream, a task, headers and trailers on both sides.
+//! Carries the frequent calls to a peer on a connection of their own. HTTP/2 and gRPC would pass each message through
+//! two more tasks on either side, and cost more than the call itself.
+//!
+//! Both ends begin with [`GREETING`]. Then the dialling end sends [`Call`]s and the other [`Reply`]s, each behind its
+//! length in four bytes.
 
 use std::{
     collections::HashMap,
     convert::Infallible,
+    io,
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::{Duration, Instant},
 };
 
-use fairlead_proto::raft::{Call, Method, Payload, Reply, raft_client::RaftClient};
+use bytes::Bytes;
+use fairlead_proto::raft::{Call, Method, Payload, Reply};
+use futures::StreamExt;
+use prost::Message;
 use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
     sync::{mpsc, oneshot},
-    time::timeout,
+    time::{self, MissedTickBehavior, interval_at, timeout},
 };
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Response, Status, transport::Channel};
+use tokio_util::codec::{Framed, LengthDelimitedCodec};
+use tonic::{Code, Response, Status};
 
-/// The calls of one stream that may wait for their replies.
+use super::dial::{self, Dialer, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT};
+
+/// No connection of HTTP/2 begins with its first byte, in either direction.
+pub(crate) const GREETING: &[u8; 16] = b"fairlead-link/1\n";
+/// The calls of one connection that may wait for their replies.
 pub(crate) const CALLS_MAX: usize = 2048;
 /// A larger message would hold up the heartbeats behind it.
 const BODY_BYTES_MAX: usize = 64 << 10;
-const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
-/// A peer without the stream may have been upgraded after this time.
+/// A peer without links may have been upgraded after this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 type Answer = Result<Response<Payload>, Status>;
 
-/// The stream to one endpoint. The first call opens it, and so does the first call after it broke.
-#[derive(Debug, Default)]
-pub(super) struct Link(Mutex<State>);
+/// Cuts a connection into messages.
+pub(crate) fn framed<T>(connection: T) -> Framed<T, LengthDelimitedCodec> {
+    let mut codec = LengthDelimitedCodec::new();
+    codec.set_max_frame_length(2 * BODY_BYTES_MAX);
+    Framed::new(connection, codec)
+}
+
+/// The link to one endpoint. The first call opens it, and so does the first call after it broke.
+#[derive(Debug)]
+pub(super) struct Link {
+    dialer: Dialer,
+    state: Mutex<State>,
+}
 
 #[derive(Debug, Default)]
 struct State {
-    stream: Option<Stream>,
-    /// When the peer last said that it has no such stream.
+    open: Option<Open>,
+    last_id: u64,
+    /// When the peer last turned out to have no links.
     refused_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Stream {
+struct Open {
     calls: mpsc::UnboundedSender<Call>,
-    last_id: u64,
     waiting: HashMap<u64, oneshot::Sender<Answer>>,
 }
 
+/// A call that waits. Dropping it gives up the reply, which may never come.
+struct Waiting<'a>(&'a Link, u64);
+
 impl Link {
+    pub(super) fn new(dialer: Dialer) -> Self {
+        let state = Mutex::default();
+        Self { dialer, state }
+    }
+
     /// Returns `None` if the peer has not seen the call, and it must take another way. There is no time limit.
-    pub(super) async fn call(
-        self: &Arc<Self>,
-        client: &RaftClient<Channel>,
-        method: Method,
-        payload: Payload,
-    ) -> Option<Answer> {
-        let answer = self.send(client, method, payload)?.await;
-        match answer.unwrap_or_else(|_| Err(Status::unavailable("this member has stopped"))) {
+    pub(super) async fn call(self: &Arc<Self>, method: Method, payload: Payload) -> Option<Answer> {
+        let (_waiting, answer) = self.send(method, payload)?;
+        let stopped = |_| Err(Status::unavailable("this member has stopped"));
+        match answer.await.unwrap_or_else(stopped) {
             Err(status) if status.code() == Code::Unimplemented => None,
             answer => Some(answer),
         }
@@ -61,71 +88,93 @@ impl Link {
 
     fn send(
         self: &Arc<Self>,
-        client: &RaftClient<Channel>,
         method: Method,
         payload: Payload,
-    ) -> Option<oneshot::Receiver<Answer>> {
-        let mut state = self.state();
+    ) -> Option<(Waiting<'_>, oneshot::Receiver<Answer>)> {
+        let state = &mut *self.state();
         let is_refused = state
             .refused_at
             .is_some_and(|at| at.elapsed() < ASK_AGAIN_AFTER);
         if is_refused || payload.body.len() > BODY_BYTES_MAX {
             return None;
         }
-        let stream = state
-            .stream
-            .get_or_insert_with(|| self.open(client.clone()));
-        if stream.waiting.len() >= CALLS_MAX {
+        let open = state.open.get_or_insert_with(|| self.open());
+        if open.waiting.len() >= CALLS_MAX {
             return None;
         }
         let (answered, answer) = oneshot::channel();
-        stream.last_id += 1;
-        stream.waiting.insert(stream.last_id, answered);
-        // If the stream has just broken, its task is about to tell all who wait.
-        let _ = stream.calls.send(Call {
-            id: stream.last_id,
+        state.last_id += 1;
+        open.waiting.insert(state.last_id, answered);
+        // If the connection has just broken, its task is about to tell all who wait.
+        let _ = open.calls.send(Call {
+            id: state.last_id,
             method: method.into(),
             payload: Some(payload),
         });
-        Some(answer)
+        Some((Waiting(self, state.last_id), answer))
     }
 
-    fn open(self: &Arc<Self>, client: RaftClient<Channel>) -> Stream {
+    fn open(self: &Arc<Self>) -> Open {
         let (calls, queue) = mpsc::unbounded_channel();
-        let link = Arc::downgrade(self);
+        let (link, dialer) = (Arc::downgrade(self), self.dialer.clone());
         tokio::spawn(async move {
-            let Err(status) = Self::converse(&link, client, queue).await;
+            let Err(error) = Self::converse(&link, &dialer, queue).await;
             if let Some(link) = link.upgrade() {
-                link.close(&status);
+                link.close(&error);
             }
         });
-        Stream {
-            calls,
-            last_id: 0,
-            waiting: HashMap::new(),
-        }
+        let waiting = HashMap::new();
+        Open { calls, waiting }
     }
 
     async fn converse(
         link: &Weak<Self>,
-        mut client: RaftClient<Channel>,
+        dialer: &Dialer,
         calls: mpsc::UnboundedReceiver<Call>,
-    ) -> Result<Infallible, Status> {
-        let opening = client.exchange(UnboundedReceiverStream::new(calls));
-        let opened = timeout(OPEN_TIMEOUT, opening).await;
-        let opened = opened.map_err(|_| Status::unavailable("no connection in time"))?;
-        let mut replies = opened?.into_inner();
-        while let Some(reply) = replies.message().await?
-            && let Some(link) = link.upgrade()
-        {
-            link.deliver(reply);
+    ) -> io::Result<Infallible> {
+        let mut connection = dialer.dial().await?;
+        timeout(KEEP_ALIVE_TIMEOUT, greet(&mut connection)).await??;
+        let (sink, frames) = framed(connection).split();
+        let calls = UnboundedReceiverStream::new(calls);
+        let sending = calls.map(|call| Ok(Bytes::from(call.encode_to_vec())));
+        let receiving = async {
+            let first = time::Instant::now() + KEEP_ALIVE_INTERVAL;
+            let mut pauses = interval_at(first, KEEP_ALIVE_INTERVAL);
+            pauses.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut frames = pin!(tokio_stream::StreamExt::timeout_repeating(frames, pauses));
+            let mut silence = Duration::ZERO;
+            while let Some(frame) = frames.next().await
+                && let Some(link) = link.upgrade()
+            {
+                if let Ok(frame) = frame {
+                    silence = Duration::ZERO;
+                    link.deliver(Reply::decode(frame?)?);
+                } else if silence < KEEP_ALIVE_TIMEOUT {
+                    silence += KEEP_ALIVE_INTERVAL;
+                    link.ping();
+                } else {
+                    return Err(io::Error::other("the member answers no ping"));
+                }
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            ended = receiving => ended?,
+            ended = sending.forward(sink) => ended?,
         }
-        Err(Status::unavailable("the member has stopped"))
+        Err(io::Error::other("the member has stopped"))
+    }
+
+    /// Sends a call of no method, whose refusal nobody waits for.
+    fn ping(&self) {
+        if let Some(open) = &self.state().open {
+            let _broken = open.calls.send(Call::default());
+        }
     }
 
     fn deliver(&self, reply: Reply) {
-        let caller = |stream: &mut Stream| stream.waiting.remove(&reply.id);
-        let Some(caller) = self.state().stream.as_mut().and_then(caller) else {
+        let Some(caller) = self.take_caller(reply.id) else {
             return;
         };
         let failure = || Status::new(reply.code.into(), reply.message);
@@ -133,17 +182,44 @@ impl Link {
         let _ = caller.send(reply.payload.map(Response::new).ok_or_else(failure));
     }
 
-    fn close(&self, status: &Status) {
+    fn take_caller(&self, id: u64) -> Option<oneshot::Sender<Answer>> {
+        self.state().open.as_mut()?.waiting.remove(&id)
+    }
+
+    fn close(&self, error: &io::Error) {
+        let is_refused = error.kind() == io::ErrorKind::Unsupported;
+        let status = match is_refused {
+            true => Status::unimplemented(error.to_string()),
+            false => Status::unavailable(error.to_string()),
+        };
         let mut state = self.state();
-        state.refused_at = (status.code() == Code::Unimplemented).then(Instant::now);
-        let stream = state.stream.take();
+        state.refused_at = is_refused.then(Instant::now);
+        let open = state.open.take();
         drop(state);
-        for caller in stream.into_iter().flat_map(|it| it.waiting.into_values()) {
+        for caller in open.into_iter().flat_map(|it| it.waiting.into_values()) {
             let _ = caller.send(Err(status.clone()));
         }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.take_caller(self.1);
+    }
+}
+
+/// The error is `Unsupported` if the peer speaks only HTTP/2, which begins with its settings.
+async fn greet(connection: &mut dial::Stream) -> io::Result<()> {
+    connection.write_all(GREETING).await?;
+    connection.flush().await?;
+    for expected in GREETING {
+        if connection.read_u8().await? != *expected {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+    }
+    Ok(())
 }

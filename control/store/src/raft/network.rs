@@ -9,7 +9,6 @@ use std::{
 use bytes::Bytes;
 use fairlead_proto::raft::{Method, Payload, SnapshotChunk, raft_client::RaftClient};
 use futures::future::{Either, select};
-use hyper_util::client::legacy::connect::HttpConnector;
 use openraft::{
     BasicNode, OptionalSend, RaftNetworkFactory,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -26,19 +25,17 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{
-    Code, Request, Response, Status,
-    transport::{Channel, ClientTlsConfig, Endpoint},
-};
+use tonic::{Code, Request, Response, Status, transport::Channel};
 
 use super::{
     RaftSnapshot,
     contact::Contacts,
+    dial::Dialer,
     link::Link,
     wire::{AddMember, Allegiance, LogIndex, NotChanged, NotLeader},
 };
 use crate::{
-    Description, MemberId, codec,
+    Description, MemberId, Tls, codec,
     names::Names,
     raft_types::{TypeConfig, Vote},
     snapshots::SnapshotFile,
@@ -50,30 +47,19 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const CHUNK_BYTES: usize = 256 << 10;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
-/// For a connection with its TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long sent data may stay unacknowledged (`TCP_USER_TIMEOUT`, tcp(7)). TCP backs off between retries, so a
-/// connection that was cut for ten seconds can stall for ten more after the network recovers. An election may need
-/// the peer just then.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
-/// A peer is pinged after this much silence, also on an idle connection. Followers talk to each other only when the
-/// leader is gone.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long the peer may take to answer the ping.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// Before a vote is asked for again.
 const VOTE_RETRY_PAUSE: Duration = Duration::from_millis(25);
 
-/// A channel, and the lasting stream on it.
+/// The two ways to a peer.
 type Connection = (Channel, Arc<Link>);
 
-/// This member's identity and its connections. There is one connection for each peer, opened on first use.
+/// This member's identity and its connections. Each is opened on first use.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     cluster_id: Arc<str>,
     member: MemberId,
-    tls: Arc<Mutex<Option<ClientTlsConfig>>>,
+    tls: Arc<Mutex<Option<Tls>>>,
     channels: Arc<Mutex<HashMap<String, Connection>>>,
     /// The endpoints of the members that the consensus has asked for.
     endpoints: Arc<Mutex<HashMap<MemberId, String>>>,
@@ -102,12 +88,7 @@ pub(crate) struct Peer {
 }
 
 impl Network {
-    pub(crate) fn new(
-        cluster_id: &str,
-        member: MemberId,
-        tls: Option<ClientTlsConfig>,
-        names: Names,
-    ) -> Self {
+    pub(crate) fn new(cluster_id: &str, member: MemberId, tls: Option<Tls>, names: Names) -> Self {
         Self {
             cluster_id: cluster_id.into(),
             member,
@@ -134,13 +115,13 @@ impl Network {
     }
 
     /// Later requests use new connections with these settings. Those under way end on their old ones.
-    pub(crate) fn replace_tls(&self, tls: ClientTlsConfig) {
+    pub(crate) fn replace_tls(&self, tls: Tls) {
         *self.tls() = Some(tls);
         let channels = self.channels.lock();
         channels.expect("nobody panics with the lock held").clear();
     }
 
-    fn tls(&self) -> MutexGuard<'_, Option<ClientTlsConfig>> {
+    fn tls(&self) -> MutexGuard<'_, Option<Tls>> {
         self.tls.lock().expect("nobody panics with the lock held")
     }
 
@@ -200,30 +181,11 @@ impl Network {
         if let Some(channel) = channels.get(endpoint) {
             return Ok(channel.clone());
         }
-        let channel = connect(endpoint, self.tls().clone()).map_err(|e| e.to_string())?;
-        let connection = channels.entry(endpoint.to_owned());
-        Ok(connection.or_insert((channel, Arc::default())).clone())
+        let dialer = Dialer::new(endpoint, self.tls().clone())?;
+        let connection = (dialer.channel()?, Arc::new(Link::new(dialer)));
+        channels.insert(endpoint.to_owned(), connection.clone());
+        Ok(connection)
     }
-}
-
-fn connect(
-    endpoint: &str,
-    tls: Option<ClientTlsConfig>,
-) -> Result<Channel, tonic::transport::Error> {
-    let mut connector = HttpConnector::new();
-    // The endpoint's own settings add TLS.
-    connector.enforce_http(false);
-    connector.set_nodelay(true);
-    connector.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
-    let mut endpoint = Endpoint::from_shared(endpoint.to_owned())?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true);
-    if let Some(tls) = tls {
-        endpoint = endpoint.tls_config(tls)?;
-    }
-    Ok(endpoint.connect_with_connector_lazy(connector))
 }
 
 impl Peer {
@@ -243,7 +205,7 @@ impl Peer {
         answer(client.read_index(self.ask(&(), within)).await)
     }
 
-    /// Hands the leader a command; the answer says which log entry it became.
+    /// Hands the leader a command; the answer says which log entry it became. On the link, only a refusal is answered.
     pub(crate) async fn forward(
         &self,
         command: &Command,
@@ -317,14 +279,14 @@ impl Peer {
         client.map_err(Status::invalid_argument)
     }
 
-    /// Calls on the lasting stream, if that can carry the call.
+    /// Calls on the link, if that can carry the call.
     async fn linked(
         &self,
         method: Method,
         body: Bytes,
     ) -> Option<Result<Response<Payload>, Status>> {
-        let (client, link) = self.client.as_ref().ok()?;
-        link.call(client, method, self.payload(body)).await
+        let (_, link) = self.client.as_ref().ok()?;
+        link.call(method, self.payload(body)).await
     }
 
     fn ask(&self, body: &impl Serialize, within: Duration) -> Request<Payload> {
@@ -605,7 +567,7 @@ mod tests {
         let listener = listen().await;
         let member = listener.local_addr().expect("it is bound");
         let server = Server::builder().add_service(store.raft_service());
-        tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+        tokio::spawn(server.serve_with_incoming(store.serve_links(TcpIncoming::from(listener))));
         let listener = listen().await;
         let endpoint = format!("http://{}", listener.local_addr().expect("it is bound"));
         let (cut, is_cut) = watch::channel(false);

@@ -1,17 +1,10 @@
 //! Linearizable reads while members fail, join, or run an earlier version.
 
-use std::{
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::time::Duration;
 
 use fairlead_store::{Expect, Key, Limits, MemberId, Store};
 use tokio::{net::TcpListener, time::timeout};
-use tonic::{
-    codegen::{Service, http},
-    server::NamedService,
-    transport::{Server, server::TcpIncoming},
-};
+use tonic::transport::{Server, server::TcpIncoming};
 
 use crate::support::{Cluster, config, pod, put};
 
@@ -70,37 +63,9 @@ async fn member_that_was_alone_needs_its_new_peer_to_read() {
     assert_cannot_read(cluster.store(0)).await;
 }
 
-/// The service of a version that may lack the call `Exchange`.
-#[derive(Clone)]
-struct Version<S> {
-    service: S,
-    is_earlier: bool,
-}
-
-impl<S: NamedService> NamedService for Version<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<B, S: Service<http::Request<B>>> Service<http::Request<B>> for Version<S> {
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = S::Future;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.service.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: http::Request<B>) -> S::Future {
-        if self.is_earlier && request.uri().path().ends_with("/Exchange") {
-            *request.uri_mut() = http::Uri::from_static("/unknown");
-        }
-        self.service.call(request)
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn members_with_and_without_the_stream_work_together() {
-    for earlier in [[true, false], [false, true]] {
+async fn members_with_and_without_links_work_together() {
+    for earlier in [[true, false], [false, true], [false, false]] {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut members = Vec::new();
         for (id, is_earlier) in (1..).zip(earlier) {
@@ -109,19 +74,19 @@ async fn members_with_and_without_the_stream_work_together() {
             let data = dir.path().join(id.to_string());
             let config = config(data, MemberId(id), endpoint.clone(), Limits::default());
             let store = Store::open(config).await.expect("a new member");
-            let server = Server::builder().add_service(Version {
-                service: store.raft_service(),
-                is_earlier,
-            });
+            let server = Server::builder().add_service(store.raft_service());
             let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-            tokio::spawn(server.serve_with_incoming(incoming));
+            match is_earlier {
+                true => tokio::spawn(server.serve_with_incoming(incoming)),
+                false => tokio::spawn(server.serve_with_incoming(store.serve_links(incoming))),
+            };
             members.push((store, endpoint));
         }
         let stores = [&members[0].0, &members[1].0];
         stores[0].initialize().await.expect("it is alone");
         stores[1].join(&members[0].1).await.expect("it is admitted");
         write_and_read(&stores, "small", "v").await;
-        write_and_read(&stores, "too-large-for-the-stream", &"v".repeat(100_000)).await;
+        write_and_read(&stores, "too-large-for-a-link", &"v".repeat(100_000)).await;
         for store in stores {
             store.shutdown().await;
         }

@@ -183,8 +183,8 @@ impl Cluster {
             .expect("the store opens");
         let (stop, stopped) = oneshot::channel::<()>();
         let service = store.raft_service();
+        let incoming = store.serve_links(TcpIncoming::from(listener).with_nodelay(Some(true)));
         let server = tokio::spawn(async move {
-            let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
             let serve = Server::builder().add_service(service);
             let stopped = async { drop(stopped.await) };
             let served = serve.serve_with_incoming_shutdown(incoming, stopped).await;

@@ -14,10 +14,12 @@ pub struct Payload {
     #[prost(uint64, tag = "4")]
     pub target: u64,
 }
+/// A call on a link, the connection without gRPC that carries the frequent small calls. They are answered
+/// in any order. If a member has no links, the caller uses the service.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Call {
-    /// Unique within its stream.
+    /// Unique within its link.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(enumeration = "Method", tag = "2")]
@@ -62,8 +64,9 @@ pub struct SnapshotChunk {
 #[repr(i32)]
 pub enum Method {
     Unknown = 0,
-    /// As the calls of the same names.
+    /// As AppendEntries.
     AppendEntries = 1,
+    /// As Forward, but a success has no reply. The caller finds its command in the log.
     Forward = 2,
     /// As ReadIndex, but the body is the caller's allegiance.
     ReadIndex = 3,
@@ -337,32 +340,6 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("fairlead.raft.v1.Raft", "Forward"));
             self.inner.unary(req, path, codec).await
         }
-        /// Carries many small calls, which are answered in any order. If a member lacks it, the caller uses
-        /// the calls above.
-        pub async fn exchange(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::Call>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::Reply>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/fairlead.raft.v1.Raft/Exchange",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("fairlead.raft.v1.Raft", "Exchange"));
-            self.inner.streaming(req, path, codec).await
-        }
         /// A new member asks to be added.
         pub async fn add_member(
             &mut self,
@@ -519,18 +496,6 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::Payload>,
         ) -> std::result::Result<tonic::Response<super::Payload>, tonic::Status>;
-        /// Server streaming response type for the Exchange method.
-        type ExchangeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::Reply, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Carries many small calls, which are answered in any order. If a member lacks it, the caller uses
-        /// the calls above.
-        async fn exchange(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::Call>>,
-        ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
         /// A new member asks to be added.
         async fn add_member(
             &self,
@@ -934,50 +899,6 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/fairlead.raft.v1.Raft/Exchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExchangeSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::StreamingService<super::Call>
-                    for ExchangeSvc<T> {
-                        type Response = super::Reply;
-                        type ResponseStream = T::ExchangeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::Call>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExchangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
