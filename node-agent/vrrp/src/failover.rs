@@ -138,12 +138,7 @@ impl Failover {
                 }
             }
         }
-        // The new master lacks the flows since the last round.
-        if let Some(sync) = &self.sync
-            && changes.announcements.values().any(Option::is_none)
-        {
-            sync.hurry();
-        }
+        let yields = changes.announcements.values().any(Option::is_none);
         if !changes.announcements.is_empty() {
             let generation = self.dataplane.generation();
             if let Err(error) = self.dataplane.apply(Arc::new(changes), generation).await {
@@ -152,6 +147,10 @@ impl Failover {
                 self.is_behind = true;
                 return;
             }
+        }
+        // The new master lacks the flows since the last round.
+        if let Some(sync) = self.sync.as_ref().filter(|_| yields) {
+            sync.hurry();
         }
         self.is_behind = false;
         for (key, running) in &mut self.routers {

@@ -24,6 +24,8 @@ const DIAL_PAUSE: Duration = Duration::from_millis(500);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection ends if the peer acknowledges nothing for this long.
 const UNACKNOWLEDGED_MS_MAX: u32 = 5_000;
+/// The silence after which TCP probes the peer.
+const PROBE_PERIOD_S: u32 = 1;
 /// A frame is closed once it has this size.
 const FRAME_BYTES: usize = 1 << 16;
 
@@ -74,6 +76,10 @@ async fn dial(peer: &Peer) -> io::Result<Channel<TcpStream>> {
     let stream = TcpStream::connect(SocketAddr::new(peer.address, peer.settings.port)).await?;
     stream.set_nodelay(true)?;
     setsockopt(&stream, sockopt::TcpUserTimeout, &UNACKNOWLEDGED_MS_MAX)?;
+    // While the peer handles a round, only these probes can go unacknowledged.
+    setsockopt(&stream, sockopt::KeepAlive, &true)?;
+    setsockopt(&stream, sockopt::TcpKeepIdle, &PROBE_PERIOD_S)?;
+    setsockopt(&stream, sockopt::TcpKeepInterval, &PROBE_PERIOD_S)?;
     Channel::open(stream, &peer.secret(), End::Sender).await
 }
 
