@@ -1,6 +1,10 @@
 //! Answers the calls that come on a peer's [link](crate::raft::link).
 
-use std::{future::ready, io, time::Duration};
+use std::{
+    future::ready,
+    io,
+    time::{Duration, Instant},
+};
 
 use bytes::{Bytes, BytesMut};
 use fairlead_proto::raft::{Call, Method, Payload, Reply, raft_server::Raft};
@@ -17,6 +21,8 @@ use crate::{
 
 /// A living peer sends at least a ping each second.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// A peer's ping may wait behind many commands. They get no replies, so an empty one shows this often that they are served.
+const SIGN_PERIOD: Duration = Duration::from_millis(250);
 
 impl Service {
     /// Sends each reply as soon as it is ready, until the peer goes or this member stops. The peer has greeted.
@@ -30,12 +36,20 @@ impl Service {
         let stopped = async move { while leadership.changed().await.is_ok() {} };
         let (sink, frames) = framed(connection).split();
         let decode = |frame: Result<io::Result<BytesMut>, _>| Call::decode(frame.ok()?.ok()?).ok();
+        let mut sent_at = Instant::now();
+        let keep_alive = move |reply: Option<Reply>| {
+            let is_due = reply.is_some() || sent_at.elapsed() >= SIGN_PERIOD;
+            ready(is_due.then(|| {
+                sent_at = Instant::now();
+                reply.unwrap_or_default()
+            }))
+        };
         let replies = tokio_stream::StreamExt::timeout(frames, SILENCE_MAX)
             .scan((), |(), frame| ready(decode(frame)))
             .map(|call| self.reply(call))
             .buffer_unordered(CALLS_MAX)
             .take_until(stopped)
-            .filter_map(ready)
+            .filter_map(keep_alive)
             .map(|reply| Ok(Bytes::from(reply.encode_to_vec())));
         replies.forward(sink).await
     }

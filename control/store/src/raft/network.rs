@@ -511,6 +511,8 @@ mod tests {
     use super::*;
     use crate::{Config, Limits, Store, Timing, published::Published, state::State};
 
+    const PATIENCE: Duration = Duration::from_secs(5);
+
     /// Relays connections to a member. A cut stalls the existing connections, but leaves both ends open. The relay
     /// reports when the near end closes one.
     async fn relay(
@@ -550,7 +552,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn idle_connection_that_was_cut_is_given_up_before_it_is_needed() {
+    async fn idle_link_that_was_cut_is_given_up_before_it_is_needed() {
+        ask_around_a_cut(async |peer| {
+            let answer = peer.read_index(None, PATIENCE).await;
+            answer.expect("it answers").expect("it leads");
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn idle_channel_that_was_cut_is_given_up_before_it_is_needed() {
+        ask_around_a_cut(async |peer| {
+            peer.describe(PATIENCE).await.expect("it answers");
+        })
+        .await;
+    }
+
+    async fn ask_around_a_cut(ask: impl AsyncFn(&Peer)) {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let config = Config {
             data_dir: dir.path().to_owned(),
@@ -577,16 +595,10 @@ mod tests {
         let nobody = Published::new(&State::default(), &Limits::default());
         let network = Network::new("test", MemberId(2), None, Names(Arc::new(nobody)));
         let peer = network.peer(MemberId(1), &endpoint);
-        let patience = Duration::from_secs(5);
-        let answer = peer.read_index(None, patience).await.expect("it answers");
-        answer.expect("it leads");
+        ask(&peer).await;
         cut.send_replace(true);
-        let noticed = timeout(patience, given_up.notified()).await;
+        let noticed = timeout(PATIENCE, given_up.notified()).await;
         noticed.expect("it is noticed though nobody asks for anything");
-        let answer = peer
-            .read_index(None, patience)
-            .await
-            .expect("it is dialled anew");
-        answer.expect("it leads");
+        ask(&peer).await;
     }
 }
