@@ -41,9 +41,16 @@ pub struct Delivery {
     pub backend_slot: u32,
     /// How many more times the packet may go to another backend if its connection is unknown.
     pub chances_left: u32,
-    /// The id of the node that picked the backend, if that node can try another one; otherwise 0.
-    /// See [`search`](crate::search).
-    pub balancer: u32,
+    /// The id of the node that named the backend, or 0 if this node picked it.
+    pub sender: u32,
+}
+
+impl Delivery {
+    /// Whether the packet has been to another backend already.
+    #[inline(always)]
+    pub fn is_passed_on(&self) -> bool {
+        self.chances_left < mac::SECOND_CHANCES_MAX
+    }
 }
 
 /// Saves a pending delivery for `stage`, and returns that stage.
@@ -56,21 +63,21 @@ pub fn prepare_delivery(
     prepare_remote_delivery(flow, backend_slot, mac::SECOND_CHANCES_MAX, 0, stage)
 }
 
-/// [`prepare_delivery`] for a packet from the node `balancer`, which may be forwarded
+/// [`prepare_delivery`] for a packet from the node `sender`, which may be forwarded
 /// `chances_left` more times.
 #[inline(always)]
 pub fn prepare_remote_delivery(
     flow: &FlowKey,
     backend_slot: u32,
     chances_left: u32,
-    balancer: u32,
+    sender: u32,
     stage: Stage,
 ) -> Result<Next, DropReason> {
     track::current_query()?.delivery = Delivery {
         flow: *flow,
         backend_slot,
         chances_left,
-        balancer,
+        sender,
     };
     Ok(stage.into())
 }

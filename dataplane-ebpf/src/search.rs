@@ -33,7 +33,7 @@ use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
 use crate::{flow_table, kernel, lookup, reset, stats, track};
 
-/// Stands in [`Delivery::balancer`] for a packet that another node returned. No node has this id.
+/// Stands in [`Delivery::sender`] for a packet that another node returned. No node has this id.
 const SENT_BACK: u32 = u32::MAX;
 
 /// The most backends that one walk of the ring visits.
@@ -70,8 +70,8 @@ pub extern "C" fn advance(skb: *mut __sk_buff) -> Packed {
 #[inline(always)]
 fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
     let (delivery, refused) = reply::delivery()?;
-    let Delivery { flow, balancer, .. } = delivery;
-    let is_sent_back = *balancer == SENT_BACK;
+    let Delivery { flow, sender, .. } = delivery;
+    let is_sent_back = *sender == SENT_BACK;
     let has_ring = LOADS
         .get(delivery.backend_slot)
         .is_some_and(|load| load.next != 0);
@@ -83,12 +83,12 @@ fn try_advance(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(Stage::DeliverFinal.into());
     }
     let config = lookup::config()?;
-    if *balancer != 0 && !is_sent_back {
+    if *sender != 0 && !delivery.is_passed_on() {
         // The balancing node names any backend of this node, for as long as the connection lasts. So
         // the limit must not apply to a packet that another local backend knows.
         return match successor(refused.node, LUT_EMPTY) {
             Successor::Elsewhere(_) if is_admitted()? => {
-                send_back(ctx, config, packet, *balancer, refused)
+                send_back(ctx, config, packet, *sender, refused)
             }
             _ => Ok(Stage::DeliverFinal.into()),
         };

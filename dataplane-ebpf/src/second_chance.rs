@@ -5,11 +5,14 @@
 //! takes over from a failed one has to guess. If the guessed backend does not know the connection,
 //! its node forwards the packet to the next *candidate*.
 //!
-//! All nodes order the candidates alike, in a cycle: the balancing node's guess, then the others
-//! from newest to oldest, then those on silent nodes. The inner source MAC counts the remaining
-//! chances. The first node sets the count to the number of candidates minus one, each node
-//! decrements it, and at zero the packet stays. If nodes agree on the tables, no candidate is tried
-//! twice. If they disagree, forwarding still ends.
+//! Nodes order the candidates in a cycle: the balancing node's guess, then the others from newest to
+//! oldest, then those on silent nodes. The inner source MAC counts the remaining chances. The first
+//! node sets the count to the number of candidates minus one, each node decrements it, and at zero
+//! the packet stays.
+//!
+//! The order differs between nodes while a change spreads, and after an agent has missed one. A
+//! packet therefore never goes straight back to the node that passed it on. That reaches all of
+//! three nodes in any order.
 //!
 //! A packet may also name a backend that has finished draining, because nodes notice that at
 //! different times. Such a packet goes to the first candidate. Without one, this node resets the
@@ -17,7 +20,7 @@
 //!
 //! A connection is known if `replies` or `newcomers` has it. Both maps are pinned, so they survive
 //! the agent, and they hold far more entries than there are open connections. If an entry is still
-//! evicted, its packets are forwarded needlessly, but only while the slot has candidates.
+//! evicted, its packets are forwarded needlessly, but only if the slot has another candidate.
 //!
 //! Services whose tables do not determine the backend use a [`search`] instead.
 
@@ -25,8 +28,8 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
     BACKEND_EMPTY, BACKEND_SERVER, BACKEND_SILENT, Config, Counter, DropReason, FORMERS_PER_SLOT,
-    LUT_EMPTY, LUT_SLOT_MASK, LUT_STABLE, NODE_LOCAL, NODE_SERVER, SERVICE_EXTERNAL_LOCAL,
-    ServiceEntry, hash, protocol,
+    LUT_EMPTY, LUT_SLOT_MASK, LUT_STABLE, NODE_LOCAL, NODE_SERVER, SERVICE_ALL_TRACKED,
+    SERVICE_EXTERNAL_LOCAL, ServiceEntry, hash, protocol,
 };
 
 use crate::encap::{self, Label};
@@ -69,14 +72,15 @@ extern "C" fn forget_earlier_connection() -> u32 {
     })
 }
 
-/// Saves a packet whose backend is not on this node. Only a segment from the middle of a connection
-/// can belong to another backend. A SYN is dropped, because this node may be about to learn of its
-/// backend.
+/// Saves a packet from `sender` whose backend is not on this node. Only a segment from the middle of
+/// a connection can belong to another backend. A SYN is dropped, because this node may be about to
+/// learn of its backend.
 #[inline(always)]
 pub fn prepare_redirect(
     config: &Config,
     packet: &Packet,
     chances_left: u32,
+    sender: u32,
 ) -> Result<Next, DropReason> {
     let flow = &packet.flow;
     let is_midway = packet.shape == Shape::Ports
@@ -94,7 +98,7 @@ pub fn prepare_redirect(
         return Err(DropReason::UnknownBackend);
     }
     reset::prepare(frontend.service())?;
-    reply::prepare_remote_delivery(flow, LUT_EMPTY, chances_left, 0, Stage::BackendGone)
+    reply::prepare_remote_delivery(flow, LUT_EMPTY, chances_left, sender, Stage::BackendGone)
 }
 
 /// Sends the packet that [`prepare_redirect`] saved to a candidate, or resets the connection.
@@ -182,7 +186,12 @@ fn find_next() -> Option<u32> {
     let hash = track::table_hash(config, service, flow.vpc, source, destination, of_flow);
     let is_local = service.flags & SERVICE_EXTERNAL_LOCAL != 0;
     let slot = track::table_slot(service, hash, is_local)?;
-    if slot.state == LUT_STABLE && service.former_length == 0 {
+    // A wrong guess in another node's flow entry outlasts the slot's history on this one.
+    let is_stray = delivery.sender != 0
+        && delivery.backend_slot != slot.current
+        && delivery.backend_slot != LUT_EMPTY
+        && service.flags & (SERVICE_ALL_TRACKED | SERVICE_EXTERNAL_LOCAL) == 0;
+    if slot.state == LUT_STABLE && service.former_length == 0 && !is_stray {
         return None;
     }
     let first = track::presumed(&slot);
@@ -257,8 +266,7 @@ const KNOWS: u64 = 3;
 #[inline(never)]
 #[unsafe(export_name = "second_chance_classify")]
 extern "C" fn classify(candidate: u32, place: u32) -> u64 {
-    let (Ok((Delivery { flow, .. }, tried)), Some(backend)) =
-        (reply::delivery(), BACKENDS.get(candidate))
+    let (Ok((delivery, tried)), Some(backend)) = (reply::delivery(), BACKENDS.get(candidate))
     else {
         return 0;
     };
@@ -274,8 +282,12 @@ extern "C" fn classify(candidate: u32, place: u32) -> u64 {
     let role = if backend.id == tried.id {
         TRIED
     } else if backend.node != NODE_LOCAL {
+        let is_sender = lookup::node(backend.node).is_some_and(|node| node.id == delivery.sender);
+        if is_sender && delivery.is_passed_on() {
+            return 0;
+        }
         ELSEWHERE
-    } else if reply::knows(flow, backend) {
+    } else if reply::knows(&delivery.flow, backend) {
         KNOWS
     } else {
         return 0;

@@ -127,14 +127,14 @@ fn dispatch_inner(
             return search::prepare_resume(flow, id);
         }
         let chances_left = mac::chances_left(label.source).unwrap_or(mac::SECOND_CHANCES_MAX);
-        let balancer = mac::node_of(label.source).unwrap_or(0);
+        let sender = mac::sender_of(label.source).unwrap_or(0);
         // External clients may reach backends of any VPC.
         let is_here = |backend: &BackendEntry| {
             backend.node == NODE_LOCAL && (flow.vpc == 0 || backend.vpc == flow.vpc)
         };
         let slot = match lookup::named_backend(id) {
             Some((slot, backend)) if is_here(backend) => slot,
-            _ => return second_chance::prepare_redirect(config, packet, chances_left),
+            _ => return second_chance::prepare_redirect(config, packet, chances_left, sender),
         };
         let stage = if chances_left == 0 {
             Stage::DeliverFinal
@@ -143,11 +143,11 @@ fn dispatch_inner(
         };
         return match packet.shape {
             Shape::Ports | Shape::LaterFragment => {
-                reply::prepare_remote_delivery(flow, slot, chances_left, balancer, stage)
+                reply::prepare_remote_delivery(flow, slot, chances_left, sender, stage)
             }
             Shape::FirstFragment => {
                 let flow = fragment::flow(ctx, packet)?.ok_or(fragment::unknown(packet))?;
-                reply::prepare_remote_delivery(&flow, slot, chances_left, balancer, stage)
+                reply::prepare_remote_delivery(&flow, slot, chances_left, sender, stage)
             }
             Shape::Error => {
                 let flow = parse::quoted(ctx, packet)?.ok_or(DropReason::ForeignError)?;

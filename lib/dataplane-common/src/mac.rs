@@ -100,6 +100,16 @@ pub const fn node_of(mac: [u8; 6]) -> Option<u32> {
     }
 }
 
+/// The id of the node that balanced a packet or gave it a second chance, by the source `mac`.
+#[inline(always)]
+pub const fn sender_of(mac: [u8; 6]) -> Option<u32> {
+    if is_node(mac) || chances_left(mac).is_some() {
+        Some(u32::from_be_bytes([mac[2], mac[3], mac[4], mac[5]]))
+    } else {
+        None
+    }
+}
+
 /// Whether the source `mac` names a node of the cluster.
 #[inline(always)]
 pub const fn is_node(mac: [u8; 6]) -> bool {

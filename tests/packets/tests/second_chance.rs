@@ -3,7 +3,7 @@
 
 use fairlead_dataplane_common::{
     BACKEND_SILENT, BackendEntry, Counter, DropReason, LUT_MOVING, LUT_SETTLING, LUT_SLOT_MASK,
-    LUT_STATE_MASK, mac, protocol,
+    LUT_STABLE, LUT_STATE_MASK, mac, protocol,
 };
 use packet_tests::frame::{self, ACK, OVERHEAD, RST, SYN, ends};
 use packet_tests::{
@@ -52,7 +52,9 @@ fn unknown_connection_goes_to_the_other_backend_of_its_slot_once() {
             ("base is here", [ELSEWHERE], [here]),
         ];
         for (first, (case, table, base)) in (1000..).step_by(100).zip(tables) {
-            for (state, is_unsettled) in [(LUT_MOVING, true), (LUT_SETTLING, true), (0, false)] {
+            for state in [LUT_MOVING, LUT_SETTLING, LUT_STABLE] {
+                // A guess in the sender's flow entry can name another backend than a stable slot's.
+                let has_other = state != LUT_STABLE || table != [here];
                 let table = [table[0] | state];
                 world.change(
                     slot,
@@ -68,7 +70,7 @@ fn unknown_connection_goes_to_the_other_backend_of_its_slot_once() {
                 let ack = client.tcp(from, port, ACK);
                 let outcome = world.run(IN, &passed(&ack, here, node));
                 assert_eq!(outcome.verdict, Verdict::Redirect, "{what}");
-                if !is_unsettled {
+                if !has_other {
                     assert!(is_delivered(&outcome, client), "{what}");
                     continue;
                 }
@@ -126,8 +128,8 @@ struct Passed {
     base: &'static [u32],
     formers: [u32; 2],
     silent: &'static [u32],
-    /// The remaining second chances, if another node has already forwarded the packet.
-    marked: Option<u32>,
+    /// The id of the node that has already forwarded the packet, and the remaining second chances.
+    marked: Option<(u32, u32)>,
     /// The next backend and the remaining second chances; `None` if the packet stays.
     goes_to: Option<(u32, u32)>,
 }
@@ -142,6 +144,9 @@ fn slots_that_moved_more_than_once_have_their_owners_asked_one_after_the_other()
     const FIRST: u32 = ELSEWHERE;
     const SECOND: u32 = ELSEWHERE + 1;
     const THIRD: u32 = ELSEWHERE + 2;
+    // The ids of the node that has `SECOND`, and of a node without backends.
+    const OF_SECOND: u32 = 3;
+    const OF_NONE: u32 = 9;
     let others = [FIRST, SECOND, THIRD];
     for other in others {
         world.add_backend(other, 1 + other % 2);
@@ -168,7 +173,7 @@ fn slots_that_moved_more_than_once_have_their_owners_asked_one_after_the_other()
             formers: [SECOND, HERE],
             table: FIRST | LUT_MOVING,
             base: &[THIRD],
-            marked: Some(1),
+            marked: Some((OF_NONE, 1)),
             goes_to: Some((THIRD, 0)),
             ..plain
         },
@@ -221,20 +226,28 @@ fn slots_that_moved_more_than_once_have_their_owners_asked_one_after_the_other()
         },
         Passed {
             case: "a mark counts down",
-            marked: Some(2),
+            marked: Some((OF_NONE, 2)),
             goes_to: Some((FIRST, 1)),
             ..plain
         },
         Passed {
+            case: "the node that passed it on has another order, and is not asked again",
+            table: SECOND | LUT_MOVING,
+            formers: [THIRD, 0],
+            marked: Some((OF_SECOND, 1)),
+            goes_to: Some((THIRD, 0)),
+            ..plain
+        },
+        Passed {
             case: "to the end",
-            marked: Some(0),
+            marked: Some((OF_NONE, 0)),
             goes_to: None,
             ..plain
         },
         Passed {
             case: "no mark is believed that promises more than there are",
             formers: [0, 0],
-            marked: Some(2),
+            marked: Some((OF_NONE, 2)),
             goes_to: Some((FIRST, 0)),
             ..plain
         },
@@ -280,7 +293,7 @@ fn slots_that_moved_more_than_once_have_their_owners_asked_one_after_the_other()
                 world.set_backend_flags(other, if is_silent { BACKEND_SILENT } else { 0 });
             }
             let source = match one.marked {
-                Some(left) => mac::of_second_chance(2, left),
+                Some((sender, left)) => mac::of_second_chance(sender, left),
                 None => mac::of_node(2),
             };
             let ack = client.tcp(from, port, ACK);
@@ -370,10 +383,12 @@ fn segment_for_a_backend_that_has_left_goes_to_who_may_have_its_connection_or_is
             ..service
         };
         let marked = mac::of_second_chance(2, 0);
+        let from_the_candidate = mac::of_second_chance(2, 1);
         for (case, service, source) in [
             ("settled", settled, node),
             ("empty", empty, node),
             ("marked", service, marked),
+            ("asked already", service, from_the_candidate),
         ] {
             let what = format!("{client:?}, {case}");
             world.change(slot, &service);
@@ -402,7 +417,7 @@ fn segment_for_a_backend_that_has_left_goes_to_who_may_have_its_connection_or_is
             let dropped = Verdict::Drop(DropReason::UnknownBackend);
             assert_eq!(world.run(IN, &frame).verdict, dropped, "{client:?}");
         }
-        assert_eq!(world.service_stats(slot).resets, 3, "{client:?}");
+        assert_eq!(world.service_stats(slot).resets, 4, "{client:?}");
     }
 }
 
