@@ -37,6 +37,8 @@ const SERVICES: [&str; 2] = ["even", "odd"];
 
 fn lossless(cluster: &mut Cluster) -> Result<()> {
     let (rounds, requests, per_second) = by_suite((1, 3_000, 200), (4, 100_000, 1_000));
+    // They outlive the proxies' upgrades, and so meet every move of their table slots.
+    let websockets = by_suite(6, 120);
     let make = |number: usize| cluster.make_certificate(&format!("echo-{number}"), HOST);
     let certificates = (0..=rounds).map(make).collect::<Result<Vec<_>>>()?;
     let vip = deploy(cluster, &certificates[0])?;
@@ -45,8 +47,9 @@ fn lossless(cluster: &mut Cluster) -> Result<()> {
     routes.change(cluster)?;
     routes.delays.clear();
 
-    let mut arguments =
-        format!("send {HOST} {vip} --requests {requests} --per-second {per_second}");
+    let mut arguments = format!(
+        "send {HOST} {vip} --requests {requests} --per-second {per_second} --websockets {websockets}"
+    );
     for certificate in &certificates {
         arguments += &format!(" --trust {}", certificate.file.display());
     }
@@ -112,6 +115,9 @@ fn change_everything(
         let old = Vec::from_iter(before.into_iter().filter_map(ProcessId::of));
         for node in cluster.spec().node_hosts() {
             cluster.kill(node)?;
+            if by_suite(false, true) {
+                wait_for_silence(cluster, node)?;
+            }
             cluster.start_agent_from(node, &agent)?;
             // Only the new proxy is told of this.
             routes.write()?;
@@ -127,6 +133,15 @@ fn change_everything(
         })?;
     }
     Ok(())
+}
+
+/// The node's slots move meanwhile, and its agent misses that. Afterwards no two nodes have the same history.
+fn wait_for_silence(cluster: &Cluster, node: Host) -> Result<()> {
+    let kubectl = cluster.kubectl()?;
+    cluster.wait_for(Deadline::seconds(60), "the node's silence", || {
+        let text = kubectl.ok(&format!("get node {node} -o yaml"))?;
+        Ok(text.contains("net.fairlead.io/silent-since").then_some(()))
+    })
 }
 
 /// Replaces the proxy's file as a package manager does. Returns the agent's file beside it.

@@ -15,14 +15,13 @@ use crate::dialer::Dialer;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Each kind, and its number of clients.
-const CLIENTS: [(ConnectionKind, u32); 6] = [
+/// Each kind of HTTP, and its number of clients.
+const CLIENTS: [(ConnectionKind, u32); 5] = [
     (ConnectionKind::Short, 2),
     (ConnectionKind::ShortTls, 1),
     (ConnectionKind::Kept, 3),
     (ConnectionKind::KeptTls, 3),
     (ConnectionKind::Grpc, 5),
-    (ConnectionKind::WebSocket, 6),
 ];
 
 #[derive(Debug, clap::Args)]
@@ -40,6 +39,9 @@ pub(crate) struct Options {
     /// How many requests a second in all.
     #[arg(long)]
     per_second: u32,
+    /// How many WebSockets to keep open.
+    #[arg(long)]
+    websockets: u32,
 }
 
 struct Load {
@@ -51,8 +53,9 @@ struct Load {
 }
 
 pub(crate) async fn run(options: &Options) -> Result<IngressReport> {
-    let kinds = CLIENTS.map(|(kind, count)| (0..count).map(move |_| kind));
-    let kinds = Vec::from_iter(kinds.into_iter().flatten());
+    let websockets = (ConnectionKind::WebSocket, options.websockets);
+    let counts = CLIENTS.into_iter().chain([websockets]);
+    let kinds = Vec::from_iter(counts.flat_map(|(kind, count)| (0..count).map(move |_| kind)));
     let load = Load {
         dialer: Dialer::new(&options.host, options.vip, &options.trust)?,
         period: Duration::from_secs(kinds.len().try_into()?) / options.per_second,
