@@ -131,6 +131,9 @@ impl Cluster {
         server.abort();
         let _ = server.await;
         store.shutdown().await;
+        // Until this ends, its links still answer, and so confirm a peer's read.
+        let mut leadership = store.leadership();
+        while leadership.changed().await.is_ok() {}
         port
     }
 
