@@ -11,8 +11,8 @@
 //! the packet stays.
 //!
 //! The order differs between nodes while a change spreads, and after an agent has missed one. A
-//! packet therefore never goes straight back to the node that passed it on. That reaches all of
-//! three nodes in any order.
+//! packet therefore never goes straight back to the node that passed it on. If the candidates are
+//! on three nodes, it reaches them all.
 //!
 //! A packet may also name a backend that has finished draining, because nodes notice that at
 //! different times. Such a packet goes to the first candidate. Without one, this node resets the
