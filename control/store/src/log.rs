@@ -7,6 +7,10 @@
 //! torn tail and is cut; any other damage refuses to open. An error from write or fsync is final:
 //! what the kernel still holds is unknown, so nothing is written after it.
 //!
+//! A frame that makes its file longer is followed by *filler*, which the next frames overwrite. Syncing those frames
+//! changes neither the file's length nor its blocks, and takes half as long. Opening cuts the filler off. Earlier
+//! versions do so too, because they take it for a torn tail.
+//!
 //! A segment appears under its name whole: with the vote, the commit mark and the purge mark of those
 //! before it, so that they can be removed.
 //!

@@ -1,6 +1,7 @@
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Write},
+    io,
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
@@ -14,8 +15,8 @@ pub(super) enum Step {
     Open(PathBuf),
     /// Truncates the file to this many bytes.
     Cut(u64),
-    /// Appends to the file.
-    Append(Vec<u8>),
+    /// Writes bytes at this offset of the file.
+    Write(u64, Vec<u8>),
     /// Makes the file's bytes durable.
     Sync,
     /// Renames a file, and replaces any file that has the new name.
@@ -54,9 +55,9 @@ impl Disk {
                 options.create(true).truncate(true).write(true);
                 self.file = Some(options.open(path)?);
             }
-            Step::Open(path) => self.file = Some(OpenOptions::new().append(true).open(path)?),
+            Step::Open(path) => self.file = Some(OpenOptions::new().write(true).open(path)?),
             Step::Cut(length) => self.file().set_len(*length)?,
-            Step::Append(bytes) => self.file().write_all(bytes)?,
+            Step::Write(offset, bytes) => self.file().write_all_at(bytes, *offset)?,
             Step::Sync => self.file().sync_data()?,
             Step::Rename { from, to } => fs::rename(from, to)?,
             Step::Remove(path) => crate::discard(path)?,

@@ -7,6 +7,8 @@ use crate::encryption::Seal;
 
 /// Bytes in front of the payload.
 pub(super) const HEADER_BYTES: usize = 12;
+/// Fills the room for later frames. Zeros would be a valid empty frame at the rare offsets whose header's CRC is 0.
+pub(super) const FILLER: u8 = 0xff;
 
 /// Appends a frame for `payload`, which will stand at `offset` of segment `segment`.
 pub(super) fn write(buffer: &mut Vec<u8>, payload: &[u8], segment: u64, offset: u64) {
@@ -88,7 +90,14 @@ pub(super) fn read(bytes: &[u8], segment: u64, offset: usize) -> Found {
 
 /// Whether there is a good frame anywhere after `offset`. It is called only if the frame at `offset` is bad.
 pub(super) fn any_behind(bytes: &[u8], segment: u64, offset: usize) -> bool {
-    (offset + 1..bytes.len()).any(|at| matches!(read(bytes, segment, at), Found::Frame(_)))
+    let mut places = offset + 1..length_without_filler(bytes);
+    places.any(|at| matches!(read(bytes, segment, at), Found::Frame(_)))
+}
+
+/// A frame's last bytes may count as filler too.
+pub(super) fn length_without_filler(bytes: &[u8]) -> usize {
+    let last = bytes.iter().rposition(|byte| *byte != FILLER);
+    last.map_or(0, |at| at + 1)
 }
 
 fn header_crc(head: &[u8; 8], segment: u64, offset: u64) -> u32 {

@@ -53,14 +53,15 @@ pub(super) fn read(
             full.push(segment);
             continue;
         }
-        let torn = bytes.len() as u64 - end;
+        let tail = &bytes[end as usize..];
+        let torn = frame::length_without_filler(tail);
         if torn > 0 {
             warn!(segment = %segment.path.display(), offset = end, bytes = torn, "cutting a torn record");
         }
         last = Some(Last {
             segment,
             end,
-            torn,
+            has_tail: !tail.is_empty(),
             own,
             seal,
         });

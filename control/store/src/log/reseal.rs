@@ -74,7 +74,7 @@ fn rewritten(
     }
     Ok(vec![
         Step::Create(segment.unfinished()),
-        Step::Append(copy),
+        Step::Write(0, copy),
         Step::Sync,
         Step::Rename {
             from: segment.unfinished(),

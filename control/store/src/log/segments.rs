@@ -17,6 +17,9 @@ use crate::{
     raft_types::{LogId, Vote},
 };
 
+/// The filler behind a frame that makes its file longer.
+const FILLER_BYTES: u64 = 256 << 10;
+
 /// Plans the steps that make records durable. It models the log's files as the planned steps leave them.
 #[derive(Debug)]
 pub(super) struct Segments {
@@ -26,6 +29,8 @@ pub(super) struct Segments {
     current: Segment,
     /// Where the next frame of the current segment begins.
     end: u64,
+    /// The length of its file, which has only filler behind `end`.
+    length: u64,
     /// Size at which the current segment is full.
     segment_bytes: u64,
     preamble: SegmentPreamble,
@@ -48,8 +53,8 @@ pub(super) struct Last {
     pub(super) segment: Segment,
     /// Where its good part ends.
     pub(super) end: u64,
-    /// Bytes behind that.
-    pub(super) torn: u64,
+    /// Whether filler or a torn frame follow.
+    pub(super) has_tail: bool,
     /// The preamble according to this segment alone.
     pub(super) own: SegmentPreamble,
     pub(super) seal: Option<Seal>,
@@ -71,6 +76,7 @@ impl Segments {
             full,
             current: Segment::at(dir, 1),
             end: 0,
+            length: 0,
             segment_bytes,
             preamble,
             keys: keys.clone(),
@@ -86,17 +92,17 @@ impl Segments {
             let steps = segments.begin(&[]);
             return (segments, steps);
         }
-        segments.end = last.end;
+        (segments.end, segments.length) = (last.end, last.end);
         segments.seal = last.seal;
         let mut steps = vec![Step::Open(segments.current.path.clone())];
-        if last.torn > 0 {
+        if last.has_tail {
             steps.extend([Step::Cut(last.end), Step::Sync]);
         }
         // Versions before this one made a segment first and repeated these in it afterwards.
         if last.own != segments.preamble {
-            let carried = segments.preamble.records();
-            let frame = segments.frame(&carried);
-            steps.extend([Step::Append(frame), Step::Sync]);
+            let frame = segments.frame(&segments.preamble.records());
+            segments.length = segments.end;
+            steps.extend([Step::Write(last.end, frame), Step::Sync]);
         }
         (segments, steps)
     }
@@ -116,12 +122,24 @@ impl Segments {
             self.full.push(mem::replace(&mut self.current, next));
             self.begin(records)
         } else {
-            vec![Step::Append(self.frame(records)), Step::Sync]
+            vec![self.append(records), Step::Sync]
         };
         if records.iter().any(|r| matches!(r, Record::Purge(_))) {
             steps.extend(self.remove_purged());
         }
         steps
+    }
+
+    /// Writes the next frame. Filler never extends beyond `segment_bytes`, so a full segment has none.
+    fn append(&mut self, records: &[Record]) -> Step {
+        let offset = self.end;
+        let mut bytes = self.frame(records);
+        if self.end > self.length {
+            let filler = FILLER_BYTES.min(self.segment_bytes.saturating_sub(self.end));
+            bytes.resize(bytes.len() + filler as usize, frame::FILLER);
+            self.length = self.end + filler;
+        }
+        Step::Write(offset, bytes)
     }
 
     /// Creates the current segment, with its preamble and its first records. It gets its name only when all of that
@@ -138,9 +156,10 @@ impl Segments {
                 bytes.append(&mut self.frame(records));
             }
         }
+        self.length = self.end;
         vec![
             Step::Create(unfinished.clone()),
-            Step::Append(bytes),
+            Step::Write(0, bytes),
             Step::Sync,
             Step::Rename {
                 from: unfinished,

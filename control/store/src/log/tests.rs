@@ -81,13 +81,29 @@ async fn ten_entries() -> (TempDir, PathBuf, Vec<u64>) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut log = open(dir.path()).expect("a new log");
     let path = segments(dir.path())[0].clone();
-    let mut ends = Vec::new();
     for index in 0..10 {
         append(&mut log, [entry(1, index, 100)]).await;
-        ends.push(fs::metadata(&path).expect("it is there").len());
     }
-    log.close();
+    close_without_filler(&log, dir.path());
+    let ends = frame_ends(&path);
     (dir, path, ends)
+}
+
+/// Leaves the files as earlier versions did.
+fn close_without_filler(log: &Log, dir: &Path) {
+    log.close();
+    open(dir).expect("its log").close();
+}
+
+/// Where each frame of the first segment ends.
+fn frame_ends(path: &Path) -> Vec<u64> {
+    let bytes = fs::read(path).expect("it is there");
+    let (mut offset, mut ends) = (segment::MAGIC.len(), Vec::new());
+    while let frame::Found::Frame(payload) = frame::read(&bytes, 1, offset) {
+        offset = payload.end;
+        ends.push(offset as u64);
+    }
+    ends
 }
 
 fn flip(path: &Path, offset: u64) {
@@ -151,7 +167,7 @@ async fn torn_last_record_is_cut_wherever_it_was_torn() {
 async fn zeros_or_garbage_in_place_of_the_last_record_are_cut() {
     let (dir, path, ends) = ten_entries().await;
     let whole = fs::read(&path).expect("it is there");
-    for filler in [0, 0xff] {
+    for filler in [0, 0x55, frame::FILLER] {
         let mut bytes = whole[..ends[8] as usize].to_vec();
         bytes.resize(whole.len() + 4096, filler);
         fs::write(&path, &bytes).expect("writable");
@@ -160,6 +176,22 @@ async fn zeros_or_garbage_in_place_of_the_last_record_are_cut() {
         log.close();
         assert_eq!(fs::metadata(&path).expect("it is there").len(), ends[8]);
     }
+}
+
+#[tokio::test]
+async fn small_frames_keep_the_length_of_the_file_and_opening_cuts_the_filler() {
+    let (dir, path, _) = ten_entries().await;
+    let length = || fs::metadata(&path).expect("it is there").len();
+    let mut log = open(dir.path()).expect("its log");
+    append(&mut log, [entry(1, 10, 100)]).await;
+    let grown = length();
+    append(&mut log, [entry(1, 11, 100)]).await;
+    assert_eq!(length(), grown);
+    log.close();
+
+    let mut log = open(dir.path()).expect("its log");
+    assert_eq!(frame_ends(&path).last(), Some(&length()));
+    assert_eq!(indexes(&mut log).await.len(), 12);
 }
 
 #[tokio::test]
@@ -248,7 +280,7 @@ async fn vote_is_kept_in_a_segment_that_the_last_version_did_not_finish() {
     let mut log = open(dir.path()).expect("a new log");
     log.save_vote(&vote).await.expect("saved");
     append(&mut log, [entry(1, 0, 100)]).await;
-    log.close();
+    close_without_filler(&log, dir.path());
     // It made a segment first, and repeated the vote in it as a second step.
     let next = dir.path().join("0000000000000002.wal");
     fs::write(next, segment::MAGIC).expect("writable");
@@ -318,12 +350,6 @@ async fn many_appends_share_an_fsync() {
     }
     append(&mut log, [entry(1, 999, 10)]).await;
     log.close();
-    let bytes = fs::read(&path).expect("it is there");
-    let mut offset = segment::MAGIC.len();
-    let mut frames = 0;
-    while let frame::Found::Frame(payload) = frame::read(&bytes, 1, offset) {
-        offset = payload.end;
-        frames += 1;
-    }
+    let frames = frame_ends(&path).len();
     assert!(frames < 500, "{frames} frames for 1000 appends");
 }

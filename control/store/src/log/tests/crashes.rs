@@ -21,6 +21,8 @@ use crate::raft_types::{LogId, Vote};
 
 /// A few frames.
 const SEGMENT_BYTES: u64 = 700;
+/// The ways in which a crash may leave a file.
+const WAYS: usize = 5;
 
 /// Which of its files the disk knows by which name.
 type Names = BTreeMap<OsString, usize>;
@@ -45,16 +47,17 @@ struct File {
 }
 
 impl File {
-    /// The contents that a crash may leave: all bytes, the synced bytes, half of the rest, or zeros if only the
-    /// length reached the disk.
-    fn remains(&self) -> [Vec<u8>; 4] {
+    /// The contents that a crash may leave: all bytes, the synced bytes, only the new length, or either half of the
+    /// changed bytes.
+    fn remains(&self) -> [Vec<u8>; WAYS] {
         let Self { shown, durable } = self;
-        let (mut half, mut zeros) = (durable.clone(), durable.clone());
-        if let Some(rest) = shown.strip_prefix(&durable[..]) {
-            half.extend_from_slice(&rest[..rest.len() / 2]);
-            zeros.resize(shown.len(), 0);
-        }
-        [shown.clone(), durable.clone(), half, zeros]
+        let mut zeros = durable.clone();
+        zeros.resize(shown.len(), 0);
+        let changed = Vec::from_iter((0..shown.len()).filter(|&at| shown[at] != zeros[at]));
+        let middle = changed.get(changed.len() / 2).map_or(shown.len(), |at| *at);
+        let first = [&shown[..middle], durable.get(middle..).unwrap_or_default()].concat();
+        let second = [&zeros[..middle], &shown[middle..]].concat();
+        [shown.clone(), durable.clone(), zeros, first, second]
     }
 }
 
@@ -86,7 +89,11 @@ impl Machine {
                 let length = usize::try_from(*length).expect("a small file");
                 self.files[self.open].shown.truncate(length);
             }
-            Step::Append(bytes) => self.files[self.open].shown.extend_from_slice(bytes),
+            Step::Write(offset, bytes) => {
+                let (shown, offset) = (&mut self.files[self.open].shown, *offset as usize);
+                let replaced = offset..shown.len().min(offset + bytes.len());
+                shown.splice(replaced, bytes.iter().copied());
+            }
             Step::Sync => {
                 let file = &mut self.files[self.open];
                 file.durable.clone_from(&file.shown);
@@ -107,7 +114,7 @@ impl Machine {
     fn images(&self) -> HashSet<Image> {
         let mut images = HashSet::new();
         for names in &self.names {
-            for way in 0..4 {
+            for way in 0..WAYS {
                 let file = |(name, &file): (&OsString, &usize)| {
                     (name.clone(), self.files[file].remains()[way].clone())
                 };
