@@ -5,9 +5,9 @@ mod network;
 mod pods;
 
 use std::ffi::OsString;
-use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand, ValueEnum};
@@ -137,6 +137,7 @@ impl Part {
 pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress) -> Result<()> {
     let with_control =
         |name, arguments| separate(&[name, "fairlead-control"], workspace, progress, arguments);
+    let with_packaged = |name, arguments| packaged(name, workspace, progress, arguments);
     let with_peer = |name, part, arguments| {
         // The benchmark runs without its peer too.
         if compares(arguments, part)
@@ -144,7 +145,7 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         {
             progress.step(format!("{error:#}"));
         }
-        with_control(name, arguments)
+        with_packaged(name, arguments)
     };
     match subject {
         Subject::Console { arguments } => {
@@ -167,7 +168,7 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         }
         Subject::Network { arguments } => with_control("bench-network", arguments),
         Subject::Scheduler { arguments } => with_control("bench-scheduler", arguments),
-        Subject::Scale { arguments } => with_control("bench-scale", arguments),
+        Subject::Scale { arguments } => with_packaged("bench-scale", arguments),
     }
 }
 
@@ -279,6 +280,36 @@ fn separate(
     progress: &Progress,
     arguments: &[OsString],
 ) -> Result<()> {
+    build_release(programs, workspace, progress)?;
+    run_built(programs[0], "release", workspace, progress, arguments)
+}
+
+/// Runs a benchmark of the control plane. The member is built as it is shipped, like its peer, unless
+/// `FAIRLEAD_CONTROL` names another build.
+fn packaged(
+    name: &'static str,
+    workspace: &Workspace,
+    progress: &Progress,
+    arguments: &[OsString],
+) -> Result<()> {
+    const MEMBER: &str = "fairlead-control";
+    const VARIABLE: &str = "FAIRLEAD_CONTROL";
+    build_release(&[name], workspace, progress)?;
+    let mut program = Command::new(workspace.clone().with_profile("release").binary(name)?);
+    if env::var_os(VARIABLE).is_none() && !mention(arguments, "--help") {
+        progress.step("build: the member, optimised as a whole: that takes many minutes");
+        let profile = dist::PROFILE;
+        cargo::run(
+            workspace,
+            &format!("build --profile {profile} --package {MEMBER}"),
+        )?;
+        let member = workspace.clone().with_profile(profile).binary(MEMBER)?;
+        program.env(VARIABLE, member);
+    }
+    measure(program, name, workspace, progress, arguments)
+}
+
+fn build_release(programs: &[&str], workspace: &Workspace, progress: &Progress) -> Result<()> {
     setup::ensure(workspace, progress)?;
     build::ebpf(workspace, progress)?;
     // Of the whole workspace, so that all benchmarks share the same builds of their dependencies.
@@ -286,8 +317,7 @@ fn separate(
     cargo::run(
         workspace,
         &format!("build --release --workspace --bin {chosen}"),
-    )?;
-    run_built(programs[0], "release", workspace, progress, arguments)
+    )
 }
 
 fn run_built(
@@ -297,9 +327,18 @@ fn run_built(
     progress: &Progress,
     arguments: &[OsString],
 ) -> Result<()> {
-    let release = workspace.clone().with_profile(profile);
+    let program = Command::new(workspace.clone().with_profile(profile).binary(name)?);
+    measure(program, name, workspace, progress, arguments)
+}
+
+fn measure(
+    mut program: Command,
+    name: &str,
+    workspace: &Workspace,
+    progress: &Progress,
+    arguments: &[OsString],
+) -> Result<()> {
     let results = results_folder(workspace)?;
-    let mut program = Command::new(release.binary(name)?);
     program.arg("--output").arg(&results);
     // Whoever writes `--` between ours and the program's arguments means no more by it.
     let arguments = arguments.iter().filter(|argument| *argument != "--");

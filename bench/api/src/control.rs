@@ -34,10 +34,13 @@ impl Control {
         Self::start_with(&[], arguments)
     }
 
-    /// As [`start`](Self::start), with further flags for `init`.
+    /// As [`start`](Self::start), with further flags for `init`. The program is `$FAIRLEAD_CONTROL`, or else the one
+    /// beside this benchmark.
     pub fn start_with(init: &[&str], arguments: &[&OsStr]) -> Result<Self> {
         let own = std::env::current_exe().context("find this program")?;
-        Self::start_from(own.with_file_name("fairlead-control"), init, arguments)
+        let named = std::env::var_os("FAIRLEAD_CONTROL").map(PathBuf::from);
+        let program = named.unwrap_or_else(|| own.with_file_name("fairlead-control"));
+        Self::start_from(program, init, arguments)
     }
 
     /// As [`start_with`](Self::start_with), with any build of `fairlead-control`.
