@@ -122,7 +122,11 @@ impl Consensus {
         let (names, heard) = (Names(Arc::clone(&published)), Arc::default());
         let leadership = observer::spawn(&raft, member, names, Arc::clone(&heard));
         let shared = Shared {
-            intake: Intake::spawn(raft.clone(), Arc::clone(&published)),
+            intake: Intake::spawn(
+                raft.clone(),
+                Arc::clone(&published),
+                network.backlog.clone(),
+            ),
             raft,
             log,
             network,

@@ -18,6 +18,7 @@ use crate::{
     published::Published,
     raft::{
         Raft,
+        backlog::Backlog,
         wire::{LogIndex, NotLeader},
     },
     raft_types::{LogId, TypeConfig},
@@ -27,22 +28,36 @@ use crate::{
 /// How long a batch holds up the next one. Without a quorum, it may never end.
 const BATCH_WAIT: Duration = Duration::from_millis(100);
 
-type Written = ClientWriteResult<TypeConfig>;
-type Reply = oneshot::Sender<Written>;
+/// openraft sends a command's result straight to its proposer, and the news of its commit to the intake.
+struct Reply {
+    responder: ProgressResponder<TypeConfig, ClientWriteResult<TypeConfig>>,
+    commit: oneshot::Receiver<LogId>,
+}
 
 /// The queue of the next batch. The proposers bound its length.
 pub(super) struct Intake {
     queue: mpsc::UnboundedSender<(Command, Reply)>,
     merge: Arc<OnceLock<Merge>>,
+    backlog: Backlog,
 }
 
 impl Intake {
     /// Starts a task, which ends with this value or with the consensus.
-    pub(super) fn spawn(raft: Raft, published: Arc<Published>) -> Self {
+    pub(super) fn spawn(raft: Raft, published: Arc<Published>, backlog: Backlog) -> Self {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let merge = Arc::default();
-        tokio::spawn(run(raft, published, Arc::clone(&merge), arrivals));
-        Self { queue, merge }
+        tokio::spawn(run(
+            raft,
+            published,
+            Arc::clone(&merge),
+            backlog.clone(),
+            arrivals,
+        ));
+        Self {
+            queue,
+            merge,
+            backlog,
+        }
     }
 
     /// Only the first call counts.
@@ -56,7 +71,9 @@ impl Intake {
         command: Command,
     ) -> Result<Result<(LogIndex, Outcome), NotLeader>, String> {
         let stopped = || "this member has stopped".to_owned();
-        let (reply, answer) = oneshot::channel();
+        let (responder, commit, answer) = ProgressResponder::new();
+        let reply = Reply { responder, commit };
+        self.backlog.add_one();
         self.queue.send((command, reply)).map_err(|_| stopped())?;
         match answer.await.map_err(|_| stopped())? {
             Ok(response) => Ok(Ok((response.log_id.index, response.data))),
@@ -75,6 +92,7 @@ async fn run(
     raft: Raft,
     published: Arc<Published>,
     merge: Arc<OnceLock<Merge>>,
+    backlog: Backlog,
     mut arrivals: mpsc::UnboundedReceiver<(Command, Reply)>,
 ) {
     // The last command, if it is applied. While its term lasts, the published state is then that of the whole log.
@@ -84,7 +102,7 @@ async fn run(
         tokio::task::yield_now().await;
         let mut batch = vec![first];
         batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
-        let mut merged_for = None;
+        let (commands, mut merged_for) = (batch.len(), None);
         if let (Some(last), Some(merge)) = (settled, merge.get())
             && batch.iter().any(|(it, _)| it.transaction.allows_merge())
         {
@@ -92,9 +110,8 @@ async fn run(
             batch = merging::chain(published.state(), past, *merge, batch);
             merged_for = Some(last.leader_id);
         }
-        let mut answers = Vec::with_capacity(batch.len());
-        for (command, reply) in batch {
-            let (responder, answer) = ProgressResponder::<TypeConfig, Written>::complete_only();
+        let mut commits = Vec::with_capacity(batch.len());
+        for (command, Reply { responder, commit }) in batch {
             let mut write = raft.write(command).responder(responder);
             if let Some(leader) = merged_for {
                 write = write.with_leader(leader);
@@ -102,22 +119,15 @@ async fn run(
             if write.await.is_err() {
                 return;
             }
-            answers.push((answer, reply));
+            commits.push(commit);
         }
-        let mut replying = Box::pin(async move {
-            let mut last = None;
-            for (answer, reply) in answers {
-                let written = answer.await.ok()?;
-                last = written.as_ref().ok().map(|response| response.log_id);
-                // The proposer may have given up.
-                let _ = reply.send(written);
-            }
-            last
-        });
-        let ended = timeout(BATCH_WAIT, &mut replying).await;
-        if ended.is_err() {
-            tokio::spawn(replying);
-        }
-        settled = ended.ok().flatten();
+        backlog.remove(commands);
+        let applied = async {
+            let last = commits.last_mut()?.await.ok()?;
+            let mut applied = published.applied();
+            let shown = applied.wait_for(|index| *index >= Some(last.index)).await;
+            shown.is_ok().then_some(last)
+        };
+        settled = timeout(BATCH_WAIT, applied).await.ok().flatten();
     }
 }
