@@ -53,7 +53,7 @@ pub(super) struct Last {
     pub(super) segment: Segment,
     /// Where its good part ends.
     pub(super) end: u64,
-    /// Whether filler or a torn frame follow.
+    /// Whether filler or a torn frame follows.
     pub(super) has_tail: bool,
     /// The preamble according to this segment alone.
     pub(super) own: SegmentPreamble,

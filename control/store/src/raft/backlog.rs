@@ -35,8 +35,8 @@ impl Backlog {
         self.0.fetch_sub(commands, Ordering::Relaxed);
     }
 
-    /// The requests to one follower, without the empty ones that the next replaces. That one begins at the same
-    /// entry and has at least the same commit, so openraft takes its answer for both.
+    /// While commands wait, replaces an empty request to a follower by its successor. The successor begins at the
+    /// same entry and has at least the same commit, so openraft takes its answer for both.
     pub(super) fn thin_out(
         self,
         requests: impl Stream<Item = Request> + Unpin,
