@@ -1,6 +1,7 @@
 //! The only boundary to openraft. It proposes commands, finds read indexes, changes the membership and reports the
 //! leader. No code above this module sees a term, a log or an openraft type.
 
+mod crowd;
 mod handover;
 mod intake;
 mod joining;
@@ -122,11 +123,7 @@ impl Consensus {
         let (names, heard) = (Names(Arc::clone(&published)), Arc::default());
         let leadership = observer::spawn(&raft, member, names, Arc::clone(&heard));
         let shared = Shared {
-            intake: Intake::spawn(
-                raft.clone(),
-                Arc::clone(&published),
-                network.backlog.clone(),
-            ),
+            intake: Intake::spawn(raft.clone(), Arc::clone(&published), network.clone()),
             raft,
             log,
             network,

@@ -1,6 +1,5 @@
 //! The state machine and the network that openraft drives. Its storage is `crate::log`.
 
-pub(crate) mod backlog;
 mod contact;
 mod dial;
 pub(crate) mod link;

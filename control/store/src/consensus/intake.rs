@@ -12,13 +12,13 @@ use tokio::{
     time::timeout,
 };
 
-use super::not_leader;
+use super::{crowd::Crowd, not_leader};
 use crate::{
     Merge, merging,
     published::Published,
     raft::{
         Raft,
-        backlog::Backlog,
+        network::Network,
         wire::{LogIndex, NotLeader},
     },
     raft_types::{LogId, TypeConfig},
@@ -38,26 +38,15 @@ struct Reply {
 pub(super) struct Intake {
     queue: mpsc::UnboundedSender<(Command, Reply)>,
     merge: Arc<OnceLock<Merge>>,
-    backlog: Backlog,
 }
 
 impl Intake {
     /// Starts a task, which ends with this value or with the consensus.
-    pub(super) fn spawn(raft: Raft, published: Arc<Published>, backlog: Backlog) -> Self {
+    pub(super) fn spawn(raft: Raft, published: Arc<Published>, network: Network) -> Self {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let merge = Arc::default();
-        tokio::spawn(run(
-            raft,
-            published,
-            Arc::clone(&merge),
-            backlog.clone(),
-            arrivals,
-        ));
-        Self {
-            queue,
-            merge,
-            backlog,
-        }
+        tokio::spawn(run(raft, published, Arc::clone(&merge), network, arrivals));
+        Self { queue, merge }
     }
 
     /// Only the first call counts.
@@ -73,7 +62,6 @@ impl Intake {
         let stopped = || "this member has stopped".to_owned();
         let (responder, commit, answer) = ProgressResponder::new();
         let reply = Reply { responder, commit };
-        self.backlog.add_one();
         self.queue.send((command, reply)).map_err(|_| stopped())?;
         match answer.await.map_err(|_| stopped())? {
             Ok(response) => Ok(Ok((response.log_id.index, response.data))),
@@ -92,17 +80,22 @@ async fn run(
     raft: Raft,
     published: Arc<Published>,
     merge: Arc<OnceLock<Merge>>,
-    backlog: Backlog,
+    network: Network,
     mut arrivals: mpsc::UnboundedReceiver<(Command, Reply)>,
 ) {
     // The last command, if it is applied. While its term lasts, the published state is then that of the whole log.
     let mut settled: Option<LogId> = None;
+    let mut crowd = Crowd::default();
     while let Some(first) = arrivals.recv().await {
         // The requests that are ready to run add their commands first. An idle member does not wait.
         tokio::task::yield_now().await;
         let mut batch = vec![first];
         batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
-        let (commands, mut merged_for) = (batch.len(), None);
+        // Without followers, a batch costs too little to wait for a larger one.
+        if network.has_peers() {
+            crowd.gather(&mut batch, &mut arrivals).await;
+        }
+        let mut merged_for = None;
         if let (Some(last), Some(merge)) = (settled, merge.get())
             && batch.iter().any(|(it, _)| it.transaction.allows_merge())
         {
@@ -121,7 +114,6 @@ async fn run(
             }
             commits.push(commit);
         }
-        backlog.remove(commands);
         let applied = async {
             let last = commits.last_mut()?.await.ok()?;
             let mut applied = published.applied();
@@ -129,5 +121,6 @@ async fn run(
             shown.is_ok().then_some(last)
         };
         settled = timeout(BATCH_WAIT, applied).await.ok().flatten();
+        crowd.expect(commits.len() + arrivals.len());
     }
 }

@@ -8,18 +8,14 @@ use std::{
 
 use bytes::Bytes;
 use fairlead_proto::raft::{Method, Payload, SnapshotChunk, raft_client::RaftClient};
-use futures::{
-    Stream,
-    future::{Either, select},
-};
+use futures::future::{Either, select};
 use openraft::{
     BasicNode, OptionalSend, RaftNetworkFactory,
-    base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::{Backoff, RPCOption, stream_append_sequential, v2::RaftNetworkV2},
+    network::{Backoff, RPCOption, v2::RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -33,7 +29,6 @@ use tonic::{Code, Request, Response, Status, transport::Channel};
 
 use super::{
     RaftSnapshot,
-    backlog::Backlog,
     contact::Contacts,
     dial::Dialer,
     link::Link,
@@ -59,9 +54,6 @@ const VOTE_RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// The two ways to a peer.
 type Connection = (Channel, Arc<Link>);
 
-/// A follower's answers to a stream of requests.
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
-
 /// This member's identity and its connections. Each is opened on first use.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
@@ -75,7 +67,6 @@ pub(crate) struct Network {
     moves: Arc<Mutex<HashMap<(MemberId, String), String>>>,
     contacts: Arc<Contacts>,
     names: Names,
-    pub(crate) backlog: Backlog,
 }
 
 /// A member for the consensus, at its current endpoint. openraft keeps this value while this member leads, even if
@@ -107,7 +98,6 @@ impl Network {
             moves: Arc::default(),
             contacts: Arc::default(),
             names,
-            backlog: Backlog::default(),
         }
     }
 
@@ -439,18 +429,6 @@ impl RaftNetworkV2<TypeConfig> for Follower {
         self.hear(within, peer.append_entries(&rpc, within))
             .await
             .map_err(rpc_error)
-    }
-
-    fn stream_append<'s, S>(
-        &'s mut self,
-        requests: S,
-        option: RPCOption,
-    ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<TypeConfig>>>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
-    {
-        let requests = self.network.backlog.clone().thin_out(requests);
-        stream_append_sequential(self, Box::pin(requests), option)
     }
 
     async fn vote(
