@@ -59,7 +59,7 @@ impl Footprint {
         table.add([
             "idle: memory",
             &megabytes(self.idle_resident_bytes),
-            "60 MB",
+            "45 MB",
         ]);
         table.add([
             "idle: CPU",
