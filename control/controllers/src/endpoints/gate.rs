@@ -116,7 +116,8 @@ impl Controller for GateController {
 fn is_due(pod: &Pod) -> bool {
     let is_wrong = || {
         if pod_state::holds(pod, IN_LOAD_BALANCER) {
-            !pod_state::holds(pod, "ContainersReady")
+            // If a status contradicts itself, the gate must not close and open for ever.
+            !pod_state::holds(pod, "ContainersReady") && !pod_state::is_serving(pod)
         } else {
             pod_state::is_serving(pod)
         }
@@ -240,6 +241,13 @@ mod tests {
         let other_port = json!({"spec": {"ports": [{"port": 80, "targetPort": "admin"}]}});
         for (what, patches, service, is_published, expected) in [
             ("published", vec![waiting()], json!({}), true, open(7)),
+            (
+                "ready, though its containers are not",
+                vec![gated("ReadinessGatesNotReady", &[IN_LOAD_BALANCER])],
+                json!({}),
+                true,
+                None,
+            ),
             ("not yet", vec![waiting()], json!({}), false, None),
             (
                 "behind a proxy",
