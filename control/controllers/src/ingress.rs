@@ -19,7 +19,9 @@ use std::{
 use fairlead_acme::affected_namespaces;
 use fairlead_api::Revision;
 use fairlead_ingress::{Compiler, EntranceName, NodePorts, Plan, Source, Wiring, concerns_plan};
-use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, Observer, WriteError};
+use fairlead_objects::{
+    Cache, Change, Changed, Object, ObjectName, Observer, WriteError, panic::contain_async,
+};
 use fairlead_registry::step_aside_if;
 use futures::future::{BoxFuture, join_all};
 use imbl::{OrdMap, ordmap::DiffItem};
@@ -234,15 +236,17 @@ impl Shared {
         loop {
             let key = queue.next().await;
             let compiled = self.newest();
-            match reconcile(self, &compiled, &key).await {
+            let pass = async { reconcile(self, &compiled, &key).await };
+            match contain_async("ingress", &format!("{key:?}"), pass).await {
                 // The deletion brings the next pass.
-                Ok(()) | Err(WriteError::Missing(_) | WriteError::NamespaceGone(_)) => {
+                Some(Ok(()) | Err(WriteError::Missing(_) | WriteError::NamespaceGone(_))) => {
                     queue.forget(&key)
                 }
-                Err(cause) => {
+                Some(Err(cause)) => {
                     info!(object = ?key, %cause, "not written; trying again");
                     queue.add_failed(key.clone());
                 }
+                None => queue.add_failed(key.clone()),
             }
             queue.done(&key);
             // A key without a difference awaits nothing, and there may be thousands.
