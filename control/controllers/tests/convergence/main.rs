@@ -8,6 +8,7 @@ mod credentials;
 mod deletion;
 mod deployments;
 mod endpoints;
+mod extremes;
 mod https;
 mod nodes;
 mod policy_status;
@@ -27,7 +28,7 @@ use fairlead_api::{
     },
     kinds,
 };
-use fairlead_controllers::Config;
+use fairlead_controllers::{Config, QueueMetrics};
 use fairlead_objects::{Grace, Informer, Object, ObjectName, WriteError, Writer};
 use fairlead_registry::Registry;
 use fairlead_store::{Key, MemberId, Store};
@@ -50,6 +51,15 @@ impl Drop for Cluster {
 }
 
 fn controllers(store: &Store, registry: &Registry) -> tokio::task::JoinHandle<()> {
+    parts(
+        Informer::new(store.clone(), registry.clone()),
+        QueueMetrics::default(),
+    )
+}
+
+/// Runs the informer, the controllers and the scheduler.
+fn parts(informer: Informer, queues: QueueMetrics) -> tokio::task::JoinHandle<()> {
+    let (store, registry) = (informer.store(), informer.registry());
     let mut config = Config::new(
         "10.244.0.0/16".parse().unwrap(),
         "10.96.0.0/16".parse().unwrap(),
@@ -60,8 +70,8 @@ fn controllers(store: &Store, registry: &Registry) -> tokio::task::JoinHandle<()
     config.autoscaler_period = Duration::from_millis(200);
     config.node_grace = Duration::from_secs(3600);
     config.client_authority = Some(fairlead_pki::Authority::generate("test").unwrap().into());
+    config.queues = queues;
     let forever = || Box::pin(std::future::pending());
-    let informer = Informer::new(store.clone(), registry.clone());
     let controllers = fairlead_controllers::run(
         store.clone(),
         registry.clone(),
