@@ -20,6 +20,13 @@ fn revision(object: &Value) -> u64 {
     revision.unwrap().parse().unwrap()
 }
 
+fn move_first_member(cluster: &Cluster) {
+    let file = cluster.data("a").join("control.toml");
+    let [old, new] = [1, 4].map(|host| cluster.address(host).to_string());
+    let settings = fs::read_to_string(&file).unwrap();
+    fs::write(file, settings.replace(&old, &new)).unwrap();
+}
+
 #[tokio::test]
 async fn members_that_lost_their_data_refuse_to_run_and_are_replaced() {
     let mut cluster = Cluster::start(&["a", "b", "c"]).await;
@@ -108,13 +115,7 @@ async fn members_hand_over_move_and_are_removed() {
         assert!(refusal.contains(reason), "{line}: {refusal}");
     }
 
-    let file = cluster.data("a").join("control.toml");
-    let [old, new] = [1, 4].map(|host| cluster.address(host).to_string());
-    fs::write(
-        &file,
-        fs::read_to_string(&file).unwrap().replace(&old, &new),
-    )
-    .unwrap();
+    move_first_member(&cluster);
     cluster.run("a");
     // A write needs the new address in the kubeconfig, the certificate and the membership.
     cluster.serves("a").await;
@@ -125,6 +126,20 @@ async fn members_hand_over_move_and_are_removed() {
     assert_eq!(cluster.ends("c"), NEEDS_OPERATOR);
     cluster.lists("a", "a ready, b ready");
     cluster.serves("a").await;
+}
+
+#[tokio::test]
+async fn only_member_moves_and_is_joined_at_its_new_address() {
+    let mut cluster = Cluster::start(&["a"]).await;
+    let precious = cluster.serves("a").await;
+    cluster.stop("a", SIGTERM);
+    move_first_member(&cluster);
+    cluster.run("a");
+    cluster.serves("a").await;
+    cluster.join("b", 2, "a", "").unwrap();
+    cluster.run("b");
+    cluster.lists("b", "a ready, b ready");
+    cluster.client("b").get(&precious).await.unwrap();
 }
 
 #[tokio::test]

@@ -204,6 +204,11 @@ fn members_join(cluster: &Cluster) -> Result<Vec<ProcessId>> {
 fn leaders_machine_dies(cluster: &Cluster) -> Result<()> {
     let victim = Host::Node(1);
     control(cluster, FIRST, &format!("member hand-over {victim}"))?;
+    // The nodes have joined before this leader. The request passes through a node's session with it.
+    for node in [Host::Node(2), Host::Node(3)] {
+        let page = format!("get --raw /api/v1/nodes/{node}/proxy/metrics");
+        kubectl(cluster, ANNOUNCED, &page)?;
+    }
     let lease = format!("lease vip-{ANNOUNCED} -n kube-system");
     let holder = json!({"spec": {"holderIdentity": victim.to_string()}});
     kubectl(

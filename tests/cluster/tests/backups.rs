@@ -10,6 +10,8 @@ use testbed::{Deadline, Progress};
 
 const MEMBER: Host = Host::Control(1);
 const NODE: Host = Host::Node(1);
+/// The member's address after its restore elsewhere.
+const NEW: &str = "198.18.0.19";
 
 #[test]
 fn cluster_is_backed_up_and_restored() {
@@ -38,6 +40,10 @@ const STEPS: &[Step] = &[
     Step {
         name: "restore_at_another_address_needs_only_the_backup_and_its_key",
         check: restores_elsewhere,
+    },
+    Step {
+        name: "restore_starts_the_pods_that_were_deleted",
+        check: restores_deleted_pods,
     },
     Step {
         name: "schedule_keeps_the_stated_number",
@@ -100,7 +106,6 @@ fn restores_in_place(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn restores_elsewhere(cluster: &mut Cluster) -> Result<()> {
-    const NEW: &str = "198.18.0.19";
     check_restore(cluster, |cluster| {
         fs::remove_dir_all(cluster.layout().data(MEMBER))?;
         let host = cluster.netns(MEMBER)?;
@@ -119,6 +124,29 @@ fn restores_elsewhere(cluster: &mut Cluster) -> Result<()> {
         )?;
         cluster.kill(NODE)?;
         cluster.restart(NODE)
+    })
+}
+
+fn restores_deleted_pods(cluster: &mut Cluster) -> Result<()> {
+    let kubectl = cluster.kubectl()?;
+    kubectl.ok("delete deployment hello -n hello --cascade=foreground")?;
+    ensure!(kubectl.ok("get pods -n hello -o name")?.is_empty());
+    cluster.kill(MEMBER)?;
+    let place = format!("--data-dir % --name new --advertise {NEW} --replace");
+    control(
+        cluster,
+        &format!("backup restore @/a --key-file @/keys {place}"),
+    )?;
+    cluster.restart(MEMBER)?;
+    wait_for_api(cluster)?;
+    // The backup calls the pods ready before they run again.
+    cluster.wait_for(Deadline::seconds(60), "three pods answer", || {
+        let published = cluster.wait_published("hello", "hello", &Progress::quiet())?;
+        let report = cluster.traffic(
+            Host::Client,
+            &format!("{}:80 --requests 100", published.vip),
+        )?;
+        check_answers(&report, 100, 3).map(Some)
     })
 }
 
