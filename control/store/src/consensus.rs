@@ -1,7 +1,6 @@
 //! The only boundary to openraft. It proposes commands, finds read indexes, changes the membership and reports the
 //! leader. No code above this module sees a term, a log or an openraft type.
 
-mod crowd;
 mod handover;
 mod intake;
 mod joining;

@@ -22,6 +22,7 @@ mod bulk;
 mod codec;
 mod config;
 mod consensus;
+mod crowd;
 mod data_dir;
 mod encryption;
 mod error;

@@ -1,9 +1,22 @@
 //! Batches the read-index requests of linearizable reads. Reads that arrive during one request to the leader wait,
 //! and share the next request.
 
+use std::time::Duration;
+
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{CommitError, consensus::Consensus};
+use crate::{
+    CommitError,
+    consensus::Consensus,
+    crowd::{Crowd, Patience},
+};
+
+/// A write begins with a read, and its client returns late. Waits in vain are therefore common, and must be far apart.
+const PATIENCE: Patience = Patience {
+    clients_min: 3,
+    wait_per_client: Duration::from_micros(200),
+    batches_without_wait: 16,
+};
 
 /// Adds readers to the next batch.
 #[derive(Clone, Debug)]
@@ -17,11 +30,14 @@ impl ReadIndex {
         let (waiting, mut arrivals) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             let mut batch: Vec<oneshot::Sender<Result<(), String>>> = Vec::new();
+            let mut crowd = Crowd::new(PATIENCE);
             while arrivals.recv_many(&mut batch, usize::MAX).await > 0 {
                 // The requests that are ready to run join first. An idle member does not wait.
                 tokio::task::yield_now().await;
                 batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
+                crowd.gather(&mut batch, &mut arrivals).await;
                 let answer = consensus.wait_read_index().await;
+                crowd.expect(batch.len() + arrivals.len());
                 let answer = answer.map_err(|e| match e {
                     CommitError::Unavailable(reason) => reason,
                     e @ CommitError::Conflict { .. } => e.to_string(),

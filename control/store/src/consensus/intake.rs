@@ -12,9 +12,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::{crowd::Crowd, not_leader};
+use super::not_leader;
 use crate::{
-    Merge, merging,
+    Merge,
+    crowd::{Crowd, Patience},
+    merging,
     published::Published,
     raft::{
         Raft,
@@ -27,6 +29,11 @@ use crate::{
 
 /// How long a batch holds up the next one. Without a quorum, it may never end.
 const BATCH_WAIT: Duration = Duration::from_millis(100);
+const PATIENCE: Patience = Patience {
+    clients_min: 8,
+    wait_per_client: Duration::from_micros(400),
+    batches_without_wait: 4,
+};
 
 /// openraft sends a command's result straight to its proposer, and the news of its commit to the intake.
 struct Reply {
@@ -85,7 +92,7 @@ async fn run(
 ) {
     // The last command, if it is applied. While its term lasts, the published state is then that of the whole log.
     let mut settled: Option<LogId> = None;
-    let mut crowd = Crowd::default();
+    let mut crowd = Crowd::new(PATIENCE);
     while let Some(first) = arrivals.recv().await {
         // The requests that are ready to run add their commands first. An idle member does not wait.
         tokio::task::yield_now().await;

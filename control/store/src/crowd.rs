@@ -1,0 +1,131 @@
+//! Lets the clients of a busy cluster share one batch of writes, or of reads.
+//!
+//! A client sends its next request when it has the last answer. If each batch leaves at once, such clients split into
+//! two or three groups that take turns, and the members pay for each group's messages and syncs.
+
+use std::time::Duration;
+
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    time::{Instant, timeout_at},
+};
+
+/// A larger batch saves little more.
+const CLIENTS_MAX: usize = 16;
+
+/// When a batch waits, and how long.
+#[derive(Debug)]
+pub(crate) struct Patience {
+    /// With fewer clients, no batch waits.
+    pub(crate) clients_min: usize,
+    pub(crate) wait_per_client: Duration,
+    /// So many batches leave at once after a wait in vain. Independent clients, such as nodes, do not come back soon.
+    pub(crate) batches_without_wait: u8,
+}
+
+/// The clients that the next batch waits for.
+#[derive(Debug)]
+pub(crate) struct Crowd {
+    patience: Patience,
+    /// Their number, and the end of the wait.
+    expected: Option<(usize, Instant)>,
+    batches_without_wait: u8,
+}
+
+impl Crowd {
+    pub(crate) fn new(patience: Patience) -> Self {
+        Self {
+            patience,
+            expected: None,
+            batches_without_wait: 0,
+        }
+    }
+
+    /// `clients` are those of the batch that has just ended, and those that have queued up behind it.
+    pub(crate) fn expect(&mut self, clients: usize) {
+        let clients = clients.min(CLIENTS_MAX);
+        let waits = clients >= self.patience.clients_min && self.batches_without_wait == 0;
+        let wait = self.patience.wait_per_client * clients as u32;
+        self.expected = waits.then(|| (clients, Instant::now() + wait));
+        self.batches_without_wait = self.batches_without_wait.saturating_sub(1);
+    }
+
+    /// Adds arrivals to `batch` until all are there, or overdue.
+    pub(crate) async fn gather<T>(
+        &mut self,
+        batch: &mut Vec<T>,
+        arrivals: &mut UnboundedReceiver<T>,
+    ) {
+        let Some((clients, due)) = self.expected else {
+            return;
+        };
+        while batch.len() < clients
+            && Instant::now() < due
+            && let Ok(1..) = timeout_at(due, arrivals.recv_many(batch, usize::MAX)).await
+        {}
+        if batch.len() < clients {
+            self.batches_without_wait = self.patience.batches_without_wait;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{sync::mpsc, time::sleep_until};
+
+    use super::*;
+
+    const PATIENCE: Patience = Patience {
+        clients_min: 8,
+        wait_per_client: Duration::from_micros(400),
+        batches_without_wait: 4,
+    };
+
+    /// A number of requests, and the ms since the end of the last batch.
+    type Requests = (usize, u64);
+
+    /// The batch that follows one with so many `clients`.
+    async fn next_batch(crowd: &mut Crowd, clients: usize, arriving: &[Requests]) -> Requests {
+        let ((queue, mut arrivals), ended) = (mpsc::unbounded_channel(), Instant::now());
+        crowd.expect(clients);
+        let arrive = async {
+            for &(requests, ms) in arriving {
+                sleep_until(ended + Duration::from_millis(ms)).await;
+                (0..requests).for_each(|_| queue.send(()).expect("it is open"));
+            }
+        };
+        let leave = async {
+            let mut batch = Vec::new();
+            arrivals.recv_many(&mut batch, usize::MAX).await;
+            crowd.gather(&mut batch, &mut arrivals).await;
+            (batch.len(), ended.elapsed().as_millis() as u64)
+        };
+        tokio::join!(arrive, leave).1
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn batch_waits_only_for_many_clients_and_only_briefly() {
+        let cases: [(usize, &[Requests], Requests); 7] = [
+            (1, &[(1, 0), (1, 1)], (1, 0)),
+            (7, &[(2, 0), (5, 1)], (2, 0)),
+            (8, &[(2, 0), (6, 1), (1, 2)], (8, 1)),
+            (10, &[(2, 0), (1, 2), (7, 9)], (3, 4)),
+            (500, &[(2, 0), (13, 5), (3, 6)], (18, 6)),
+            (500, &[(16, 0), (400, 1)], (16, 0)),
+            (16, &[(1, 20), (15, 21)], (1, 20)),
+        ];
+        for (clients, arriving, expected) in cases {
+            let batch = next_batch(&mut Crowd::new(PATIENCE), clients, arriving).await;
+            assert_eq!(batch, expected, "{arriving:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_that_do_not_come_back_delay_only_each_fifth_batch() {
+        let (mut crowd, mut waits) = (Crowd::new(PATIENCE), Vec::new());
+        for _ in 0..7 {
+            waits.push(next_batch(&mut crowd, 10, &[(5, 0)]).await.1);
+        }
+        assert_eq!(waits, [4, 0, 0, 0, 0, 4, 0]);
+    }
+}
