@@ -10,7 +10,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
 use fairlead_api::balancing::{ANNOUNCE_EXTERNAL_IPS, FORWARDING};
 use fairlead_apiserver::{MEMBERS_PATH, MemberList};
-use fairlead_client::{Client, Error, Kubeconfig};
+use fairlead_client::{Client, Error};
 use fairlead_objects::api_address::{NAME, NAMESPACE, of, stored};
 use fairlead_store::Store;
 use serde::{Deserialize, Serialize};
@@ -230,7 +230,7 @@ async fn write(client: &Client, address: IpAddr) -> anyhow::Result<()> {
 }
 
 fn client(layout: &Layout) -> anyhow::Result<Client> {
-    Ok(Client::new(&Kubeconfig::load(&layout.admin_kubeconfig())?)?)
+    Ok(Client::new(&layout.load_admin()?)?)
 }
 
 fn services() -> String {

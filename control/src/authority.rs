@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use fairlead_apiserver::AUTHORITIES_PATH;
-use fairlead_client::{Client, Error, Kubeconfig};
+use fairlead_client::{Client, Error};
 use fairlead_credentials::{
     Phase,
     rotation::{Advance, Progress},
@@ -109,7 +109,7 @@ async fn ask(data_dir: &DataDir, advance: Option<&Advance>) -> anyhow::Result<Pr
     let deadline = Instant::now() + SILENCE_MAX;
     loop {
         // The member rewrites this file at each step.
-        let kubeconfig = Kubeconfig::load(&Layout::new(&data_dir.data_dir).admin_kubeconfig())?;
+        let kubeconfig = Layout::new(&data_dir.data_dir).load_admin()?;
         let client = Client::new(&kubeconfig)?;
         let answer = match advance {
             Some(advance) => client.post(AUTHORITIES_PATH, &json!(advance)).await,

@@ -77,11 +77,17 @@ impl Authorities {
             let (json, source) = (read(&rotated)?, rotated.display().to_string());
             return Self::of(Trust::decode(json.as_bytes(), &source)?);
         }
-        let load = |name| -> anyhow::Result<Authority> {
-            Ok(Authority::load(
-                &read(&layout.certificate(name))?,
-                &read(&layout.key(name))?,
-            )?)
+        let load = |name| {
+            let pair = load_pair(layout, name);
+            let authority =
+                pair.and_then(|it| Ok(Authority::load(&it.certificate_pem, &it.key_pem)?));
+            authority.with_context(|| {
+                format!(
+                    "{} and {} are no certificate with its key. Copy both from another member, or restore a backup",
+                    layout.certificate(name).display(),
+                    layout.key(name).display()
+                )
+            })
         };
         Self::of(Trust::new(&load("ca")?, &load("peer-ca")?))
     }
@@ -185,9 +191,13 @@ impl Authorities {
 /// # Errors
 /// Also if the key is not the certificate's, as after a crash between the two files.
 pub(crate) fn load_leaf(layout: &Layout, own: Own) -> anyhow::Result<Leaf> {
+    load_pair(layout, own.name())
+}
+
+fn load_pair(layout: &Layout, name: &str) -> anyhow::Result<Leaf> {
     let leaf = Leaf {
-        certificate_pem: read(&layout.certificate(own.name()))?,
-        key_pem: read(&layout.key(own.name()))?,
+        certificate_pem: read(&layout.certificate(name))?,
+        key_pem: read(&layout.key(name))?,
     };
     fairlead_pki::client_config(Some(&leaf), &leaf.certificate_pem)?;
     Ok(leaf)

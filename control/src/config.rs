@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use fairlead_api::FamilyRanges;
+use fairlead_client::Kubeconfig;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
@@ -119,6 +120,18 @@ impl Layout {
 
     pub(crate) fn admin_kubeconfig(&self) -> PathBuf {
         self.0.join("admin.kubeconfig")
+    }
+
+    /// The credentials of the commands that ask the running member.
+    pub(crate) fn load_admin(&self) -> anyhow::Result<Kubeconfig> {
+        let path = self.admin_kubeconfig();
+        if self.config().exists() && !path.exists() {
+            bail!(
+                "{} is missing. Copy it back, or copy another member's and set its `server` to this one",
+                path.display()
+            );
+        }
+        Ok(Kubeconfig::load(&path)?)
     }
 
     pub(crate) fn store(&self) -> PathBuf {

@@ -57,7 +57,7 @@ pub(crate) async fn run(Command::Create(create): Command) -> anyhow::Result<()> 
     create.check()?;
     let (user, role, namespace) = (&create.user, &create.role, create.namespace.as_deref());
     let layout = Layout::new(&create.data_dir.data_dir);
-    let admin = Kubeconfig::load(&layout.admin_kubeconfig())?;
+    let admin = layout.load_admin()?;
     let client = Client::new(&admin)?;
     let found = client
         .get(&format!("/apis/{RBAC}/v1/clusterroles/{role}"))

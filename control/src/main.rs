@@ -149,7 +149,7 @@ struct Join {
     #[arg(long)]
     token: String,
     /// A member to join through, as IP:6444; several are tried in order.
-    #[arg(long, value_name = "IP:PORT", value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "IP:PORT", value_delimiter = ',', required = true, value_parser = server)]
     server: Vec<std::net::SocketAddr>,
     /// The name or id of a member that this one replaces, once it has copied the data. A member at the same address
     /// is always replaced.
@@ -199,6 +199,11 @@ fn parse_lifetime(text: &str) -> Result<Duration, &'static str> {
         Ok(lifetime) if allowed.contains(&lifetime) => Ok(lifetime),
         Ok(_) | Err(_) => Err("must be a positive number of s, m, h or d, at most ten years"),
     }
+}
+
+fn server(text: &str) -> Result<std::net::SocketAddr, &'static str> {
+    text.parse()
+        .map_err(|_| "must be an address with a port, such as 192.0.2.11:6444")
 }
 
 #[tokio::main]

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 use anyhow::{Context, ensure};
 use clap::{Subcommand, ValueEnum};
 use fairlead_apiserver::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
-use fairlead_client::{Client, Error, Kubeconfig};
+use fairlead_client::{Client, Error};
 use fairlead_store::{MemberId, Survivor};
 use serde_json::{Value, json};
 use tokio::{
@@ -100,19 +100,24 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
 }
 
 fn client(data_dir: &DataDir) -> anyhow::Result<Client> {
-    let kubeconfig = Kubeconfig::load(&Layout::new(&data_dir.data_dir).admin_kubeconfig())?;
+    let kubeconfig = Layout::new(&data_dir.data_dir).load_admin()?;
     Ok(Client::new(&kubeconfig)?)
 }
 
 /// Posts a change, and repeats it while the leadership is in flux.
-async fn change(client: &Client, path: &str, member: Option<&str>) -> Result<Value, Error> {
+async fn change(client: &Client, path: &str, member: Option<&str>) -> anyhow::Result<Value> {
     let deadline = Instant::now() + ELECTION_WAIT;
     loop {
         match client.post(path, &json!({"member": member})).await {
-            Err(Error::Refused { code, .. }) if code == 503 && Instant::now() < deadline => {
+            Err(error @ Error::Refused { code, .. }) if code == 503 => {
+                ensure!(
+                    Instant::now() < deadline,
+                    "{error}. If `member list` shows that the quorum is lost, start the missing members, or else run \
+                     `member force-new-cluster`"
+                );
                 sleep(RETRY_PAUSE).await;
             }
-            answer => return answer,
+            answer => return Ok(answer?),
         }
     }
 }

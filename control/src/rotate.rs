@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow};
 use fairlead_apiserver::ROTATION_PATH;
-use fairlead_client::{Client, Kubeconfig};
+use fairlead_client::Client;
 use fairlead_config::{read, write_private};
 use fairlead_store::Keys;
 use serde_json::json;
@@ -13,7 +13,7 @@ use crate::config::Layout;
 
 /// Replaces the cluster's key for service-account tokens.
 pub(crate) async fn signing_key(data_dir: &Path, revoke: bool) -> anyhow::Result<()> {
-    let kubeconfig = Kubeconfig::load(&Layout::new(data_dir).admin_kubeconfig())?;
+    let kubeconfig = Layout::new(data_dir).load_admin()?;
     let (client, body) = (Client::new(&kubeconfig)?, json!({"revoke": revoke}));
     let answer = client.post(ROTATION_PATH, &body).await;
     let answer =

@@ -1,6 +1,7 @@
 //! `fairlead-control run`: starts the parts of a member and connects them.
 
 use std::{
+    io::ErrorKind,
     net::{IpAddr, TcpListener},
     path::Path,
     pin::Pin,
@@ -316,8 +317,12 @@ fn bind(config: &Config, port: u16) -> anyhow::Result<TcpListener> {
         socket.bind(address)?;
         socket.listen(BACKLOG)?.into_std()
     };
-    listen().with_context(|| {
-        format!("cannot listen on {address} (member.advertise must be an address of this host)")
+    listen().map_err(|error| {
+        let advice = match error.kind() {
+            ErrorKind::AddrInUse => "this member runs already, or another program has the port",
+            _ => "member.advertise must be an address of this host",
+        };
+        anyhow::Error::new(error).context(format!("cannot listen on {address} ({advice})"))
     })
 }
 

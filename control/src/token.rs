@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use fairlead_apiserver::{TOKEN_NAMESPACE, token_secret};
-use fairlead_client::{Client, Error, Kubeconfig};
+use fairlead_client::{Client, Error};
 use fairlead_config::read;
 use fairlead_pki::{JoinToken, Role};
 
@@ -34,7 +34,7 @@ pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
         create.node.as_deref(),
         &expires.to_string(),
     );
-    let kubeconfig = Kubeconfig::load(&layout.admin_kubeconfig())?;
+    let kubeconfig = layout.load_admin()?;
     let client = Client::new(&kubeconfig)?;
     let path = format!("/api/v1/namespaces/{TOKEN_NAMESPACE}/secrets");
     let deadline = Instant::now() + START_TIMEOUT;

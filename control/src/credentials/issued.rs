@@ -229,6 +229,17 @@ mod tests {
     }
 
     #[test]
+    fn foreign_or_cut_key_of_an_authority_is_refused_by_name() {
+        let (_directory, layout, config) = earlier();
+        let foreign = read(&layout.key("peer-ca")).unwrap();
+        for key in [&foreign, &foreign[..60]] {
+            fs::write(layout.key("ca"), key).unwrap();
+            let refusal = Issued::load(&layout, &config).err().unwrap().to_string();
+            assert!(refusal.contains("/ca.key are no certificate"), "{refusal}");
+        }
+    }
+
+    #[test]
     fn certificate_whose_key_was_replaced_in_a_crash_is_issued_again() {
         let (_directory, layout, config) = earlier();
         let first = Issued::load(&layout, &config).unwrap();
