@@ -38,9 +38,19 @@ async fn main() -> ExitCode {
     match run(Cli::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error:#}");
+            eprintln!("error: {error:#}{}", advice(&error));
             ExitCode::FAILURE
         }
+    }
+}
+
+/// The API says no more than `Unauthorized`.
+fn advice(error: &anyhow::Error) -> &'static str {
+    match error.downcast_ref() {
+        Some(fairlead_client::Error::Refused { code, .. }) if *code == 401 => {
+            ": the kubeconfig's credentials have expired, or are not of this cluster or its present authority. Get a new kubeconfig"
+        }
+        _ => "",
     }
 }
 
