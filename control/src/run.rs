@@ -49,8 +49,6 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a leader dies, all nodes connect to the other members at once.
 const BACKLOG: u32 = 4096;
-/// By then a member has made its first objects. Most of the code that it has used does not run again.
-const START_TIME: Duration = Duration::from_secs(5);
 /// RFC 7348 §5.
 const VXLAN_PORT: u32 = 4789;
 
@@ -224,10 +222,6 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         stopped(stop.clone()),
     ));
     tokio::spawn(api_address::set_first(Layout::new(data_dir)));
-    tokio::spawn(async {
-        tokio::time::sleep(START_TIME).await;
-        fairlead_resident::unmap_code();
-    });
     tracing::info!(member = config.member.name, "running");
 
     // These end before the stop signal only if they fail. The member must not run on without one of them.

@@ -20,7 +20,7 @@ pub fn share_heaps() {
 pub async fn return_unused_memory() {
     memory::fix_heap_thresholds();
     // The code that loaded the eBPF programs does not run again.
-    fairlead_resident::unmap_code();
+    memory::unmap_code();
     loop {
         memory::trim_heaps();
         memory::unmap_object();

@@ -1,5 +1,8 @@
 //! Returns memory of this process to the kernel.
 
+use std::ops::Range;
+use std::ptr;
+
 /// Above the size of a Maglev table, so that building one takes no system call.
 const THRESHOLD_BYTES: libc::c_int = 512 << 10;
 
@@ -29,5 +32,40 @@ pub(crate) fn trim_heaps() {
 pub(crate) fn unmap_object() {
     let object = crate::object::embedded().unwrap_or_default().as_ptr_range();
     // SAFETY: the object is a constant without relocations.
-    unsafe { fairlead_resident::unmap(object.start.addr()..object.end.addr()) };
+    unsafe { unmap(object.start.addr()..object.end.addr()) };
+}
+
+/// Unmaps the pages of the program's code.
+pub(crate) fn unmap_code() {
+    // The linker defines both (end(3)).
+    unsafe extern "C" {
+        static __executable_start: u8;
+        static etext: u8;
+    }
+    // SAFETY: all segments up to the end of the code are read-only and have no relocations.
+    unsafe { unmap((&raw const __executable_start).addr()..(&raw const etext).addr()) };
+}
+
+/// The size of a page: 4 KiB on x86-64, and 4, 16 or 64 KiB on arm64.
+pub(super) fn page_bytes() -> usize {
+    // SAFETY: sysconf takes an integer.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) }.unsigned_abs() as usize
+}
+
+/// Unmaps the whole pages in `range`. The kernel maps them again when they are used.
+///
+/// # Safety
+/// They are unchanged pages of the program's file, so that the next use finds the same bytes.
+unsafe fn unmap(range: Range<usize>) {
+    let page = page_bytes();
+    let start = range.start.next_multiple_of(page);
+    let length = range.end.saturating_sub(start) / page * page;
+    // SAFETY: the caller guarantees that no data is lost.
+    unsafe {
+        libc::madvise(
+            ptr::without_provenance_mut(start),
+            length,
+            libc::MADV_DONTNEED,
+        )
+    };
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use aya::Pod;
 
-use fairlead_resident::page_bytes;
+use super::memory::page_bytes;
 
 /// A range of an array that was created with `BPF_F_MMAPABLE`. The programs share this memory.
 #[derive(Debug)]
