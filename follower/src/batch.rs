@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use fairlead_proto::follower::JsonLines;
+use jiff::Timestamp;
 use memchr::memmem::Finder;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -25,6 +27,7 @@ pub(crate) struct Batch<'a> {
 /// Admits the JSON lines of one namespace.
 pub(crate) struct Filter<'a> {
     pointers: &'a [String],
+    created_unix_seconds: i64,
     namespace: &'a str,
     finder: Finder<'a>,
 }
@@ -66,9 +69,10 @@ impl<'a> Batch<'a> {
 
 impl<'a> Filter<'a> {
     /// None if all lines are wanted.
-    pub(crate) fn new(pointers: &'a [String], namespace: &'a str) -> Option<Self> {
-        (!pointers.is_empty()).then(|| Self {
-            pointers,
+    pub(crate) fn new(lines: &'a JsonLines, namespace: &'a str) -> Option<Self> {
+        (!lines.namespace_pointers.is_empty()).then(|| Self {
+            pointers: &lines.namespace_pointers,
+            created_unix_seconds: lines.namespace_created_unix_seconds,
             namespace,
             finder: Finder::new(namespace),
         })
@@ -79,10 +83,20 @@ impl<'a> Filter<'a> {
         let is_own = |value: Value| {
             let mut found = self.pointers.iter().filter_map(|at| value.pointer(at));
             found.any(|found| found.as_str() == Some(self.namespace))
+                && self.begins_after_creation(&value)
         };
         !self.namespace.is_empty()
             && self.finder.find(line).is_some()
             && serde_json::from_slice(line).is_ok_and(is_own)
+    }
+
+    /// An earlier line may be that of a deleted namespace of the same name. A flow record begins at `since`.
+    fn begins_after_creation(&self, line: &Value) -> bool {
+        let start = line["since"].as_str().or(line["time"].as_str());
+        self.created_unix_seconds == 0
+            || start
+                .and_then(|start| start.parse::<Timestamp>().ok())
+                .is_some_and(|start| start.as_second() > self.created_unix_seconds)
     }
 }
 
@@ -105,9 +119,19 @@ mod tests {
     }
 
     #[test]
+    fn source_saved_without_a_creation_admits_old_lines() {
+        let lines: JsonLines = prost::Message::decode(&b"\x1a\x0a/namespace"[..]).unwrap();
+        let filter = Filter::new(&lines, "shop").unwrap();
+        assert!(filter.admits(br#"{"time":"1970-01-01T00:00:00Z","namespace":"shop"}"#));
+    }
+
+    #[test]
     fn filter_looks_only_where_its_pointers_lead() {
-        let pointers = ["/namespace".to_owned(), "/to/namespace".to_owned()];
-        let filter = Filter::new(&pointers, "shop").unwrap();
+        let lines = JsonLines {
+            namespace_pointers: vec!["/namespace".into(), "/to/namespace".into()],
+            ..JsonLines::default()
+        };
+        let filter = Filter::new(&lines, "shop").unwrap();
         for (line, expected) in [
             (r#"{"namespace":"shop"}"#, true),
             (r#"{"namespace":"bank","to":{"namespace":"shop"}}"#, true),
@@ -120,7 +144,7 @@ mod tests {
         ] {
             assert_eq!(filter.admits(line.as_bytes()), expected, "{line}");
         }
-        let nameless = Filter::new(&pointers, "").unwrap();
+        let nameless = Filter::new(&lines, "").unwrap();
         assert!(!nameless.admits(br#"{"namespace":""}"#));
     }
 }

@@ -143,7 +143,7 @@ impl Source {
         let (format, filter) = match &self.spec.files {
             Some(Files::ContainerLog(_)) => (Format::Cri, None),
             Some(Files::JsonLines(lines)) => {
-                let filter = Filter::new(&lines.namespace_pointers, &self.spec.namespace);
+                let filter = Filter::new(lines, &self.spec.namespace);
                 (Format::JsonLines, filter)
             }
             Some(Files::VolumeFiles(_)) | None => (Format::Text, None),

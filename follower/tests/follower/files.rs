@@ -116,15 +116,20 @@ async fn namespace_gets_only_its_own_json_lines() {
     let mut setup = Setup::new().await;
     let path = setup.logs().join("access.log");
     let lines = [
+        // These two began under a former namespace of that name.
+        r#"{"time":"2026-01-01T00:00:00.900Z","path":"/old","namespace":"shop"}"#,
+        r#"{"namespace":"shop","since":"2025-12-31T23:59:01Z","time":"2026-01-01T00:00:01Z"}"#,
         r#"{"time":"2026-01-01T00:00:01.000Z","path":"/shop","namespace":"bank"}"#,
         r#"{"time":"2026-01-01T00:00:02.000Z","path":"/cart","namespace":"shop"}"#,
         r#"{"time":"2026-01-01T00:00:03.000Z","droppedLines":1}"#,
     ];
     append(&path, lines.map(String::from).to_vec());
+    let created: jiff::Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
     let access = source(Files::JsonLines(JsonLines {
         path: path.display().to_string(),
         name: "access".into(),
         namespace_pointers: vec!["/namespace".into()],
+        namespace_created_unix_seconds: created.as_second(),
     }));
     setup.follow([access]).await;
     assert_eq!(setup.settled(1).await.sent_records, 1);

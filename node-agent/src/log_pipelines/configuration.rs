@@ -140,6 +140,7 @@ fn sources_of(
                 namespace_pointers: Vec::from_iter(
                     (!namespace.is_empty()).then(|| "/namespace".to_owned()),
                 ),
+                namespace_created_unix_seconds: sources.namespace_created_unix_seconds,
             })),
             ..Source::default()
         }));

@@ -41,6 +41,8 @@ pub(super) struct Sources {
     pub(super) access_logs: Vec<String>,
     /// The same for flow records.
     pub(super) flows: Vec<String>,
+    /// Earlier lines of both files are not sent. 0 for a ClusterLogPipeline.
+    pub(super) namespace_created_unix_seconds: i64,
     /// The follower's counts of sent and missed lines, as far as the agent has taken them.
     counted: (u64, u64),
     #[serde(skip)]
@@ -150,6 +152,7 @@ impl Record {
             let sources = self.pipelines.entry(uid.clone()).or_default();
             sources.namespace.clone_from(&message.namespace);
             sources.name.clone_from(&message.name);
+            sources.namespace_created_unix_seconds = message.namespace_created_unix_seconds;
             let namespaces = |is_wanted: bool| match (is_wanted, message.all_namespaces) {
                 (false, _) => Vec::new(),
                 (true, true) => vec![String::new()],

@@ -34,6 +34,7 @@ fn sent(pods: &[&str], mut spec: Value) -> node::LogPipelines {
         secrets: vec![secret],
         pods: pods.iter().map(|uid| (*uid).to_owned()).collect(),
         namespaces: vec!["shop".into()],
+        namespace_created_unix_seconds: 60,
         ..node::LogPipeline::default()
     };
     node::LogPipelines {
@@ -191,6 +192,22 @@ fn only_a_pods_own_files_and_its_namespaces_records_are_read() {
         matches!(&flows.files, Some(Files::JsonLines(lines)) if lines.namespace_pointers == ["/namespace"])
     );
     assert_eq!(flows.namespace, "shop");
+}
+
+#[test]
+fn older_record_learns_when_its_namespace_was_created() {
+    let old = r#"{"version":1,"pipelines":{"p":{"namespace":"shop","name":"logs","pods":{},
+        "accessLogs":[],"flows":["shop"],"counted":[3,0]}},"unreported":{}}"#;
+    let mut record: Record = serde_json::from_str(old).unwrap();
+    let flows = sent(&[], json!({"flows": true}));
+    for (sent, expected) in [(node::LogPipelines::default(), 0), (flows, 60)] {
+        let listed = advance(&mut record, &sent, &[]);
+        let (pipeline, _) = planned(&record, &listed, true);
+        let Some(Files::JsonLines(lines)) = &pipeline.sources[0].files else {
+            panic!("{pipeline:?}");
+        };
+        assert_eq!(lines.namespace_created_unix_seconds, expected);
+    }
 }
 
 #[test]

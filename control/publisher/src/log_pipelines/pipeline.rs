@@ -55,6 +55,8 @@ impl Pipeline {
             .iter()
             .flatten()
             .filter(|_| spec.access_logs || spec.flows);
+        let home = cache.namespaces.get(&ObjectName::cluster(&namespace));
+        let created = home.and_then(|home| home.metadata.creation_timestamp.as_ref());
         Self {
             policies: EgressPolicies::of(cache, &namespace),
             message: node::LogPipeline {
@@ -71,6 +73,7 @@ impl Pipeline {
                     .unwrap_or_default(),
                 namespaces: listed.cloned().collect(),
                 all_namespaces: namespaces.is_none(),
+                namespace_created_unix_seconds: created.map_or(0, |time| time.0.as_second()),
                 ..node::LogPipeline::default()
             },
             generation: metadata.generation,

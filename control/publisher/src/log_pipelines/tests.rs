@@ -150,6 +150,16 @@ fn only_nodes_with_sources_get_a_pipeline() {
 }
 
 #[test]
+fn pipeline_names_the_creation_of_its_namespace() {
+    let mut cluster = Cluster::new(&[("shop", "web", "n1")]);
+    let shop = json!({"metadata": {"name": "shop", "creationTimestamp": "1970-01-01T00:01:00Z"}});
+    set(&mut cluster.cache.namespaces, shop);
+    let compiled = cluster.compile();
+    let pipeline = &pipelines(&compiled, "n1")[0];
+    assert_eq!(pipeline.namespace_created_unix_seconds, 60);
+}
+
+#[test]
 fn changed_secret_is_sent_and_a_missing_one_is_named() {
     let mut cluster = Cluster::new(&[("shop", "web", "n1")]);
     assert_eq!(pipelines(&cluster.compile(), "n1")[0].secrets[0].value, "a");

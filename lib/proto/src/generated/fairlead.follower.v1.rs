@@ -140,6 +140,9 @@ pub struct JsonLines {
     /// `namespace`.
     #[prost(string, repeated, tag = "3")]
     pub namespace_pointers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Unless 0, such a line must also begin in a later second: at its `since` if it has one, or else at its `time`.
+    #[prost(int64, tag = "4")]
+    pub namespace_created_unix_seconds: i64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -664,6 +664,9 @@ pub struct LogPipeline {
     /// Present if its namespace has egress policies. The node sends nothing while it follows a pod that is not among these.
     #[prost(message, optional, tag = "12")]
     pub guarded: ::core::option::Option<GuardedPods>,
+    /// When a LogPipeline's namespace was created. Earlier access logs and flows are those of a former one of its name.
+    #[prost(int64, tag = "13")]
+    pub namespace_created_unix_seconds: i64,
 }
 /// The pods whose egress policies apply to a leg in this state.
 #[allow(clippy::all)]

@@ -99,13 +99,16 @@ pub(super) fn node_records(cluster: &mut Cluster) -> Result<()> {
     let status = wait_until(cluster, "ingress web -n plain", "an address", |status| {
         address(status).is_some()
     })?;
-    let request = format!("{}:80 --requests 1", address(&status).unwrap_or_default());
+    let vip = address(&status).unwrap_or_default();
+    let request = format!("{vip}:80 --requests 2 --per-second 1");
     cluster.wait_for(Deadline::seconds(60), "an answer of the pod", || {
-        Ok((cluster.traffic(Host::Client, &request)?.ok == 1).then_some(()))
+        Ok((cluster.traffic(Host::Client, &request)?.ok == 2).then_some(()))
     })?;
 
     // The earlier steps have caused flows in `red` too. A minute's flows are written at its end.
     let records = cluster.wait_for(Deadline::seconds(150), "records of both files", || {
+        // The flows of the namespace's first minute are left out.
+        cluster.traffic(Host::Client, &request)?;
         let records = receiver.records();
         let has = |file: &str| records.iter().any(|record| record["file"] == file);
         let has_both = has("access") && has("flows");
