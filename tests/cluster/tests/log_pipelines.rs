@@ -3,9 +3,9 @@
 
 mod files;
 
-use std::fs;
+use std::{fs, ops::RangeBounds};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::{Scenario, Step};
 use serde_json::{Value, json};
 use testbed::Deadline;
@@ -116,6 +116,24 @@ fn wait_for_lines(cluster: &Cluster, object: &str, lines: u64) -> Result<()> {
     Ok(())
 }
 
+/// Waits until node-1's `fairlead_log_NAME` for a namespace's pipeline is in a range.
+fn wait_for_metric(
+    cluster: &Cluster,
+    namespace: &str,
+    name: &str,
+    range: impl RangeBounds<f64>,
+) -> Result<()> {
+    let series = format!(r#"fairlead_log_{name}{{namespace="{namespace}",pipeline="logs"}} "#);
+    let kubectl = cluster.kubectl()?;
+    cluster.wait_for(Deadline::seconds(60), &series, || {
+        let page = kubectl.ok("get --raw /api/v1/nodes/node-1/proxy/metrics")?;
+        let value = page.lines().find_map(|line| line.strip_prefix(&series));
+        let value: f64 = value.context("it is missing")?.parse()?;
+        ensure!(range.contains(&value), "it is {value}");
+        Ok(Some(()))
+    })
+}
+
 fn secrets(cluster: &mut Cluster) -> Result<()> {
     let namespace = |name: &str, labels: Value| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}});
     let mut objects = vec![
@@ -154,6 +172,10 @@ fn secrets(cluster: &mut Cluster) -> Result<()> {
     }
     for namespace in NAMESPACES {
         wait_for_lines(cluster, &format!("logpipeline logs -n {namespace}"), 1)?;
+    }
+    wait_for_metric(cluster, "plain", "sent_lines_total", 1.0..=1.0)?;
+    for name in ["missed_lines_total", "lag_bytes", "lag_seconds", "failing"] {
+        wait_for_metric(cluster, "plain", name, 0.0..=0.0)?;
     }
     let idle = cluster.layout().run(Host::Node(2)).join("follower.sock");
     ensure!(!idle.exists(), "a node without sources runs a follower");
@@ -207,6 +229,9 @@ fn held_back(cluster: &mut Cluster) -> Result<()> {
             status["sentLines"] == 1,
             "a line has passed the policy: {status}"
         );
+        for name in ["failed_sends_total", "lag_bytes", "lag_seconds", "failing"] {
+            wait_for_metric(cluster, namespace, name, 1.0..)?;
+        }
     }
     Ok(())
 }

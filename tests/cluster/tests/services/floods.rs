@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::Ipv6Addr;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{
     check_answers, check_clients_own_address, check_contains, hello_vip, netctl, netctl_json,
 };
@@ -60,6 +60,7 @@ pub(super) fn cookies_open_connections(cluster: &mut Cluster) -> Result<()> {
     };
     check_contains(&format!("{refusal:#}"), &["annotate each Service"])?;
 
+    let sent_before = sent_cookies(cluster)?;
     annotate(SERVICE, "=always")?;
     let arguments = format!("{}:80 --requests 90 --timeout 1", hello_vip(cluster)?);
     cluster.wait_for(
@@ -70,6 +71,8 @@ pub(super) fn cookies_open_connections(cluster: &mut Cluster) -> Result<()> {
             let report = cluster.traffic(Host::Client, &arguments)?;
             if report.ok == 90 && accepted_cookies(cluster)? >= before + 90 {
                 check_answers(&report, 90, 3)?;
+                let sent = sent_cookies(cluster)?;
+                ensure!(sent >= sent_before + 90, "{sent_before} became {sent}");
                 return check_clients_own_address(&report).map(Some);
             }
             let nodes = cluster.kubectl()?.ok("get nodes -o json")?;
@@ -86,6 +89,19 @@ fn accepted_cookies(cluster: &Cluster) -> Result<u64> {
     let rows = counters.as_array().into_iter().flatten();
     let accepted = rows.filter(|row| row["counter"] == "CookieAccepted");
     Ok(accepted.filter_map(|row| row["count"].as_u64()).sum())
+}
+
+/// The sum over the nodes' pages for Prometheus.
+fn sent_cookies(cluster: &Cluster) -> Result<u64> {
+    let series = r#"fairlead_packet_events_total{event="CookieSent"} "#;
+    let kubectl = cluster.kubectl()?;
+    let mut sum = 0;
+    for node in cluster.spec().node_hosts() {
+        let page = kubectl.ok(&format!("get --raw /api/v1/nodes/{node}/proxy/metrics"))?;
+        let count = page.lines().find_map(|line| line.strip_prefix(series));
+        sum += count.context("CookieSent is missing")?.parse::<u64>()?;
+    }
+    Ok(sum)
 }
 
 /// Whether this machine runs a Linux before 6.9.
