@@ -1,6 +1,6 @@
 //! The file's `bgp` section, with a real router on the client's host.
 
-use std::net::IpAddr;
+use std::{env, fs, net::IpAddr, os::unix::fs::PermissionsExt};
 
 use nix::sys::signal::Signal;
 use testbed::{Deadline, Router, RouterKind, RouterSpec, Workspace};
@@ -9,6 +9,8 @@ use crate::site::{BALANCER, CLIENT, Family, TIMEOUT, skip};
 use crate::{serve, site, web};
 
 const HEALTH: &str = "  health: {check: tcp, interval: 200ms, timeout: 200ms, rise: 1, fall: 2}\n";
+/// Like the real one, it fails in any state but `running`.
+const STOPPING_SYSTEMCTL: &str = "#!/bin/sh\n[ $1 = is-system-running ] && echo stopping\nexit 1\n";
 
 fn file(drain: bool) -> String {
     format!(
@@ -20,7 +22,7 @@ fn file(drain: bool) -> String {
 }
 
 #[test]
-fn route_follows_health_and_the_file_and_outlives_the_agent() {
+fn route_follows_health_and_file_until_the_machine_stops() {
     if skip() {
         return;
     }
@@ -74,4 +76,17 @@ fn route_follows_health_and_the_file_and_outlives_the_agent() {
     };
     let found = Deadline::after(TIMEOUT).wait_for("the speaker's status", has_status);
     assert_eq!(found.unwrap(), sent);
+
+    // The same signal withdraws the route if systemd says that the machine shuts down.
+    site.reload(&file(false).replace("quorum: 2", "quorum: 1"));
+    leads_to(&own);
+    site.stop(Signal::SIGTERM);
+    let systemctl = folder.path().join("systemctl");
+    fs::write(&systemctl, STOPPING_SYSTEMCTL).unwrap();
+    fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", folder.path().display(), env::var("PATH").unwrap());
+    site.start_and_wait_with(site.launch(&["--standalone"]).environment("PATH", path));
+    assert_eq!(router.next_hops(&vip).unwrap(), own);
+    site.stop(Signal::SIGTERM);
+    leads_to(&[]);
 }

@@ -187,8 +187,12 @@ impl Site {
 
     /// Starts the agent, and waits until its file is in force.
     pub(crate) fn start_and_wait(&mut self) {
+        self.start_and_wait_with(self.launch(&["--standalone"]));
+    }
+
+    pub(crate) fn start_and_wait_with(&mut self, launch: Launch) {
         let before = self.times_in_force();
-        self.start();
+        self.agent = Some(launch.start(&self.files.path().join("log")).unwrap());
         self.wait_for_log(IN_FORCE, before);
     }
 
