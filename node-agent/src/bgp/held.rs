@@ -120,6 +120,10 @@ mod tests {
 
     const VIP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 200));
 
+    fn at(last: u32) -> bytes::Bytes {
+        octets([192, 0, 2, last as u8].into())
+    }
+
     /// A Service with two ports. The first backend has the ids 11 and 21.
     fn desired(is_local: bool, backends: &[(&str, BackendState)]) -> Desired {
         with_sleep(is_local, backends, None)
@@ -131,7 +135,6 @@ mod tests {
         backends: &[(&str, BackendState)],
         holds: Option<bool>,
     ) -> Desired {
-        let at = |last: u32| octets([192, 0, 2, last as u8].into());
         let port = |id: u32| node::Service {
             id,
             namespace: "shop".to_owned(),
@@ -163,6 +166,14 @@ mod tests {
             }),
             ..node::Service::default()
         };
+        seen_from_here(node::DataplaneState {
+            services: vec![port(1), port(2)],
+            ..node::DataplaneState::default()
+        })
+    }
+
+    /// Adds the nodes `here` and `there`.
+    fn seen_from_here(state: node::DataplaneState) -> Desired {
         let nodes = [(1, "here"), (2, "there")].map(|(id, name)| node::NodeAddress {
             id,
             name: name.to_owned(),
@@ -175,9 +186,8 @@ mod tests {
                 vxlan_port: 4789,
                 ..node::Parameters::default()
             }),
-            services: vec![port(1), port(2)],
             nodes: nodes.into(),
-            ..node::DataplaneState::default()
+            ..state
         });
         let own = NodeName::new("here");
         Desired::default().advance(&changes, &own).unwrap().0
@@ -187,6 +197,34 @@ mod tests {
         let unhealthy = unhealthy.iter().map(|id| BackendId(*id)).collect();
         let held = Held::of(&desired(is_local, backends), &unhealthy, |_| false, &[]);
         held.vips[&IpNetwork::from(VIP)]
+    }
+
+    #[test]
+    fn node_holds_only_its_own_gateways_and_floating_ips() {
+        let both = |last: u8| {
+            let ipv6 = [0x2001, 0xdb8, 0, 0, 0, 0, 0, u16::from(last)];
+            [IpAddr::from([192, 0, 2, last]), IpAddr::from(ipv6)]
+        };
+        let mut state = node::DataplaneState::default();
+        for (number, node) in [(0, "here"), (1, "there")] {
+            state.nat_gateways.push(node::NatGateway {
+                name: node.to_owned(),
+                vpc: 0,
+                node: node.to_owned(),
+                addresses: both(50 + number).map(octets).into(),
+            });
+            for (address, pod) in both(60 + number).into_iter().zip(both(100 + number)) {
+                state.floating_ips.push(node::FloatingIp {
+                    address: octets(address),
+                    vpc: 0,
+                    pod_address: octets(pod),
+                    node: node.to_owned(),
+                });
+            }
+        }
+        let held = Held::of(&seen_from_here(state), &BTreeSet::new(), |_| false, &[]);
+        assert_eq!(held.gateways, both(50));
+        assert_eq!(held.floating, both(60));
     }
 
     #[test]

@@ -22,8 +22,8 @@ fn held() -> Held {
         vips: vips
             .map(|(vip, backing)| (vip.parse().unwrap(), backing))
             .into(),
-        gateways: vec![[192, 0, 2, 50].into()],
-        floating: vec![[192, 0, 2, 60].into()],
+        gateways: vec![[192, 0, 2, 50].into(), "2001:db8:200::50".parse().unwrap()],
+        floating: vec![[192, 0, 2, 60].into(), "2001:db8:200::60".parse().unwrap()],
     }
 }
 
@@ -53,7 +53,9 @@ fn wanted(advertisements: &[Value]) -> Wanted {
         )],
         advertisements: advertisements.collect(),
         is_drained: false,
-        pod_ranges: vec!["10.244.1.0/24".parse().unwrap()],
+        pod_ranges: ["10.244.1.0/24", "fd00:1::/64"]
+            .map(|it| it.parse().unwrap())
+            .into(),
         failover_vips: Vec::new(),
     }
 }
@@ -73,14 +75,18 @@ fn routes(wanted: &Wanted, standing: Standing) -> Vec<String> {
 fn vips_leave_with_notice_and_the_nodes_own_addresses_stay() {
     let mut wanted = wanted(&[json!({"announce": ["VIPs", "FloatingIps"]})]);
     let (floating, local) = ("192.0.2.60/32", format!("{LOCAL} x3"));
-    assert_eq!(routes(&wanted, Serving), [floating, ANY, &local, ANY_V6]);
+    let floating_v6 = "2001:db8:200::60/128";
+    assert_eq!(
+        routes(&wanted, Serving),
+        [floating, ANY, &local, ANY_V6, floating_v6]
+    );
     let [any, local, any_v6] = [ANY, &local, ANY_V6].map(|it| format!("{it} graceful-shutdown"));
-    let leaving = [floating, &any, &local, &any_v6];
+    let leaving = [floating, &any, &local, &any_v6, floating_v6];
     assert_eq!(routes(&wanted, Leaving), leaving);
-    assert_eq!(routes(&wanted, Drained), [floating, &local]);
+    assert_eq!(routes(&wanted, Drained), [floating, &local, floating_v6]);
     wanted.advertisements[0].is_last_resort = true;
     assert_eq!(routes(&wanted, Drained), leaving);
-    assert_eq!(routes(&wanted, Gone), [floating]);
+    assert_eq!(routes(&wanted, Gone), [floating, floating_v6]);
 }
 
 #[test]
@@ -88,7 +94,7 @@ fn advertisement_chooses_the_prefixes() {
     #[rustfmt::skip]
     let cases = [
         (json!({"peers": ["other"]}), ""),
-        (json!({"announce": ["PodRanges", "NatGateways"]}), "10.244.1.0/24,192.0.2.50/32"),
+        (json!({"announce": ["PodRanges", "NatGateways"]}), "10.244.1.0/24,192.0.2.50/32,2001:db8:200::50/128,fd00:1::/64"),
         (json!({"aggregation": {"ipv4": 24, "ipv6": 48}}), "203.0.113.0/24,203.0.113.2/32 x3,2001:db8:100::/48"),
     ];
     for (spec, expected) in cases {
@@ -130,5 +136,5 @@ fn peers_with_one_table_share_it() {
         .into();
     let bgp::Settings { peers, tables, .. } = plan(&wanted, &held(), Serving).settings;
     assert_eq!((peers.len(), tables.len()), (0, 1));
-    assert_eq!((tables[0].id, tables[0].prefixes.len()), (100, 4));
+    assert_eq!((tables[0].id, tables[0].prefixes.len()), (100, 5));
 }
