@@ -6,7 +6,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Scenario, Step, check_answers, check_clients_own_address, netctl, netctl_json,
+    Scenario, Step, check_answers, check_clients_own_address, check_datagrams, netctl, netctl_json,
 };
 use nix::{
     sys::signal::{Signal, kill},
@@ -46,7 +46,7 @@ const STEPS: &[Step] = &[
         check: nodes_are_isolated,
     },
     Step {
-        name: "gateway_serves_an_http_route_and_a_tcp_route_at_one_address",
+        name: "gateway_serves_http_tcp_and_udp_routes_at_one_address",
         check: gateway_answers,
     },
     Step {
@@ -294,8 +294,8 @@ fn nodes_are_isolated(cluster: &mut Cluster) -> Result<()> {
 
 fn gateway_answers(cluster: &mut Cluster) -> Result<()> {
     let object = |kind: &str, spec: Value| json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": kind, "metadata": {"name": "door"}, "spec": spec});
-    let route = |kind: &str, listener: &str| {
-        let rule = json!({"backendRefs": [{"name": "inner", "port": 80}]});
+    let route = |kind: &str, listener: &str, service: &str| {
+        let rule = json!({"backendRefs": [{"name": service, "port": 80}]});
         object(
             kind,
             json!({"parentRefs": [{"name": "door", "sectionName": listener}], "rules": [rule]}),
@@ -304,6 +304,7 @@ fn gateway_answers(cluster: &mut Cluster) -> Result<()> {
     let listeners = json!([
         {"name": "http", "port": 80, "protocol": "HTTP"},
         {"name": "tcp", "port": 81, "protocol": "TCP"},
+        {"name": "udp", "port": 81, "protocol": "UDP"},
     ]);
     let objects = [
         object(
@@ -314,8 +315,13 @@ fn gateway_answers(cluster: &mut Cluster) -> Result<()> {
             "Gateway",
             json!({"gatewayClassName": "door", "listeners": listeners}),
         ),
-        route("HTTPRoute", "http"),
-        route("TCPRoute", "tcp"),
+        route("HTTPRoute", "http", "inner"),
+        route("TCPRoute", "tcp", "inner"),
+        route("UDPRoute", "udp", "datagrams"),
+        json!({
+            "apiVersion": "v1", "kind": "Service", "metadata": {"name": "datagrams"},
+            "spec": {"selector": {"app": "hello"}, "ports": [{"port": 80, "targetPort": 8080, "protocol": "UDP"}]},
+        }),
     ];
     apply(cluster, &objects)?;
     let gateway = "gateways.gateway.networking.k8s.io/door";
@@ -326,7 +332,11 @@ fn gateway_answers(cluster: &mut Cluster) -> Result<()> {
     wait_for_proxies(cluster, "gateway-door", &vip)?;
     let report = cluster.traffic(Host::Client, &format!("{vip}:81 --requests 60"))?;
     check_answers(&report, 60, 3)?;
-    check_clients_own_address(&report)
+    check_clients_own_address(&report)?;
+    cluster.wait_for(Deadline::seconds(60), "all pods answer datagrams", || {
+        let report = cluster.datagrams(Host::Client, &format!("{vip}:81 --flows 60 --each 1"))?;
+        check_datagrams(&report, 3, CLIENT.into()).map(Some)
+    })
 }
 
 fn nothing_is_left(cluster: &mut Cluster) -> Result<()> {
