@@ -47,6 +47,8 @@ pub struct RouterSpec {
     pub password: Option<String>,
     /// It takes only routes with this community and this large community.
     pub required_communities: Option<([u16; 2], [u32; 3])>,
+    /// A whole file, which replaces all settings but `kind`. Each of FRR's daemons skips the others' lines.
+    pub config: Option<String>,
 }
 
 impl RouterSpec {
@@ -67,6 +69,7 @@ impl RouterSpec {
             bfd: true,
             password: None,
             required_communities: None,
+            config: None,
         }
     }
 }
@@ -119,7 +122,8 @@ impl Router {
         };
         match spec.kind {
             RouterKind::Bird => {
-                fs::write(file("bird.conf"), config::bird(spec))?;
+                let config = spec.config.clone().unwrap_or_else(|| config::bird(spec));
+                fs::write(file("bird.conf"), config)?;
                 let launch = Launch::new(root.join("usr/sbin/bird")).arguments([
                     "-f",
                     "-c",
@@ -134,7 +138,7 @@ impl Router {
                 let libraries = format!("usr/lib/{}-linux-gnu/frr", std::env::consts::ARCH);
                 for (daemon, config) in config::frr(spec) {
                     let own = |ending: &str| file(&format!("{daemon}.{ending}"));
-                    fs::write(own("conf"), config)?;
+                    fs::write(own("conf"), spec.config.as_ref().unwrap_or(&config))?;
                     let mut launch = Launch::new("unshare")
                         .environment("LD_LIBRARY_PATH", root.join(&libraries))
                         .arguments(["--mount", "sh", "-c", FRR_SCRIPT, &file("group")])

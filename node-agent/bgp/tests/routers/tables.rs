@@ -1,11 +1,11 @@
 //! Routes in the kernel's tables.
 
-use std::path::Path;
+use std::{fs, net::IpAddr, path::Path};
 
 use fairlead_proto::bgp::{Settings, Table};
-use testbed::skip_without_root;
+use testbed::{Router, RouterKind, RouterSpec, Workspace, skip_without_root};
 
-use crate::network::{Node, PROGRAM, VIP, VIP_V6, prefix};
+use crate::network::{Network, Node, PROGRAM, VIP, VIP_V6, ipv4, ipv6, prefix, soon, spec};
 
 fn table(id: u32, prefixes: &[&str]) -> Settings {
     let prefixes = prefixes.iter().copied().map(prefix).collect();
@@ -29,6 +29,57 @@ fn blackholes(node: &Node) -> Vec<String> {
     }));
     routes.sort();
     routes
+}
+
+/// Runs the block of docs/bgp.md that begins with `title` on a node. Returns the node's blackholes while it announces.
+fn announce_by_recipe(kind: RouterKind, title: &str, routes: &[(&str, IpAddr)]) -> Vec<String> {
+    let workspace = Workspace::locate().unwrap();
+    let page = fs::read_to_string(workspace.root().join("docs/bgp.md")).unwrap();
+    let recipe = page.split("```\n").find(|block| block.starts_with(title));
+    let own = RouterSpec {
+        config: Some(recipe.unwrap().to_owned()),
+        ..spec(kind, &[])
+    };
+    let network = Network::new(&RouterSpec {
+        bfd: false,
+        ..spec(RouterKind::Bird, &[ipv4(2)])
+    });
+    let (node, files) = (network.node(2), network.folder.path().join("own"));
+    let daemon = Router::start(&workspace, &node.netns, &files, None, &own).unwrap();
+    let leads_to = |vip: &str, hops: &[IpAddr]| {
+        let arrived = network.router.await_next_hops(vip, hops, soon());
+        arrived.unwrap_or_else(|error| panic!("{error:#}\n{}", daemon.log()));
+    };
+    node.set(table(100, &[VIP, VIP_V6]));
+    for (vip, hop) in routes {
+        leads_to(vip, &[*hop]);
+    }
+    let announcing = blackholes(&node);
+    node.set(table(100, &[]));
+    for (vip, _) in routes {
+        leads_to(vip, &[]);
+    }
+    announcing
+}
+
+#[test]
+fn hosts_bird_announces_the_table() {
+    if skip_without_root() {
+        return;
+    }
+    let routes = [(VIP, ipv4(2)), (VIP_V6, ipv6(2))];
+    let blackholes = announce_by_recipe(RouterKind::Bird, "# BIRD 2 on the host", &routes);
+    assert_eq!(blackholes, ["2001:db8:1::1 in 100", "203.0.113.1 in 100"]);
+}
+
+#[test]
+fn hosts_frr_announces_the_table() {
+    if skip_without_root() {
+        return;
+    }
+    let blackholes = announce_by_recipe(RouterKind::Frr, "# FRR on the host", &[(VIP, ipv4(2))]);
+    // docs/bgp.md warns of this copy.
+    assert_eq!(blackholes.last().unwrap(), "203.0.113.1 in main");
 }
 
 #[test]
