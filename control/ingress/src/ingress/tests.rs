@@ -1,5 +1,7 @@
 //! Requests are followed through the proxy's own routing. Every plan is compared with one that is compiled at once.
 
+mod annotations;
+
 use std::sync::Arc;
 
 use fairlead_api::{kinds, patch};
