@@ -178,8 +178,54 @@ fn finding(check: Check, severity: Severity, message: &str, remedy: &str) -> Fin
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tokio::{
+        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+        net::UnixListener,
+    };
 
     use super::*;
+
+    #[tokio::test]
+    async fn leader_without_a_doctor_needs_no_person() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("leader");
+        let listener = UnixListener::bind(&socket).unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut lines = BufReader::new(&mut stream).lines();
+                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+                let reply = b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
+                stream.write_all(reply).await.unwrap();
+            }
+        });
+        let found = findings(&Client::socket(&socket), None).await.unwrap();
+        assert_eq!(found[0].check, "NotExamined");
+        assert!(has_answered(&found) && !found[0].needs_person());
+    }
+
+    #[test]
+    fn missing_findings_are_blamed_on_the_leader_if_any() {
+        for (role, check, message) in [
+            (
+                "leader",
+                "NotExamined",
+                "The leader a gives no findings: cannot reach a",
+            ),
+            ("follower", "NoQuorum", "A member answers, but"),
+        ] {
+            let list = decode(json!({"members": [{"name": "a", "role": role, "state": "ready"}]}));
+            let error = Error::Dial {
+                target: "a".to_owned(),
+                source: std::io::ErrorKind::TimedOut.into(),
+            };
+            let found = without_findings(error, Some(&list.unwrap()));
+            assert_eq!(found.check, check);
+            assert!(
+                found.needs_person() && found.message.starts_with(message),
+                "{found:?}"
+            );
+        }
+    }
 
     #[test]
     fn quorum_is_lost_when_half_of_the_voters_are_silent() {
