@@ -159,6 +159,8 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         &memory.proxies.tenants(),
         &memory.logs.legs,
     );
+    let without_legs = memory.proxies.routes_into(&memory.legs.left_out);
+    set_aside.set_without_legs(input.cache, &without_legs);
     let policies_input = policies::Input {
         cache: input.cache,
         seed: &input.parameters.hash_seed,

@@ -79,7 +79,7 @@ pub(crate) struct Legs {
     /// The routes to the legs of LogPipelines, which `routes` includes.
     of_pipelines: Vec<((u32, String), Route)>,
     /// The VPCs that need legs, but exceed a limit.
-    left_out: BTreeSet<u32>,
+    pub(crate) left_out: BTreeSet<u32>,
 }
 
 impl Legs {
@@ -107,14 +107,6 @@ impl Legs {
                     addresses: families.iter().map(address).collect(),
                 }
             }));
-        }
-        for vpc in left_out.difference(&self.left_out) {
-            let name = networks.vpcs.get(vpc).map(|vpc| vpc.name.as_str());
-            tracing::warn!(
-                vpc = name,
-                "the proxies cannot reach this VPC, because they have too many legs: select fewer nodes in the \
-                 ProxySettings, or serve fewer VPCs"
-            );
         }
         self.left_out = left_out;
         let of_pipelines = Vec::from_iter(of_pipelines.iter().flat_map(PipelineLeg::routes));

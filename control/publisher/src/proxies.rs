@@ -12,7 +12,7 @@ use fairlead_ingress::{Compiler, Plan, PortUse, ServicePort, Wiring, port_name};
 use fairlead_objects::{Cache, Object, ObjectName, Table};
 use fairlead_proto::{
     node::Sleep,
-    proxy::{Item, item::Value},
+    proxy::{Item, Origin, item::Value},
 };
 use imbl::{OrdMap, ordmap::DiffItem};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -81,6 +81,24 @@ impl Memory {
     /// The tenants' VPCs that the proxies must reach.
     pub(crate) fn tenants(&self) -> BTreeSet<u32> {
         self.tenants.values().copied().collect()
+    }
+
+    /// The origins of the routes that lead into these tenants' VPCs.
+    pub(crate) fn routes_into(&self, vpcs: &BTreeSet<u32>) -> Vec<&Origin> {
+        if vpcs.is_empty() {
+            return Vec::new();
+        }
+        let origins = self.items.values().filter_map(|item| {
+            let Some(Value::Route(route)) = &item.value else {
+                return None;
+            };
+            let targets = route.targets.iter();
+            let mut needed = targets.filter_map(|target| self.tenants.get(&target.upstream));
+            needed
+                .find(|vpc| vpcs.contains(vpc))
+                .and(route.origin.as_ref())
+        });
+        origins.collect()
     }
 
     /// Whether a Service is an entrance's. Its slices are then the derived ones.

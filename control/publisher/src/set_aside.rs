@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use fairlead_api::network;
 use fairlead_objects::{About, Cache, Object, ObjectName, Table, pod_addresses};
+use fairlead_proto::proxy::Origin;
 use imbl::OrdMap;
 
 pub(crate) use self::report::Reporter;
@@ -77,6 +78,27 @@ impl SetAside {
         self.check(&before.floating_ips, &now.floating_ips, |floating| {
             first_unusable("spec.address", floating.spec.address.parse().ok())
         });
+    }
+
+    /// Records the Ingresses and routes whose pods are in a VPC without [legs](crate::legs), and forgets all others.
+    pub(crate) fn set_without_legs(&mut self, cache: &Cache, origins: &[&Origin]) {
+        self.set_kind_without_legs(&cache.ingresses, origins);
+        self.set_kind_without_legs(&cache.http_routes, origins);
+        self.set_kind_without_legs(&cache.grpc_routes, origins);
+        self.set_kind_without_legs(&cache.tls_routes, origins);
+        self.set_kind_without_legs(&cache.tcp_routes, origins);
+    }
+
+    fn set_kind_without_legs<K: Object>(&mut self, table: &Table<K>, origins: &[&Origin]) {
+        const MESSAGE: &str = "the proxies cannot reach its pods' VPC, because they have too many legs: select fewer \
+            nodes in the ProxySettings, or serve fewer VPCs";
+        self.clear::<K>();
+        for origin in origins.iter().filter(|origin| origin.kind == K::KIND) {
+            if let Some(object) = table.get(&ObjectName::new(&origin.namespace, &origin.name)) {
+                let (reason, message) = ("TooManyLegs", MESSAGE.to_owned());
+                self.set(&**object, Some(Problem { reason, message }));
+            }
+        }
     }
 
     fn check<K: Object>(

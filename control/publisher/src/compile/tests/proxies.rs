@@ -6,6 +6,7 @@ use fairlead_api::{
 };
 use fairlead_ingress::{Compiler, NodePorts};
 use fairlead_proto::proxy::item::Value as Kind;
+use k8s_openapi::api::networking::v1::Ingress;
 
 use super::*;
 
@@ -40,7 +41,7 @@ fn served() -> Cache {
     cache
 }
 
-fn allocate(cache: &mut Cache) {
+pub(super) fn allocate(cache: &mut Cache) {
     let ports = NodePorts::default().allocate(&Compiler::default().update(cache).entrances);
     let json = Serialized(serde_json::to_vec(&ports.config_map()).unwrap().into());
     let key = NodePorts::name().key(&kinds::CONFIG_MAP);
@@ -136,4 +137,31 @@ fn tenant_gets_a_leg_and_only_endpoints_of_its_subnets() {
         });
         assert_eq!(has_endpoints, is_reached, "{name}");
     }
+}
+
+#[test]
+fn ingress_beyond_the_limit_on_legs_is_told_until_it_fits() {
+    let (mut cache, mut memory) = (served(), Memory::default());
+    allocate(&mut cache);
+    for vni in 1..=257 {
+        let name = format!("t{vni}");
+        let global = json!({"name": name, "labels": {"net.fairlead.io/vpc": name}});
+        set(&mut cache.namespaces, json!({"metadata": global}));
+        let vpc = json!({"metadata": global, "status": {"vni": vni}});
+        set(&mut cache.vpcs, vpc);
+        let subnet = json!({"metadata": global, "spec": {"vpc": name, "cidrs": ["10.0.0.0/24"]}});
+        set(&mut cache.subnets, subnet);
+        let web = json!({"name": "web", "namespace": name});
+        let service = json!({"metadata": web, "spec": {"ports": [{"port": 80}]}});
+        set(&mut cache.services, service);
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let spec = json!({"ingressClassName": "door", "rules": [{"host": name}], "defaultBackend": backend});
+        set(&mut cache.ingresses, json!({"metadata": web, "spec": spec}));
+    }
+    let set_aside = published(&cache, &mut memory).set_aside;
+    let problems = set_aside.of_kind::<Ingress>().into_iter();
+    let told = problems.map(|(name, problem)| format!("{name} {}", problem.reason));
+    assert_eq!(Vec::from_iter(told), ["t257/web TooManyLegs"]);
+    cache.ingresses.set(ObjectName::new("t1", "web"), None);
+    assert_eq!(published(&cache, &mut memory).set_aside.count(), 0);
 }
