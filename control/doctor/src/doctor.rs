@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use fairlead_metrics::Page;
-use fairlead_objects::{Informer, while_leading};
+use fairlead_objects::{Informer, panic::contain_async, while_leading};
 use fairlead_views::doctor::Finding;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -73,25 +73,31 @@ impl Term {
         let mut ledger = Ledger::inherit(stored.clone(), Timestamp::now());
         let mut gatherer = Gatherer::default();
         loop {
-            // The facts hold a clone of the cache, which must not stay until the next round.
-            let report = {
-                let facts = gatherer.gather(&informer, nodes()).await;
-                self.0.expiries.send_replace(Expiries::of(&facts.served));
-                ledger.advance(checks::examine(&facts), facts.now)
-            };
-            let report = Arc::new(report);
-            self.0.report.send_replace(Some(Arc::clone(&report)));
-            // A follower and the next leader would take a missing finding as resolved.
-            let mut update = None;
-            if ledger.is_complete() {
-                self.publish(report.all().to_vec());
-                update = record::update(&stored, &report.findings());
-            }
-            if let Some(update) = update {
-                if let Err(error) = store.commit(update).await {
-                    tracing::debug!(%error, "the findings are not stored yet");
+            let round = async {
+                // The facts hold a clone of the cache, which must not stay until the next round.
+                let report = {
+                    let facts = gatherer.gather(&informer, nodes()).await;
+                    self.0.expiries.send_replace(Expiries::of(&facts.served));
+                    ledger.advance(checks::examine(&facts), facts.now)
+                };
+                let report = Arc::new(report);
+                self.0.report.send_replace(Some(Arc::clone(&report)));
+                // A follower and the next leader would take a missing finding as resolved.
+                let mut update = None;
+                if ledger.is_complete() {
+                    self.publish(report.all().to_vec());
+                    update = record::update(&stored, &report.findings());
                 }
-                stored = record::read(&store.snapshot());
+                if let Some(update) = update {
+                    if let Err(error) = store.commit(update).await {
+                        tracing::debug!(%error, "the findings are not stored yet");
+                    }
+                    stored = record::read(&store.snapshot());
+                }
+            };
+            if contain_async("doctor", &"unknown", round).await.is_none() {
+                // The panic may recur, and an old report must not pass for a new one.
+                self.0.report.send_replace(None);
             }
             let pods = informer.cache().pods.count();
             sleep(pause(pods)).await;
@@ -118,3 +124,6 @@ impl Drop for Term {
 fn pause(pods: usize) -> Duration {
     Duration::from_millis(pods.clamp(10_000, 30_000) as u64)
 }
+
+#[cfg(test)]
+mod tests;
