@@ -10,8 +10,9 @@ use std::{
 };
 
 use fairlead_api::{
+    address_pool::AddressPool,
     cluster_network_policy::ClusterNetworkPolicy,
-    gateway::{Gateway, HTTPRoute},
+    gateway::{GRPCRoute, Gateway, HTTPRoute, ListenerSet, TCPRoute, TLSRoute, UDPRoute},
     k8s_openapi::{
         ByteString,
         api::{
@@ -32,6 +33,7 @@ use fairlead_api::{
     },
     network::{FloatingIp, NatGateway, Subnet, Vpc, VpcPeering, VpcRoute},
     object,
+    proxy_settings::ProxySettings,
     resource::Resource,
 };
 use fairlead_controllers::QueueMetrics;
@@ -244,6 +246,47 @@ async fn service_and_routes_with_extreme_values() {
     world.vary::<Ingress>().await;
     world.vary::<Gateway>().await;
     world.vary::<HTTPRoute>().await;
+}
+
+#[tokio::test]
+async fn pools_and_listeners_with_extreme_values() {
+    let world = World::start().await;
+    let pool = json!({"addresses": ["203.0.113.0/28"]});
+    world.add_global::<AddressPool>("public", pool).await;
+    world
+        .add_global::<ProxySettings>("default", json!({}))
+        .await;
+    let dns = json!({"selector": {"app": "web"}, "ports": [{"port": 53, "protocol": "UDP"}]});
+    world.add::<Service>("dns", dns).await;
+    let listeners = json!([
+        {"name": "http", "port": 80, "protocol": "HTTP"},
+        {"name": "tls", "port": 443, "protocol": "TLS", "tls": {"mode": "Passthrough"}},
+        {"name": "tcp", "port": 22, "protocol": "TCP"},
+        {"name": "udp", "port": 53, "protocol": "UDP"},
+    ]);
+    let allowed = json!({"namespaces": {"from": "Same"}});
+    let gateway = json!({"gatewayClassName": "fairlead", "listeners": listeners, "allowedListeners": allowed});
+    world.add::<Gateway>("front", gateway).await;
+    let listeners = json!([{"name": "more", "port": 81, "protocol": "HTTP"}]);
+    let set = json!({"parentRef": {"name": "front"}, "listeners": listeners});
+    world.add::<ListenerSet>("more", set).await;
+    let route = |from: u16, service: &str, port: u16| {
+        let rules = json!([{"backendRefs": [{"name": service, "port": port, "weight": 1}]}]);
+        json!({"parentRefs": [{"name": "front", "port": from}], "rules": rules})
+    };
+    let mut named = route(443, "web", 80);
+    named["hostnames"] = json!(["shop.example"]);
+    world.add::<TLSRoute>("web", named).await;
+    world.add::<GRPCRoute>("web", route(80, "web", 80)).await;
+    world.add::<TCPRoute>("web", route(22, "web", 80)).await;
+    world.add::<UDPRoute>("dns", route(53, "dns", 53)).await;
+    world.vary::<AddressPool>().await;
+    world.vary::<ProxySettings>().await;
+    world.vary::<ListenerSet>().await;
+    world.vary::<GRPCRoute>().await;
+    world.vary::<TLSRoute>().await;
+    world.vary::<TCPRoute>().await;
+    world.vary::<UDPRoute>().await;
 }
 
 #[tokio::test]

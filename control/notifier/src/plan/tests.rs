@@ -203,3 +203,19 @@ fn new_receiver_is_told_of_the_open_findings() {
         }
     }
 }
+
+#[test]
+fn finding_is_sent_once_with_any_extreme_value() {
+    for odd in control_fixtures::extremes(&notifier(at_once())) {
+        let (mut plan, mut status, mut sent) = (fresh(&odd), odd.status.clone(), Vec::new());
+        for now in [0, 1, i32::MAX.into(), u32::MAX.into()].map(at) {
+            plan.take_findings(&[finding("a")], now);
+            if let Some(message) = plan.begin(now) {
+                crate::status::count(&mut status, &message, &Ok(None), now);
+                plan.end(&message, Ok(None), now);
+                sent.push(shown(&message));
+            }
+        }
+        assert_eq!(sent, ["+a"], "{odd:?}");
+    }
+}

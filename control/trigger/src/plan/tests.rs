@@ -2,6 +2,7 @@ use fairlead_oci::Digest;
 use serde_json::{from_value, json};
 
 use super::*;
+use crate::queue::{Delivery, enqueue};
 
 /// A Deployment `web` and a Job, whose controllers are the test.
 struct Cluster {
@@ -279,4 +280,23 @@ fn rollback_that_is_always_undone_fails() {
     }
     assert_eq!(cluster.run.result, RunResult::Failed);
     assert!(cluster.run.message.contains("the rollback failed"));
+}
+
+#[test]
+fn run_ends_with_any_extreme_value() {
+    let actions = json!([{"restart": {"name": "web"}}, build()]);
+    let mut usual = Cluster::new(actions.clone());
+    usual.reach(StepState::Prepared);
+    usual.trigger.status.runs = vec![usual.run];
+    for mut trigger in control_fixtures::extremes(&usual.trigger) {
+        let run = trigger.status.runs[0].clone();
+        after_fault(&run, "is busy", true, Timestamp::UNIX_EPOCH);
+        enqueue(&mut trigger, &Delivery::default(), Timestamp::UNIX_EPOCH);
+        let mut cluster = Cluster {
+            trigger,
+            run,
+            ..Cluster::new(actions.clone())
+        };
+        cluster.finish(false);
+    }
 }
