@@ -11,7 +11,7 @@ use fairlead_plan::{
     planner::{self, PlanTime},
     policies::{self, Extent},
 };
-use fairlead_proto::node::control_message::Message;
+use fairlead_proto::{node::control_message::Message, proxy::Update};
 
 use super::*;
 use crate::{delta, state::NodeState, update::Encodings};
@@ -63,6 +63,13 @@ impl Agent {
         self.desired = self.desired.advance(&changes, &self.name).unwrap().0;
         // An agent of an earlier version would refuse the state for such an object.
         assert_eq!(self.desired.set_aside().next(), None);
+        let items = state.proxy.iter().flat_map(|proxy| proxy.items.values());
+        let mut routing = fairlead_routing::Table::default();
+        routing.apply(&Update {
+            items: items.map(|item| (**item).clone()).collect(),
+            ..Update::default()
+        });
+        assert_eq!(routing.faults().next(), None);
         self.sent = Some(state);
     }
 

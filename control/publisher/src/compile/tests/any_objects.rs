@@ -1,6 +1,8 @@
 //! The property that one object never harms the others: for any objects that the API admits, every node accepts its
 //! state, and goes on serving the Service `shop/web`.
 
+mod entrances;
+
 use std::net::Ipv4Addr;
 
 use fairlead_api::{
@@ -41,6 +43,7 @@ const RANGES: [&str; 7] = [
     "198.18.0.101/32",
     "2001:db8::/64",
 ];
+const NAMES: [&str; 4] = ["s0", "s1", "s2", "s3"];
 const VPCS: [&str; 3] = ["default", "red", "gone"];
 /// `shop` is in the default VPC.
 const NAMESPACES: [&str; 2] = ["shop", "red"];
@@ -51,6 +54,7 @@ struct Author {
     random: StdRng,
     /// The kinds of which an object was admitted.
     kinds: BTreeSet<&'static str>,
+    writes: i64,
 }
 
 impl Author {
@@ -66,9 +70,14 @@ impl Author {
     /// Defaults an object as the API does, and stores it unless the API refuses it.
     fn write<K: Object>(&mut self, table: &mut Table<K>, mut object: Value) {
         let resource = kinds::of::<K>();
+        (object["apiVersion"], object["kind"]) = (json!(K::API_VERSION), json!(K::KIND));
         (resource.default)(&mut object);
         if (resource.validate)(&object, None).is_empty() {
             self.kinds.insert(K::KIND);
+            self.writes += 1;
+            let metadata = &mut object["metadata"];
+            metadata["uid"] = json!([K::KIND, metadata["name"].as_str().unwrap()].concat());
+            metadata["generation"] = json!(self.writes);
             set(table, object);
         }
     }
@@ -76,20 +85,24 @@ impl Author {
     /// Creates, replaces or deletes one object.
     fn change(&mut self, cache: &mut Cache) {
         let index = self.random.random_range(0..4);
-        let (name, namespace) = (format!("s{index}"), NAMESPACES[index % 2]);
+        let (name, namespace) = (NAMES[index], NAMESPACES[index % 2]);
         let created = format!("{}-01-01T00:00:00Z", self.pick(&[2020, 2021]));
         let metadata = json!({"name": name, "namespace": namespace, "creationTimestamp": created});
         let global = |spec: Value| json!({"metadata": {"name": name}, "spec": spec});
         let vpc = self.pick(&VPCS);
-        match self.random.random_range(0..16) {
+        match self.random.random_range(0..24) {
             0 => {
-                let (own, global) = (
-                    ObjectName::new(namespace, &name),
-                    ObjectName::cluster(&name),
-                );
+                let (own, global) = (ObjectName::new(namespace, name), ObjectName::cluster(name));
                 cache.services.set(own.clone(), None);
                 cache.network_policies.set(own.clone(), None);
+                cache.ingresses.set(own.clone(), None);
+                cache.gateways.set(own.clone(), None);
+                cache.http_routes.set(own.clone(), None);
+                cache.tcp_routes.set(own.clone(), None);
+                cache.log_pipelines.set(own.clone(), None);
                 cache.pods.set(own, None);
+                cache.bgp_peers.set(global.clone(), None);
+                cache.prefix_lists.set(global.clone(), None);
                 cache.vpc_routes.set(global.clone(), None);
                 cache.subnets.set(global, None);
             }
@@ -106,7 +119,7 @@ impl Author {
                 self.write::<EndpointSlice>(&mut cache.endpoint_slices, slice);
             }
             3 => {
-                let mut pod = json!(pod(&name, self.pick(&["n1", "n2"]), json!({})));
+                let mut pod = json!(pod(name, self.pick(&["n1", "n2"]), json!({})));
                 pod["metadata"]["namespace"] = json!(namespace);
                 pod["status"]["podIPs"] = json!([{"ip": self.pick(&ADDRESSES)}]);
                 set::<Pod>(&mut cache.pods, pod);
@@ -157,9 +170,44 @@ impl Author {
                 let spec = json!({"vpcs": [vpc, self.pick(&VPCS)]});
                 self.write::<VpcPeering>(&mut cache.vpc_peerings, global(spec));
             }
+            11 => {
+                let asn = self.pick(&[1, 64_512, u32::MAX - 1]);
+                let spec =
+                    json!({"address": self.pick(&ADDRESSES), "localASN": 64_512, "peerASN": asn});
+                self.write(&mut cache.bgp_peers, global(spec));
+                let announce = self.some(&["VIPs", "PodRanges", "NatGateways", "FloatingIps"]);
+                let spec = json!({"announce": announce, "peers": self.some(&NAMES), "pools": self.some(&NAMES)});
+                self.write(&mut cache.bgp_advertisements, global(spec));
+            }
+            12 => {
+                let ranges = self.some(&RANGES);
+                self.write(&mut cache.prefix_lists, global(json!({"prefixes": ranges})));
+                self.write(
+                    &mut cache.address_pools,
+                    global(json!({"addresses": ranges})),
+                );
+            }
+            13 => {
+                let url = self.pick(&[
+                    "http://web.shop",
+                    "http://s1.red:80",
+                    "https://[2001:db8::1]",
+                ]);
+                let spec = json!({"podSelector": {}, "output": {"http": {"url": url}}});
+                let pipeline = json!({"metadata": metadata, "spec": spec});
+                self.write(&mut cache.log_pipelines, pipeline);
+                self.write(&mut cache.cluster_log_pipelines, global(spec));
+            }
+            14 => self.ingress(cache, &metadata),
+            15 | 16 => self.gateway(cache, &metadata),
+            17 | 18 => self.routes(cache, &metadata),
             _ => {
                 let mut service = self.service(index);
                 service["metadata"] = metadata;
+                for role in self.some(&["block", "allow", "exempt"]) {
+                    let key = format!("net.fairlead.io/{role}-lists");
+                    service["metadata"]["annotations"][key] = json!(self.pick(&NAMES));
+                }
                 self.write::<Service>(&mut cache.services, service);
             }
         }
@@ -218,9 +266,12 @@ fn start(seed: u64) -> (Cluster, Author) {
     let labels = json!({"net.fairlead.io/vpc": "red"});
     let namespace = json!({"metadata": {"name": "red", "labels": labels}});
     set(&mut cache.namespaces, namespace);
+    set(&mut cache.namespaces, json!({"metadata": {"name": "shop"}}));
+    entrances::prepare(cache);
     let author = Author {
         random: StdRng::seed_from_u64(seed),
         kinds: BTreeSet::new(),
+        writes: 0,
     };
     (cluster, author)
 }
@@ -234,18 +285,43 @@ fn apply_everywhere(cluster: &mut Cluster) -> Compiled {
     compiled
 }
 
+/// The parts of the state of `n1` that exist only if several objects fit together.
+fn optional_parts(compiled: &Compiled) -> Vec<&'static str> {
+    let (own, items) = (
+        &compiled.workloads["n1"],
+        compiled.proxies.of_node("n1").items,
+    );
+    let mut parts = vec![
+        "route/Ingress",
+        "route/HTTPRoute",
+        "route/GRPCRoute",
+        "route/TLSRoute",
+    ];
+    parts.retain(|prefix| items.keys().any(|key| key.starts_with(prefix)));
+    let mut ports = compiled.dataplane.services.values();
+    let has_gateway = ports.any(|it| it.name.starts_with("gateway-") && !it.backends.is_empty());
+    parts.extend(has_gateway.then_some("gateway"));
+    parts.extend(own.bgp.advertisements.first().map(|_| "bgp"));
+    parts.extend(own.log_pipelines.pipelines.first().map(|_| "logs"));
+    parts.extend(compiled.dataplane.prefix_lists.get_min().map(|_| "lists"));
+    parts
+}
+
 #[test]
 fn every_node_accepts_its_state_for_any_admitted_objects() {
     let (mut reasons, mut kinds) = (BTreeSet::new(), BTreeSet::new());
+    let mut parts = BTreeSet::new();
     for seed in 0..8 {
         println!("seed {seed}");
         let (mut cluster, mut author) = start(seed);
         cluster.agents.push(Agent::new("n2"));
         for _ in 0..20 {
-            for _ in 0..4 {
+            for _ in 0..6 {
                 author.change(&mut cluster.cache);
             }
+            entrances::open(&mut cluster.cache);
             let compiled = apply_everywhere(&mut cluster);
+            parts.extend(optional_parts(&compiled));
             let problems = compiled.set_aside.of_kind::<Service>();
             reasons.extend(problems.values().map(|problem| problem.reason));
         }
@@ -253,7 +329,8 @@ fn every_node_accepts_its_state_for_any_admitted_objects() {
     }
     let expected = ["AddressInUse", "UnusableAddress", "UnusableName"];
     assert!(reasons.iter().eq(&expected), "only {reasons:?} came up");
-    assert_eq!(kinds.len(), 10, "only {kinds:?} were admitted");
+    assert_eq!(kinds.len(), 23, "only {kinds:?} were admitted");
+    assert_eq!(parts.len(), 8, "only {parts:?} reached a node");
 }
 
 #[test]

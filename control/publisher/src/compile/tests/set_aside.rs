@@ -26,9 +26,13 @@ impl Cluster {
 
     /// Sends the agents what changed. Panics if one refuses.
     pub(super) fn publish(&mut self) -> Compiled {
-        self.identities = self.identities.assign(&wanted(&self.cache, None));
-        let input = Input {
-            cache: &self.cache,
+        let (mut cache, mut fresh_cache) = (self.cache.clone(), self.cache.clone());
+        let mut fresh_memory = Memory::default();
+        self.memory.compile_proxies(&mut cache);
+        fresh_memory.compile_proxies(&mut fresh_cache);
+        self.identities = self.identities.assign(&wanted(&cache, None));
+        let mut input = Input {
+            cache: &cache,
             identities: &self.identities,
             parameters: &node::Parameters {
                 hash_seed: vec![7; 16].into(),
@@ -38,7 +42,8 @@ impl Cluster {
             node_port: 6444,
         };
         let compiled = compile(&input, &mut self.memory);
-        let fresh = compile(&input, &mut Memory::default());
+        input.cache = &fresh_cache;
+        let fresh = compile(&input, &mut fresh_memory);
         assert!(compiled == fresh, "a new leader compiles another state");
         for agent in &mut self.agents {
             agent.receive(&compiled);
