@@ -348,6 +348,10 @@ pub fn pull(ctx: &TcContext, wanted: u32) -> Result<(), DropReason> {
         return Ok(());
     }
     let length = ctx.len();
+    // A short packet, such as an ACK, is nearly always linear.
+    if (ctx.end() - ctx.start()) as u32 == length {
+        return Ok(());
+    }
     let wanted = if wanted < length { wanted } else { length };
     ctx.pull_data(wanted).map_err(|_| DropReason::Malformed)
 }

@@ -6,6 +6,7 @@ use fairlead_dataplane_common::bandwidth::POD_LIMITS_INGRESS;
 use fairlead_dataplane_common::{DropReason, EndpointEntry, POD_SUBJECT};
 
 use crate::frame::Frame;
+use crate::header::Ethernet;
 use crate::stage::{Next, Stage};
 use crate::vlan;
 
@@ -21,8 +22,9 @@ const UNCHANGED: u32 = 1 << u16::BITS;
 #[inline(always)]
 pub fn deliver_to_pod(ctx: &TcContext, endpoint: &EndpointEntry) -> Result<Next, DropReason> {
     vlan::discard(ctx)?;
-    ctx.store(0, &endpoint.mac, 0)
-        .map_err(|_| DropReason::RewriteFailed)?;
+    let ethernet: *mut Ethernet = ctx.header(0)?;
+    // SAFETY: `header` checked the bounds.
+    unsafe { (*ethernet).destination = endpoint.mac };
     set(ctx, endpoint.ifindex);
     // SAFETY: as in `set`.
     unsafe { (*ctx.skb.skb).cb[FLAGS] = endpoint.flags.into() };
