@@ -16,12 +16,10 @@ use fairlead_dataplane_common::{
 };
 
 use crate::frame::{Frame, read};
-use crate::header::{TRANSPORT_V4, Tcp};
-use crate::maps::SERVICES;
+use crate::header::{Ipv4, Ipv6, NETWORK, TRANSPORT_V4, Tcp};
 use crate::parse::{self, Family, Shape};
-use crate::track::{self, QUERY_COOKIE, QUERY_DR, Query};
-use crate::verdict::Refusal;
-use crate::wire::{OnWire, set_word, word};
+use crate::track::{self, QUERY_COOKIE};
+use crate::wire::{OnWire, opaque, set_word, word};
 use crate::{guard, kernel, lookup, mss, reset, scratch, stats};
 
 /// The window of a SYN-ACK, which is never scaled. Linux announces the same.
@@ -51,32 +49,10 @@ pub(crate) struct Cache {
     segment_size: u16,
 }
 
-/// Whether the SYN of the current query gets a cookie, because its service uses them at this moment.
+/// Whether a SYN of `client` gets a cookie, because the service in `slot` uses them at this moment.
 #[inline(always)]
-pub fn is_due() -> bool {
-    let Ok(query) = track::current_query() else {
-        return false;
-    };
-    // The first node has let a dr frame pass, and its source MAC does not lead to the client.
-    query.traits & QUERY_DR == 0
-        && would_serve(query)
-        && guard::uses_cookies(ServiceEntry::slot(query.service_index))
-}
-
-/// Turns the SYN of the current query into a SYN-ACK.
-///
-/// A usual SYN of a flood calls no subprogram, because each call would add a sixth to its cost. The caller must return at
-/// once: its stack has no room for its own values beside these.
-#[inline(always)]
-pub fn answer(ctx: &XdpContext, family: Family) -> Result<u32, Refusal> {
-    let query = track::current_query()?;
-    match send(ctx, family, query) {
-        Ok(()) => Ok(XDP_TX),
-        Err(reason) => Err(Refusal::of_service(
-            reason,
-            ServiceEntry::slot(query.service_index),
-        )),
-    }
+pub fn is_due(service: &ServiceEntry, slot: u32, client: &Address) -> bool {
+    would_serve(service, client) && guard::uses_cookies(slot)
 }
 
 /// Marks the query if the packet returns a cookie.
@@ -89,15 +65,18 @@ pub fn mark_query<F: Frame>(frame: &F) {
     }
 }
 
+/// Turns a SYN of `length` bytes into a SYN-ACK, and returns the XDP action.
+///
+/// A usual SYN of a flood calls no subprogram, because each call would add a sixth to its cost. The caller must return at
+/// once: its stack has no room for its own values beside these.
 #[inline(always)]
-fn send(ctx: &XdpContext, family: Family, query: &Query) -> Result<(), DropReason> {
-    let length = query.bytes;
+pub fn answer(ctx: &XdpContext, family: Family, length: u32) -> Result<u32, DropReason> {
     let transport = family.transport();
     let tcp: Tcp = read!(ctx, transport);
     let header = tcp.header_length();
     if tcp.flags & (Tcp::RST | Tcp::FIN) != 0
         || !(size_of::<Tcp>() as u32..=length - transport as u32).contains(&header)
-        || is_group(family, &query.flow.source)
+        || is_group(family, &addresses(ctx, family)?.source)
     {
         return Err(DropReason::InvalidSyn);
     }
@@ -105,33 +84,29 @@ fn send(ctx: &XdpContext, family: Family, query: &Query) -> Result<(), DropReaso
     if length != (transport + SEGMENT) as u32 {
         ctx.resize((transport + SEGMENT) as u32)?;
     }
-    turn_around(ctx, family, &query.flow, options)?;
+    turn_around(ctx, family, options)?;
     stats::count(Counter::CookieSent);
-    Ok(())
+    Ok(XDP_TX)
 }
 
 /// Overwrites a SYN with its SYN-ACK. The frame has the latter's length already.
 #[inline(always)]
-fn turn_around(
-    ctx: &XdpContext,
-    family: Family,
-    flow: &FlowKey,
-    options: Options,
-) -> Result<(), DropReason> {
+fn turn_around(ctx: &XdpContext, family: Family, options: Options) -> Result<(), DropReason> {
     let cache = cache().ok_or(DropReason::RewriteFailed)?;
     let transport = family.transport();
     let sum = |&[first, second, third]: &[u32; 3]| {
         u64::from(first) + u64::from(second) + u64::from(third)
     };
+    let flow = &addresses(ctx, family)?;
     reset::address_back(ctx, family, flow, SEGMENT)?;
-    let pseudo_header = reset::pseudo_header(family, flow, SEGMENT);
+    let pseudo_header = opaque(reset::pseudo_header(family, flow, SEGMENT));
     let segment: *mut Segment = ctx.header(transport)?;
     // SAFETY: `header` checked the bounds, and any bytes are a segment.
     unsafe {
         let (ports, sequence) = (word::<0, _>(segment), u32::from_be(word::<4, _>(segment)));
         let syn = Syn {
-            address: family.narrowed(flow).source,
-            port_be: flow.source_port_be,
+            address: flow.source,
+            port_be: ports as u16,
             sequence,
         };
         let acknowledgement = sequence.wrapping_add(1).to_be();
@@ -148,7 +123,7 @@ fn turn_around(
         set_word::<20, _>(segment, offered[0]);
         set_word::<24, _>(segment, offered[1]);
         set_word::<28, _>(segment, offered[2]);
-        let sum = pseudo_header + sum(&[ports, acknowledgement, flags]) + sum(&offered);
+        let sum = opaque(pseudo_header + sum(&[ports, acknowledgement, flags]) + sum(&offered));
         // The hash comes last, because it needs all registers.
         let cookie = syn.cookie(&cache.key, cache.period, options).to_be();
         set_word::<4, _>(segment, cookie);
@@ -158,20 +133,45 @@ fn turn_around(
     Ok(())
 }
 
+/// A flow with only the frame's addresses. The stack has no room to keep those of the parsed packet.
+#[inline(always)]
+fn addresses(ctx: &XdpContext, family: Family) -> Result<FlowKey, DropReason> {
+    // SAFETY: `header` checks the bounds.
+    let (source, destination) = unsafe {
+        match family {
+            Family::V4 => {
+                let (from, to) = Ipv4::addresses(ctx.header(NETWORK)?);
+                (Address::from_v4_word(from), Address::from_v4_word(to))
+            }
+            Family::V6 => {
+                let (from, to) = Ipv6::addresses(ctx.header(NETWORK)?);
+                (Address { words: from }, Address { words: to })
+            }
+        }
+    };
+    Ok(FlowKey {
+        source,
+        destination,
+        ..FlowKey::default()
+    })
+}
+
 /// Whether the service has a backend for the client. If not, the client must get the usual reset or drop.
 #[inline(always)]
-fn would_serve(query: &Query) -> bool {
-    let Some(service) = SERVICES.get(query.service_index) else {
-        return false;
-    };
+fn would_serve(service: &ServiceEntry, client: &Address) -> bool {
     let length = if service.flags & SERVICE_EXTERNAL_LOCAL == 0 {
         service.lut_length
     } else {
         service.local_length
     };
+    // The lookup needs the address in memory, and the stack is full.
+    let is_allowed = |saved: &mut FlowKey| {
+        saved.source = *client;
+        lookup::is_source_allowed(service.id, &saved.source)
+    };
     length != 0
         && (service.flags & SERVICE_SOURCE_RANGES == 0
-            || lookup::is_source_allowed(service.id, &query.flow.source))
+            || track::current_flow().is_ok_and(is_allowed))
 }
 
 /// Whether the source is a multicast or broadcast address, which must get no answer (RFC 9293 §3.9.2.3).

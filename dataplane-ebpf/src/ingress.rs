@@ -162,12 +162,19 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
     } else if let Decision::Policies = decision {
         return Ok(XDP_PASS);
     } else {
+        // The first node has let a dr frame pass, and its source MAC does not lead to the client.
+        if table.has_cookies()
+            && packet.opens
+            && !mac::is_node(link.source)
+            && cookie::is_due(table.service, frontend.service(), &flow.source)
+        {
+            return cookie::answer(ctx, packet.family, packet.frame_length())
+                .map_err(|reason| Refusal::of_service(reason, frontend.service()));
+        }
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {
             if !packet.opens {
                 cookie::mark_query(ctx);
-            } else if cookie::is_due() {
-                return cookie::answer(ctx, packet.family);
             }
         } else if nat::may_use_fast_path(table.service, frontend, packet) {
             match nat::fast_request_xdp(ctx)? {
