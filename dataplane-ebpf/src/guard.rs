@@ -5,7 +5,7 @@
 //! its own cells for rates, and no packet is charged twice to one.
 
 use core::hint;
-use fairlead_dataplane_common::guard::rate::{self, Cells, Key, Stamp};
+use fairlead_dataplane_common::guard::rate::{self, Cells, Change, Key, Leads, Stamp};
 use fairlead_dataplane_common::guard::{self, Costs, Lists, NODE_SLOT, ROOT, Role, Root, table};
 use fairlead_dataplane_common::{Address, CONFIG_NODE_GUARD, Config, DropReason, protocol};
 
@@ -26,8 +26,6 @@ const OF_CELL: u32 = 3;
 const NEEDS_ALLOWING: u32 = 4;
 /// Rate limits apply.
 const IS_LIMITED: u32 = 8;
-/// Only the exempt lists are searched.
-const EXEMPTION: u32 = 16;
 
 /// A result of [`search`]: the source is in a block list, or in an exempt list.
 const LISTED: u32 = 1;
@@ -50,7 +48,7 @@ pub fn check_service<F: Frame>(
     }
     if F::IS_XDP {
         // A call would double the cost of a rate limit.
-        judge(config, slot, source, traits()).map_or(Ok(()), Err)
+        judge(config, slot, source, traits).map_or(Ok(()), Err)
     } else {
         source().check(slot, traits())
     }
@@ -90,13 +88,12 @@ pub fn uses_cookies(slot: u32) -> bool {
 
 #[inline(always)]
 fn exceeds_threshold(slot: u32) -> Option<bool> {
-    let cost = word(record(slot)?.1 + 2)? as u32;
+    let cost = Record::of(slot)?.cookie_cost()?;
     if cost == 0 {
         return Some(true);
     }
     let (stamp, pair) = Pair::of(|| Key::of_threshold(slot))?;
-    let [first, second] = pair.cells();
-    Some(stamp.is_flooded(first) || stamp.is_flooded(second) || meter(slot, cost) != 0)
+    Some(pair.leads(stamp).is_flooded() || meter(slot, cost) != 0)
 }
 
 /// Counts a SYN of this `cost`. Returns 1 if it exceeds the threshold of `slot`.
@@ -106,7 +103,7 @@ extern "C" fn meter(slot: u32, cost: u32) -> u32 {
     let Some((stamp, pair)) = Pair::of(|| Key::of_threshold(slot)) else {
         return 0;
     };
-    let (exceeds, change) = stamp.meter(pair.cells(), cost);
+    let (exceeds, change) = stamp.meter(pair.leads(stamp), cost);
     if let Some(change) = change {
         pair.store(change);
     }
@@ -149,9 +146,12 @@ impl Source {
         check(self.high, self.low, slot, traits).unpack().map(drop)
     }
 
+    /// [`search`] in the lists of `role`, and then in so many `allowing` lists behind them.
     #[inline(always)]
-    fn search(self, slot: u32, traits: u32) -> u32 {
-        search(self.high, self.low, slot, traits)
+    fn search(self, record: Record, lists: Lists, role: Role, allowing: u32) -> u32 {
+        let counts = allowing << u8::BITS | lists.count(role);
+        let first = lists.offset(role);
+        search(self.high, self.low, record.image(), first, counts)
     }
 }
 
@@ -160,112 +160,107 @@ impl Source {
 #[unsafe(export_name = "guard_check")]
 extern "C" fn check(high: u64, low: u64, slot: u32, traits: u32) -> Packed {
     let judged =
-        |config| judge(config, slot, || Source { high, low }, traits).map_or(Ok(0_u32), Err);
+        |config| judge(config, slot, || Source { high, low }, || traits).map_or(Ok(0_u32), Err);
     lookup::config().and_then(judged).pack()
 }
 
 /// The reason for which the guard of `slot` drops a packet, if it does.
 ///
-/// `xdp_ingress` has no stack left for it. So it keeps at most two values across a call, and computes the packet's
-/// `source` anew for each use.
+/// `xdp_ingress` has no stack left for it. So it keeps few values across a call, and computes the packet's
+/// `source` and `traits` anew for each use.
 #[inline(always)]
 fn judge(
     config: &Config,
     slot: u32,
     source: impl Fn() -> Source,
-    traits: u32,
+    traits: impl Fn() -> u32,
 ) -> Option<DropReason> {
-    let terms = Terms::of(slot, traits)?;
-    let reason = match terms
-        .has_lists()
-        .then(|| source().search(slot, terms.traits()))
-    {
+    let record = Record::of(slot)?;
+    let lists = record.lists()?;
+    let has_lists = lists.count(Role::Block) != 0 || lists.count(Role::Allow) != 0;
+    let search = || {
+        let allowing = lists.count(Role::Allow) * u32::from(traits() & NEEDS_ALLOWING != 0);
+        source().search(record, lists, Role::Block, allowing)
+    };
+    let reason = match has_lists.then(search) {
         Some(LISTED) => DropReason::SourceBlocked,
         Some(NOT_ALLOWED) => DropReason::SourceNotListed,
-        _ if terms.cost() == 0 => return None,
         _ => {
+            let cost = opaque(record.costs()?.of(traits() & OPENS != 0).into()) as u32;
+            if traits() & IS_LIMITED == 0 || cost == 0 {
+                return None;
+            }
             let limit =
-                || (opaque(slot.into()) as u32) << OF_CELL.count_ones() | terms.traits() & OF_CELL;
+                || (opaque(slot.into()) as u32) << OF_CELL.count_ones() | traits() & OF_CELL;
             let (stamp, pair) = Pair::of(|| Key::new(&config.seed, source().network(), limit()))?;
-            match stamp.charge(pair.cells(), terms.cost()) {
+            match stamp.charge(pair.leads(stamp), cost) {
                 Some(change) => {
                     pair.store(change);
                     return None;
                 }
-                None if terms.traits() & OPENS != 0 => DropReason::ConnectionRateExceeded,
+                None if traits() & OPENS != 0 => DropReason::ConnectionRateExceeded,
                 None => DropReason::PacketRateExceeded,
             }
         }
     };
-    let is_exempt = terms.has_exemptions() && source().search(slot, EXEMPTION) == LISTED;
+    let record = Record::of(opaque(slot.into()) as u32)?;
+    let lists = record.lists()?;
+    let is_exempt =
+        lists.count(Role::Exempt) != 0 && source().search(record, lists, Role::Exempt, 0) == LISTED;
     (!is_exempt).then_some(reason)
 }
 
-/// A guard's terms for one packet, in one register: from the lowest byte, the three counts of [`Lists`], the packet's
-/// flags, and its cost.
+/// The place of a guard, in one register: the index of its image, and in the low half that of its words.
 #[derive(Clone, Copy)]
-struct Terms(u64);
+struct Record(u64);
 
-impl Terms {
+impl Record {
     #[inline(always)]
-    fn of(slot: u32, traits: u32) -> Option<Self> {
-        let index = opaque(record(slot)?.1.into()) as u32;
-        let low = opaque((word(index + 1)? as u32 | traits << 24).into());
-        let (costs, traits) = (Costs(word(index)?), Self(low).traits());
-        let cost = if traits & IS_LIMITED == 0 {
-            0
-        } else {
-            costs.of(traits & OPENS != 0)
-        };
-        Some(Self(opaque(u64::from(cost) << 32 | low)))
+    fn of(slot: u32) -> Option<Self> {
+        let root = Root(word(ROOT)?);
+        let index = root.at() + guard::offset_of(slot);
+        (slot < root.slots()).then(|| Self(opaque(u64::from(root.at()) << 32 | u64::from(index))))
     }
 
     #[inline(always)]
-    fn has_lists(self) -> bool {
-        Lists(self.0).count(Role::Block) != 0 || Lists(self.0).count(Role::Allow) != 0
-    }
-
-    #[inline(always)]
-    fn has_exemptions(self) -> bool {
-        Lists(opaque(self.0)).count(Role::Exempt) != 0
-    }
-
-    #[inline(always)]
-    fn traits(self) -> u32 {
-        opaque(self.0) as u32 >> 24
-    }
-
-    #[inline(always)]
-    fn cost(self) -> u32 {
+    fn image(self) -> u32 {
         (opaque(self.0) >> 32) as u32
+    }
+
+    #[inline(always)]
+    fn costs(self) -> Option<Costs> {
+        self.word(0).map(Costs)
+    }
+
+    #[inline(always)]
+    fn lists(self) -> Option<Lists> {
+        self.word(1).map(Lists)
+    }
+
+    #[inline(always)]
+    fn cookie_cost(self) -> Option<u32> {
+        self.word(2).map(|cost| cost as u32)
+    }
+
+    #[inline(always)]
+    fn word(self, offset: u32) -> Option<u64> {
+        word(opaque(self.0) as u32 + offset)
     }
 }
 
-/// Searches the block lists of `slot` and then its allow lists, or with [`EXEMPTION`] only its exempt lists. Returns
-/// [`LISTED`], [`NOT_ALLOWED`] or 0.
+/// Searches the lists from the offset `first` of an image. The lowest byte of `counts` is the number of those that make a
+/// source [`LISTED`], and the next is that of the allow lists behind them. Returns that, [`NOT_ALLOWED`] or 0.
 #[inline(never)]
 #[unsafe(export_name = "guard_search")]
-extern "C" fn search(high: u64, low: u64, slot: u32, traits: u32) -> u32 {
-    try_search(Source { high, low }, slot, traits).unwrap_or(0)
+extern "C" fn search(high: u64, low: u64, image: u32, first: u32, counts: u32) -> u32 {
+    try_search(Source { high, low }, image, image + first, counts).unwrap_or(0)
 }
 
 #[inline(always)]
-fn try_search(source: Source, slot: u32, traits: u32) -> Option<u32> {
-    let (image, index) = record(slot)?;
-    let lists = Lists(word(index + 1)?);
-    let role = if traits & EXEMPTION == 0 {
-        Role::Block
-    } else {
-        Role::Exempt
-    };
-    let (first, listing) = (image + lists.offset(role), lists.count(role));
-    let allowing = if traits & NEEDS_ALLOWING == 0 {
-        0
-    } else {
-        lists.count(Role::Allow)
-    };
-    let (high, low, shift) = if source.high == 0 && source.low >> 32 == 0xffff {
-        (source.low << 32, 0, 32)
+fn try_search(source: Source, image: u32, first: u32, counts: u32) -> Option<u32> {
+    let (listing, allowing) = (counts & 0xff, counts >> u8::BITS);
+    let (high, low, shift) = if source.high == 0 && opaque(source.low) >> 32 == 0xffff {
+        (opaque(source.low << 32), 0, 32)
     } else {
         (source.high, source.low, 0)
     };
@@ -280,13 +275,6 @@ fn try_search(source: Source, slot: u32, traits: u32) -> Option<u32> {
         }
     }
     (allowing != 0).then_some(NOT_ALLOWED)
-}
-
-/// The indexes of the image in force, and of its guard for `slot`.
-#[inline(always)]
-fn record(slot: u32) -> Option<(u32, u32)> {
-    let root = Root(word(ROOT)?);
-    (slot < root.slots()).then(|| (root.at(), root.at() + guard::offset_of(slot)))
 }
 
 #[inline(always)]
@@ -309,20 +297,19 @@ impl Pair {
     }
 
     #[inline(always)]
-    fn cells(self) -> Cells {
+    fn leads(self, stamp: Stamp) -> Leads {
         let first = self.0.cast::<u64>();
         // SAFETY: aligned words of a live map.
-        unsafe { [first.read_volatile(), first.add(1).read_volatile()] }
+        let cells = unsafe { [first.read_volatile(), first.add(1).read_volatile()] };
+        // Otherwise the compiler keeps the cells too.
+        let Leads([first, second]) = stamp.leads(cells);
+        Leads([opaque(first), opaque(second)])
     }
 
-    /// CPUs that race may lose a charge of either cell, which lets one more packet pass.
+    /// CPUs that race may lose a charge, which lets one more packet pass.
     #[inline(always)]
-    fn store(self, [first, second]: Cells) {
-        let place = self.0.cast::<u64>();
+    fn store(self, Change { place, cell }: Change) {
         // SAFETY: as above.
-        unsafe {
-            place.write_volatile(first);
-            place.add(1).write_volatile(second);
-        }
+        unsafe { self.0.cast::<u64>().add(place & 1).write_volatile(cell) };
     }
 }

@@ -14,8 +14,8 @@ const SECOND: u64 = (1 << (32 + TICK_BITS)) / recent::PERIOD_SECONDS as u64;
 /// Above this debt, packets add no more debt to a threshold's cell.
 const FLOODED: u64 = SECOND + SECOND / 2;
 /// A larger debt counts as none, because a time in the past wraps to a large number. The limit has a margin, because
-/// another CPU may have read a later jiffy.
-const DEBT_MAX: u64 = 2 * SECOND;
+/// another CPU may have read a later jiffy. It is also a mask.
+const DEBT_MAX: u64 = (2 * SECOND).next_power_of_two() - 1;
 /// The bits of a cell that hold the tag. The time in the others wraps after 85 hours.
 const TAG_BITS: u32 = 16;
 const TAG_MASK: u64 = (1 << TAG_BITS) - 1;
@@ -73,74 +73,85 @@ impl Key {
 #[derive(Clone, Copy, Debug)]
 pub struct Stamp(pub u64);
 
+/// The new content of one of two [`Cells`].
+#[derive(Clone, Copy, Debug)]
+pub struct Change {
+    /// 0 or 1.
+    pub place: usize,
+    /// The content.
+    pub cell: u64,
+}
+
+/// How far two [`Cells`] are ahead of a [`Stamp`]. For the key's own cell, this is its debt and a tag of 0.
+#[derive(Clone, Copy, Debug)]
+pub struct Leads(pub [u64; 2]);
+
 impl Stamp {
-    /// The `cells` after a packet's charge. `None` means that the packet exceeds the limit.
+    /// Compares the key's cells with this stamp.
     #[inline(always)]
-    pub const fn charge(self, cells: Cells, cost: u32) -> Option<Cells> {
-        let (is_second, debt) = self.find(cells);
-        let debt = debt + cost as u64;
+    pub const fn leads(self, [first, second]: Cells) -> Leads {
+        Leads([first.wrapping_sub(self.0), second.wrapping_sub(self.0)])
+    }
+
+    /// The change that charges a packet. `None` means that the packet exceeds the limit.
+    #[inline(always)]
+    pub const fn charge(self, leads: Leads, cost: u32) -> Option<Change> {
+        let (place, before) = leads.find();
+        let debt = before + cost as u64;
         if debt > SECOND {
             return None;
         }
-        Some(self.with_debt(cells, is_second, debt))
+        Some(self.with_debt(place, debt))
     }
 
     /// Like [`Self::charge`] for a threshold, and also returns whether it is exceeded. Excess packets add up to half a
     /// second of further debt. So all packets of a flood exceed it, and CPUs seldom write the cells.
     #[inline(always)]
-    pub const fn meter(self, cells: Cells, cost: u32) -> (bool, Option<Cells>) {
-        let (is_second, before) = self.find(cells);
+    pub const fn meter(self, leads: Leads, cost: u32) -> (bool, Option<Change>) {
+        let (place, before) = leads.find();
         let debt = before + cost as u64;
-        if before > FLOODED || debt > DEBT_MAX {
+        if before > FLOODED || debt > 2 * SECOND {
             return (true, None);
         }
-        (debt > SECOND, Some(self.with_debt(cells, is_second, debt)))
+        (debt > SECOND, Some(self.with_debt(place, debt)))
     }
 
-    /// Whether this key's `cell` has so much debt that [`Self::meter`] would change nothing. It is a cheaper test for
-    /// nearly all packets of a flood.
     #[inline(always)]
-    pub const fn is_flooded(self, cell: u64) -> bool {
-        let distance = cell.wrapping_sub(self.0);
-        distance & TAG_MASK == 0
-            && (distance >> TAG_BITS).wrapping_sub(FLOODED + 1) < DEBT_MAX - FLOODED
-    }
-
-    /// All ones if this key has or gets the second cell, or else 0; and its debt.
-    ///
-    /// It has no branches: a flood of many sources would mispredict them, and each time wait for the cells' cache line.
-    #[inline(always)]
-    const fn find(self, [first, second]: Cells) -> (u64, u64) {
-        let (first, second) = (self.rank(first), self.rank(second));
-        let is_second = less(second, first);
-        let rank = first.wrapping_add(second.wrapping_sub(first) & is_second);
-        (is_second, !rank & less(rank, 0))
-    }
-
-    /// A signed number, by which the lower cell is chosen: another source's debt, or the complement of this key's own.
-    #[inline(always)]
-    const fn rank(self, cell: u64) -> u64 {
-        let distance = cell.wrapping_sub(self.0);
-        let (ahead, is_own) = (distance >> TAG_BITS, less(distance & TAG_MASK, 1));
-        ahead & less(ahead, DEBT_MAX + 1) ^ is_own
-    }
-
-    /// The caller writes both cells. If the address of its write waited for the cache, so might all later reads.
-    #[inline(always)]
-    const fn with_debt(self, [first, second]: Cells, is_second: u64, debt: u64) -> Cells {
-        let cell = self.0.wrapping_add(debt << TAG_BITS);
-        [
-            cell ^ (cell ^ first) & is_second,
-            second ^ (cell ^ second) & is_second,
-        ]
+    const fn with_debt(self, place: usize, debt: u64) -> Change {
+        Change {
+            place,
+            cell: self.0.wrapping_add(debt << TAG_BITS),
+        }
     }
 }
 
-/// All ones if `left` is less than `right`, or else 0. As signed numbers, they differ by less than 2⁴⁸.
-#[inline(always)]
-const fn less(left: u64, right: u64) -> u64 {
-    // BPF has no conditional move, so the compiler would turn a comparison, or a shift by 63, into a branch.
-    (left.wrapping_sub(right) as i64 >> 48) as u64
+impl Leads {
+    /// Whether the key has so much debt that [`Stamp::meter`] would change nothing. It is a cheaper test for nearly
+    /// all packets of a flood.
+    #[inline(always)]
+    pub const fn is_flooded(self) -> bool {
+        self.find().1 > FLOODED
+    }
+
+    /// The place of the cell that the key has or gets, and its debt.
+    ///
+    /// The sources of a forged flood have no debt. The CPU predicts that, and does not wait for the cells' cache line.
+    #[inline(always)]
+    const fn find(self) -> (usize, u64) {
+        const LEAD_MAX: u64 = DEBT_MAX << TAG_BITS;
+        let [first, second] = self.0;
+        if first & !LEAD_MAX == 0 {
+            return (0, first >> TAG_BITS);
+        }
+        if second & !LEAD_MAX == 0 {
+            return (1, second >> TAG_BITS);
+        }
+        // The cell that is paid off first. No CPU could predict it, and BPF has no conditional move: the compiler would
+        // turn a comparison, or a shift by 63, into a branch.
+        let first = LEAD_MAX.wrapping_sub(first) >> TAG_BITS;
+        let second = LEAD_MAX.wrapping_sub(second) >> TAG_BITS;
+        ((first.wrapping_sub(second) >> 48) as usize & 1, 0)
+    }
 }
 
 #[cfg(test)]
@@ -153,9 +164,10 @@ mod tests {
         let key = Key::new(&[1, 2], source, 0);
         let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
         let cells = &mut pairs[key.index() as usize];
-        key.at(now)
-            .charge(*cells, cost(per_second))
-            .map(|charged| *cells = charged)
+        let stamp = key.at(now);
+        stamp
+            .charge(stamp.leads(*cells), cost(per_second))
+            .map(|change| cells[change.place] = change.cell)
             .is_some()
     }
 
@@ -188,8 +200,11 @@ mod tests {
             let times = jiffies.flat_map(|jiffy| core::iter::repeat_n(jiffy, per_jiffy));
             let exceeding = times.filter(|jiffy| {
                 let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
-                let (exceeds, change) = key.at(now).meter(cells, cost(1_000));
-                cells = change.unwrap_or(cells);
+                let stamp = key.at(now);
+                let (exceeds, change) = stamp.meter(stamp.leads(cells), cost(1_000));
+                if let Some(change) = change {
+                    cells[change.place] = change.cell;
+                }
                 exceeds
             });
             exceeding.count()

@@ -3,7 +3,8 @@
 //!
 //! A table has one *level* for the first 32 bits of an address. If a prefix is longer, an entry leads to a level for the
 //! next 32 bits. A level is a header, an index, and entries that are sorted by their first value. The index cuts the
-//! level's span into equal buckets, so a binary search has only one bucket's entries left.
+//! level's span into equal buckets, so a binary search has only one bucket's entries left. Deeper levels may lie
+//! between two buckets' entries. An empty bucket names one entry that cannot match.
 //!
 //! | word | high half | low half |
 //! |---|---|---|
@@ -65,10 +66,14 @@ fn candidate(read: &impl Fn(u32) -> Option<u64>, level: u32, value: u32) -> Opti
         ((bucket >> 32) as u32, bucket as u32)
     };
     let mut first = level.wrapping_add(offset);
+    // A read after the search would have to wait for it.
+    let mut entry = read(first)?;
     for _ in 0..HALVINGS_MAX {
         let half = count / 2;
+        let middle = read(first.wrapping_add(half))?;
         // Arithmetic instead of a branch, which a flood of random sources would mispredict.
-        let is_beyond = u64::from(value).wrapping_sub(read(first.wrapping_add(half))? >> 32) >> 32;
+        let is_beyond = (u64::from(value).wrapping_sub(middle >> 32) as i64 >> 32) as u64;
+        entry = middle ^ (middle ^ entry) & is_beyond;
         first = first.wrapping_add(half & !(is_beyond as u32));
         count -= half;
         // Halving a single entry changes nothing, and saves a branch that would wait for the cache.
@@ -76,5 +81,5 @@ fn candidate(read: &impl Fn(u32) -> Option<u64>, level: u32, value: u32) -> Opti
             break;
         }
     }
-    read(first)
+    Some(entry)
 }
