@@ -1,6 +1,7 @@
 //! Builds the [tables](fairlead_dataplane_common::guard::table) of one list of sources.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 use fairlead_dataplane_common::guard::table::{DEEPER, NO_INDEX};
@@ -63,20 +64,44 @@ struct Entry<'a> {
 fn push_level(spans: &[Span], words: &mut Vec<u64>) {
     let level = words.len();
     let entries = entries(spans);
-    push_index(&entries, words);
+    let low = entries[0].first;
+    if entries.len() <= UNINDEXED_MAX {
+        words.push(pair(low, NO_INDEX << 24 | entries.len() as u32));
+        push_run(&entries, level, words);
+        return;
+    }
+    // The index has at most one bucket for two entries.
+    let width = entries[entries.len() - 1].first - low;
+    let shift = (0..31_u32).find(|&shift| ((width >> shift) as usize) < entries.len() / 2);
+    let shift = shift.unwrap_or(31);
+    let bucket_of = |value: u32| (value - low) >> shift;
+    let buckets = (width >> shift) + 1;
+    words.push(pair(low, shift << 24 | buckets));
+    words.resize(words.len() + buckets as usize, 0);
+    let runs = entries.chunk_by(|one, next| bucket_of(one.last) == bucket_of(next.first));
+    let offsets = Vec::from_iter(runs.flat_map(|run| push_run(run, level, words)));
+    for (bucket, word) in (0..buckets).zip(&mut words[level + 1..]) {
+        let first = entries.partition_point(|entry| bucket_of(entry.last) < bucket);
+        let end = entries.partition_point(|entry| bucket_of(entry.first) <= bucket);
+        // A bucket without entries names a later one, which matches none of its values.
+        *word = pair(offsets[first], (end - first).max(1) as u32);
+    }
+}
+
+/// Appends entries that a search needs side by side, and returns their offsets from `level`. Their deeper levels follow
+/// at once, and so mostly share a cache line with them.
+fn push_run(run: &[Entry<'_>], level: usize, words: &mut Vec<u64>) -> Range<u32> {
     let start = words.len();
-    words.extend(
-        entries
-            .iter()
-            .map(|entry| pair(entry.first, entry.last - entry.first)),
-    );
-    for (position, entry) in (start..).zip(&entries) {
+    words.extend(run.iter().map(|it| pair(it.first, it.last - it.first)));
+    let offsets = (start - level) as u32..(words.len() - level) as u32;
+    for (position, entry) in (start..).zip(run) {
         if !entry.deeper.is_empty() {
             words[position] = pair(entry.first, DEEPER | (words.len() - level) as u32);
             let shifted = |&(first, last): &Span| (first << 32, last << 32 | u128::from(u32::MAX));
             push_level(&Vec::from_iter(entry.deeper.iter().map(shifted)), words);
         }
     }
+    offsets
 }
 
 fn entries(spans: &[Span]) -> Vec<Entry<'_>> {
@@ -113,28 +138,6 @@ fn entries(spans: &[Span]) -> Vec<Entry<'_>> {
         }
     }
     entries
-}
-
-/// Appends a level's header, and an index with at most one bucket for two entries.
-fn push_index(entries: &[Entry<'_>], words: &mut Vec<u64>) {
-    let low = entries[0].first;
-    if entries.len() <= UNINDEXED_MAX {
-        words.push(pair(low, NO_INDEX << 24 | entries.len() as u32));
-        return;
-    }
-    let width = entries[entries.len() - 1].first - low;
-    let shift = (0..31_u32).find(|&shift| ((width >> shift) as usize) < entries.len() / 2);
-    let shift = shift.unwrap_or(31);
-    let buckets = (width >> shift) + 1;
-    words.push(pair(low, shift << 24 | buckets));
-    let count_up_to =
-        |value: u64| entries.partition_point(|entry| u64::from(entry.first) <= value) as u32;
-    for bucket in 0..u64::from(buckets) {
-        let start = u64::from(low) + (bucket << shift);
-        let first = count_up_to(start) - 1;
-        let end = count_up_to(start + (1 << shift) - 1);
-        words.push(pair(1 + buckets + first, end - first));
-    }
 }
 
 fn pair(high: u32, low: u32) -> u64 {
