@@ -1,17 +1,24 @@
 //! Commits a decision together with the quotas that it charges.
 //!
 //! Of the transactions that charge the same revision of a quota, only one can succeed. This process's writes to a
-//! namespace therefore take turns, and those that have queued up meanwhile share one transaction. The leader merges the
-//! charges of different members. Both only save attempts: the transaction's conditions keep a quota correct.
+//! namespace therefore take turns, and those that have queued up meanwhile share one transaction. If they were many, the
+//! next one waits briefly for as many. The leader merges the charges of different members.
+//!
+//! These steps only save attempts: the transaction's conditions keep a quota correct.
 
 mod group;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    iter,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
 
 use fairlead_api::status::Status;
 use fairlead_registry::{Charges, Context, Decision};
-use fairlead_store::{CommitError, Committed, Store, Transaction};
-use tokio::sync::{Mutex, oneshot};
+use fairlead_store::{CommitError, Committed, Crowd, Patience, Store, Transaction};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 use self::group::{Group, Verdict};
 use crate::store_quota;
@@ -19,10 +26,38 @@ use crate::store_quota;
 /// How often a write loses to other members' writes before the caller sees the conflict.
 const ATTEMPTS_MAX: usize = 64;
 
-/// Each lock serves some namespaces in the order of arrival. It holds their transactions that still take writes.
-static TURNS: [Turn; 64] = [const { Mutex::const_new(Vec::new()) }; 64];
+const PATIENCE: Patience = Patience {
+    clients_min: 3,
+    wait_per_client: Duration::from_micros(400),
+    batches_without_wait: 2,
+};
 
-type Turn = Mutex<Vec<Open>>;
+static TURNS: [Turn; 64] = [const {
+    Turn {
+        queue: Mutex::const_new(Queue {
+            open: Vec::new(),
+            crowd: Crowd::new(PATIENCE),
+        }),
+        writes: AtomicUsize::new(0),
+    }
+}; 64];
+
+type Reply = oneshot::Sender<Verdict>;
+
+/// Serves some namespaces in the order of arrival.
+struct Turn {
+    queue: Mutex<Queue>,
+    /// The writes that have no final verdict yet.
+    writes: AtomicUsize,
+}
+
+struct Queue {
+    open: Vec<Open>,
+    crowd: Crowd,
+}
+
+/// Counts a write in its turn until it is dropped.
+struct Place(&'static Turn);
 
 /// A transaction that is queued for its turn.
 struct Open {
@@ -30,7 +65,8 @@ struct Open {
     namespace: String,
     charges: Charges,
     group: Group,
-    replies: Vec<oneshot::Sender<Verdict>>,
+    /// `None` once it takes no more writes.
+    replies: Option<mpsc::UnboundedSender<Reply>>,
 }
 
 /// Commits the `transaction` that carries out `decision`. The inner result is the store's. Its entries are those of
@@ -51,9 +87,11 @@ pub async fn commit(
     {
         return Ok(store.commit(transaction).await);
     }
+    let place = Place::take(context.subject.namespace.unwrap_or_default());
     let mut attempts = 1;
     loop {
-        let verdict = enlist(store, context, decision, &transaction).await?.await;
+        let enlisted = enlist(place.0, store, context, decision, &transaction);
+        let verdict = enlisted.await?.await;
         let stopped = || CommitError::Unavailable("this member has stopped".to_owned());
         match verdict.unwrap_or_else(|_| Verdict::Final(Err(stopped()))) {
             Verdict::Final(result) => return Ok(result),
@@ -66,60 +104,96 @@ pub async fn commit(
 
 /// Adds a write to the next transaction of its namespace that can take it.
 async fn enlist(
+    turn: &'static Turn,
     store: &Store,
     context: &Context<'_>,
     decision: &Decision,
     transaction: &Transaction,
 ) -> Result<oneshot::Receiver<Verdict>, Status> {
     let namespace = context.subject.namespace.unwrap_or_default();
-    let mut hasher = DefaultHasher::new();
-    namespace.hash(&mut hasher);
-    let turn = &TURNS[hasher.finish() as usize % TURNS.len()];
     let (reply, verdict) = oneshot::channel();
     loop {
-        let mut queued = turn.lock().await;
+        let mut queue = turn.queue.lock().await;
         let snapshot = store.snapshot();
-        let Some(open) = queued.iter_mut().find(|it| it.is_of(store, namespace)) else {
-            queued.push(Open {
+        let Some(open) = queue.open.iter_mut().find(|it| it.is_of(store, namespace)) else {
+            let (replies, later) = mpsc::unbounded_channel();
+            queue.open.push(Open {
                 store: store.clone(),
                 namespace: namespace.to_owned(),
                 charges: decision.charges(context, store, &snapshot)?,
                 group: Group::of(transaction.clone()),
-                replies: vec![reply],
+                replies: Some(replies),
             });
+            let (store, namespace) = (store.clone(), namespace.to_owned());
+            let crowd = queue.crowd.clone();
             // A task of its own, because the others depend on it even if this write's client goes away.
-            tokio::spawn(close(turn, store.clone(), namespace.to_owned()));
+            tokio::spawn(close(turn, store, namespace, crowd, reply, later));
             return Ok(verdict);
         };
-        if open.group.can_take(transaction)
+        if let Some(replies) = &open.replies
+            && open.group.can_take(transaction)
             && let Some(charges) = decision.charges_after(context, &snapshot, &open.charges)
         {
             open.charges = charges;
             open.group.add(transaction.clone());
-            open.replies.push(reply);
+            // If the task has gone, the verdict's channel says so.
+            let _ = replies.send(reply);
             return Ok(verdict);
         }
-        drop(queued);
+        // This ends the transaction's wait for more writes.
+        open.replies = None;
+        drop(queue);
         // Lets the task that closes this transaction get into the queue first.
         tokio::task::yield_now().await;
     }
 }
 
-/// Commits the open transaction of a namespace, once the writes that are ahead in the queue have joined it.
-async fn close(turn: &Turn, store: Store, namespace: String) {
-    let mut queued = turn.lock().await;
-    let open = queued
-        .extract_if(.., |it| it.is_of(&store, &namespace))
-        .next();
+/// Commits the open transaction of a namespace, once its `crowd` and the writes that are ahead in the queue have
+/// joined it.
+async fn close(
+    turn: &Turn,
+    store: Store,
+    namespace: String,
+    mut crowd: Crowd,
+    first: Reply,
+    mut later: mpsc::UnboundedReceiver<Reply>,
+) {
+    let mut replies = vec![first];
+    // Without followers, a transaction costs too little to wait for a larger one.
+    if store.members().len() > 1 {
+        crowd.gather(&mut replies, &mut later, |_| 1).await;
+    }
+    let mut queue = turn.queue.lock().await;
+    replies.extend(iter::from_fn(|| later.try_recv().ok()));
+    let is_own = |open: &mut Open| open.is_of(&store, &namespace);
+    let open = queue.open.extract_if(.., is_own).next();
     let open = open.expect("only this task removes it");
     let mut transaction = open.group.transaction(open.charges.ops(&store.snapshot()));
     for quota in open.charges.additive() {
         transaction.allow_merge(quota);
     }
     let result = store.commit(transaction).await;
-    for (reply, verdict) in open.replies.into_iter().zip(open.group.verdicts(result)) {
+    crowd.expect(turn.writes.load(Relaxed));
+    queue.crowd = crowd;
+    for (reply, verdict) in replies.into_iter().zip(open.group.verdicts(result)) {
         // The client may have gone.
         let _ = reply.send(verdict);
+    }
+}
+
+impl Place {
+    fn take(namespace: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        namespace.hash(&mut hasher);
+        let turn = &TURNS[hasher.finish() as usize % TURNS.len()];
+        turn.writes.fetch_add(1, Relaxed);
+        Self(turn)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.0.writes.fetch_sub(1, Relaxed);
     }
 }
 

@@ -14,18 +14,19 @@ use tokio::{
 const CLIENTS_MAX: usize = 16;
 
 /// When a batch waits, and how long.
-#[derive(Debug)]
-pub(crate) struct Patience {
+#[derive(Clone, Debug)]
+pub struct Patience {
     /// With fewer clients, no batch waits.
-    pub(crate) clients_min: usize,
-    pub(crate) wait_per_client: Duration,
+    pub clients_min: usize,
+    /// The longest wait, divided by the expected clients.
+    pub wait_per_client: Duration,
     /// So many batches leave at once after a wait in vain. Independent clients, such as nodes, do not come back soon.
-    pub(crate) batches_without_wait: u8,
+    pub batches_without_wait: u8,
 }
 
 /// The clients that the next batch waits for.
-#[derive(Debug)]
-pub(crate) struct Crowd {
+#[derive(Clone, Debug)]
+pub struct Crowd {
     patience: Patience,
     /// Their number, and the end of the wait.
     expected: Option<(usize, Instant)>,
@@ -33,7 +34,8 @@ pub(crate) struct Crowd {
 }
 
 impl Crowd {
-    pub(crate) fn new(patience: Patience) -> Self {
+    /// A crowd that expects nobody yet.
+    pub const fn new(patience: Patience) -> Self {
         Self {
             patience,
             expected: None,
@@ -42,7 +44,7 @@ impl Crowd {
     }
 
     /// `clients` are those of the batch that has just ended, and those that have queued up behind it.
-    pub(crate) fn expect(&mut self, clients: usize) {
+    pub fn expect(&mut self, clients: usize) {
         let clients = clients.min(CLIENTS_MAX);
         let waits = clients >= self.patience.clients_min && self.batches_without_wait == 0;
         let wait = self.patience.wait_per_client * clients as u32;
@@ -50,20 +52,22 @@ impl Crowd {
         self.batches_without_wait = self.batches_without_wait.saturating_sub(1);
     }
 
-    /// Adds arrivals to `batch` until all are there, or overdue.
-    pub(crate) async fn gather<T>(
+    /// Adds arrivals to `batch` until all are there, or overdue. An arrival carries the requests of `clients_of` it.
+    pub async fn gather<T>(
         &mut self,
         batch: &mut Vec<T>,
         arrivals: &mut UnboundedReceiver<T>,
+        clients_of: fn(&T) -> usize,
     ) {
         let Some((clients, due)) = self.expected else {
             return;
         };
-        while batch.len() < clients
+        let is_short = |batch: &[T]| batch.iter().map(clients_of).sum::<usize>() < clients;
+        while is_short(batch)
             && Instant::now() < due
             && let Ok(1..) = timeout_at(due, arrivals.recv_many(batch, usize::MAX)).await
         {}
-        if batch.len() < clients {
+        if is_short(batch) {
             self.batches_without_wait = self.patience.batches_without_wait;
         }
     }
@@ -97,7 +101,7 @@ mod tests {
         let leave = async {
             let mut batch = Vec::new();
             arrivals.recv_many(&mut batch, usize::MAX).await;
-            crowd.gather(&mut batch, &mut arrivals).await;
+            crowd.gather(&mut batch, &mut arrivals, |()| 1).await;
             (batch.len(), ended.elapsed().as_millis() as u64)
         };
         tokio::join!(arrive, leave).1
@@ -118,6 +122,16 @@ mod tests {
             let batch = next_batch(&mut Crowd::new(PATIENCE), clients, arriving).await;
             assert_eq!(batch, expected, "{arriving:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn arrival_counts_for_all_its_clients() {
+        let (queue, mut arrivals) = mpsc::unbounded_channel();
+        let (mut crowd, mut batch, began) = (Crowd::new(PATIENCE), vec![6], Instant::now());
+        crowd.expect(11);
+        queue.send(5).unwrap();
+        crowd.gather(&mut batch, &mut arrivals, |it| *it).await;
+        assert_eq!((batch, began.elapsed()), (vec![6, 5], Duration::ZERO));
     }
 
     #[tokio::test(start_paused = true)]

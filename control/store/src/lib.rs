@@ -54,6 +54,7 @@ mod watch;
 
 pub use bulk::{BulkFile, discard};
 pub use config::{Config, Limits, Timing, Tls};
+pub use crowd::{Crowd, Patience};
 pub use encryption::{HEADER_BYTES as SEAL_HEADER_BYTES, Keys, Seal};
 pub use error::{ChangeError, JoinError, OpenError, RevisionError, WatchError};
 pub use fairlead_types::RevisionedBytes;

@@ -27,6 +27,15 @@ impl Transaction {
         let is_marked = |op: &Op| matches!(op, Op::Put { key, .. } if marks(&self.checks, key));
         self.ops.iter().any(is_marked)
     }
+
+    /// An estimate of the clients that wait for it. Writes that add to one counter share a transaction.
+    pub(crate) fn clients(&self) -> usize {
+        if self.ops.len() > 2 && self.allows_merge() {
+            self.ops.len() - 1
+        } else {
+            1
+        }
+    }
 }
 
 /// Orders a batch that will follow `state` in the log, and merges each marked put with those before it. `past` gives

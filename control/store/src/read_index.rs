@@ -35,7 +35,7 @@ impl ReadIndex {
                 // The requests that are ready to run join first. An idle member does not wait.
                 tokio::task::yield_now().await;
                 batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
-                crowd.gather(&mut batch, &mut arrivals).await;
+                crowd.gather(&mut batch, &mut arrivals, |_| 1).await;
                 let answer = consensus.wait_read_index().await;
                 crowd.expect(batch.len() + arrivals.len());
                 let answer = answer.map_err(|e| match e {

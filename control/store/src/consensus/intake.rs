@@ -93,15 +93,17 @@ async fn run(
     // The last command, if it is applied. While its term lasts, the published state is then that of the whole log.
     let mut settled: Option<LogId> = None;
     let mut crowd = Crowd::new(PATIENCE);
-    while let Some(first) = arrivals.recv().await {
+    let clients_of = |(command, _): &(Command, Reply)| command.transaction.clients();
+    let mut batch = Vec::new();
+    while !batch.is_empty() || arrivals.recv_many(&mut batch, usize::MAX).await > 0 {
         // The requests that are ready to run add their commands first. An idle member does not wait.
         tokio::task::yield_now().await;
-        let mut batch = vec![first];
         batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
         // Without followers, a batch costs too little to wait for a larger one.
         if network.has_peers() {
-            crowd.gather(&mut batch, &mut arrivals).await;
+            crowd.gather(&mut batch, &mut arrivals, clients_of).await;
         }
+        let clients: usize = batch.iter().map(clients_of).sum();
         let mut merged_for = None;
         if let (Some(last), Some(merge)) = (settled, merge.get())
             && batch.iter().any(|(it, _)| it.transaction.allows_merge())
@@ -111,7 +113,7 @@ async fn run(
             merged_for = Some(last.leader_id);
         }
         let mut commits = Vec::with_capacity(batch.len());
-        for (command, Reply { responder, commit }) in batch {
+        for (command, Reply { responder, commit }) in batch.drain(..) {
             let mut write = raft.write(command).responder(responder);
             if let Some(leader) = merged_for {
                 write = write.with_leader(leader);
@@ -128,6 +130,7 @@ async fn run(
             shown.is_ok().then_some(last)
         };
         settled = timeout(BATCH_WAIT, applied).await.ok().flatten();
-        crowd.expect(commits.len() + arrivals.len());
+        batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
+        crowd.expect(clients + batch.iter().map(clients_of).sum::<usize>());
     }
 }
