@@ -80,6 +80,8 @@ pub(crate) trait Controller: Send + Sync + 'static {
     const NAME: &'static str;
     /// How many objects it works on at a time.
     const WORKERS: usize = 2;
+    /// How long an object collects changes before a pass.
+    const DELAY: Option<Duration> = None;
 
     /// The service account that admission sees: that of upstream's controller.
     fn account() -> String {
@@ -125,7 +127,10 @@ pub(crate) fn start<C: Controller>(
     Box::new(move |change, cache| {
         let affected = contain(C::NAME, &change.name, || controller.affected(change, cache));
         for name in affected.into_iter().flatten() {
-            queue.add(name);
+            match C::DELAY {
+                Some(delay) => queue.add_after(name, delay),
+                None => queue.add(name),
+            }
         }
     })
 }

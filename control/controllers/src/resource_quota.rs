@@ -23,6 +23,8 @@ pub(crate) struct QuotaController;
 
 impl Controller for QuotaController {
     const NAME: &'static str = "resourcequota";
+    /// Admission does not wait for a count, and a busy namespace would be counted without end.
+    const DELAY: Option<Duration> = Some(Duration::from_millis(100));
 
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         let quotas = cache.resource_quotas.in_namespace(&change.name.namespace);
