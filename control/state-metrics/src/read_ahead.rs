@@ -4,7 +4,7 @@
 //! for one pointer after another. A short loop that only reads the fields lets the processor wait for many objects at
 //! once. Nothing here changes a page.
 
-use std::hint::black_box;
+use std::{hint::black_box, thread};
 
 use fairlead_objects::Object;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, ResourceRequirements};
@@ -17,13 +17,22 @@ use crate::{
 
 /// The fields of this many objects stay in the cache until their turn.
 const OBJECTS_AHEAD: usize = 32;
+/// About 0.1 ms of work.
+const CHUNKS_PER_TURN: usize = 4;
 
 /// Reads some fields of an object. The result only keeps the compiler from dropping the reads.
 pub(crate) type Touch<K> = fn(&K) -> usize;
 
 /// All items. Each is passed to `touch` shortly before its turn.
+///
+/// The walk often gives its CPU to other threads. Linux lets even a thread of low priority finish its time slice, and
+/// a write waits for several wake-ups.
 pub(crate) fn each<T>(items: &[T], touch: impl Fn(&T) -> usize) -> impl Iterator<Item = &T> {
-    items.chunks(OBJECTS_AHEAD).flat_map(move |chunk| {
+    let chunks = items.chunks(OBJECTS_AHEAD).enumerate();
+    chunks.flat_map(move |(number, chunk)| {
+        if number % CHUNKS_PER_TURN == 0 {
+            thread::yield_now();
+        }
         black_box(chunk.iter().map(&touch).sum::<usize>());
         chunk
     })

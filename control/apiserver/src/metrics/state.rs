@@ -90,8 +90,6 @@ fn parts(
         if matches!(runtime.block_on(sending), Ok(Ok(()))) {
             sender = Some(open);
         }
-        // Linux lets even a thread of low priority finish its time slice, and a write waits for several wake-ups.
-        std::thread::yield_now();
     };
     let work = move || {
         // On Linux this affects only the calling thread, which then delays no request.
