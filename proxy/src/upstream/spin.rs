@@ -7,9 +7,10 @@ use std::{cell::Cell, mem, time::Duration};
 
 use tokio::{sync::Notify, task::yield_now, time::Instant};
 
-const SPIN_MAX: Duration = Duration::from_micros(50);
+/// Several times a fast pod's usual time, so that spins go on while the machine is slow. Those spells decide the p99.
+const SPIN_MAX: Duration = Duration::from_micros(150);
 /// After a spin without an answer, the next waits skip spinning. Their number doubles each time, up to this limit.
-/// Slow pods thus cost 0.2 µs a request.
+/// Slow pods thus cost 0.6 µs a request.
 const SKIPS_MAX: u32 = 255;
 
 /// A worker's waits for answers, and how its last spins ended.
