@@ -297,13 +297,11 @@ fn packaged(
     build_release(&[name], workspace, progress)?;
     let mut program = Command::new(workspace.clone().with_profile("release").binary(name)?);
     if env::var_os(VARIABLE).is_none() && !mention(arguments, "--help") {
-        progress.step("build: the member, optimised as a whole: that takes many minutes");
-        let profile = dist::PROFILE;
-        cargo::run(
-            workspace,
-            &format!("build --profile {profile} --package {MEMBER}"),
-        )?;
-        let member = workspace.clone().with_profile(profile).binary(MEMBER)?;
+        dist::link::build(&[MEMBER], workspace, progress)?;
+        let member = workspace
+            .clone()
+            .with_profile(dist::PROFILE)
+            .binary(MEMBER)?;
         program.env(VARIABLE, member);
     }
     measure(program, name, workspace, progress, arguments)

@@ -1,5 +1,6 @@
 //! `cargo xtask dist`: one folder with all that a real machine needs, and the same as Debian packages.
 
+pub(crate) mod link;
 mod package;
 
 use std::fs;
@@ -57,7 +58,7 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         workspace.clone()
     } else {
         setup::ensure(workspace, progress)?;
-        build(workspace, progress)?;
+        link::build(&PROGRAMS, workspace, progress)?;
         workspace.clone().with_profile(PROFILE)
     };
     if dist.exists() {
@@ -95,15 +96,6 @@ pub(crate) fn of_built(folder: &Path, workspace: &Workspace, progress: &Progress
         output: Some(folder.to_owned()),
     };
     run(&options, workspace, progress)
-}
-
-fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    progress.step("build: compile the programs, optimised as a whole: that takes many minutes");
-    let programs = PROGRAMS.join(" --package ");
-    cargo::run(
-        workspace,
-        &format!("build --profile {PROFILE} --package {programs}"),
-    )
 }
 
 /// Copies a file, or the files of a folder. It skips crates, which build only inside the work tree.
