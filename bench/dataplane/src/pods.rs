@@ -43,6 +43,7 @@ pub(crate) fn all() -> Vec<Case> {
         (names!("pod_to_node"), SENDS, FAR, ACK),
         (names!("node_to_pod"), FAR, GETS, ACK),
         (names!("node_to_pod_syn"), FAR, GETS, SYN),
+        (names!("pod_to_node_syn"), SENDS, FAR, SYN),
         (names!("pod_to_pod_syn"), SENDS, GETS, SYN),
     ];
     let mut cases = Vec::new();

@@ -1,6 +1,6 @@
 //! The time that flow history adds to a pod's packet, as `bench-dataplane` measures it.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use bench_figures::table::Table;
@@ -8,17 +8,20 @@ use serde::{Deserialize, Serialize};
 use testbed::Workspace;
 
 /// The cases without flow history, and their titles.
-const CASES: [(&str, &str); 5] = [
+const CASES: [(&str, &str); 6] = [
     ("pod_to_pod", "to a pod of the same node"),
     ("pod_to_node", "to another node"),
     ("node_to_pod", "from another node"),
     ("node_to_pod_syn", "a SYN from another node"),
+    ("pod_to_node_syn", "a SYN to another node"),
     ("pod_to_pod_syn", "a SYN to a pod of the same node"),
 ];
 /// Follows the name of a case with flow history.
 const ON: &str = "_history";
+/// The same program is up to 30 ns faster or slower from one load to the next.
+const LOADS: usize = 16;
 
-/// Each figure is that of the fastest trial, with the floor.
+/// Each figure is the mean over the loads of their fastest trials, with the floor.
 #[derive(Serialize)]
 pub(crate) struct Cost {
     packet: &'static str,
@@ -34,25 +37,34 @@ struct Row {
     ns_min: i64,
 }
 
-pub(crate) fn measure(workspace: &Workspace) -> Result<Vec<Cost>> {
+/// Loads the programs, and measures each case.
+fn load_and_measure(workspace: &Workspace) -> Result<Vec<Row>> {
     let cases = CASES.map(|(case, _)| format!("{case},{case}{ON}"));
     let done = Command::new(workspace.binary("bench-dataplane")?)
-        .args("--part packets --services 1 --trials 15 --json".split(' '))
+        .args("--part packets --services 1 --trials 40 --packets 10000 --json".split(' '))
         .args(["--case", &cases.join(",")])
         .arg("--object")
         .arg(workspace.target().join("bpf/measured.o"))
-        .stderr(Stdio::inherit())
         .output()
         .context("run bench-dataplane")?;
-    ensure!(done.status.success(), "bench-dataplane has failed");
-    let rows: Vec<Row> = serde_json::from_slice(&done.stdout)?;
-    let mut costs = Vec::new();
+    let complaint = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success(), "bench-dataplane: {complaint}");
+    Ok(serde_json::from_slice(&done.stdout)?)
+}
+
+pub(crate) fn measure(workspace: &Workspace) -> Result<Vec<Cost>> {
+    let (mut rows, mut costs) = (Vec::new(), Vec::new());
+    for load in 1..=LOADS {
+        eprintln!("measure: flow history, load {load} of {LOADS}");
+        rows.extend(load_and_measure(workspace)?);
+    }
     for (case, packet) in CASES {
         for family in ["ipv4", "ipv6"] {
             let ns = |case: &str| {
-                let row = (rows.iter()).find(|row| row.case == case && row.family == family);
-                let ns = row.map(|row| row.ns_min);
-                ns.with_context(|| format!("bench-dataplane lacks the case {case}"))
+                let own = (rows.iter()).filter(|row| row.case == case && row.family == family);
+                let sum: i64 = own.map(|row| row.ns_min).sum();
+                ensure!(sum > 0, "bench-dataplane lacks the case {case}");
+                Ok((sum as f64 / LOADS as f64).round() as i64)
             };
             costs.push(Cost {
                 packet,
