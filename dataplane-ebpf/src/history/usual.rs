@@ -7,6 +7,8 @@
 //! have no space to spare. So it does not use [`parse`](crate::parse), and reads a field again
 //! rather than keep it across a lookup.
 
+use core::hint::cold_path;
+
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::history::{Cell, Key, SERVES, words_of};
 use fairlead_dataplane_common::maps::USUAL_PORT_MIN;
@@ -14,17 +16,28 @@ use fairlead_dataplane_common::{Address, protocol};
 
 use super::{End, cells};
 use crate::frame::{Frame, read};
-use crate::header::{Ipv4, Ipv6, NETWORK, Tcp, Udp};
+use crate::header::{ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, Ipv4, Ipv6, NETWORK, Tcp, Udp};
 use crate::parse::Family;
 use crate::wire::{double_word, opaque, word};
+
+/// Leaves the function unless the packet is usual in this respect. Usual packets then take no jump.
+macro_rules! require {
+    ($condition:expr) => {
+        if !$condition {
+            cold_path();
+            return None;
+        }
+    };
+}
 
 /// Counts a packet at one `end`, saves its ticket and returns its cell. Returns `None` if the packet is
 /// not usual.
 #[inline(always)]
 pub(super) fn count(ctx: &TcContext, end: End) -> Option<&'static Cell> {
-    match Family::of(ctx.ethertype().ok()?)? {
-        Family::V4 => count_ipv4(ctx, end),
-        Family::V6 => count_ipv6(ctx, end),
+    match ctx.ethertype().ok()? {
+        ETHERTYPE_IPV4_BE => count_ipv4(ctx, end),
+        ETHERTYPE_IPV6_BE => count_ipv6(ctx, end),
+        _ => None,
     }
 }
 
@@ -33,12 +46,10 @@ fn count_ipv4(ctx: &TcContext, end: End) -> Option<&'static Cell> {
     let header = ctx.header::<Ipv4>(NETWORK).ok()?;
     // SAFETY: `header` checked the bounds, and any bytes are an `Ipv4`.
     let ip = unsafe { *header };
-    if ip.version_and_length != Ipv4::PLAIN || ip.fragment_be & Ipv4::FRAGMENT_BE != 0 {
-        return None;
-    }
+    require!(ip.version_and_length == Ipv4::PLAIN);
+    require!(ip.fragment_be & Ipv4::FRAGMENT_BE == 0);
     let length = u16::from_be(ip.total_length_be).into();
-    let rest = rest_of_key(ctx, end, Family::V4, ip.protocol, length)?;
-    count_for(ctx, end, rest, || {
+    count_transport(ctx, end, Family::V4, ip.protocol, length, || {
         // SAFETY: as above.
         let peer = unsafe {
             match end {
@@ -46,7 +57,7 @@ fn count_ipv4(ctx: &TcContext, end: End) -> Option<&'static Cell> {
                 End::Receiver => word::<12, _>(header),
             }
         };
-        Some(words_of(&Address::from_v4_word(peer)))
+        words_of(&Address::from_v4_word(peer))
     })
 }
 
@@ -55,64 +66,35 @@ fn count_ipv6(ctx: &TcContext, end: End) -> Option<&'static Cell> {
     let header = ctx.header::<Ipv6>(NETWORK).ok()?;
     // SAFETY: `header` checked the bounds, and any bytes are an `Ipv6`.
     let (ip, first_byte) = unsafe { (*header, *header.cast::<u8>()) };
-    if end == End::Sender && first_byte >> 4 != 6 {
-        return None;
-    }
+    require!(end == End::Receiver || first_byte >> 4 == 6);
     let length = size_of::<Ipv6>() as u32 + u32::from(u16::from_be(ip.payload_length_be));
-    let rest = rest_of_key(ctx, end, Family::V6, ip.next_header, length)?;
-    count_for(ctx, end, rest, || {
-        // SAFETY: as above.
-        Some(unsafe {
-            match end {
-                End::Sender => [double_word::<24, _>(header), double_word::<32, _>(header)],
-                End::Receiver => [double_word::<8, _>(header), double_word::<16, _>(header)],
-            }
-        })
+    // SAFETY: as above.
+    count_transport(ctx, end, Family::V6, ip.next_header, length, || unsafe {
+        match end {
+            End::Sender => [double_word::<24, _>(header), double_word::<32, _>(header)],
+            End::Receiver => [double_word::<8, _>(header), double_word::<16, _>(header)],
+        }
     })
 }
 
+/// [`count`] for an IP packet of `length` bytes.
 #[inline(always)]
-fn count_for(
-    ctx: &TcContext,
-    end: End,
-    rest: u64,
-    read_peer: impl Fn() -> Option<[u64; 2]>,
-) -> Option<&'static Cell> {
-    let control = cells::control()?;
-    let peer = read_peer()?;
-    let key = Key { peer, rest };
-    let index = control.index(control.home(&key));
-    let is_reply = key.has(SERVES) == (end == End::Sender);
-    end.set_ticket(ctx, index << 1 | u32::from(is_reply));
-    let cell = cells::get(index)?;
-    let peer = read_peer()?;
-    if cell.key.difference(&Key { peer, rest }) != 0 || cell.is_usual == 0 {
-        return None;
-    }
-    cells::add(ctx, cell, end.ticket(ctx));
-    Some(cell)
-}
-
-/// The [`Key::rest`] of an IP packet of `length` bytes, if its ports are usual.
-#[inline(always)]
-fn rest_of_key(
+fn count_transport(
     ctx: &TcContext,
     end: End,
     family: Family,
     protocol: u8,
     length: u32,
-) -> Option<u64> {
+    read_peer: impl Fn() -> [u64; 2],
+) -> Option<&'static Cell> {
     let transport = family.transport();
     // A stage or the host's stack has already checked the length of a packet that a pod receives.
     let fits = |header: usize| {
         end == End::Receiver
             || length >= (transport - NETWORK + header) as u32 && ctx.has(NETWORK as u32 + length)
     };
-    let with_server_at = |port: u16, protocol: u8, server: End| {
-        let role = if server == end { SERVES } else { 0 };
-        Key::new(0, [0; 2], protocol, port, role).rest
-    };
-    let service = if protocol == protocol::TCP && fits(size_of::<Tcp>()) {
+    let (server, port) = if protocol == protocol::TCP {
+        require!(fits(size_of::<Tcp>()));
         let tcp: Tcp = read!(ctx, transport, else return None);
         let (source, destination) = ports(tcp.source_be, tcp.destination_be);
         // A cell's mark says nothing about a client's port below `USUAL_PORT_MIN`. The port may have been a
@@ -122,26 +104,54 @@ fn rest_of_key(
                 || tcp.flags & (Tcp::SYN | Tcp::RST | Tcp::ACK) == opening
                     && client >= USUAL_PORT_MIN
         };
-        if source > destination && is_usual(source, Tcp::SYN) {
-            with_server_at(destination, protocol::TCP, End::Receiver)
-        } else if source < destination && is_usual(destination, Tcp::SYN | Tcp::ACK) {
-            with_server_at(source, protocol::TCP, End::Sender)
+        if source > destination {
+            require!(is_usual(source, Tcp::SYN));
+            (End::Receiver, destination)
         } else {
-            return None;
+            require!(source < destination && is_usual(destination, Tcp::SYN | Tcp::ACK));
+            (End::Sender, source)
         }
-    } else if protocol == protocol::UDP && fits(size_of::<Udp>()) {
+    } else {
+        require!(protocol == protocol::UDP && fits(size_of::<Udp>()));
         let udp: Udp = read!(ctx, transport, else return None);
         let (source, destination) = ports(udp.source_be, udp.destination_be);
         match (source >= USUAL_PORT_MIN, destination >= USUAL_PORT_MIN) {
-            (true, false) => with_server_at(destination, protocol::UDP, End::Receiver),
-            (false, true) => with_server_at(source, protocol::UDP, End::Sender),
+            (true, false) => (End::Receiver, destination),
+            (false, true) => (End::Sender, source),
             _ => return None,
         }
-    } else {
-        return None;
     };
+    // With a copy for each direction, the role and the counters' place are constants.
+    match server {
+        End::Sender => count_for(ctx, end, End::Sender, protocol, port, read_peer),
+        End::Receiver => count_for(ctx, end, End::Receiver, protocol, port, read_peer),
+    }
+}
+
+#[inline(always)]
+fn count_for(
+    ctx: &TcContext,
+    end: End,
+    server: End,
+    protocol: u8,
+    port: u16,
+    read_peer: impl Fn() -> [u64; 2],
+) -> Option<&'static Cell> {
+    let role = if server == end { SERVES } else { 0 };
     // Otherwise the compiler keeps each part in a register of its own, and spills them.
-    Some(opaque(service | u64::from(end.interface(ctx))))
+    let rest = opaque(Key::new(end.interface(ctx), [0; 2], protocol, port, role).rest);
+    let key = || Key {
+        peer: read_peer(),
+        rest,
+    };
+    let control = cells::control()?;
+    let index = control.index(control.home(&key()));
+    let is_reply = u32::from(server == End::Sender);
+    end.set_ticket(ctx, index << 1 | is_reply);
+    let cell = cells::get(index)?;
+    require!(cell.key.difference(&key()) == 0 && cell.is_usual != 0);
+    cells::add(ctx, cell, is_reply);
+    Some(cell)
 }
 
 #[inline(always)]
