@@ -65,6 +65,9 @@ struct Arguments {
     /// Packets of each timed run.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     packets: u32,
+    /// packets: load the programs so often, and give a row for each load. Their addresses affect their speed.
+    #[arg(long, default_value_t = 1, value_parser = positive, requires = "json")]
+    loads: usize,
     /// Rounds in which the paths through a node carry packets in turn.
     #[arg(long, default_value_t = 7, value_parser = positive)]
     rounds: usize,
@@ -163,6 +166,7 @@ impl Arguments {
         Effort {
             trials: self.trials,
             packets: self.packets,
+            loads: self.loads,
         }
     }
 

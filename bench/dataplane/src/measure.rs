@@ -70,14 +70,16 @@ pub(crate) struct Effort {
     pub(crate) trials: usize,
     /// Packets of each.
     pub(crate) packets: u32,
+    /// Copies of the programs, each with its own trials and rows.
+    pub(crate) loads: usize,
 }
 
 /// The measured programs, over maps that others have pinned.
 pub(crate) struct Measured {
     ebpf: Ebpf,
     loaded: BTreeSet<&'static str>,
-    /// The node's own programs with flow history off. The tables keep their maps open.
-    without_history: (Programs, Tables),
+    /// The node's own programs with flow history off, and on. The tables keep their maps open.
+    nodes: [(Programs, Tables); 2],
 }
 
 impl Measured {
@@ -85,15 +87,18 @@ impl Measured {
     pub(crate) fn load(object: &[u8], pins: &Path) -> Result<Self> {
         let ebpf = loader::open_object(object, Some(pins), Capacities::LARGE);
         let ebpf = ebpf.context("load the measured object")?;
-        let capacities = Capacities {
-            has_history: false,
-            ..Capacities::LARGE
+        let node = |has_history| {
+            let capacities = Capacities {
+                has_history,
+                ..Capacities::LARGE
+            };
+            let node = loader::open_object(object::embedded()?, Some(pins), capacities);
+            node.and_then(Programs::of)
+                .context("open the node's programs")
         };
-        let node = loader::open_object(object::embedded()?, Some(pins), capacities);
-        let without_history = node.and_then(Programs::of);
         Ok(Self {
             ebpf,
-            without_history: without_history.context("open the programs without flow history")?,
+            nodes: [node(false)?, node(true)?],
             loaded: BTreeSet::new(),
         })
     }
@@ -111,10 +116,10 @@ impl Measured {
             case.flows
         } else {
             // This run creates the flows' entries, and brings them into the caches.
-            self.time(world, case, WARMING_PACKETS * case.flows)?;
+            self.time(case, WARMING_PACKETS * case.flows)?;
             packets.max(case.flows)
         };
-        let time = self.time(world, case, packets)?;
+        let time = self.time(case, packets)?;
         let tracked = forget_flows(world)?;
         ensure!(
             tracked == case.tracked as usize,
@@ -125,7 +130,7 @@ impl Measured {
     }
 
     /// Nanoseconds a packet of one run.
-    fn time(&mut self, world: &mut World, case: &Case, packets: u32) -> Result<u128> {
+    fn time(&mut self, case: &Case, packets: u32) -> Result<u128> {
         let mut out = vec![0; case.frame.len() + 256];
         let options = TestRunOptions {
             data_in: Some(&case.frame),
@@ -136,10 +141,7 @@ impl Measured {
         let name = case.program.name();
         let result = match case.program {
             Program::Leaving { has_history, .. } | Program::Arriving { has_history, .. } => {
-                let programs = match has_history {
-                    true => world.programs_mut(),
-                    false => &mut self.without_history.0,
-                };
+                let (programs, _) = &mut self.nodes[usize::from(has_history)];
                 let program = programs.get_mut(name)?;
                 let program: &mut SchedClassifier = program.try_into()?;
                 program.test_run(options)

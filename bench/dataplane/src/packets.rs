@@ -52,21 +52,26 @@ pub(crate) fn measure(
             cases.extend(pods::all());
         }
         cases.retain(|case| selection.has(case));
-        let mut programs = Measured::load(object, &pins.directory)?;
+        // All copies stay loaded, so that each has other addresses.
+        let copies = (0..effort.loads).map(|_| Measured::load(object, &pins.directory));
+        let mut copies = copies.collect::<Result<Vec<_>>>()?;
         measure::forget_flows(&mut world)?;
         // The cases take turns, so that a slow spell of the machine does not spoil all trials of one.
-        let mut times = vec![Vec::new(); cases.len()];
+        let mut times = vec![Vec::new(); copies.len() * cases.len()];
         for trial in 1..=effort.trials {
             let trials = effort.trials;
             progress.state(format!(
                 "measure: {count} services, trial {trial} of {trials}"
             ));
-            for (case, times) in cases.iter().zip(&mut times) {
-                let time = programs.trial(&mut world, case, effort.packets);
-                times.push(time.context(case.name)?);
+            let mut times = times.iter_mut();
+            for programs in &mut copies {
+                for (case, times) in cases.iter().zip(&mut times) {
+                    let time = programs.trial(&mut world, case, effort.packets);
+                    times.push(time.context(case.name)?);
+                }
             }
         }
-        for (case, times) in cases.iter().zip(times) {
+        for (case, times) in cases.iter().cycle().zip(times) {
             rows.push(Row::new(case, count, times)?);
         }
     }

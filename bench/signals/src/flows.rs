@@ -1,6 +1,6 @@
 //! The time that flow history adds to a pod's packet, as `bench-dataplane` measures it.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use bench_figures::table::Table;
@@ -37,27 +37,20 @@ struct Row {
     ns_min: i64,
 }
 
-/// Loads the programs, and measures each case.
-fn load_and_measure(workspace: &Workspace) -> Result<Vec<Row>> {
+pub(crate) fn measure(workspace: &Workspace) -> Result<Vec<Cost>> {
     let cases = CASES.map(|(case, _)| format!("{case},{case}{ON}"));
     let done = Command::new(workspace.binary("bench-dataplane")?)
-        .args("--part packets --services 1 --trials 40 --packets 10000 --json".split(' '))
+        .args("--part packets --services 1 --trials 20 --packets 10000 --json".split(' '))
         .args(["--case", &cases.join(",")])
         .arg("--object")
         .arg(workspace.target().join("bpf/measured.o"))
+        .args(["--loads", &LOADS.to_string()])
+        .stderr(Stdio::inherit())
         .output()
         .context("run bench-dataplane")?;
-    let complaint = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success(), "bench-dataplane: {complaint}");
-    Ok(serde_json::from_slice(&done.stdout)?)
-}
-
-pub(crate) fn measure(workspace: &Workspace) -> Result<Vec<Cost>> {
-    let (mut rows, mut costs) = (Vec::new(), Vec::new());
-    for load in 1..=LOADS {
-        eprintln!("measure: flow history, load {load} of {LOADS}");
-        rows.extend(load_and_measure(workspace)?);
-    }
+    ensure!(done.status.success(), "bench-dataplane has failed");
+    let rows: Vec<Row> = serde_json::from_slice(&done.stdout)?;
+    let mut costs = Vec::new();
     for (case, packet) in CASES {
         for family in ["ipv4", "ipv6"] {
             let ns = |case: &str| {
