@@ -20,7 +20,9 @@ pub const NO_INDEX: u32 = 0xff;
 /// Marks an entry that matches one value, and leaves the decision to another level.
 pub const DEEPER: u32 = 1 << 31;
 /// The halvings that any bucket needs, because no image has more than 2²² words.
-const HALVINGS_MAX: u32 = 22;
+///
+/// A counter of 32 bits could share its stack slot with a key. Linux 6.1 would then forget it, and see no end of the loop.
+const HALVINGS_MAX: u64 = 22;
 
 const _: () = assert!(crate::maps::GUARD_IMAGE_MAX <= 1 << HALVINGS_MAX);
 
