@@ -48,7 +48,7 @@ pub fn find_owner(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
     if cookie::is_returned(ctx) {
         // The connection is new, so no other backend owns it.
-        forget_earlier_connection();
+        begin_connection();
         return reply::deliver(skb, false).unpack_skb();
     }
     let next = match next_candidate() {
@@ -61,13 +61,14 @@ pub fn find_owner(ctx: &TcContext) -> Result<Next, DropReason> {
     }
 }
 
-/// Removes the entries that an ended connection with the ports of the pending delivery has left. Returns 1 if
-/// no delivery is pending.
+/// Counts the pending delivery's connection, and removes the entries that an ended one with its ports has left.
+/// Returns 1 if no delivery is pending.
 #[inline(never)]
-#[unsafe(export_name = "second_chance_forget_earlier_connection")]
-extern "C" fn forget_earlier_connection() -> u32 {
-    reply::delivery().map_or(1, |(Delivery { flow, .. }, backend)| {
-        reply::forget(&reply::reply_key(flow, backend));
+#[unsafe(export_name = "second_chance_begin_connection")]
+extern "C" fn begin_connection() -> u32 {
+    reply::delivery().map_or(1, |(delivery, backend)| {
+        stats::connection(delivery.backend_slot);
+        reply::forget(&reply::reply_key(&delivery.flow, backend));
         0
     })
 }

@@ -46,7 +46,7 @@ pub fn reply(slot: u32, id: u32, bytes: u32) {
     }
 }
 
-/// Counts a connection that a socket of this node begins.
+/// Counts a connection that a socket of this node begins, or that a cookie opens.
 #[inline(always)]
 pub fn connection(slot: u32) {
     if let Some(stats) = BACKEND_STATS.get_ptr_mut(slot) {

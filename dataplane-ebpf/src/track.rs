@@ -34,7 +34,12 @@ use crate::{affinity, flow_limits, flow_table, lookup, recent, schedule, stats};
 #[inline(never)]
 #[unsafe(export_name = "track_resolve")]
 pub extern "C" fn resolve() -> u64 {
-    find().0
+    let found = find();
+    // The backend's node counts a cookie's connection, because most such segments need no query.
+    if found.begins() && current_query().is_ok_and(|query| query.has(QUERY_COOKIE)) {
+        return found.0 & !Found::BEGINS;
+    }
+    found.0
 }
 
 #[inline(always)]

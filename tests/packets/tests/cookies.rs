@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use fairlead_dataplane_common::{
-    Counter, DropReason, LUT_MOVING, SERVICE_COOKIES, SERVICE_SOURCE_RANGES, mac, protocol,
+    Counter, DropReason, LUT_MOVING, SERVICE_COOKIES, SERVICE_SOURCE_RANGES, SERVICE_TRACK, mac,
+    protocol,
 };
 use fairlead_plan::tables::guards::Image;
 use fairlead_plan::tables::sources::Sources;
@@ -241,5 +242,22 @@ fn valid_cookie_gets_no_second_chance() {
         ack[6..12].copy_from_slice(&mac::of_node(2));
         assert_eq!(world.run("tc_uplink_in", &ack).verdict, Verdict::Redirect);
         assert_eq!(world.counter(Counter::SecondChance), chances);
+    }
+}
+
+#[test]
+fn connection_from_a_cookie_counts_once() {
+    for more_flags in [0, SERVICE_TRACK] {
+        let mut service = service(&[HERE]);
+        service.flags |= more_flags;
+        let Some((mut world, _)) = world(&service, 0) else {
+            return;
+        };
+        let ack = handshake(&mut world, Client::V4, 7, 0);
+        for _ in 0..2 {
+            assert_eq!(world.run("xdp_ingress", &ack).verdict, Verdict::Pass);
+            assert_eq!(world.run("tc_uplink_in", &ack).verdict, Verdict::Redirect);
+        }
+        assert_eq!(world.backend_stats(HERE).connections, 1, "{more_flags:#x}");
     }
 }
