@@ -36,6 +36,8 @@ pub const VNI_MAX: u32 = (1 << 12) - 1;
 
 /// The annotation of a Node that is not heard of, and may be dead: since when.
 pub const SILENT_SINCE: &str = "net.fairlead.io/silent-since";
+/// On a pod: states whether it redirects its own connections. Every value but `false` says that it does.
+pub const REDIRECTS_TRAFFIC: &str = "net.fairlead.io/redirects-traffic";
 /// The annotation of a Node that lists the ports at which its proxy listens: `1025,1026`.
 pub const PROXY_PORTS: &str = "net.fairlead.io/proxy-ports";
 /// The label of the Service and the EndpointSlices that stand for an IngressClass or a Gateway.

@@ -32,6 +32,8 @@ const ANNOTATIONS: Keys = &[
     balancing::sleep::EAGER_PROBES,
     balancing::ANNOUNCE_EXTERNAL_IPS,
     balancing::SHARED_ADDRESS,
+    balancing::ADDRESS_POOL,
+    balancing::LOAD_BALANCER_IPS,
     balancing::READINESS_GATE,
     balancing::BLOCK_LISTS,
     balancing::ALLOW_LISTS,
@@ -40,6 +42,7 @@ const ANNOTATIONS: Keys = &[
     balancing::SYN_COOKIES,
     balancing::SYN_COOKIE_THRESHOLD,
     network::SILENT_SINCE,
+    network::REDIRECTS_TRAFFIC,
     crate::ingress::ADDRESSES,
     crate::acme::ANNOTATION,
     crate::acme::DIRECTORY,
@@ -128,6 +131,10 @@ mod tests {
     #[test]
     fn keys_that_nobody_reads_are_told_with_what_may_be_meant() {
         let cases = [
+            (
+                json!({"annotations": {"net.fairlead.io/address-pool": "a", "net.fairlead.io/load-balancer-ips": "::1"}}),
+                "",
+            ),
             (
                 json!({"labels": {"net.fairlead.io/vpc": "a", "app": "b"}}),
                 "",

@@ -1,10 +1,8 @@
 //! Reads from a pod's annotations what the dataplane must know of it.
 
+use fairlead_api::network::REDIRECTS_TRAFFIC;
 use fairlead_dataplane::PodTraits;
 use k8s_openapi::api::core::v1::Pod;
-
-/// States whether the pod redirects its own connections. Every value but `false` says that it does.
-const REDIRECTS: &str = "net.fairlead.io/redirects-traffic";
 
 /// The annotations that meshes give their pods. They may redirect with legacy iptables, whose rules
 /// the dataplane does not see.
@@ -16,7 +14,9 @@ pub(crate) fn of(pod: &Pod) -> Option<(String, PodTraits)> {
         pod.metadata.uid.as_ref()?,
         pod.metadata.annotations.as_ref()?,
     );
-    let stated = annotations.get(REDIRECTS).map(|value| value != "false");
+    let stated = annotations
+        .get(REDIRECTS_TRAFFIC)
+        .map(|value| value != "false");
     let is_meshed = MESHES.iter().any(|name| annotations.contains_key(*name));
     let traits = PodTraits {
         is_static: fairlead_pods::is_static(pod),
@@ -42,9 +42,9 @@ mod tests {
                 Some(true),
             ),
             (json!({"sidecar.istio.io/status": "{}"}), false, Some(true)),
-            (json!({REDIRECTS: "true"}), false, Some(true)),
+            (json!({REDIRECTS_TRAFFIC: "true"}), false, Some(true)),
             (
-                json!({REDIRECTS: "false", "sidecar.istio.io/status": "{}"}),
+                json!({REDIRECTS_TRAFFIC: "false", "sidecar.istio.io/status": "{}"}),
                 false,
                 Some(false),
             ),
