@@ -31,6 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Show each member's role, state, lag, size and version. It needs no quorum.
+    #[command(alias = "ls")]
     List {
         #[command(flatten)]
         data_dir: DataDir,
