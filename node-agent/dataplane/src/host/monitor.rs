@@ -65,19 +65,24 @@ impl Monitor {
         })
     }
 
-    /// Waits for the next changes. The result is never empty.
+    /// Waits for a change, and returns it with all that are queued. The result is never empty.
     pub(crate) async fn next(&mut self) -> io::Result<BTreeSet<Change>> {
+        let mut found = BTreeSet::new();
         loop {
             self.buffer.clear();
-            let changes = match self.socket.recv(&mut self.buffer).await {
-                Ok(()) => changes(&self.buffer),
-                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
-                    BTreeSet::from([Change::Anything])
-                }
-                Err(error) => return Err(error),
+            let received = if found.is_empty() {
+                self.socket.recv(&mut self.buffer).await
+            } else {
+                let socket = self.socket.socket_ref();
+                socket.recv(&mut self.buffer, libc::MSG_DONTWAIT).map(drop)
             };
-            if !changes.is_empty() {
-                return Ok(changes);
+            match received {
+                Ok(()) => found.extend(changes(&self.buffer)),
+                Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
+                    found.insert(Change::Anything);
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(found),
+                Err(error) => return Err(error),
             }
         }
     }
@@ -173,6 +178,22 @@ mod tests {
             let expected: BTreeSet<Change> = expected.into_iter().collect();
             assert_eq!(changes(&message(kind, content)), expected, "{kind}");
         }
+    }
+
+    #[tokio::test]
+    async fn burst_of_changes_is_reported_once() {
+        if testbed::skip_without_root() {
+            return;
+        }
+        let host = testbed::NetNs::unique("burst").unwrap();
+        let runtime = tokio::runtime::Handle::current();
+        let open = || runtime.block_on(async { Monitor::open() });
+        let mut monitor = host.run(open).unwrap().unwrap();
+        host.ip("rule add priority 7 table 7").unwrap();
+        host.ip("link set lo up mtu 2000").unwrap();
+        host.ip("address add 192.0.2.1/32 dev lo").unwrap();
+        let all = BTreeSet::from([Change::Route, Change::Link, Change::Address]);
+        assert!(monitor.next().await.unwrap().is_superset(&all));
     }
 
     #[test]
