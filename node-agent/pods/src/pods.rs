@@ -24,7 +24,7 @@ use fairlead_runtime::{
 };
 use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
-use fairlead_usage::{Group, KeptFiles, Recorder};
+use fairlead_usage::{KeptFiles, PodPlace, Recorder};
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -145,8 +145,8 @@ struct Entry {
     /// The status that the worker has reported last.
     status: watch::Receiver<Option<PodStatus>>,
     probe_counts: ProbeCounts,
-    /// The pod's cgroup, and the id of the container that ran when it was looked up.
-    group: Option<(String, Group)>,
+    /// Holds while the same containers run.
+    place: Option<Arc<PodPlace>>,
     runtime: Arc<dyn Runtime>,
     task: JoinHandle<()>,
 }
@@ -431,7 +431,7 @@ impl Pods {
                 state,
                 status,
                 probe_counts,
-                group: None,
+                place: None,
                 runtime,
                 task,
             },

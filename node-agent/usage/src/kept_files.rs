@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use nix::sys::resource::{Resource, getrlimit};
@@ -53,7 +53,10 @@ impl KeptFiles {
 
     /// A file's present text.
     pub(crate) fn try_read(&self, dir: &Path, name: &str) -> io::Result<String> {
-        let path = dir.join(name).into_os_string();
+        // `join` would allocate twice.
+        let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 1 + name.len());
+        path.extend([dir, name.as_ref()]);
+        let path = path.into_os_string();
         let mut files = self.files();
         if let Some(kept) = files.get_mut(&path) {
             if let Ok(text) = read_whole(&kept.file) {

@@ -236,10 +236,11 @@ mod tests {
             ],
             ..PodSample::default()
         };
-        pod.place.containers = Vec::from(["busy", "idle"].map(|name| ContainerPlace {
-            name: name.to_owned(),
-            ..ContainerPlace::default()
-        }));
+        std::sync::Arc::make_mut(&mut pod.place).containers =
+            Vec::from(["busy", "idle"].map(|name| ContainerPlace {
+                name: name.to_owned(),
+                ..ContainerPlace::default()
+            }));
         let sample = Sample {
             pods: vec![pod],
             ..Sample::default()

@@ -209,9 +209,10 @@ mod tests {
     fn sample(second: i64, containers: &[(&str, i64, u64)]) -> Sample {
         let at = |second| Timestamp::from_second(second).unwrap();
         let mut pod = PodSample::default();
-        (pod.place.namespace, pod.place.name) = ("n".to_owned(), "p".to_owned());
+        let place = Arc::make_mut(&mut pod.place);
+        (place.namespace, place.name) = ("n".to_owned(), "p".to_owned());
         for (id, started, cpu_s) in containers {
-            pod.place.containers.push(ContainerPlace {
+            place.containers.push(ContainerPlace {
                 name: id[..1].to_owned(),
                 id: (*id).to_owned(),
                 started: at(*started),

@@ -39,7 +39,7 @@ mod tests {
         };
         let mut sample = Sample::default();
         sample.pods.push(PodSample {
-            place,
+            place: place.into(),
             ..PodSample::default()
         });
         let list: Value = serde_json::from_str(&pods(&sample)).unwrap();

@@ -1,6 +1,7 @@
 //! All counters of a node at one moment.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use fairlead_views::usage::Page;
 use jiff::Timestamp;
@@ -60,7 +61,7 @@ pub struct MachineSample {
 #[derive(Clone, Debug, Default)]
 pub struct PodSample {
     /// What was read.
-    pub place: PodPlace,
+    pub place: Arc<PodPlace>,
     /// The whole pod, with its memory volumes and its ended containers.
     pub counters: Counters,
     /// In the order of the place's containers.
@@ -80,12 +81,12 @@ pub(crate) struct Interface {
 
 impl Sample {
     /// Reads five small files for each container, and six for each pod.
-    pub fn take(pods: Vec<PodPlace>) -> Self {
+    pub fn take(pods: Vec<Arc<PodPlace>>) -> Self {
         Self::read(pods, Detail::All, &KeptFiles::default())
     }
 
     /// Reads only the files that `page` needs, and keeps them open in `files`.
-    pub fn take_for(page: Page, pods: Vec<PodPlace>, files: &KeptFiles) -> Self {
+    pub fn take_for(page: Page, pods: Vec<Arc<PodPlace>>, files: &KeptFiles) -> Self {
         let detail = match page {
             Page::Agent | Page::Machine | Page::History | Page::RunningPods => Detail::Names,
             Page::Resource => Detail::Resource,
@@ -95,7 +96,7 @@ impl Sample {
         Self::read(pods, detail, files)
     }
 
-    fn read(pods: Vec<PodPlace>, detail: Detail, files: &KeptFiles) -> Self {
+    fn read(pods: Vec<Arc<PodPlace>>, detail: Detail, files: &KeptFiles) -> Self {
         let pods = pods.into_iter();
         Self {
             time: Timestamp::now(),
@@ -145,7 +146,7 @@ impl MachineSample {
 }
 
 impl PodSample {
-    fn take(mut place: PodPlace, detail: Detail, files: &KeptFiles) -> Option<Self> {
+    fn take(mut place: Arc<PodPlace>, detail: Detail, files: &KeptFiles) -> Option<Self> {
         if detail == Detail::Names {
             return Some(Self {
                 place,
@@ -153,11 +154,15 @@ impl PodSample {
             });
         }
         let mut sample = Self::default();
-        // One may have ended this moment.
-        place.containers.retain(|one| {
-            let counters = one.group.counters_for(detail, files);
-            counters.map(|it| sample.containers.push(it)).is_ok()
-        });
+        while let Some(next) = place.containers.get(sample.containers.len()) {
+            if let Ok(counters) = next.group.counters_for(detail, files) {
+                sample.containers.push(counters);
+            } else {
+                // It has ended this moment.
+                let own = Arc::make_mut(&mut place);
+                own.containers.remove(sample.containers.len());
+            }
+        }
         let pid = place.containers.first()?.pid;
         if place.has_network && detail >= Detail::Containers {
             // This file is not kept, because it would keep the network namespace of an ended pod alive.
@@ -197,19 +202,15 @@ pub(crate) fn interfaces(table: &str) -> Vec<Interface> {
 pub(crate) fn all_interfaces(table: &str) -> impl Iterator<Item = Interface> {
     table.lines().filter_map(|line| {
         let (name, columns) = line.split_once(':')?;
-        let columns: Vec<u64> = columns.split_whitespace().map(number).collect();
-        let four = |at: usize| {
-            Some([
-                *columns.get(at)?,
-                *columns.get(at + 1)?,
-                *columns.get(at + 3)?,
-                *columns.get(at + 2)?,
-            ])
+        let mut columns = columns.split_ascii_whitespace();
+        let mut direction = || {
+            let [bytes, packets, errors, drops, ..] = [(); 8].map(|()| columns.next());
+            Some([bytes?, packets?, drops?, errors?].map(number))
         };
         Some(Interface {
             name: name.trim().to_owned(),
-            received: four(0)?,
-            sent: four(8)?,
+            received: direction()?,
+            sent: direction()?,
         })
     })
 }
@@ -227,10 +228,12 @@ mod tests {
         std::fs::write(dir.path().join("io.stat"), "8:0 rios=1\n").unwrap();
         let group = crate::Group::Unified(dir.path().to_owned());
         let place = PodPlace {
-            containers: vec![ContainerPlace {
-                group: group.clone(),
-                ..ContainerPlace::default()
-            }],
+            containers: Vec::from([group.child("ended"), group.clone()].map(|group| {
+                ContainerPlace {
+                    group,
+                    ..ContainerPlace::default()
+                }
+            })),
             group,
             ..PodPlace::default()
         };
@@ -241,7 +244,7 @@ mod tests {
             (Page::Containers, (0, 7, 7, None, 1)),
             (Page::Summary, (7, 7, 7, Some(7), 0)),
         ] {
-            let pod = Sample::take_for(page, vec![place.clone()], &KeptFiles::default())
+            let pod = Sample::take_for(page, vec![place.clone().into()], &KeptFiles::default())
                 .pods
                 .remove(0);
             let own = pod.containers.first().copied().unwrap_or_default();

@@ -235,7 +235,8 @@ mod tests {
             containers: vec![counters],
             ..PodSample::default()
         };
-        pod.place.containers.push(ContainerPlace {
+        let place = std::sync::Arc::make_mut(&mut pod.place);
+        place.containers.push(ContainerPlace {
             writable: dir.path().to_owned(),
             ..ContainerPlace::default()
         });

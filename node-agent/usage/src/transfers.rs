@@ -20,10 +20,15 @@ impl Group {
     pub(crate) fn transfers(&self, files: &KeptFiles) -> ByDevice {
         let mut all = match self {
             Self::Unified(dir) => unified(&files.read(dir, "io.stat")),
-            Self::Legacy { blkio, .. } => legacy(
-                &files.read(blkio, "blkio.throttle.io_serviced_recursive"),
-                &files.read(blkio, "blkio.throttle.io_service_bytes_recursive"),
-            ),
+            Self::Legacy { blkio, .. } => {
+                let operations = files.read(blkio, "blkio.throttle.io_serviced_recursive");
+                // The last line sums up all devices.
+                if operations.lines().next_back() == Some("Total 0") {
+                    return ByDevice::new();
+                }
+                let bytes = files.read(blkio, "blkio.throttle.io_service_bytes_recursive");
+                legacy(&operations, &bytes)
+            }
         };
         all.retain(|_, transfers| *transfers != Transfers::default());
         all

@@ -170,7 +170,7 @@ impl Pods {
                     EvictionSignal::Disk | EvictionSignal::Inodes => pod.place.ephemeral_bytes(),
                     EvictionSignal::Processes => pod.place.group.tasks(),
                 };
-                (pod.place.uid, used)
+                (pod.place.uid.clone(), used)
             }))
         });
         let used = used.await.unwrap_or_default();
@@ -200,7 +200,7 @@ impl Pods {
         sample.await.unwrap_or_default()
     }
 
-    pub(super) async fn places(&self) -> Vec<PodPlace> {
+    pub(super) async fn places(&self) -> Vec<Arc<PodPlace>> {
         let mut roster = self.roster.lock().await;
         let workers = roster.workers.iter_mut();
         workers
@@ -224,15 +224,24 @@ impl Entry {
     }
 
     /// `None` if no container runs.
-    fn place(&mut self, uid: &str, shared: &Shared) -> Option<PodPlace> {
+    fn place(&mut self, uid: &str, shared: &Shared) -> Option<Arc<PodPlace>> {
+        let known = self.place.take().filter(|place| {
+            let state = self.state.borrow();
+            let runs = state.containers.iter();
+            let running = runs.filter(|run| matches!(run.phase, Phase::Running { .. }));
+            let ids = place.containers.iter().map(|one| &one.id);
+            running.map(|run| &run.record.id).eq(ids)
+        });
+        self.place = known.or_else(|| self.find_place(uid, shared).map(Arc::new));
+        self.place.clone()
+    }
+
+    /// Reads from the disk.
+    fn find_place(&self, uid: &str, shared: &Shared) -> Option<PodPlace> {
         let (pod, state) = (Arc::clone(&self.desired.borrow().pod), self.state.borrow());
         let mut runs = state.containers.iter();
-        let first = runs.find(|run| matches!(run.phase, Phase::Running { .. }))?;
-        // Finding the cgroup reads from the disk. The cgroup cannot change while a container runs.
-        self.group.take_if(|(id, _)| *id != first.record.id);
-        let (_, group) = self
-            .group
-            .get_or_insert_with(|| (first.record.id.clone(), shared.groups_of(uid).counted(None)));
+        runs.find(|run| matches!(run.phase, Phase::Running { .. }))?;
+        let group = shared.groups_of(uid).counted(None);
         let running = state.containers.iter().filter_map(|run| {
             let (Phase::Running { pid, started_at }, record) = (&run.phase, &run.record) else {
                 return None;

@@ -18,8 +18,9 @@ const PAGE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Pods {
     /// Fills in the figures of the claims that answer in time.
-    pub(super) async fn measure_claims(&self, places: &mut [PodPlace]) {
-        let volumes = places.iter_mut().flat_map(|place| &mut place.volumes);
+    pub(super) async fn measure_claims(&self, places: &mut [Arc<PodPlace>]) {
+        let places = places.iter_mut().filter(|place| !place.volumes.is_empty());
+        let volumes = places.flat_map(|place| &mut Arc::make_mut(place).volumes);
         let claims = volumes.filter(|volume| volume.claim.is_some());
         join_all(claims.map(|volume| async move {
             let measured = measure(&self.shared.lookups, &volume.path, PAGE_WAIT_MAX).await;

@@ -57,8 +57,8 @@ impl Mount {
 
     /// Reads the table of fstab(5).
     pub(super) fn parse(table: &str, of_pods: &[&Path]) -> Vec<Self> {
-        let foreign = FOREIGN.iter().map(Path::new);
-        let foreign = Vec::from_iter(foreign.chain(of_pods.iter().copied()));
+        let foreign = of_pods.iter().copied().chain(FOREIGN.map(Path::new));
+        let foreign = Vec::from_iter(foreign);
         let mounts = table.lines().filter_map(|line| {
             let mut words = line.split(' ');
             let (device, path, kind) = (words.next()?, words.next()?, words.next()?);
