@@ -62,7 +62,8 @@ pub(crate) async fn show(source: &Source, name: &str, output: Output) -> anyhow:
     sessions.retain(|session| session.peer.name == name);
     ensure!(
         !sessions.is_empty(),
-        "no node has a peer {name:?}: `netctl bgp ls` lists the peers"
+        "no node has a peer {name:?}: `netctl bgp ls` lists the peers. If the BGPPeer exists, \
+         `kubectl describe bgppeer {name}` shows the reason, such as a missing Secret"
     );
     if !output.is_for_people() {
         return output::document(output, &sessions);
