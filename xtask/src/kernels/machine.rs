@@ -57,8 +57,9 @@ impl Machine {
              -serial stdio",
             hardware.processors, hardware.memory_mib
         );
+        // On a busy host, the timer misses the check's few ticks, and the kernel panics.
         let parameters = format!(
-            "console=ttyS0 quiet loglevel=1 panic=-1 {}",
+            "console=ttyS0 quiet loglevel=1 panic=-1 no_timer_check {}",
             hardware.parameters
         );
         let mut qemu = Launch::new("qemu-system-x86_64")
