@@ -13,7 +13,7 @@ use crate::frame::Frame;
 use crate::maps::{DEBTS, GUARDS};
 use crate::parse::{Family, Packet, Shape};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
-use crate::wire::opaque;
+use crate::wire::{opaque, opaque32};
 use crate::{kernel, lookup, recent};
 
 /// The packet opens a connection.
@@ -48,7 +48,8 @@ pub fn check_service<F: Frame>(
     }
     if F::IS_XDP {
         // A call would double the cost of a rate limit.
-        judge(config, slot, source, traits).map_or(Ok(()), Err)
+        let network = || network_of(packet.family, client);
+        judge(config, slot, source, network, traits).map_or(Ok(()), Err)
     } else {
         source().check(slot, traits())
     }
@@ -110,6 +111,16 @@ extern "C" fn meter(slot: u32, cost: u32) -> u32 {
     exceeds.into()
 }
 
+/// Identifies the part of an address that has one rate: all of IPv4's, or IPv6's /64.
+#[inline(always)]
+fn network_of(family: Family, address: &Address) -> u64 {
+    let [first, second, _, fourth] = address.words.map(u64::from);
+    match family {
+        Family::V4 => opaque(fourth),
+        Family::V6 => opaque(first) << 32 | second,
+    }
+}
+
 /// The halves of an address, in host order. IPv4's are mapped into IPv6's.
 #[derive(Clone, Copy)]
 struct Source {
@@ -126,19 +137,13 @@ impl Source {
         match family {
             Family::V4 => Self {
                 high: 0,
-                low: 0xffff << 32 | u64::from(u32::from_be(opaque(fourth.into()) as u32)),
+                low: 0xffff << 32 | u64::from(u32::from_be(opaque32(fourth))),
             },
             Family::V6 => Self {
                 high: half(first, second),
                 low: half(third, fourth),
             },
         }
-    }
-
-    /// The part that has one rate: an IPv4 address, or an IPv6 /64.
-    #[inline(always)]
-    fn network(self) -> u64 {
-        if self.high == 0 { self.low } else { self.high }
     }
 
     #[inline(always)]
@@ -159,20 +164,24 @@ impl Source {
 #[inline(never)]
 #[unsafe(export_name = "guard_check")]
 extern "C" fn check(high: u64, low: u64, slot: u32, traits: u32) -> Packed {
-    let judged =
-        |config| judge(config, slot, || Source { high, low }, || traits).map_or(Ok(0_u32), Err);
+    let (source, network) = (
+        || Source { high, low },
+        || if high == 0 { low } else { high },
+    );
+    let judged = |config| judge(config, slot, source, network, || traits).map_or(Ok(0_u32), Err);
     lookup::config().and_then(judged).pack()
 }
 
 /// The reason for which the guard of `slot` drops a packet, if it does.
 ///
 /// `xdp_ingress` has no stack left for it. So it keeps few values across a call, and computes the packet's
-/// `source` and `traits` anew for each use.
+/// `source`, `network` and `traits` anew for each use.
 #[inline(always)]
 fn judge(
     config: &Config,
     slot: u32,
     source: impl Fn() -> Source,
+    network: impl Fn() -> u64,
     traits: impl Fn() -> u32,
 ) -> Option<DropReason> {
     let record = Record::of(slot)?;
@@ -186,13 +195,12 @@ fn judge(
         Some(LISTED) => DropReason::SourceBlocked,
         Some(NOT_ALLOWED) => DropReason::SourceNotListed,
         _ => {
-            let cost = opaque(record.costs()?.of(traits() & OPENS != 0).into()) as u32;
+            let cost = opaque32(record.costs()?.of(traits() & OPENS != 0));
             if traits() & IS_LIMITED == 0 || cost == 0 {
                 return None;
             }
-            let limit =
-                || (opaque(slot.into()) as u32) << OF_CELL.count_ones() | traits() & OF_CELL;
-            let (stamp, pair) = Pair::of(|| Key::new(&config.seed, source().network(), limit()))?;
+            let limit = || u64::from(opaque32(slot) << OF_CELL.count_ones() | traits() & OF_CELL);
+            let (stamp, pair) = Pair::of(|| Key::new(config.seed[1], network(), limit()))?;
             match stamp.charge(pair.leads(stamp), cost) {
                 Some(change) => {
                     pair.store(change);
@@ -203,7 +211,7 @@ fn judge(
             }
         }
     };
-    let record = Record::of(opaque(slot.into()) as u32)?;
+    let record = Record::of(opaque32(slot))?;
     let lists = record.lists()?;
     let is_exempt =
         lists.count(Role::Exempt) != 0 && source().search(record, lists, Role::Exempt, 0) == LISTED;

@@ -23,7 +23,7 @@ use crate::track::{
     SocketQuery,
 };
 use crate::verdict::Refusal;
-use crate::wire::opaque;
+use crate::wire::{opaque, opaque32};
 use crate::{guard, lookup, recent, reset};
 
 /// The backend that was picked for a packet.
@@ -110,10 +110,13 @@ impl TableRead {
         // The compiler then spills registers from here on, and not for a plain segment.
         hint::cold_path();
         // It would also keep the operands of `obstacles` on the stack.
-        let obstacles = opaque(obstacles.into()) as u32;
+        let obstacles = opaque32(obstacles);
         if obstacles & (SERVICE_GUARDED | SERVICE_NODE_POLICY) != 0 {
             if obstacles & SERVICE_GUARDED != 0 {
                 guard::check_service::<F>(config, frontend.service(), packet, &flow.source)?;
+                if obstacles == SERVICE_GUARDED {
+                    return Ok(Decision::Found(Found::plain(self.element, packet.opens)));
+                }
             }
             if obstacles & SERVICE_NODE_POLICY != 0 && frontend.flags() & FRONTEND_EVERY_NODE != 0 {
                 return Ok(Decision::Policies);

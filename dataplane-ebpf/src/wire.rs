@@ -101,3 +101,11 @@ pub fn opaque(mut value: u64) -> u64 {
     unsafe { asm!("{0} = {0}", inout(reg) value, options(nomem, nostack)) };
     value
 }
+
+/// [`opaque`] for 32 bits.
+#[inline(always)]
+pub fn opaque32(mut value: u32) -> u32 {
+    // SAFETY: the instruction changes nothing.
+    unsafe { asm!("{0} = {0}", inout(wreg) value, options(nomem, nostack)) };
+    value
+}

@@ -19,6 +19,8 @@ const DEBT_MAX: u64 = (2 * SECOND).next_power_of_two() - 1;
 /// The bits of a cell that hold the tag. The time in the others wraps after 85 hours.
 const TAG_BITS: u32 = 16;
 const TAG_MASK: u64 = (1 << TAG_BITS) - 1;
+/// The bits of a hash that neither the index nor the tag needs.
+const UNUSED_BITS: u32 = u64::BITS - RATE_PAIRS.ilog2() - TAG_BITS;
 
 /// The ticks that one packet costs at `per_second` packets. 0, for no limit, gives 0.
 pub const fn cost(per_second: u32) -> u32 {
@@ -37,29 +39,27 @@ pub const fn ticks(jiffies: u64, periods_per_jiffy: u32) -> u64 {
 /// The two cells in which a source may be.
 pub type Cells = [u64; 2];
 
-/// The hash of a source under one limit.
+/// The hash of a source under one limit: the top bits of a product, which depend on all bits of its factors.
 #[derive(Clone, Copy, Debug)]
 pub struct Key(u64);
 
 impl Key {
     /// `limit` tells the limits of one source apart.
     #[inline(always)]
-    pub const fn new(seed: &[u64; 2], source: u64, limit: u32) -> Self {
-        Self(hash::mix(
-            hash::mix(source ^ seed[1]) ^ seed[0] ^ limit as u64,
-        ))
+    pub const fn new(seed: u64, source: u64, limit: u64) -> Self {
+        Self(hash::mix(hash::mix(source ^ seed) ^ limit) >> UNUSED_BITS)
     }
 
     /// The key of a service's threshold for cookies. It needs no seed, because no sender can choose its own cells.
     #[inline(always)]
     pub const fn of_threshold(slot: u32) -> Self {
-        Self(hash::mix(!slot as u64))
+        Self(hash::mix(!slot as u64) >> UNUSED_BITS)
     }
 
     /// The index in `debts` of its pair of cells.
     #[inline(always)]
     pub const fn index(self) -> u32 {
-        (self.0 >> 32) as u32 & (RATE_PAIRS - 1)
+        (self.0 >> TAG_BITS) as u32
     }
 
     /// This key at the time `now`.
@@ -161,7 +161,7 @@ mod tests {
     const HZ: u64 = 250;
 
     fn passes(pairs: &mut [Cells], source: u64, jiffy: u64, per_second: u32) -> bool {
-        let key = Key::new(&[1, 2], source, 0);
+        let key = Key::new(2, source, 0);
         let now = ticks(4_294_000_000 + jiffy, recent::periods_per_jiffy(HZ as u32));
         let cells = &mut pairs[key.index() as usize];
         let stamp = key.at(now);
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn threshold_is_exceeded_by_all_packets_of_a_flood_and_by_none_after_it() {
-        let (key, mut cells) = (Key::new(&[1, 2], 0, 0), [0; 2]);
+        let (key, mut cells) = (Key::new(2, 0, 0), [0; 2]);
         let mut excess = |jiffies: core::ops::Range<u64>, per_jiffy: usize| {
             let times = jiffies.flat_map(|jiffy| core::iter::repeat_n(jiffy, per_jiffy));
             let exceeding = times.filter(|jiffy| {

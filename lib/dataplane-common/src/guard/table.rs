@@ -15,6 +15,8 @@
 //!
 //! Offsets count from the level's header, so a table works at any place.
 
+use core::ops::ControlFlow::{self, Break, Continue};
+
 /// In place of a bucket's width: the entries follow the header.
 pub const NO_INDEX: u32 = 0xff;
 /// Marks an entry that matches one value, and leaves the decision to another level.
@@ -30,28 +32,31 @@ const _: () = assert!(crate::maps::GUARD_IMAGE_MAX <= 1 << HALVINGS_MAX);
 ///
 /// `high` and `low` are the address's halves in host order. An IPv4 address fills the top 32 bits.
 #[inline(always)]
-pub fn contains(
-    read: impl Fn(u32) -> Option<u64>,
-    mut level: u32,
-    mut high: u64,
-    mut low: u64,
-) -> bool {
-    for _ in 0..4 {
-        let value = (high >> 32) as u32;
-        let Some(entry) = candidate(&read, level, value) else {
-            return false;
-        };
-        let (distance, rest) = (value.wrapping_sub((entry >> 32) as u32), entry as u32);
-        if rest & DEEPER == 0 {
-            return distance <= rest;
-        }
-        if distance != 0 {
-            return false;
-        }
-        level = level.wrapping_add(rest & !DEEPER);
-        (high, low) = (high << 32 | low >> 32, low << 32);
+pub fn contains(read: impl Fn(u32) -> Option<u64>, level: u32, high: u64, low: u64) -> bool {
+    // A loop would keep its counter and the address on the stack.
+    let descent = || {
+        let level = descend(&read, level, (high >> 32) as u32)?;
+        let level = descend(&read, level, high as u32)?;
+        let level = descend(&read, level, (low >> 32) as u32)?;
+        descend(&read, level, low as u32)
+    };
+    descent() == Break(true)
+}
+
+/// Continues with the next level, or breaks with whether the table contains the address.
+#[inline(always)]
+fn descend(read: &impl Fn(u32) -> Option<u64>, level: u32, value: u32) -> ControlFlow<bool, u32> {
+    let Some(entry) = candidate(read, level, value) else {
+        return Break(false);
+    };
+    let (distance, rest) = (value.wrapping_sub((entry >> 32) as u32), entry as u32);
+    if rest & DEEPER == 0 {
+        Break(distance <= rest)
+    } else if distance != 0 {
+        Break(false)
+    } else {
+        Continue(level.wrapping_add(rest & !DEEPER))
     }
-    false
 }
 
 /// The last entry that begins at or before `value`. If none does, it is any entry.
@@ -59,29 +64,26 @@ pub fn contains(
 fn candidate(read: &impl Fn(u32) -> Option<u64>, level: u32, value: u32) -> Option<u64> {
     let header = read(level)?;
     let (shift, size) = (header as u32 >> 24, header as u32 & 0x00ff_ffff);
-    let (offset, mut count) = if shift == NO_INDEX {
-        (1, size)
+    let (mut first, mut count) = if shift == NO_INDEX {
+        (level.wrapping_add(1), size)
     } else {
         let bucket = value.wrapping_sub((header >> 32) as u32) >> (shift & 31);
         let bucket = bucket.min(size.wrapping_sub(1));
         let bucket = read(level.wrapping_add(1).wrapping_add(bucket))?;
-        ((bucket >> 32) as u32, bucket as u32)
+        (level.wrapping_add((bucket >> 32) as u32), bucket as u32)
     };
-    let mut first = level.wrapping_add(offset);
-    // A read after the search would have to wait for it.
-    let mut entry = read(first)?;
+    // Arithmetic instead of a branch, which a flood of random sources would mispredict.
+    let is_beyond = |entry: u64| (u64::from(value).wrapping_sub(entry >> 32) as i64 >> 32) as u64;
     for _ in 0..HALVINGS_MAX {
-        let half = count / 2;
-        let middle = read(first.wrapping_add(half))?;
-        // Arithmetic instead of a branch, which a flood of random sources would mispredict.
-        let is_beyond = (u64::from(value).wrapping_sub(middle >> 32) as i64 >> 32) as u64;
-        entry = middle ^ (middle ^ entry) & is_beyond;
-        first = first.wrapping_add(half & !(is_beyond as u32));
-        count -= half;
-        // Halving a single entry changes nothing, and saves a branch that would wait for the cache.
-        if count <= 1 {
+        if count <= 2 {
             break;
         }
+        let half = count / 2;
+        let middle = read(first.wrapping_add(half))?;
+        first = first.wrapping_add(half & !(is_beyond(middle) as u32));
+        count -= half;
     }
-    Some(entry)
+    // Reading a single entry twice saves a branch that would wait for the cache.
+    let (lower, upper) = (read(first)?, read(first.wrapping_add(count / 2))?);
+    Some(upper ^ (upper ^ lower) & is_beyond(upper))
 }
