@@ -47,7 +47,7 @@ fn table(mut spans: Vec<Span>) -> Vec<u64> {
     spans.dedup_by(|next, kept| next.1 <= kept.1);
     let mut words = Vec::new();
     if !spans.is_empty() {
-        push_level(&spans, &mut words);
+        push_level(&entries(&spans), &mut words);
     }
     words.shrink_to_fit();
     words
@@ -60,14 +60,13 @@ struct Entry<'a> {
     deeper: &'a [Span],
 }
 
-/// Appends a level and those beneath it. `spans` are sorted and disjoint, and there is at least one.
-fn push_level(spans: &[Span], words: &mut Vec<u64>) {
+/// Appends a level with its header, and those beneath it. There is at least one entry.
+fn push_level(entries: &[Entry<'_>], words: &mut Vec<u64>) {
     let level = words.len();
-    let entries = entries(spans);
     let low = entries[0].first;
     if entries.len() <= UNINDEXED_MAX {
         words.push(pair(low, NO_INDEX << 24 | entries.len() as u32));
-        push_run(&entries, level, words);
+        push_run(entries, level, words);
         return;
     }
     // The index has at most one bucket for two entries.
@@ -96,14 +95,22 @@ fn push_run(run: &[Entry<'_>], level: usize, words: &mut Vec<u64>) -> Range<u32>
     let offsets = (start - level) as u32..(words.len() - level) as u32;
     for (position, entry) in (start..).zip(run) {
         if !entry.deeper.is_empty() {
-            words[position] = pair(entry.first, DEEPER | (words.len() - level) as u32);
             let shifted = |&(first, last): &Span| (first << 32, last << 32 | u128::from(u32::MAX));
-            push_level(&Vec::from_iter(entry.deeper.iter().map(shifted)), words);
+            let spans = Vec::from_iter(entry.deeper.iter().map(shifted));
+            let (deeper, at) = (entries(&spans), words.len());
+            let count = if deeper.len() <= UNINDEXED_MAX {
+                push_run(&deeper, at, words).len()
+            } else {
+                push_level(&deeper, words);
+                0
+            };
+            words[position] = pair(entry.first, DEEPER | ((count << 24) + at - level) as u32);
         }
     }
     offsets
 }
 
+/// `spans` are sorted and disjoint.
 fn entries(spans: &[Span]) -> Vec<Entry<'_>> {
     let value = |address: u128| (address >> 96) as u32;
     let mut entries: Vec<Entry<'_>> = Vec::new();
@@ -218,6 +225,21 @@ mod tests {
             let outlier = "255.0.0.0/24".parse().unwrap();
             check(&Vec::from_iter(prefixes.chain([outlier])));
         }
+    }
+
+    /// New programs read an earlier agent's image until it is replaced. Each of its levels has a header.
+    #[test]
+    fn table_of_an_earlier_agent_is_read() {
+        // 2001:db8:7::/48
+        let words = vec![
+            0x2001_0db8_ff00_0001,
+            0x2001_0db8_8000_0002,
+            0x0007_0000_ff00_0001,
+            0x0007_0000_0000_ffff,
+        ];
+        let sources = Sources([Arc::default(), Arc::new(words)]);
+        let found = [6, 7, 8].map(|site| holds(&sources, false, (0x2001_0db8_0000 + site) << 80));
+        assert_eq!(found, [false, true, false]);
     }
 
     #[test]
