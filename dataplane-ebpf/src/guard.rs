@@ -164,10 +164,9 @@ impl Source {
 #[inline(never)]
 #[unsafe(export_name = "guard_check")]
 extern "C" fn check(high: u64, low: u64, slot: u32, traits: u32) -> Packed {
-    let (source, network) = (
-        || Source { high, low },
-        || if high == 0 { low } else { high },
-    );
+    let source = || Source { high, low };
+    // It may differ from `network_of`, because no limit is judged both here and inline.
+    let network = || if high == 0 { low } else { high };
     let judged = |config| judge(config, slot, source, network, || traits).map_or(Ok(0_u32), Err);
     lookup::config().and_then(judged).pack()
 }

@@ -104,8 +104,14 @@ pub fn opaque(mut value: u64) -> u64 {
 
 /// [`opaque`] for 32 bits.
 #[inline(always)]
-pub fn opaque32(mut value: u32) -> u32 {
-    // SAFETY: the instruction changes nothing.
-    unsafe { asm!("{0} = {0}", inout(wreg) value, options(nomem, nostack)) };
+pub fn opaque32(value: u32) -> u32 {
+    // Clippy checks the programs for the host, which has no such registers.
+    #[cfg(target_arch = "bpf")]
+    let value = {
+        let result: u32;
+        // SAFETY: the instruction changes nothing.
+        unsafe { asm!("{0} = {0}", inout(wreg) value => result, options(nomem, nostack)) };
+        result
+    };
     value
 }

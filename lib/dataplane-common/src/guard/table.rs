@@ -36,21 +36,14 @@ struct Level {
     count: u32,
 }
 
-/// Whether the table whose first level is at `level` contains an address. `read` gives the word at an index.
+/// Whether the table whose first level begins `at` an index contains an address. `read` gives the word at an index.
 ///
 /// `high` and `low` are the address's halves in host order. An IPv4 address fills the top 32 bits.
 #[inline(always)]
-pub fn contains(read: impl Fn(u32) -> Option<u64>, level: u32, high: u64, low: u64) -> bool {
+pub fn contains(read: impl Fn(u32) -> Option<u64>, at: u32, high: u64, low: u64) -> bool {
     // A loop would keep its counter and the address on the stack.
     let descent = || {
-        let level = descend(
-            &read,
-            Level {
-                at: level,
-                count: 0,
-            },
-            (high >> 32) as u32,
-        )?;
+        let level = descend(&read, Level { at, count: 0 }, (high >> 32) as u32)?;
         let level = descend(&read, level, high as u32)?;
         let level = descend(&read, level, (low >> 32) as u32)?;
         descend(&read, level, low as u32)
