@@ -241,7 +241,7 @@ pub const FRAGMENTS_MAX: u32 = 1 << 14;
 pub const SOURCE_RANGES_MAX: u32 = 1 << 16;
 /// Words of `guards`, 96 MiB at most. The map has one word until a guard exists.
 pub const GUARD_WORDS_MAX: u32 = crate::guard::IMAGES + 3 * GUARD_IMAGE_MAX;
-/// Words of one image: about 2.5 million IPv4 prefixes, or 500,000 single IPv6 addresses. A third of the map leaves space for
+/// Words of one image: about 2.5 million IPv4 prefixes, or 900,000 single IPv6 addresses. A third of the map leaves space for
 /// the next image, wherever the one in force lies.
 pub const GUARD_IMAGE_MAX: u32 = 1 << 22;
 /// Pairs of cells in `debts`, a power of two. 512 KiB. The map has one pair until a guard exists.
