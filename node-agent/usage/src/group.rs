@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::KeptFiles;
+use crate::kept_files::Reader;
 use crate::kernel_file::{fields, number, read};
 use crate::sample::Detail;
 
@@ -64,7 +65,7 @@ impl Group {
     /// # Errors
     /// The group is gone, or has no memory controller.
     pub fn counters(&self) -> io::Result<Counters> {
-        self.counters_for(Detail::All, &KeptFiles::default())
+        KeptFiles::default().of("", |files| self.counters_for(Detail::All, files))
     }
 
     /// The group `name` below this one.
@@ -96,7 +97,11 @@ impl Group {
     }
 
     /// Reads only the files that `detail` needs. The other counters are 0.
-    pub(crate) fn counters_for(&self, detail: Detail, files: &KeptFiles) -> io::Result<Counters> {
+    pub(crate) fn counters_for(
+        &self,
+        detail: Detail,
+        files: &mut Reader<'_>,
+    ) -> io::Result<Counters> {
         match self {
             Self::Unified(dir) => unified(dir, detail, files),
             Self::Legacy {
@@ -121,7 +126,7 @@ impl Group {
     }
 }
 
-fn unified(dir: &Path, detail: Detail, files: &KeptFiles) -> io::Result<Counters> {
+fn unified(dir: &Path, detail: Detail, files: &mut Reader<'_>) -> io::Result<Counters> {
     let usage_bytes = number(&files.try_read(dir, "memory.current")?);
     let [cpu_us, periods, throttled_periods] = fields(
         &files.read(dir, "cpu.stat"),
@@ -131,8 +136,9 @@ fn unified(dir: &Path, detail: Detail, files: &KeptFiles) -> io::Result<Counters
         &files.read(dir, "memory.stat"),
         ["inactive_file", "anon", "file", "pgfault", "pgmajfault"],
     );
-    let swap = (detail >= Detail::Containers).then(|| files.read(dir, "memory.swap.current"));
-    let most = (detail == Detail::All).then(|| files.read(dir, "memory.max"));
+    let swap =
+        (detail >= Detail::Containers).then(|| number(&files.read(dir, "memory.swap.current")));
+    let most = (detail == Detail::All).then(|| limit(&files.read(dir, "memory.max")));
     Ok(Counters {
         cpu_ns: cpu_us * 1000,
         periods,
@@ -141,9 +147,9 @@ fn unified(dir: &Path, detail: Detail, files: &KeptFiles) -> io::Result<Counters
         working_set_bytes: usage_bytes.saturating_sub(inactive_bytes),
         rss_bytes,
         cache_bytes,
-        swap_bytes: swap.as_deref().map_or(0, number),
+        swap_bytes: swap.unwrap_or(0),
         faults: [faults, major_faults],
-        limit_bytes: most.as_deref().and_then(limit),
+        limit_bytes: most.flatten(),
     })
 }
 
@@ -152,7 +158,7 @@ fn legacy(
     cpuacct: &Path,
     memory: &Path,
     detail: Detail,
-    files: &KeptFiles,
+    files: &mut Reader<'_>,
 ) -> io::Result<Counters> {
     let usage_bytes = number(&files.try_read(memory, "memory.usage_in_bytes")?);
     let cpu = (detail >= Detail::Containers).then(|| files.read(cpu, "cpu.stat"));
@@ -163,7 +169,7 @@ fn legacy(
         &files.read(memory, "memory.stat"),
         ["total_inactive_file", "total_rss", "total_cache", "total_swap", "total_pgfault", "total_pgmajfault"],
     );
-    let most = (detail == Detail::All).then(|| files.read(memory, "memory.limit_in_bytes"));
+    let most = (detail == Detail::All).then(|| limit(&files.read(memory, "memory.limit_in_bytes")));
     Ok(Counters {
         cpu_ns: number(&files.read(cpuacct, "cpuacct.usage")),
         periods,
@@ -174,7 +180,7 @@ fn legacy(
         cache_bytes,
         swap_bytes,
         faults: [faults, major_faults],
-        limit_bytes: most.as_deref().and_then(limit),
+        limit_bytes: most.flatten(),
     })
 }
 
@@ -219,8 +225,10 @@ mod tests {
             faults: [8, 3],
             limit_bytes: Some(200),
         };
-        let (dir, files) = (folder.path(), &KeptFiles::default());
-        assert_eq!(unified(dir, Detail::All, files).unwrap(), expected);
-        assert_eq!(legacy(dir, dir, dir, Detail::All, files).unwrap(), expected);
+        let dir = folder.path();
+        KeptFiles::default().of("", |files| {
+            assert_eq!(unified(dir, Detail::All, files).unwrap(), expected);
+            assert_eq!(legacy(dir, dir, dir, Detail::All, files).unwrap(), expected);
+        });
     }
 }

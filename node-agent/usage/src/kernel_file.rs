@@ -1,32 +1,39 @@
 //! Reads the small text files of cgroups, `/proc` and `/sys`.
 
+use std::borrow::Cow;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+const READ_BYTES: usize = 4_096;
 /// The kernel fills a read up to a page unless the file ends, and these files have short lines. So a shorter read is
 /// the last one.
 const SHORT_READ_BYTES: usize = 2_048;
 
 /// A file's text. Most take three system calls, where `fs::read_to_string` makes up to ten.
 pub(crate) fn try_read(dir: &Path, name: &str) -> io::Result<String> {
-    read_whole(&File::open(dir.join(name))?)
+    let mut buffer = Vec::new();
+    let length = read_whole(&File::open(dir.join(name))?, &mut buffer)?;
+    Ok(text_of(&buffer[..length]).into_owned())
 }
 
-/// Reads from the start, wherever an earlier read has ended.
-pub(crate) fn read_whole(file: &File) -> io::Result<String> {
-    let (mut bytes, mut buffer) = (Vec::new(), [0; 4_096]);
+/// Reads from the start, wherever an earlier read has ended. Returns the length of the text in `buffer`.
+pub(crate) fn read_whole(file: &File, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    let mut length = 0;
     loop {
-        let count = file.read_at(&mut buffer, bytes.len() as u64)?;
-        bytes.extend_from_slice(&buffer[..count]);
+        buffer.resize(length + READ_BYTES, 0);
+        let count = file.read_at(&mut buffer[length..], length as u64)?;
+        length += count;
         if count < SHORT_READ_BYTES {
-            let text = String::from_utf8(bytes);
-            return Ok(
-                text.unwrap_or_else(|it| String::from_utf8_lossy(it.as_bytes()).into_owned())
-            );
+            return Ok(length);
         }
     }
+}
+
+/// As `String::from_utf8_lossy`, which checks even ASCII byte by byte.
+pub(crate) fn text_of(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// As [`try_read`], but a file that cannot be read is empty.

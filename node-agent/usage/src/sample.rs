@@ -1,11 +1,13 @@
 //! All counters of a node at one moment.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use fairlead_views::usage::Page;
 use jiff::Timestamp;
 
+use crate::kept_files::Reader;
 use crate::kernel_file::{field, number, read};
 use crate::transfers::ByDevice;
 use crate::{ContainerPlace, Counters, KeptFiles, Mount, PodPlace};
@@ -155,26 +157,43 @@ impl PodSample {
         }
         let mut sample = Self::default();
         while let Some(next) = place.containers.get(sample.containers.len()) {
-            if let Ok(counters) = next.group.counters_for(detail, files) {
-                sample.containers.push(counters);
-            } else {
+            let has_network = place.has_network;
+            if files
+                .of(&next.id, |files| {
+                    sample.add(next, has_network, detail, files)
+                })
+                .is_err()
+            {
                 // It has ended this moment.
                 let own = Arc::make_mut(&mut place);
                 own.containers.remove(sample.containers.len());
             }
         }
-        let pid = place.containers.first()?.pid;
-        if place.has_network && detail >= Detail::Containers {
-            // This file is not kept, because it would keep the network namespace of an ended pod alive.
-            sample.interfaces = interfaces(&read(Path::new("/proc"), &format!("{pid}/net/dev")));
-        }
-        if detail == Detail::Containers {
-            let groups = place.containers.iter().map(|one| &one.group);
-            sample.transfers = groups.map(|group| group.transfers(files)).collect();
-        } else {
-            sample.counters = place.group.counters_for(detail, files).ok()?;
+        place.containers.first()?;
+        if detail != Detail::Containers {
+            let counters = files.of(&place.uid, |files| place.group.counters_for(detail, files));
+            sample.counters = counters.ok()?;
         }
         Some(Self { place, ..sample })
+    }
+
+    /// Reads a container. The pod's interfaces are read through its first one.
+    fn add(
+        &mut self,
+        container: &ContainerPlace,
+        has_network: bool,
+        detail: Detail,
+        files: &mut Reader<'_>,
+    ) -> io::Result<()> {
+        let ContainerPlace { group, pid, .. } = container;
+        self.containers.push(group.counters_for(detail, files)?);
+        if detail == Detail::Containers {
+            self.transfers.push(group.transfers(files));
+        }
+        if has_network && detail >= Detail::Containers && self.containers.len() == 1 {
+            self.interfaces = interfaces(&files.read(format!("/proc/{pid}").as_ref(), "net/dev"));
+        }
+        Ok(())
     }
 
     pub(crate) fn containers(&self) -> impl Iterator<Item = (&ContainerPlace, &Counters)> {

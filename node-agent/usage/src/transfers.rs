@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::Group;
+use crate::kept_files::Reader;
 use crate::kernel_file::number;
-use crate::{Group, KeptFiles};
 
 /// The reads and the writes of one device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub(crate) type ByDevice = BTreeMap<String, Transfers>;
 
 impl Group {
     /// The devices that the group has used.
-    pub(crate) fn transfers(&self, files: &KeptFiles) -> ByDevice {
+    pub(crate) fn transfers(&self, files: &mut Reader<'_>) -> ByDevice {
         let mut all = match self {
             Self::Unified(dir) => unified(&files.read(dir, "io.stat")),
             Self::Legacy { blkio, .. } => {
@@ -26,6 +27,7 @@ impl Group {
                 if operations.lines().next_back() == Some("Total 0") {
                     return ByDevice::new();
                 }
+                let operations = operations.into_owned();
                 let bytes = files.read(blkio, "blkio.throttle.io_service_bytes_recursive");
                 legacy(&operations, &bytes)
             }

@@ -123,8 +123,8 @@ impl Pods {
         loop {
             ticks.tick().await;
             let sample = self.sample().await;
+            self.kept_files.close_idle(&sample);
             self.recorder().record(sample);
-            self.kept_files.close_idle();
         }
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use fairlead_metrics::{Page, Type};
 
 use crate::Filesystem;
+use crate::kernel_file::text_of;
 
 /// Each needs a thread for every scrape.
 const MOUNTS_MAX: usize = 100;
@@ -52,7 +53,7 @@ impl Mount {
     pub fn list(of_pods: &[&Path]) -> Vec<Self> {
         // An overlay's line can be too long for `kernel_file`.
         let table = std::fs::read("/proc/thread-self/mounts").unwrap_or_default();
-        Self::parse(&String::from_utf8_lossy(&table), of_pods)
+        Self::parse(&text_of(&table), of_pods)
     }
 
     /// Reads the table of fstab(5).
