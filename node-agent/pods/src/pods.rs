@@ -24,7 +24,7 @@ use fairlead_runtime::{
 };
 use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
-use fairlead_usage::{KeptFiles, PodPlace, Recorder};
+use fairlead_usage::{KeptFiles, MountTable, PodPlace, Recorder};
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -96,6 +96,7 @@ pub struct Pods {
     objects: watch::Sender<Arc<Objects>>,
     recorder: std::sync::Mutex<Recorder>,
     kept_files: Arc<KeptFiles>,
+    mount_table: Arc<MountTable>,
     maps_bytes: AtomicU64,
     /// Dropping it ends the node's tasks.
     _tasks: JoinSet<()>,
@@ -248,6 +249,7 @@ impl Pods {
             objects,
             recorder: std::sync::Mutex::default(),
             kept_files: Arc::new(KeptFiles::within_limit()),
+            mount_table: Arc::default(),
             maps_bytes: AtomicU64::new(0),
             _tasks: tasks,
         })

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::Mode;
+use nix::sys::statvfs::FsFlags;
 
 /// The figures of a file system. One without a limit has 0 in all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct Filesystem {
     pub inodes: u64,
     /// The free ones.
     pub inodes_free: u64,
+    /// Whether it refuses writes.
+    pub is_read_only: bool,
 }
 
 impl Filesystem {
@@ -34,6 +37,7 @@ impl Filesystem {
             used_bytes: bytes(system.blocks().saturating_sub(system.blocks_free())),
             inodes: system.files(),
             inodes_free: system.files_available(),
+            is_read_only: system.flags().contains(FsFlags::ST_RDONLY),
         })
     }
 }

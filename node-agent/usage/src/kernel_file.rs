@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use memchr::memmem;
+
 const READ_BYTES: usize = 4_096;
 /// The kernel fills a read up to a page unless the file ends, and these files have short lines. So a shorter read is
 /// the last one.
@@ -47,8 +49,11 @@ pub(crate) fn number(text: &str) -> u64 {
 
 /// The number behind `name`, in lines of a name and a number.
 pub(crate) fn find_field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let rest = line.strip_prefix(name)?.strip_prefix([' ', '\t'])?;
+    memmem::find_iter(text.as_bytes(), name).find_map(|start| {
+        let is_at_line_start = start == 0 || text[..start].ends_with('\n');
+        let rest = text[start + name.len()..]
+            .strip_prefix([' ', '\t'])
+            .filter(|_| is_at_line_start)?;
         rest.split_ascii_whitespace().next().map(number)
     })
 }
@@ -58,16 +63,9 @@ pub(crate) fn field(text: &str, name: &str) -> u64 {
     find_field(text, name).unwrap_or(0)
 }
 
-/// As [`field`] for each name, in one pass through a cgroup's lines of `NAME NUMBER`.
+/// As [`field`] for each name.
 pub(crate) fn fields<const N: usize>(text: &str, names: [&str; N]) -> [u64; N] {
-    let mut values = [0; N];
-    let mut words = text.split_ascii_whitespace();
-    while let (Some(name), Some(value)) = (words.next(), words.next()) {
-        if let Some(index) = names.iter().position(|wanted| *wanted == name) {
-            values[index] = number(value);
-        }
-    }
-    values
+    names.map(|name| field(text, name))
 }
 
 #[cfg(test)]
@@ -86,7 +84,7 @@ mod tests {
 
     #[test]
     fn field_is_found_by_its_whole_name() {
-        let text = "anon_thp 1\nanon 2\nVmRSS:\t   3 kB\n";
+        let text = "anon_thp 1\nactive_anon 9\nanon 2\nVmRSS:\t   3 kB\n";
         let found = ["anon", "VmRSS:", "file"].map(|name| find_field(text, name));
         assert_eq!(found, [Some(2), Some(3), None]);
     }

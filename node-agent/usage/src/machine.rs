@@ -14,7 +14,7 @@ use fairlead_metrics::Page;
 use fairlead_metrics::Type::{Gauge, Untyped};
 
 pub(crate) use self::cpu::CpuTimes;
-pub use self::mounts::Mount;
+pub use self::mounts::{Mount, MountTable};
 use crate::Sample;
 use crate::kernel_file::{find_field, read};
 

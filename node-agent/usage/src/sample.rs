@@ -209,25 +209,31 @@ impl PodSample {
     }
 }
 
-/// As [`all_interfaces`], without the loopback and the tunnel devices that were never used.
+/// As [`interfaces_but`], without the loopback and the tunnel devices that were never used.
 pub(crate) fn interfaces(table: &str) -> Vec<Interface> {
     let is_used = |one: &Interface| one.name == "eth0" || one.received[0] + one.sent[0] > 0;
-    all_interfaces(table)
-        .filter(|one| one.name != "lo" && is_used(one))
+    interfaces_but(table, |name| name == "lo")
+        .filter(is_used)
         .collect()
 }
 
 /// Reads the table of proc_net(5).
-pub(crate) fn all_interfaces(table: &str) -> impl Iterator<Item = Interface> {
-    table.lines().filter_map(|line| {
-        let (name, columns) = line.split_once(':')?;
+pub(crate) fn interfaces_but(
+    table: &str,
+    is_left_out: fn(&str) -> bool,
+) -> impl Iterator<Item = Interface> {
+    table.lines().filter_map(move |line| {
+        let (name, columns) = line.trim_start().split_once(':')?;
+        if is_left_out(name) {
+            return None;
+        }
         let mut columns = columns.split_ascii_whitespace();
         let mut direction = || {
             let [bytes, packets, errors, drops, ..] = [(); 8].map(|()| columns.next());
             Some([bytes?, packets?, drops?, errors?].map(number))
         };
         Some(Interface {
-            name: name.trim().to_owned(),
+            name: name.to_owned(),
             received: direction()?,
             sent: direction()?,
         })

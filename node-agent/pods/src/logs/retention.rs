@@ -103,6 +103,7 @@ mod tests {
                 used_bytes: 5_000,
                 inodes: 100,
                 inodes_free: 50,
+                is_read_only: false,
             };
             change(&mut settings, &mut disk);
             assert_eq!(

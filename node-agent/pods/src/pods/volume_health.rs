@@ -32,7 +32,8 @@ impl Pods {
     /// The machine's own mounts, with the figures of those that answer in time.
     pub(super) async fn measure_mounts(&self) -> Vec<Mount> {
         let config = Arc::clone(&self.shared.config);
-        let list = move || Mount::list(&[config.data_dir.as_path(), config.run_dir.as_path()]);
+        let table = Arc::clone(&self.mount_table);
+        let list = move || table.list(&[config.data_dir.as_path(), config.run_dir.as_path()]);
         let mounts = tokio::task::spawn_blocking(list).await.unwrap_or_default();
         join_all(mounts.into_iter().map(|mut mount| async move {
             let measured = measure(

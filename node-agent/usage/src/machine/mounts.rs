@@ -1,9 +1,14 @@
 //! The machine's own file systems.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::os::fd::AsFd;
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 use fairlead_metrics::{Page, Type};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use crate::Filesystem;
 use crate::kernel_file::text_of;
@@ -48,14 +53,31 @@ pub struct Mount {
     is_read_only: bool,
 }
 
-impl Mount {
-    /// The machine's mounts, without those below the directories of pods. This asks no file system.
-    pub fn list(of_pods: &[&Path]) -> Vec<Self> {
-        // An overlay's line can be too long for `kernel_file`.
-        let table = std::fs::read("/proc/thread-self/mounts").unwrap_or_default();
-        Self::parse(&text_of(&table), of_pods)
-    }
+/// The last reading of the kernel's table. It has lines for every pod, so it is read again only after a change.
+#[derive(Debug, Default)]
+pub struct MountTable(Mutex<Option<(File, Vec<Mount>)>>);
 
+impl MountTable {
+    /// The machine's mounts, without those below the directories of pods. This asks no file system.
+    pub fn list(&self, of_pods: &[&Path]) -> Vec<Mount> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = (last.take().filter(|(file, _)| !has_changed(file))).or_else(|| {
+            let (mut file, mut table) = (File::open("/proc/thread-self/mounts").ok()?, Vec::new());
+            // An overlay's line can be too long for `kernel_file`.
+            file.read_to_end(&mut table).ok()?;
+            Some((file, Mount::parse(&text_of(&table), of_pods)))
+        });
+        last.iter().flat_map(|(_, mounts)| mounts.clone()).collect()
+    }
+}
+
+/// A change since the opening is a priority event (proc_pid_mounts(5)).
+fn has_changed(table: &File) -> bool {
+    let watched = PollFd::new(table.as_fd(), PollFlags::POLLPRI);
+    poll(&mut [watched], PollTimeout::ZERO) != Ok(0)
+}
+
+impl Mount {
     /// Reads the table of fstab(5).
     pub(super) fn parse(table: &str, of_pods: &[&Path]) -> Vec<Self> {
         let foreign = of_pods.iter().copied().chain(FOREIGN.map(Path::new));
@@ -106,7 +128,9 @@ pub(super) fn write(page: &mut Page, mounts: &[Mount]) {
     let help = "Whether it is mounted read-only.";
     let mut family = page.family("node_filesystem_readonly", Type::Gauge, help);
     for mount in mounts {
-        family.sample(&mount.labels(), mount.is_read_only);
+        // A file system that turns read-only after an error causes no event.
+        let now = mount.filesystem.map(|answer| answer.is_read_only);
+        family.sample(&mount.labels(), now.unwrap_or(mount.is_read_only));
     }
     let help = "Whether it failed to tell its size in time.";
     let mut family = page.family("node_filesystem_device_error", Type::Gauge, help);

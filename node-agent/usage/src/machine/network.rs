@@ -5,7 +5,7 @@ use std::path::Path;
 use fairlead_metrics::{Page, Type};
 
 use crate::kernel_file::{number, read, try_read};
-use crate::sample::{Interface, all_interfaces};
+use crate::sample::{Interface, interfaces_but};
 
 /// A counter's name and help, and how to read it.
 type Metric = (&'static str, &'static str, fn(&Interface) -> u64);
@@ -33,7 +33,7 @@ const PROTOCOLS: [(&str, &str, &str); 3] = [
 pub(super) fn write(page: &mut Page, proc: &Path, sys: &Path) {
     let (net, links) = (proc.join("thread-self/net"), sys.join("class/net"));
     let table = read(&net, "dev");
-    let interfaces = Vec::from_iter(all_interfaces(&table).filter(|one| !is_of_pod(&one.name)));
+    let interfaces = Vec::from_iter(interfaces_but(&table, is_of_pod));
     for (name, help, value) in COUNTERS {
         let mut family = page.family(name, Type::Counter, help);
         for one in &interfaces {

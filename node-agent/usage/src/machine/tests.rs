@@ -149,3 +149,25 @@ fn own_file_systems_are_shown_once_and_a_silent_one_has_no_size() {
     ];
     assert_eq!(found, expected);
 }
+
+#[test]
+fn mounts_come_and_go_between_two_scrapes() {
+    if testbed::skip_without_root() {
+        return;
+    }
+    let (folder, table) = (tempfile::tempdir().unwrap(), MountTable::default());
+    let point = folder.path();
+    let is_listed = || {
+        table
+            .list(&[])
+            .iter()
+            .any(|one| point == Path::new(&one.path))
+    };
+    let before = is_listed();
+    let (kind, flags) = (Some("tmpfs"), nix::mount::MsFlags::MS_RDONLY);
+    nix::mount::mount(kind, point, kind, flags, None::<&str>).unwrap();
+    let (during, filesystem) = ([is_listed(), is_listed()], Filesystem::at(point));
+    testbed::mounts::unmount_below(point).unwrap();
+    assert_eq!((before, during, is_listed()), (false, [true; 2], false));
+    assert!(filesystem.unwrap().is_read_only);
+}
