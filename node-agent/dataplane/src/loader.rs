@@ -6,6 +6,7 @@
 //! [`succession`] covers maps of another schema version, and [`growth`] those that become too small.
 
 pub(crate) mod acceptor;
+mod bpffs;
 mod constants;
 mod error;
 mod footprint;
@@ -39,6 +40,7 @@ use crate::hooks::xdp::{self, Reason, Xdp};
 use crate::kernel::sys;
 use crate::maps::{EventMaps, HistoryMaps, Tables};
 use crate::object;
+pub use bpffs::mount;
 pub(crate) use constants::Constants;
 pub use error::Error;
 pub(crate) use growth::Growth;
@@ -460,41 +462,6 @@ impl Loaded {
             Err(source) => Err(files("remove", &place.bpffs)(source)),
         }
     }
-}
-
-/// Makes sure that `directory` exists and is on a bpffs, mounting one if need be.
-pub fn mount(directory: &Path) -> Result<(), Error> {
-    /// `BPF_FS_MAGIC` of linux/magic.h.
-    const BPF_FS: nix::sys::statfs::FsType = nix::sys::statfs::FsType(0xcafe_4a11);
-    /// The standard mount point.
-    const USUAL: &str = "/sys/fs/bpf";
-    let is_bpffs = |path: &Path| {
-        nix::sys::statfs::statfs(path).is_ok_and(|stat| stat.filesystem_type() == BPF_FS)
-    };
-    let existing = directory
-        .ancestors()
-        .find(|path| path.exists())
-        .unwrap_or(Path::new("/"));
-    if is_bpffs(existing) {
-        return create_directory(directory);
-    }
-    let point = if directory.starts_with(USUAL) {
-        Path::new(USUAL)
-    } else {
-        directory
-    };
-    if point == directory {
-        fs::create_dir_all(directory).map_err(files("create", directory))?;
-    }
-    nix::mount::mount(
-        Some("bpffs"),
-        point,
-        Some("bpf"),
-        nix::mount::MsFlags::empty(),
-        Some("mode=0700"),
-    )
-    .map_err(|errno| files("mount a bpffs at", point)(errno.into()))?;
-    create_directory(directory)
 }
 
 fn possible_cpus() -> Result<usize, Error> {

@@ -37,6 +37,9 @@ pub fn unmount_below(folder: &Path) -> Result<()> {
 /// The mount is refused.
 pub fn ensure_bpffs() -> Result<()> {
     let point = Path::new("/sys/fs/bpf");
+    // Tests start together, and a second mount would hide the pins in the first.
+    let turn = fs::File::open(point).context("open /sys/fs/bpf")?;
+    turn.lock().context("lock /sys/fs/bpf")?;
     if below(point)?.iter().any(|mounted| mounted == point) {
         return Ok(());
     }
