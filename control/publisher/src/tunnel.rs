@@ -22,7 +22,9 @@ pub enum OpenError {
     #[error("this member of the control plane does not lead")]
     NotLeading,
     /// The node's agent has no session.
-    #[error("node {0} is not connected: see whether it is up, and fairlead-agent runs there")]
+    #[error(
+        "node {0} is not connected: see whether `kubectl get nodes` lists it, it is up, and fairlead-agent runs there"
+    )]
     NotConnected(String),
     /// The node fell silent before its agent opened it.
     #[error("node {0} has fallen silent: see whether it is up, and reaches the control plane")]
