@@ -50,6 +50,27 @@ pub struct ServiceSpec {
     /// Whether it sleeps or wakes, so that its new connections are held.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub asleep: bool,
+    /// Its own protection against floods, without that of the nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guard: Option<Guard>,
+}
+
+/// The requested lists, rate limits and SYN cookies of a service.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Guard {
+    /// The lists whose sources are dropped.
+    pub block_lists: Vec<String>,
+    /// If there are any, all sources outside them are dropped.
+    pub allow_lists: Vec<String>,
+    /// The lists whose sources are never dropped.
+    pub exempt_lists: Vec<String>,
+    /// The most SYNs of one source.
+    pub connections_per_second: Option<u32>,
+    /// The most other packets of one source.
+    pub packets_per_second: Option<u32>,
+    /// `off`, `auto` or `always`.
+    pub syn_cookies: Option<String>,
 }
 
 /// The counters of a service.

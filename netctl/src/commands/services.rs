@@ -4,6 +4,7 @@ use anyhow::bail;
 use fairlead_views::{
     merge::{self, MergedFrontend, MergedService, TableOnNode},
     query,
+    services::Guard,
 };
 use serde::Serialize;
 
@@ -173,6 +174,9 @@ fn describe(service: MergedService, is_wide: bool) -> String {
         let said = "new connections wake it, and wait for a pod";
         line("asleep", said.to_owned());
     }
+    for rule in spec.guard.iter().flat_map(guard_rules) {
+        line("guard", rule);
+    }
     for TableOnNode { node, counts } in &service.tables {
         let said = format!(
             "{} at {node}: {} stable, {} moving, {} settling",
@@ -212,6 +216,26 @@ fn describe(service: MergedService, is_wide: bool) -> String {
     text
 }
 
+/// In the order in which a packet meets them.
+fn guard_rules(guard: &Guard) -> impl Iterator<Item = String> {
+    let lists = |verb, names: &[String]| {
+        (!names.is_empty()).then(|| format!("{verb} the sources in {}", names.join(", ")))
+    };
+    let limit = |unit, rate: Option<u32>| {
+        Some(format!("limits each source's {unit} to {} a second", rate?))
+    };
+    let cookies = guard.syn_cookies.as_ref();
+    let rules = [
+        lists("exempts", &guard.exempt_lists),
+        lists("blocks", &guard.block_lists),
+        lists("allows only", &guard.allow_lists),
+        limit("connections", guard.connections_per_second),
+        limit("packets", guard.packets_per_second),
+        cookies.map(|when| format!("SYN cookies: {when}")),
+    ];
+    rules.into_iter().flatten()
+}
+
 fn frontend_name(frontend: &MergedFrontend) -> String {
     let mut endpoint = endpoint(&frontend.address, frontend.port);
     endpoint.extend(frontend.last_port.map(|last| format!("-{last}")));
@@ -238,6 +262,7 @@ mod tests {
             "name": "hello/hello:http",
             "frontends": [{"address": "198.18.100.1", "port": 80, "scope": "external"}],
             "scheduler": "wlc", "forwarding": "auto", "tracked": true, "affinitySeconds": null,
+            "guard": {"blockLists": ["spam", "scans"], "packetsPerSecond": 50, "synCookies": "auto"},
             "table": {"slots": 251, "stable": 250, "moving": 1, "settling": 0},
             "connections": 4, "packets": 40, "bytes": 4000,
             "connectionsPerSecond": 1, "packetsPerSecond": 8, "bytesPerSecond": 800,
@@ -255,6 +280,9 @@ hello/hello:http
   frontend    198.18.100.1:80/TCP (external, announced by node-2)
   scheduler   wlc, every flow is tracked
   forwarding  auto
+  guard       blocks the sources in spam, scans
+  guard       limits each source's packets to 50 a second
+  guard       SYN cookies: auto
   slots       251 at node-1: 250 stable, 1 moving, 0 settling
   so far      4 connections, 40 packets, 4000 bytes
   now         1 connections, 8 packets, 800 bytes a second

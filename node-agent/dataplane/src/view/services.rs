@@ -64,6 +64,7 @@ pub(crate) fn services(
                     .then_some(entry.affinity_seconds()),
                 local_only: entry.flags & SERVICE_EXTERNAL_LOCAL != 0,
                 asleep: entry.flags & SERVICE_HOLDS != 0,
+                guard: described.and_then(guard),
             },
             frontends: frontends.remove(&slot).unwrap_or_default(),
             backends: backends_of(state, rates, connections, entry, &held)?,
@@ -137,6 +138,20 @@ pub(crate) fn backends(
         }
     }
     Ok(rows)
+}
+
+/// `None` if the service asks for no protection.
+fn guard(Service { guard, .. }: &Service) -> Option<services::Guard> {
+    let limit = |rate| (rate != 0).then_some(rate);
+    let shown = services::Guard {
+        block_lists: guard.block_lists.clone(),
+        allow_lists: guard.allow_lists.clone(),
+        exempt_lists: guard.exempt_lists.clone(),
+        connections_per_second: limit(guard.connections_per_second),
+        packets_per_second: limit(guard.packets_per_second),
+        syn_cookies: guard.syn_cookies.map(|when| when.to_string()),
+    };
+    (shown != services::Guard::default()).then_some(shown)
 }
 
 /// The frontends of all services, by service slot.

@@ -39,6 +39,10 @@ pub(super) fn client_is_stopped(cluster: &mut Cluster) -> Result<()> {
     )?;
     annotate("block-lists=spam")?;
     wait_for_drops(cluster, "SourceBlocked")?;
+    check_contains(
+        &netctl(cluster, "service show hello/hello")?,
+        &["blocks the sources in spam"],
+    )?;
     check_contains(&load("")?, &["writes 1"])?;
     everybody_answers(cluster)?;
     annotate("block-lists-")?;
