@@ -175,6 +175,8 @@ impl World {
                 return snapshot;
             }
             assert!(begun.elapsed() < DEADLINE, "{work:?} goes on after {what}");
+            // The controllers share this thread. After a slow look, an overdue tick would not yield to them.
+            looks.reset();
         }
     }
 
