@@ -7,6 +7,7 @@
 //! Refuses to know: Kubernetes' types, the control plane, and which pods a pipeline selects.
 
 mod batch;
+mod claims;
 mod dial;
 mod framing;
 mod log;

@@ -24,6 +24,7 @@ pub(crate) use self::handle::Handle;
 use self::{sender::Sender, sources::Sources};
 use crate::{
     batch::Batch,
+    claims::Claims,
     framing::Joining,
     output::Answer,
     places::{Counts, Places, SavedLog},
@@ -55,6 +56,7 @@ struct Pipeline<'a> {
     sources: Sources,
     sender: Sender,
     places: Places,
+    claims: &'a Claims,
     counts: Counts,
     /// The number of records that wait for an answer, and the time of the oldest.
     batch: Option<(u64, i64)>,
@@ -67,6 +69,7 @@ struct Pipeline<'a> {
 /// Works until the orders end.
 async fn run(
     folder: &Path,
+    claims: &Claims,
     orders: &mut watch::Receiver<Arc<Order>>,
     reports: &watch::Sender<Report>,
 ) -> io::Result<()> {
@@ -84,6 +87,7 @@ async fn run(
         sources: Sources::default(),
         sender: Sender::new(now),
         places,
+        claims,
         counts,
         batch: None,
         is_usable: false,
@@ -125,6 +129,7 @@ async fn run(
         pipeline.conclude(attempt);
         pipeline.save();
     }
+    pipeline.sources.save_claims(claims, |_| true);
     Ok(())
 }
 
@@ -225,7 +230,7 @@ impl Pipeline<'_> {
     }
 
     fn set_sources(&mut self, saved: HashMap<String, Vec<SavedLog>>) {
-        self.sources.configure(&self.order.spec, saved);
+        self.sources.configure(&self.order.spec, saved, self.claims);
         self.next_look = Instant::now();
     }
 

@@ -20,6 +20,7 @@ use futures::future::{join_all, ready};
 use prost::Message as _;
 
 use crate::{
+    claims::{self, Claims},
     pipeline::{Handle, Order},
     store,
 };
@@ -40,7 +41,8 @@ pub struct Options {
     /// The Unix socket at which the agent sends the pipelines.
     #[arg(long, value_name = "PATH")]
     socket: PathBuf,
-    /// The folder for the places in the logs, and for the last pipelines, which include credentials.
+    /// The folder for the places in the logs, and for the last pipelines, which include credentials. The places in
+    /// claims go to `DIR.claims`.
     #[arg(long, value_name = "DIR")]
     state: PathBuf,
     /// The user and group to become, if started as root.
@@ -66,8 +68,10 @@ pub fn run(options: &Options) -> Result<()> {
     builder.enable_all().build()?.block_on(async {
         let user = privileges::user_to_become(options.user);
         privileges::raise_file_limit()?;
-        make_private(&options.state, user.map(|user| user.as_raw()))
-            .with_context(|| format!("cannot use the folder {}", options.state.display()))?;
+        for folder in [&options.state, &claims::folder(&options.state)] {
+            make_private(folder, user.map(|user| user.as_raw()))
+                .with_context(|| format!("cannot use the folder {}", folder.display()))?;
+        }
         let agents = Listener::bind(&options.socket).with_context(cannot_bind)?;
         privileges::give_up(user, &CAPABILITIES)?;
         serve(Process::resume(options.state.clone()), agents).await;
@@ -144,7 +148,10 @@ impl Process {
                     handle.order(order);
                     Ok(handle)
                 }
-                None => Handle::start(self.folder.join(format!("{PIPELINE}{key}")), order),
+                None => {
+                    let folder = self.folder.join(format!("{PIPELINE}{key}"));
+                    Handle::start(folder, Claims::new(&self.folder, &key), order)
+                }
             };
             match handle {
                 Ok(handle) => drop(self.pipelines.insert(key, handle)),

@@ -49,6 +49,8 @@ pub(crate) struct Source {
 impl Source {
     pub(crate) fn new(spec: follower::Source, saved: Vec<SavedLog>) -> Self {
         Self {
+            // The places may be an earlier pod's.
+            is_unsaved: claim_of(&spec).is_some(),
             spec,
             logs: saved.into_iter().map(Log::restore).collect(),
             watches: Vec::new(),
@@ -58,12 +60,16 @@ impl Source {
             is_uncertain: false,
             scan_at: None,
             read_at: None,
-            is_unsaved: false,
         }
     }
 
     pub(crate) fn key(&self) -> &str {
         &self.spec.key
+    }
+
+    /// The namespace and the name of its claim.
+    pub(crate) fn claim(&self) -> Option<String> {
+        claim_of(&self.spec)
     }
 
     /// For people.
@@ -269,6 +275,14 @@ impl Source {
         }
         Ok(is_whole)
     }
+}
+
+/// As [`Source::claim`].
+pub(crate) fn claim_of(spec: &follower::Source) -> Option<String> {
+    let Some(Files::VolumeFiles(files)) = &spec.files else {
+        return None;
+    };
+    (!files.claim.is_empty()).then(|| format!("{}/{}", spec.namespace, files.claim))
 }
 
 fn origin(spec: &follower::Source, node: &str, log: &str) -> Origin {

@@ -190,6 +190,7 @@ impl LogPipelines {
         fairlead_supervisor::kill(&config.socket).await?;
         legs::destroy(&config.legs)?;
         remove_tree_if_any(&config.state)?;
+        remove_tree_if_any(&config.state.with_added_extension("claims"))?;
         fairlead_files::remove_file_if_any(&config.record)
     }
 

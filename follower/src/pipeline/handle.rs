@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::{Order, Report, note, run};
+use crate::claims::Claims;
 
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
 
@@ -27,11 +28,11 @@ pub(crate) struct Handle {
 
 impl Handle {
     /// `folder` is for the pipeline's places.
-    pub(crate) fn start(folder: PathBuf, order: Order) -> io::Result<Self> {
+    pub(crate) fn start(folder: PathBuf, claims: Claims, order: Order) -> io::Result<Self> {
         let (orders, ordered) = watch::channel(Arc::new(order));
         let (reporter, reports) = watch::channel(Report::default());
         let thread = thread::Builder::new().name("pipeline".into());
-        thread.spawn(move || keep_running(&folder, ordered, &reporter))?;
+        thread.spawn(move || keep_running(&folder, &claims, ordered, &reporter))?;
         Ok(Self { orders, reports })
     }
 
@@ -63,6 +64,7 @@ impl Handle {
 
 fn keep_running(
     folder: &Path,
+    claims: &Claims,
     mut orders: watch::Receiver<Arc<Order>>,
     reports: &watch::Sender<Report>,
 ) {
@@ -70,7 +72,7 @@ fn keep_running(
         let ran = catch_unwind(AssertUnwindSafe(|| {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build()?;
-            let ran = runtime.block_on(run(folder, &mut orders, reports));
+            let ran = runtime.block_on(run(folder, claims, &mut orders, reports));
             // A look-up of a name may hang.
             runtime.shutdown_background();
             ran

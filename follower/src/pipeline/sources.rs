@@ -6,9 +6,10 @@ use fairlead_proto::follower;
 
 use crate::{
     batch::Batch,
+    claims::Claims,
     log::{Log, Losses, Reader},
     places::SavedLog,
-    source::Source,
+    source::{Source, claim_of},
     watches::Watches,
 };
 
@@ -31,21 +32,35 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// A source that is new begins at its `saved` places.
+    /// A source that is new begins at its `saved` places, or else at those of its claim.
     pub(super) fn configure(
         &mut self,
         pipeline: &follower::Pipeline,
         mut saved: HashMap<String, Vec<SavedLog>>,
+        claims: &Claims,
     ) {
         self.held_bytes_max = match pipeline.held_bytes_max {
             0 => HELD_BYTES_DEFAULT,
             bytes => bytes,
         };
+        // In a rolling update, the next pod comes before the last one has gone.
+        self.save_claims(claims, |source| {
+            let claim = source.claim();
+            let users = pipeline
+                .sources
+                .iter()
+                .filter(|spec| claim_of(spec) == claim);
+            let stays_alone = users.map(|spec| &*spec.key).eq([source.key()]);
+            !stays_alone
+        });
         let earlier = mem::take(&mut self.all).into_iter();
         let mut earlier: HashMap<_, _> = earlier.map(|one| (one.key().to_owned(), one)).collect();
         for spec in &pipeline.sources {
             let mut source = earlier.remove(&spec.key).unwrap_or_else(|| {
-                Source::new(spec.clone(), saved.remove(&spec.key).unwrap_or_default())
+                let logs = saved
+                    .remove(&spec.key)
+                    .or_else(|| self.load_claim(claims, spec));
+                Source::new(spec.clone(), logs.unwrap_or_default())
             });
             source.update(spec);
             self.all.push(source);
@@ -54,6 +69,30 @@ impl Sources {
             log.retain(|_| false, &mut self.losses);
         }
         self.remove_unused_watches();
+    }
+
+    /// Keeps the places of the chosen sources for the next pods with their claims.
+    pub(super) fn save_claims(&mut self, claims: &Claims, is_chosen: impl Fn(&Source) -> bool) {
+        for source in &self.all {
+            if let Some(claim) = source.claim()
+                && is_chosen(source)
+                && let Err(error) = claims.save(&claim, source.saved())
+            {
+                self.error = Some(format!(
+                    "cannot save the places in the claim {claim}: {error}; check the node's disk"
+                ));
+            }
+        }
+    }
+
+    fn load_claim(&mut self, claims: &Claims, spec: &follower::Source) -> Option<Vec<SavedLog>> {
+        let claim = claim_of(spec)?;
+        let logs = claims.load(&claim).inspect_err(|error| {
+            self.error = Some(format!(
+                "cannot read the places in the claim {claim}: {error}; sending its files again"
+            ));
+        });
+        logs.ok()
     }
 
     /// Follows the changes of files. This goes on while the receiver is away, so that rotation takes nothing.

@@ -26,7 +26,22 @@ fn volume(folder: &Path, pattern: &str) -> Source {
         folder: folder.display().to_string(),
         patterns: vec![pattern.into()],
         name: "data".into(),
+        claim: String::new(),
     }))
+}
+
+/// A pod's source for the claim `db`.
+fn claim(folder: &Path, pod: &str) -> Source {
+    let files = VolumeFiles {
+        folder: folder.display().to_string(),
+        patterns: vec!["*.log".into()],
+        name: "data".into(),
+        claim: "db".into(),
+    };
+    Source {
+        key: pod.into(),
+        ..source(Files::VolumeFiles(files))
+    }
 }
 
 fn append(path: &Path, lines: Vec<String>) {
@@ -83,6 +98,48 @@ async fn rotation_by_copy_sends_each_line_once() {
     for pattern in ["*.log", "app*"] {
         check_rotation(pattern, copy_and_truncate).await;
     }
+}
+
+#[tokio::test]
+async fn next_pod_goes_on_in_its_claims_files() {
+    let mut setup = Setup::new().await;
+    let path = setup.logs().join("app.log");
+    let [first, second, third] = ["1", "2", "3"].map(|pod| claim(setup.logs(), pod));
+    append(&path, numbers(0..10));
+    setup.follow([first.clone()]).await;
+    setup.settled(10).await;
+
+    // A rolling update.
+    setup.follow([first, second.clone()]).await;
+    setup.follow([second]).await;
+    append(&path, numbers(10..20));
+    setup.settled(20).await;
+
+    // The node has no source for a while, and the next pod rotates the file as it starts.
+    setup.follow([]).await;
+    setup.follower.kill().await;
+    fs::remove_dir_all(setup.follower.state()).unwrap();
+    append(&path, numbers(20..30));
+    fs::rename(&path, path.with_added_extension("1")).unwrap();
+    append(&path, numbers(30..40));
+    setup.follower.start_again().await;
+    setup.follow([third]).await;
+    assert_eq!(setup.settled(20).await.missed_lines, 0);
+    assert_eq!(setup.receiver.messages(40).await, numbers(0..40));
+}
+
+#[tokio::test]
+async fn new_file_in_a_claim_is_read_from_its_start() {
+    let mut setup = Setup::new().await;
+    let path = setup.logs().join("app.log");
+    for (pod, lines) in [("1", 0..10), ("2", 10..30)] {
+        fs::write(&path, "").unwrap();
+        append(&path, numbers(lines.clone()));
+        setup.follow([claim(setup.logs(), pod)]).await;
+        assert_eq!(setup.settled(lines.end.into()).await.missed_lines, 0);
+        setup.follow([]).await;
+    }
+    assert_eq!(setup.receiver.messages(30).await, numbers(0..30));
 }
 
 #[tokio::test]

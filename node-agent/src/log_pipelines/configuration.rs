@@ -186,6 +186,7 @@ fn sources_of_pod(
             folder: text(&folder),
             patterns: volume.patterns.clone(),
             name: name.clone(),
+            claim: volume.claim.clone(),
         };
         Source {
             ended: pod.has_ended || pod.reading != Reading::Following,

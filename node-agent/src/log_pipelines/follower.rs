@@ -99,7 +99,7 @@ impl Follower {
         self.supervisor.connect_alone().await
     }
 
-    /// Ends the follower, and removes its places.
+    /// Ends the follower, and removes its places but those in claims.
     pub(super) async fn stop(&mut self) -> io::Result<()> {
         self.running = None;
         if self.exists() {

@@ -75,6 +75,8 @@ pub(super) struct FollowedPod {
 pub(super) struct Volume {
     pub(super) kind: VolumeKind,
     pub(super) patterns: Vec<String>,
+    /// The name of a claim that outlives the pod.
+    pub(super) claim: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -304,8 +306,13 @@ impl FollowedPod {
                 continue;
             }
             if let Some(kind) = readable(volume, spec) {
-                pod.volumes
-                    .insert(volume.name.clone(), Volume { kind, patterns });
+                let claim = volume.persistent_volume_claim.clone().unwrap_or_default();
+                let followed = Volume {
+                    kind,
+                    patterns,
+                    claim: claim.claim_name,
+                };
+                pod.volumes.insert(volume.name.clone(), followed);
             } else {
                 pod.refused_volume = Some(volume.name.clone());
             }

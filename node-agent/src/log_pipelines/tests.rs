@@ -211,6 +211,19 @@ fn older_record_learns_when_its_namespace_was_created() {
 }
 
 #[test]
+fn record_without_the_names_of_claims_keeps_its_sources() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("record.json");
+    let old = r#"{"version":1,"pipelines":{"old":{"namespace":"shop","name":"audit","pods":{"1":{"namespace":"shop",
+        "name":"web","labels":{},"usesHostNetwork":false,"containers":{},"volumes":{"claim":{"kind":"Mounted",
+        "patterns":["*"]}},"reading":"Following","refusedVolume":null,"isAssigned":true,"hasEnded":false}},
+        "accessLogs":[],"flows":[],"namespaceCreatedUnixSeconds":0,"counted":[0,0]}},"unreported":{}}"#;
+    std::fs::write(&path, old).unwrap();
+    let (pipeline, _) = planned(&Record::load(&path), &Listed::new(), false);
+    assert_eq!(keys(&pipeline), ["1/volume.claim"]);
+}
+
+#[test]
 fn mounts_are_read_to_their_end_and_then_left_out() {
     let files = ["logs", "fast", "claim"].map(|volume| json!({"volume": volume, "path": "*"}));
     let sent = sent(&["1"], json!({"containerLogs": false, "files": files}));

@@ -8,7 +8,7 @@ pub struct Request {
 }
 /// The whole work of a follower, which keeps it on disk. The follower forgets its places in a pipeline or a source that
 /// is left out, and would send those lines again: send no configuration until all pipelines and pods are known.
-/// An empty one removes all places and credentials from the disk.
+/// An empty one removes all credentials from the disk, and all places but those in claims.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Configuration {
@@ -125,6 +125,9 @@ pub struct VolumeFiles {
     /// The volume's name. A record's `file` is "<name>/<path in the volume>".
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
+    /// The name of its PersistentVolumeClaim, if it has one. A new source begins at the places of the last with this claim.
+    #[prost(string, tag = "4")]
+    pub claim: ::prost::alloc::string::String,
 }
 /// A file of the node with one JSON object a line, and its rotated files (`<path>.1`). A line's first member
 /// `"time":"<RFC 3339>"` is its time.

@@ -27,7 +27,7 @@ fn start(cluster: &Cluster, name: &str, port: u16, mut spec: Value) -> Result<(R
 }
 
 pub(super) fn volumes(cluster: &mut Cluster) -> Result<()> {
-    let names = ["claim", "disk", "memory"];
+    let names = ["claim", "disk", "ephemeral", "memory"];
     let files = names.map(|name| json!({"volume": name, "path": "*.log"}));
     let selector = json!({"matchLabels": {"app": "writer"}});
     let spec = json!({"podSelector": selector, "containerLogs": false, "files": files});
@@ -37,37 +37,48 @@ pub(super) fn volumes(cluster: &mut Cluster) -> Result<()> {
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}});
     let (mut volumes, mut mounts) = programs_of_the_node();
     volumes.extend([
-        json!({"name": "claim", "ephemeral": {"volumeClaimTemplate": {"spec": claim}}}),
+        json!({"name": "claim", "persistentVolumeClaim": {"claimName": "logs"}}),
         json!({"name": "disk", "emptyDir": {}}),
+        json!({"name": "ephemeral", "ephemeral": {"volumeClaimTemplate": {"spec": claim}}}),
         json!({"name": "memory", "emptyDir": {"medium": "Memory"}}),
     ]);
     mounts.extend(names.map(|name| json!({"name": name, "mountPath": format!("/{name}")})));
-    // Without a line feed, only the pod's end completes the line.
-    let script = names.map(|name| format!("printf {name} > /{name}/last.log"));
-    let container = json!({
-        "name": "writer", "image": "fairlead/hello:0.1", "volumeMounts": mounts,
-        "command": ["/bin/sh", "-ec", script.join("; ")], "securityContext": {"runAsUser": 0},
-    });
-    let spec = json!({"restartPolicy": "Never", "containers": [container], "volumes": volumes});
-    let mut writer = object("v1", "Pod", Some("plain"), "writer", spec);
-    writer["metadata"]["labels"] = json!({"app": "writer"});
-    apply(cluster, &[writer])?;
-    wait_until(cluster, "pod writer -n plain", "its end", |status| {
-        status["phase"] == "Succeeded"
-    })?;
-    cluster.kubectl()?.ok("delete pod writer -n plain")?;
+    let claim = object("v1", "PersistentVolumeClaim", Some("plain"), "logs", claim);
+    apply(cluster, &[claim])?;
 
-    let status = wait_until(cluster, "logpipeline files -n plain", "its end", |status| {
-        status["conditions"][0]["reason"] == "NoSources" && status["sentLines"].as_u64() >= Some(1)
-    })?;
+    let mut expected = Vec::new();
+    // The second pod finds the first one's file in the claim.
+    for pod in ["first", "second"] {
+        // Without a line feed, only the pod's end completes the line.
+        let script = names.map(|name| format!("printf {pod}-{name} >> /{name}/last.log"));
+        let container = json!({
+            "name": "writer", "image": "fairlead/hello:0.1", "volumeMounts": mounts,
+            "command": ["/bin/sh", "-ec", script.join("; ")], "securityContext": {"runAsUser": 0},
+        });
+        let spec = json!({"restartPolicy": "Never", "containers": [container], "volumes": volumes});
+        let mut writer = object("v1", "Pod", Some("plain"), pod, spec);
+        writer["metadata"]["labels"] = json!({"app": "writer"});
+        apply(cluster, &[writer])?;
+        let writer = format!("pod {pod} -n plain");
+        wait_until(cluster, &writer, "its end", |status| {
+            status["phase"] == "Succeeded"
+        })?;
+        cluster.kubectl()?.ok(&format!("delete {writer}"))?;
+
+        let earlier = expected.len() as u64;
+        wait_until(cluster, "logpipeline files -n plain", "its end", |status| {
+            status["conditions"][0]["reason"] == "NoSources"
+                && status["sentLines"].as_u64() > Some(earlier)
+        })?;
+        expected.extend(names.map(|name| format!(r#""{pod}" "{name}/last.log" "{pod}-{name}""#)));
+    }
     let records = receiver.records();
     let lines = records
         .iter()
         .map(|record| format!("{} {} {}", record["pod"], record["file"], record["message"]));
     let mut lines = Vec::from_iter(lines);
     lines.sort();
-    let expected = names.map(|name| format!(r#""writer" "{name}/last.log" "{name}""#));
-    ensure!(lines == expected, "{lines:?}, {status}");
+    ensure!(lines == expected, "{lines:?}");
     Ok(())
 }
 
