@@ -13,6 +13,7 @@ use fairlead_plan::tables::lut;
 
 use super::Tables;
 use super::access::collect;
+use super::entries::Entries;
 use super::error::Error;
 use crate::kernel::sys;
 
@@ -31,10 +32,11 @@ impl Tables {
 
     /// The pods that packets can reach.
     pub fn reachable_pods(&self) -> Result<Vec<(EndpointKey, EndpointEntry)>, Error> {
-        self.endpoints
-            .iter()
-            .collect::<Result<_, _>>()
-            .map_err(Error::of("read", names::ENDPOINTS))
+        let mut all = Vec::new();
+        Entries::of(self.endpoints.map().fd().as_fd())
+            .and_then(|entries| entries.for_each_batch(|batch| all.extend_from_slice(batch)))
+            .map_err(Error::of("read", names::ENDPOINTS))?;
+        Ok(all)
     }
 
     /// Up to `limit` flows from clients to local pods, keyed by the reply direction.
