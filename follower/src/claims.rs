@@ -41,23 +41,21 @@ impl Claims {
 
     /// The places that the last pod has left.
     pub(crate) fn load(&self, claim: &str) -> io::Result<Vec<SavedLog>> {
-        let mut entries = store::read::<SavedSource>(&self.path(claim))?;
-        Ok(entries.pop().unwrap_or_default().logs)
+        let path = self.path(claim);
+        match store::read::<SavedSource>(&path)?.pop() {
+            None if path.exists() => Err(io::Error::other("the file is damaged")),
+            source => Ok(source.unwrap_or_default().logs),
+        }
     }
 
     /// Keeps a source's places for the next pod.
-    pub(crate) fn save(&self, claim: &str, mut source: SavedSource) -> io::Result<()> {
-        source.logs.retain(|log| !log.segments.is_empty());
+    pub(crate) fn save(&self, claim: &str, source: &SavedSource) -> io::Result<()> {
         // The pod may have ended before its volume was mounted.
         if source.logs.is_empty() {
             return Ok(());
         }
-        // This source answers for its unsent lines. If their file goes, the next must not count them as missed too.
-        for log in &mut source.logs {
-            log.segments[0].length = log.offset;
-        }
         self.remove_old()?;
-        store::write(&self.path(claim), &source).map(drop)
+        store::write(&self.path(claim), source).map(drop)
     }
 
     fn remove_old(&self) -> io::Result<()> {
@@ -97,14 +95,18 @@ mod tests {
                 ..SavedLog::default()
             }],
         };
-        own.save("shop/old", source.clone()).unwrap();
+        own.save("shop/old", &source).unwrap();
         let old = fs::File::open(own.path("shop/old")).unwrap();
         old.set_modified(SystemTime::now() - 2 * AGE_MAX).unwrap();
-        own.save("shop/db", source.clone()).unwrap();
-        own.save("shop/db", SavedSource::default()).unwrap();
+        own.save("shop/db", &source).unwrap();
+        own.save("shop/db", &SavedSource::default()).unwrap();
 
         assert_eq!(own.load("shop/db").unwrap(), source.logs);
         assert_eq!(own.load("shop/old").unwrap(), []);
         assert_eq!(other.load("shop/db").unwrap(), []);
+
+        let whole = fs::read(own.path("shop/db")).unwrap();
+        fs::write(own.path("shop/db"), &whole[..whole.len() - 1]).unwrap();
+        assert!(own.load("shop/db").is_err());
     }
 }

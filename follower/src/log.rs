@@ -3,12 +3,14 @@
 //! A log is one run of a container, whose rotated files are read as one stream of bytes, or it is a single text file.
 
 mod reading;
+mod seal;
 mod segment;
 
 use std::{cmp::Ordering, mem, rc::Rc, time::Instant};
 
 pub(crate) use self::{
     reading::{Progress, Reader, Turn},
+    seal::Seal,
     segment::{HEAD_BYTES_MAX, Segment, head},
 };
 use crate::{

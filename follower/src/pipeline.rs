@@ -129,7 +129,7 @@ async fn run(
         pipeline.conclude(attempt);
         pipeline.save();
     }
-    pipeline.sources.save_claims(claims, |_| true);
+    pipeline.sources.save_claims(claims, |_, _| true);
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use std::{
 
 use prost::Message;
 
-use crate::store;
+use crate::{log::Seal, store};
 
 /// The file is written anew once so much has been appended.
 const APPENDED_BYTES_MAX: usize = 512 << 10;
@@ -90,6 +90,8 @@ pub(crate) struct SavedSegment {
     pub(crate) head_bytes: u32,
     #[prost(fixed32, tag = "6")]
     pub(crate) head_checksum: u32,
+    #[prost(message, optional, tag = "7")]
+    pub(crate) seal: Option<Seal>,
 }
 
 /// The end of a record that the clock has ended, and not the next line.

@@ -67,7 +67,7 @@ impl Source {
         &self.spec.key
     }
 
-    /// The namespace and the name of its claim.
+    /// `NAMESPACE/CLAIM/VOLUME`, if it has a claim. Under another volume's name, a pipeline may read other files.
     pub(crate) fn claim(&self) -> Option<String> {
         claim_of(&self.spec)
     }
@@ -217,7 +217,11 @@ impl Source {
             (self.is_drained, self.scan_at, self.read_at) = (true, None, None);
             self.watches.clear();
             self.forget_origins();
+            let has_claim = self.claim().is_some();
             for segment in self.logs.iter_mut().flat_map(|log| &mut log.segments) {
+                if has_claim {
+                    segment.seal = segment.newest_seal();
+                }
                 segment.file = None;
             }
         }
@@ -240,6 +244,20 @@ impl Source {
         SavedSource {
             key: self.spec.key.clone(),
             logs: self.logs.iter().map(Log::saved).collect(),
+        }
+    }
+
+    /// Its places for the next pod with its claim.
+    pub(crate) fn sealed(&self) -> SavedSource {
+        let logs = self.logs.iter().filter_map(|log| {
+            let (mut saved, seal) = (log.saved(), log.segments.first()?.newest_seal());
+            // This source answers for its unsent lines. If their file goes, the next must not count them as missed too.
+            (saved.segments[0].length, saved.segments[0].seal) = (saved.offset, seal);
+            Some(saved)
+        });
+        SavedSource {
+            key: self.spec.key.clone(),
+            logs: logs.collect(),
         }
     }
 
@@ -282,7 +300,7 @@ pub(crate) fn claim_of(spec: &follower::Source) -> Option<String> {
     let Some(Files::VolumeFiles(files)) = &spec.files else {
         return None;
     };
-    (!files.claim.is_empty()).then(|| format!("{}/{}", spec.namespace, files.claim))
+    (!files.claim.is_empty()).then(|| format!("{}/{}/{}", spec.namespace, files.claim, files.name))
 }
 
 fn origin(spec: &follower::Source, node: &str, log: &str) -> Origin {

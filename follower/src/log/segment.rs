@@ -8,6 +8,7 @@ use std::{
 
 use nix::unistd::{Whence, lseek};
 
+use super::Seal;
 use crate::places::SavedSegment;
 
 /// A file is recognised by so many of its first bytes.
@@ -29,6 +30,8 @@ pub(crate) struct Segment {
     pub(crate) modified: (i64, i64),
     /// Whether only our descriptor keeps the file.
     pub(crate) is_removed: bool,
+    /// For a claim's file, from one pod's last look until the next pod's first.
+    pub(crate) seal: Option<Seal>,
     head_bytes: usize,
     head_checksum: u32,
 }
@@ -50,6 +53,7 @@ impl Segment {
             inode: saved.inode,
             head_bytes: saved.head_bytes as usize,
             head_checksum: saved.head_checksum,
+            seal: saved.seal,
             ..Self::default()
         }
     }
@@ -62,7 +66,14 @@ impl Segment {
             inode: self.inode,
             head_bytes: self.head_bytes as u32,
             head_checksum: self.head_checksum,
+            seal: self.seal,
         }
+    }
+
+    /// The seal of the file as it is now, or as it was when it was last open.
+    pub(crate) fn newest_seal(&self) -> Option<Seal> {
+        let present = self.file.as_ref().and_then(|file| Seal::of(file).ok());
+        present.or(self.seal)
     }
 
     /// Looks at the file's size and links. Returns false if it has shrunk.

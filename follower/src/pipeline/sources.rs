@@ -44,22 +44,18 @@ impl Sources {
             bytes => bytes,
         };
         // In a rolling update, the next pod comes before the last one has gone.
-        self.save_claims(claims, |source| {
-            let claim = source.claim();
-            let users = pipeline
-                .sources
-                .iter()
-                .filter(|spec| claim_of(spec) == claim);
-            let stays_alone = users.map(|spec| &*spec.key).eq([source.key()]);
-            !stays_alone
+        self.save_claims(claims, |source, claim| {
+            !users(pipeline, claim).eq([source.key()])
         });
         let earlier = mem::take(&mut self.all).into_iter();
         let mut earlier: HashMap<_, _> = earlier.map(|one| (one.key().to_owned(), one)).collect();
         for spec in &pipeline.sources {
             let mut source = earlier.remove(&spec.key).unwrap_or_else(|| {
-                let logs = saved
-                    .remove(&spec.key)
-                    .or_else(|| self.load_claim(claims, spec));
+                let logs = saved.remove(&spec.key).or_else(|| {
+                    let claim = claim_of(spec)?;
+                    let is_shared = users(pipeline, &claim).nth(1).is_some();
+                    Some(self.load_claim(claims, &claim, is_shared))
+                });
                 Source::new(spec.clone(), logs.unwrap_or_default())
             });
             source.update(spec);
@@ -72,11 +68,15 @@ impl Sources {
     }
 
     /// Keeps the places of the chosen sources for the next pods with their claims.
-    pub(super) fn save_claims(&mut self, claims: &Claims, is_chosen: impl Fn(&Source) -> bool) {
+    pub(super) fn save_claims(
+        &mut self,
+        claims: &Claims,
+        is_chosen: impl Fn(&Source, &str) -> bool,
+    ) {
         for source in &self.all {
             if let Some(claim) = source.claim()
-                && is_chosen(source)
-                && let Err(error) = claims.save(&claim, source.saved())
+                && is_chosen(source, &claim)
+                && let Err(error) = claims.save(&claim, &source.sealed())
             {
                 self.error = Some(format!(
                     "cannot save the places in the claim {claim}: {error}; check the node's disk"
@@ -85,14 +85,20 @@ impl Sources {
         }
     }
 
-    fn load_claim(&mut self, claims: &Claims, spec: &follower::Source) -> Option<Vec<SavedLog>> {
-        let claim = claim_of(spec)?;
-        let logs = claims.load(&claim).inspect_err(|error| {
+    fn load_claim(&mut self, claims: &Claims, claim: &str, is_shared: bool) -> Vec<SavedLog> {
+        let mut logs = claims.load(claim).unwrap_or_else(|error| {
             self.error = Some(format!(
                 "cannot read the places in the claim {claim}: {error}; sending its files again"
             ));
+            Vec::new()
         });
-        logs.ok()
+        // Two sources may end a record at different lines. With one id, a receiver might keep only the shorter.
+        if is_shared {
+            for segment in logs.iter_mut().flat_map(|log| &mut log.segments) {
+                segment.id_high = uuid::Uuid::new_v4().as_u64_pair().0;
+            }
+        }
+        logs
     }
 
     /// Follows the changes of files. This goes on while the receiver is away, so that rotation takes nothing.
@@ -179,6 +185,12 @@ impl Sources {
             shares[index] = held(source);
         }
     }
+}
+
+/// The keys of the sources with this claim.
+fn users<'a>(pipeline: &'a follower::Pipeline, claim: &'a str) -> impl Iterator<Item = &'a str> {
+    let all = pipeline.sources.iter();
+    all.filter_map(move |spec| (claim_of(spec)? == claim).then_some(&*spec.key))
 }
 
 fn describe(source: &Source, error: &io::Error) -> String {

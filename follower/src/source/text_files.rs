@@ -91,14 +91,18 @@ fn close_truncated(logs: &mut [Log]) -> io::Result<bool> {
 
 fn is_same(segment: &Segment, file: &Listed) -> bool {
     // An inode is used again only after its last descriptor is closed.
-    let looks_alike = || segment.begins_like(&file.head) && file.length >= segment.length;
+    let looks_alike = || {
+        segment.begins_like(&file.head)
+            && file.length >= segment.length
+            && segment.seal.is_none_or(|seal| seal.holds_for(&file.file))
+    };
     segment.inode == file.inode && (segment.file.is_some() || looks_alike())
 }
 
 fn attach(log: &mut Log, file: Listed) {
     (log.is_superseded, log.unlisted_since) = (file.is_rotated, None);
     let only = &mut log.segments[0];
-    (only.file, only.inode) = (Some(file.file), file.inode);
+    (only.file, only.inode, only.seal) = (Some(file.file), file.inode, None);
 }
 
 fn new_log(file: Listed) -> Log {

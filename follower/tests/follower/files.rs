@@ -5,6 +5,7 @@ use std::{
     io::Write as _,
     os::unix::fs::symlink,
     path::Path,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use fairlead_proto::follower::{JsonLines, Source, VolumeFiles, source::Files};
@@ -129,17 +130,39 @@ async fn next_pod_goes_on_in_its_claims_files() {
 }
 
 #[tokio::test]
-async fn new_file_in_a_claim_is_read_from_its_start() {
+async fn overwritten_file_in_a_claim_is_read_from_its_start() {
     let mut setup = Setup::new().await;
     let path = setup.logs().join("app.log");
-    for (pod, lines) in [("1", 0..10), ("2", 10..30)] {
-        fs::write(&path, "").unwrap();
-        append(&path, numbers(lines.clone()));
-        setup.follow([claim(setup.logs(), pod)]).await;
-        assert_eq!(setup.settled(lines.end.into()).await.missed_lines, 0);
-        setup.follow([]).await;
+    let banner = |rest| [numbers(0..500), numbers(rest)].concat();
+    let runs = [numbers(7..9), numbers(7..9), banner(1..3), banner(3..9)];
+    for (pod, lines) in (0..).zip(&runs) {
+        let file = File::create(&path).unwrap();
+        append(&path, lines.clone());
+        // The file system's clock is coarse.
+        file.set_modified(UNIX_EPOCH + Duration::from_secs(pod))
+            .unwrap();
+        let source = ended(claim(setup.logs(), &pod.to_string()));
+        setup.follow([source]).await;
+        let status = setup.until(|status| !status.drained.is_empty()).await;
+        assert_eq!(status.missed_lines, 0);
     }
-    assert_eq!(setup.receiver.messages(30).await, numbers(0..30));
+    let all = runs.concat();
+    assert_eq!(setup.receiver.messages(all.len()).await, all);
+}
+
+#[tokio::test]
+async fn pods_that_share_a_claim_share_no_id() {
+    let mut setup = Setup::new().await;
+    let path = setup.logs().join("app.log");
+    let [first, second] = ["1", "2"].map(|pod| claim(setup.logs(), pod));
+    append(&path, numbers(0..1));
+    setup.follow([first.clone()]).await;
+    setup.settled(1).await;
+    setup.follow([first, second]).await;
+    append(&path, numbers(1..2));
+    assert_eq!(setup.receiver.messages(3).await, ["0", "1", "1"]);
+    let records = setup.receiver.records();
+    assert_ne!(records[1]["id"], records[2]["id"]);
 }
 
 #[tokio::test]
