@@ -161,7 +161,30 @@ impl Places {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+
     use super::*;
+
+    #[test]
+    fn places_without_seals_are_read() {
+        // An older follower's file, after two lines of four bytes.
+        const OLD: &str = "\
+            RkxGT0xMT1cAAAABAAAAPw5bRbcKABI7CgVmaWxlcxIyCgdhcHAubG9nEiAJQ0vihU6jDr8RAAAAAAAAZ5cYCCDGz/kEKAg15gu6\
+            EiIDAAAAOAQAAABD19A/xQoCCAESPQoFZmlsZXMSNAoHYXBwLmxvZxIgCUNL4oVOow6/EQAAAAAAAGeXGAggxs/5BCgINeYLuhIY\
+            BCIDAAAAOAQAAABQzM6OEgoCCAESSgoFZmlsZXMSQQoHYXBwLmxvZxIgCUNL4oVOow6/EQAAAAAAAGeXGAggxs/5BCgINeYLuhIY\
+            BCIDAAAAKgsJBAAAAAAAZ5cQBDgEAAAAQ8pRWnQKAggCEj0KBWZpbGVzEjQKB2FwcC5sb2cSIAlDS+KFTqMOvxEAAAAAAABnlxgI\
+            IMbP+QQoCDXmC7oSGAgiAwAAADgE";
+        let folder = tempfile::tempdir().unwrap();
+        let places = Places::lock(folder.path()).unwrap();
+        fs::write(&places.path, STANDARD.decode(OLD).unwrap()).unwrap();
+        let (counts, sources) = places.load().unwrap();
+        let log = &sources["files"][0];
+        assert_eq!(
+            (counts.sent_records, &*log.name, log.offset),
+            (2, "app.log", 8)
+        );
+        assert_eq!((log.segments[0].length, log.segments[0].seal), (8, None));
+    }
 
     #[test]
     fn last_place_of_each_source_survives_in_a_small_file() {
