@@ -180,7 +180,7 @@ impl Log {
 
     /// A text file was truncated, and its copy has `length` bytes.
     pub(crate) fn shorten(&mut self, length: u64) {
-        self.segments[0].length = length;
+        (self.segments[0].length, self.segments[0].seal) = (length, None);
         for place in [&mut self.read, &mut self.answered] {
             place.offset = place.offset.min(length);
         }

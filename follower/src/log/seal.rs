@@ -13,8 +13,6 @@ use std::{
 use prost::Message;
 
 const TAIL_BYTES_MAX: u64 = 1024;
-/// Up to this size, a file that has a new time and the old text was written anew. A larger one was only touched.
-const REPEATED_BYTES_MAX: u64 = 64 << 10;
 
 /// A file's state at one moment. A time is 0 if the file system lacks it.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -40,14 +38,14 @@ impl Seal {
         })
     }
 
-    /// Whether `file` is the sealed one, perhaps with further lines.
-    pub(crate) fn holds_for(&self, file: &File) -> bool {
+    /// Whether `file` is the sealed one, perhaps with further lines. `is_final` tells that its writer has ended.
+    pub(crate) fn holds_for(&self, file: &File, is_final: bool) -> bool {
         let Ok(now) = Self::of(file) else {
             return false;
         };
-        let is_repeated = now.length == self.length
-            && now.length <= REPEATED_BYTES_MAX
-            && now.modified_ns != self.modified_ns;
+        // Before the end, a new time means nothing: an append sets it before the length.
+        let is_repeated =
+            is_final && now.length == self.length && now.modified_ns != self.modified_ns;
         now.created_ns == self.created_ns
             && !is_repeated
             && tail_checksum(file, self.length).ok() == Some(self.tail_checksum)
@@ -72,21 +70,26 @@ mod tests {
 
     #[test]
     fn only_appending_keeps_a_seal() {
-        let long = "line\n".repeat(20_000);
-        for (before, after, holds) in [
-            ("ok\n", "ok\nmore\n", true),
-            ("ok\n", "ok\n", false),
-            ("ok\nmore\n", "ok\n", false),
-            (&long, &long, true),
-            (&format!("{long}1\n"), &format!("{long}2\n3\n"), false),
+        let long = "line\n".repeat(500);
+        for (before, after, is_final, holds) in [
+            ("ok\n", "ok\nmore\n", true, true),
+            ("ok\n", "ok\n", false, true),
+            ("ok\n", "ok\n", true, false),
+            ("ok\nmore\n", "ok\n", false, false),
+            (
+                &format!("{long}1\n"),
+                &format!("{long}2\n3\n"),
+                false,
+                false,
+            ),
         ] {
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(&file, before).unwrap();
             file.as_file().set_modified(UNIX_EPOCH).unwrap();
             let seal = Seal::of(file.as_file()).unwrap();
-            assert!(seal.holds_for(file.as_file()));
+            assert!(seal.holds_for(file.as_file(), true));
             std::fs::write(&file, after).unwrap();
-            assert_eq!(seal.holds_for(file.as_file()), holds, "{}", after.len());
+            assert_eq!(seal.holds_for(file.as_file(), is_final), holds, "{after}");
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct Segment {
     pub(crate) modified: (i64, i64),
     /// Whether only our descriptor keeps the file.
     pub(crate) is_removed: bool,
-    /// For a claim's file, from one pod's last look until the next pod's first.
+    /// A claim's file as the last pod has left it.
     pub(crate) seal: Option<Seal>,
     head_bytes: usize,
     head_checksum: u32,
@@ -68,6 +68,11 @@ impl Segment {
             head_checksum: self.head_checksum,
             seal: self.seal,
         }
+    }
+
+    /// Whether `file` fits its seal, if it has one. See [`Seal::holds_for`].
+    pub(crate) fn is_intact(&self, file: &File, is_final: bool) -> bool {
+        self.seal.is_none_or(|seal| seal.holds_for(file, is_final))
     }
 
     /// The seal of the file as it is now, or as it was when it was last open.

@@ -25,9 +25,9 @@ pub(super) fn scan(
         return Ok(());
     };
     // A copy is complete before its original is truncated, so the listing finds the copies of these.
-    close_truncated(logs)?;
+    close_truncated(logs, scan.is_ended)?;
     let mut files = listing::list(volume, patterns, scan)?;
-    if close_truncated(logs)? {
+    if close_truncated(logs, scan.is_ended)? {
         scan.is_overtaken = true;
         return Ok(());
     }
@@ -39,8 +39,8 @@ pub(super) fn scan(
     let originals = Vec::from_iter(originals.map(|file| (file.name.clone(), file.head.clone())));
 
     for log in logs.iter_mut() {
-        let own =
-            (log.segments.first()).and_then(|only| files.iter().position(|f| is_same(only, f)));
+        let own = (log.segments.first())
+            .and_then(|only| files.iter().position(|f| is_same(only, f, scan.is_ended)));
         match own {
             Some(index) => attach(log, files.remove(index)),
             None if log.segments.iter().all(|only| only.file.is_some()) => {
@@ -77,10 +77,14 @@ pub(super) fn scan(
 }
 
 /// Returns whether there were any.
-fn close_truncated(logs: &mut [Log]) -> io::Result<bool> {
+fn close_truncated(logs: &mut [Log], is_ended: bool) -> io::Result<bool> {
     let mut has_closed = false;
     for segment in logs.iter_mut().flat_map(|log| &mut log.segments) {
-        if !(segment.measure()? && segment.check_head()?) {
+        let is_intact = segment
+            .file
+            .iter()
+            .all(|file| segment.is_intact(file, is_ended));
+        if !(is_intact && segment.measure()? && segment.check_head()?) {
             // No file has inode 0, so the new content cannot pass for the old.
             (segment.file, segment.inode) = (None, 0);
             has_closed = true;
@@ -89,12 +93,12 @@ fn close_truncated(logs: &mut [Log]) -> io::Result<bool> {
     Ok(has_closed)
 }
 
-fn is_same(segment: &Segment, file: &Listed) -> bool {
+fn is_same(segment: &Segment, file: &Listed, is_ended: bool) -> bool {
     // An inode is used again only after its last descriptor is closed.
     let looks_alike = || {
         segment.begins_like(&file.head)
             && file.length >= segment.length
-            && segment.seal.is_none_or(|seal| seal.holds_for(&file.file))
+            && segment.is_intact(&file.file, is_ended)
     };
     segment.inode == file.inode && (segment.file.is_some() || looks_alike())
 }
@@ -102,7 +106,7 @@ fn is_same(segment: &Segment, file: &Listed) -> bool {
 fn attach(log: &mut Log, file: Listed) {
     (log.is_superseded, log.unlisted_since) = (file.is_rotated, None);
     let only = &mut log.segments[0];
-    (only.file, only.inode, only.seal) = (Some(file.file), file.inode, None);
+    (only.file, only.inode) = (Some(file.file), file.inode);
 }
 
 fn new_log(file: Listed) -> Log {

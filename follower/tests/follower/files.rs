@@ -151,6 +151,26 @@ async fn overwritten_file_in_a_claim_is_read_from_its_start() {
 }
 
 #[tokio::test]
+async fn touched_file_in_a_claim_is_repeated_only_if_it_never_grows() {
+    let mut setup = Setup::new().await;
+    let path = setup.logs().join("app.log");
+    append(&path, numbers(0..1));
+    for (pod, added) in [(1, 1..2), (2, 2..3), (3, 0..0)] {
+        let time = UNIX_EPOCH + Duration::from_secs(pod);
+        File::open(&path).unwrap().set_modified(time).unwrap();
+        let source = claim(setup.logs(), &pod.to_string());
+        setup.follow([source.clone()]).await;
+        if !added.is_empty() {
+            append(&path, numbers(added));
+        }
+        setup.follow([ended(source)]).await;
+        setup.until(|status| !status.drained.is_empty()).await;
+    }
+    let twice = [numbers(0..3), numbers(0..3)].concat();
+    assert_eq!(setup.receiver.messages(6).await, twice);
+}
+
+#[tokio::test]
 async fn pods_that_share_a_claim_share_no_id() {
     let mut setup = Setup::new().await;
     let path = setup.logs().join("app.log");
