@@ -38,7 +38,7 @@ use self::{
 
 /// The end of a pod waits this long for the last lines in its volumes.
 const LAST_LINES_WAIT: Duration = Duration::from_secs(10);
-/// A new state waits this long for the follower to drop an output.
+/// The longest wait for the follower to drop an output or a mount.
 const STOP_WAIT: Duration = Duration::from_secs(2);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 
@@ -215,8 +215,19 @@ async fn finish_volumes(state: &Mutex<State>, changed: &Notify, pod: &str) {
     }
     let is_sent = |state: &State| !state.record.is_finishing(pod);
     wait_until(state, changed, LAST_LINES_WAIT, is_sent).await;
-    lock(state).record.advance_volumes(pod, Reading::Over);
+    let (has_open_mounts, before) = {
+        let mut state = lock(state);
+        let has_open_mounts = state.record.is_finishing_mounts(pod);
+        state.record.advance_volumes(pod, Reading::Over);
+        let generations = state.statuses.values().map(|one| one.generation);
+        (has_open_mounts, generations.max().unwrap_or(0))
+    };
     changed.notify_one();
+    // The files with unsent lines keep their mounts busy until the follower has its next configuration.
+    if has_open_mounts {
+        let has_obeyed = |state: &State| state.statuses.values().all(|one| one.generation > before);
+        wait_until(state, changed, STOP_WAIT, has_obeyed).await;
+    }
 }
 
 /// Has the follower asked again and again, until the condition holds or the time is over.

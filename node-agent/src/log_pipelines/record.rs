@@ -205,6 +205,14 @@ impl Record {
         pods.any(|pod| pod.reading == Reading::Finishing)
     }
 
+    /// As [`Self::is_finishing`], for a pod with a followed volume that must be unmounted.
+    pub(super) fn is_finishing_mounts(&self, uid: &str) -> bool {
+        let pods = self.pipelines.values().filter_map(|one| one.pods.get(uid));
+        pods.filter(|pod| pod.reading == Reading::Finishing)
+            .flat_map(|pod| pod.volumes.values())
+            .any(|volume| volume.kind != VolumeKind::Disk)
+    }
+
     /// The LogPipelines that follow a pod whose egress policies the control plane has not applied to their legs.
     pub(super) fn unguarded(&self, sent: &node::LogPipelines) -> BTreeSet<String> {
         let unguarded = self.pipelines.iter().filter(|(uid, sources)| {

@@ -1,4 +1,4 @@
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{collections::BTreeSet, path::Path, pin::pin, time::Duration};
 
 use fairlead_dns::ClusterDns;
 use fairlead_proto::{
@@ -6,7 +6,7 @@ use fairlead_proto::{
     log_output::output::Credentials,
 };
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{
     configuration::{Surroundings, plan},
@@ -244,6 +244,21 @@ fn mounts_are_read_to_their_end_and_then_left_out() {
         assert!(!record.advance_volumes("1", Reading::Finishing));
         assert_eq!(keys(&planned(&record, &listed, true).0), ["1/volume.logs"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mount_with_unsent_lines_waits_until_the_follower_drops_it() {
+    let files = json!({"files": [{"volume": "claim", "path": "*"}]});
+    let mut state = State::default();
+    advance(&mut state.record, &sent(&["1"], files), &["1"]);
+    state.statuses.insert("p".into(), status(&[], 0));
+    let (state, changed) = (Mutex::new(state), Notify::new());
+    let mut finished = pin!(finish_volumes(&state, &changed, "1"));
+
+    let early = timeout(LAST_LINES_WAIT + STOP_WAIT / 2, &mut finished).await;
+    assert!(early.is_err());
+    lock(&state).statuses.get_mut("p").unwrap().generation += 1;
+    timeout(2 * POLL_PERIOD, finished).await.unwrap();
 }
 
 #[test]
