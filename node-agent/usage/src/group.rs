@@ -5,8 +5,11 @@ use std::path::{Path, PathBuf};
 
 use crate::KeptFiles;
 use crate::kept_files::Reader;
-use crate::kernel_file::{fields, number, read};
+use crate::kernel_file::{field, fields, number, read};
 use crate::sample::Detail;
+
+/// The kernel charges memory in batches of 256 KiB for each CPU, so a group's usage is seldom more exact than this.
+const NEGLIGIBLE_BYTES: u64 = 512 << 10;
 
 /// A cgroup.
 #[derive(Clone, Debug)]
@@ -103,6 +106,7 @@ impl Group {
         files: &mut Reader<'_>,
     ) -> io::Result<Counters> {
         match self {
+            _ if detail == Detail::Resource => self.resources(&[], files),
             Self::Unified(dir) => unified(dir, detail, files),
             Self::Legacy {
                 cpu,
@@ -111,6 +115,38 @@ impl Group {
                 ..
             } => legacy(cpu, cpuacct, memory, detail, files),
         }
+    }
+
+    /// Reads the processor time and the working set. If the groups `below` hold nearly all of its memory, it takes
+    /// their file cache for its own, because `memory.stat` is by far the dearest file.
+    pub(crate) fn resources(
+        &self,
+        below: &[Counters],
+        files: &mut Reader<'_>,
+    ) -> io::Result<Counters> {
+        let (memory, usage, inactive) = match self {
+            Self::Unified(dir) => (dir, "memory.current", "inactive_file"),
+            Self::Legacy { memory, .. } => (memory, "memory.usage_in_bytes", "total_inactive_file"),
+        };
+        let usage_bytes = number(&files.try_read(memory, usage)?);
+        let below_bytes: u64 = below.iter().map(|one| one.usage_bytes).sum();
+        let is_explained =
+            !below.is_empty() && usage_bytes.abs_diff(below_bytes) <= NEGLIGIBLE_BYTES;
+        let inactive_bytes = if is_explained {
+            below_bytes - below.iter().map(|one| one.working_set_bytes).sum::<u64>()
+        } else {
+            field(&files.read(memory, "memory.stat"), inactive)
+        };
+        let cpu_ns = match self {
+            Self::Unified(dir) => field(&files.read(dir, "cpu.stat"), "usage_usec") * 1000,
+            Self::Legacy { cpuacct, .. } => number(&files.read(cpuacct, "cpuacct.usage")),
+        };
+        Ok(Counters {
+            cpu_ns,
+            usage_bytes,
+            working_set_bytes: usage_bytes.saturating_sub(inactive_bytes),
+            ..Counters::default()
+        })
     }
 
     /// Its processes, without those of the groups below it.
@@ -136,8 +172,6 @@ fn unified(dir: &Path, detail: Detail, files: &mut Reader<'_>) -> io::Result<Cou
         &files.read(dir, "memory.stat"),
         ["inactive_file", "anon", "file", "pgfault", "pgmajfault"],
     );
-    let swap =
-        (detail >= Detail::Containers).then(|| number(&files.read(dir, "memory.swap.current")));
     let most = (detail == Detail::All).then(|| limit(&files.read(dir, "memory.max")));
     Ok(Counters {
         cpu_ns: cpu_us * 1000,
@@ -147,7 +181,7 @@ fn unified(dir: &Path, detail: Detail, files: &mut Reader<'_>) -> io::Result<Cou
         working_set_bytes: usage_bytes.saturating_sub(inactive_bytes),
         rss_bytes,
         cache_bytes,
-        swap_bytes: swap.unwrap_or(0),
+        swap_bytes: number(&files.read(dir, "memory.swap.current")),
         faults: [faults, major_faults],
         limit_bytes: most.flatten(),
     })
@@ -161,9 +195,8 @@ fn legacy(
     files: &mut Reader<'_>,
 ) -> io::Result<Counters> {
     let usage_bytes = number(&files.try_read(memory, "memory.usage_in_bytes")?);
-    let cpu = (detail >= Detail::Containers).then(|| files.read(cpu, "cpu.stat"));
     let [periods, throttled_periods] =
-        fields(&cpu.unwrap_or_default(), ["nr_periods", "nr_throttled"]);
+        fields(&files.read(cpu, "cpu.stat"), ["nr_periods", "nr_throttled"]);
     #[rustfmt::skip]
     let [inactive_bytes, rss_bytes, cache_bytes, swap_bytes, faults, major_faults] = fields(
         &files.read(memory, "memory.stat"),
@@ -230,5 +263,38 @@ mod tests {
             assert_eq!(unified(dir, Detail::All, files).unwrap(), expected);
             assert_eq!(legacy(dir, dir, dir, Detail::All, files).unwrap(), expected);
         });
+        let old = Group::Legacy {
+            cpu: PathBuf::new(),
+            cpuacct: dir.to_owned(),
+            memory: dir.to_owned(),
+            blkio: PathBuf::new(),
+            pids: PathBuf::new(),
+        };
+        for group in [Group::Unified(dir.to_owned()), old] {
+            let found = KeptFiles::default().of("", |files| group.resources(&[], files).unwrap());
+            assert_eq!((found.cpu_ns, found.working_set_bytes), (7000, 70));
+        }
+    }
+
+    #[test]
+    fn pods_own_file_cache_is_read_unless_it_is_negligible() {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name, text| std::fs::write(folder.path().join(name), text).unwrap();
+        let pod = Group::Unified(folder.path().to_owned());
+        let container = Counters {
+            usage_bytes: 5_000_000,
+            working_set_bytes: 3_000_000,
+            ..Counters::default()
+        };
+        // An ended container has left this much inactive cache.
+        for (left, expected) in [(0, 6_000_000), (4_096, 6_004_096), (600_000, 6_000_000)] {
+            write("memory.current", format!("{}\n", 10_000_000 + left));
+            write(
+                "memory.stat",
+                format!("inactive_file {}\n", 4_000_000 + left),
+            );
+            let found = KeptFiles::default().of("", |files| pod.resources(&[container; 2], files));
+            assert_eq!(found.unwrap().working_set_bytes, expected, "{left}");
+        }
     }
 }

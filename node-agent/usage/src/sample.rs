@@ -171,7 +171,10 @@ impl PodSample {
         }
         place.containers.first()?;
         if detail != Detail::Containers {
-            let counters = files.of(&place.uid, |files| place.group.counters_for(detail, files));
+            let counters = files.of(&place.uid, |files| match detail {
+                Detail::Resource => place.group.resources(&sample.containers, files),
+                _ => place.group.counters_for(detail, files),
+            });
             sample.counters = counters.ok()?;
         }
         Some(Self { place, ..sample })
