@@ -11,13 +11,17 @@ use bench_figures::table::{Table, grouped};
 use serde::Serialize;
 use testbed::Workspace;
 use tokio::task::block_in_place;
-use tokio::time::sleep;
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 const PAGES: [&str; 2] = ["/metrics/state", "/metrics"];
-const ROUNDS: usize = 21;
+/// The nodes' heartbeats come in bursts, and cause the slowest writes. A run must span many bursts, so that
+/// scrapes and pauses meet them alike.
+const ROUNDS: usize = 151;
 /// The time for the effects of the filling to pass.
 const REST: Duration = Duration::from_secs(10);
-/// Before each scrape. The pauses together hold about as many writes as the scrapes.
+/// From the start of a scrape to the next. It is out of step with the heartbeats.
+const SCRAPE_PERIOD: Duration = Duration::from_millis(713);
+/// The time before each scrape whose writes serve for comparison.
 const PAUSE: Duration = Duration::from_millis(150);
 const WRITE_PERIOD: Duration = Duration::from_millis(4);
 
@@ -76,9 +80,13 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
         vec![control.login.clone()],
     );
     let load = block_in_place(|| clients.load(logins, WRITE_PERIOD, SMALL_BYTES))?;
-    let mut spans = PAGES.map(|_| Vec::new());
+    let (mut spans, mut pauses) = (PAGES.map(|_| Vec::new()), Vec::new());
+    let mut turns = interval(SCRAPE_PERIOD);
+    turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for _ in 0..ROUNDS {
         for (path, spans) in PAGES.into_iter().zip(&mut spans) {
+            turns.tick().await;
+            pauses.push(Instant::now()..Instant::now() + PAUSE);
             sleep(PAUSE).await;
             let began = Instant::now();
             let code = wire.send(&Call::get(path)).await?;
@@ -86,8 +94,8 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
             ensure!(code == 200, "{path} has answered {code}");
         }
     }
-    let mut quiet = block_in_place(|| load.finish())?;
-    let is_whole = quiet.iter().all(|write| write.is_acknowledged);
+    let all = block_in_place(|| load.finish())?;
+    let is_whole = all.iter().all(|write| write.is_acknowledged);
     ensure!(is_whole, "a write has failed");
 
     let (mut pages, mut writes) = (Vec::new(), Vec::new());
@@ -101,10 +109,12 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
             p50_ms: time_ms(50),
             max_ms: time_ms(100),
         });
-        let met = Vec::from_iter(quiet.extract_if(.., |write| meets(write, spans)));
-        writes.push(Writes::of(path, &met));
+        // Whatever slows writes also stretches a scrape, so the scrapes' own spans would attract the slow writes.
+        let usual = Duration::from_secs_f64(time_ms(50) / 1e3);
+        let windows = spans.iter().map(|span| span.start..span.start + usual);
+        writes.push(Writes::of(path, &all, &Vec::from_iter(windows)));
     }
-    writes.push(Writes::of("no scrape", &quiet));
+    writes.push(Writes::of("no scrape", &all, &pauses));
     Ok(Scrapes {
         pods,
         pages,
@@ -112,16 +122,15 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
     })
 }
 
-fn meets(write: &Write, spans: &[Range<Instant>]) -> bool {
-    (spans.iter()).any(|span| write.begun < span.end && span.start < write.ended)
-}
-
 impl Writes {
-    fn of(during: &'static str, writes: &[Write]) -> Self {
-        let time_ms = |percent| percentile_ms(writes.iter().map(Write::time), percent);
+    /// The writes that began in one of the `windows`.
+    fn of(during: &'static str, all: &[Write], windows: &[Range<Instant>]) -> Self {
+        let is_inside = |write: &&Write| windows.iter().any(|one| one.contains(&write.begun));
+        let times = Vec::from_iter(all.iter().filter(is_inside).map(Write::time));
+        let time_ms = |percent| percentile_ms(times.iter().copied(), percent);
         Self {
             during,
-            count: writes.len(),
+            count: times.len(),
             p50_ms: time_ms(50),
             p99_ms: time_ms(99),
             max_ms: time_ms(100),
