@@ -171,9 +171,10 @@ impl Credentials {
     }
 
     fn refresh(&self, store: &Store) -> anyhow::Result<()> {
-        let now = SystemTime::now();
+        // A handshake accepts a certificate throughout its last second, so a client that was cut earlier could return.
+        let last_second = SystemTime::now() - Duration::from_secs(1);
         for gate in [&self.api_gate, &self.peer_gate] {
-            gate.cut(|holder| holder.certificate.validity.end < now);
+            gate.cut(|holder| holder.certificate.validity.end < last_second);
         }
         let mut issued = Arc::clone(&self.issued.borrow());
         let mut authorities = Arc::clone(&issued.authorities);
