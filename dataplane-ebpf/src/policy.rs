@@ -166,16 +166,19 @@ pub fn check_node_egress(skb: *mut __sk_buff) -> Result<(), DropReason> {
 /// Checks and counts a packet that the host's stack sends to a pod. The host's own processes may reach
 /// every pod, from any address. Forwarded packets get the normal check.
 #[inline(always)]
-pub fn from_host(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
-    let checked = decide_from_host(ctx, next);
+pub fn from_host(ctx: &TcContext, pod: Option<&PodEntry>, next: Next) -> Result<Next, DropReason> {
+    let checked = decide_from_host(ctx, pod, next);
     history::received(ctx, &checked);
     checked
 }
 
 #[inline(always)]
-fn decide_from_host(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
+fn decide_from_host(
+    ctx: &TcContext,
+    pod: Option<&PodEntry>,
+    next: Next,
+) -> Result<Next, DropReason> {
     let ifindex = ctx.ifindex();
-    let pod = lookup::pod(ifindex);
     if pod.is_none_or(|pod| pod.flags & POD_SUBJECT == 0) {
         return Ok(next);
     }
