@@ -1,7 +1,7 @@
 //! The cluster's objects as metrics, under the names and labels of kube-state-metrics 2.19, and the
 //! list of the targets to scrape.
 //!
-//! A page is a pure function of one [`Cache`]. Nothing is kept between scrapes, so a cluster that nobody scrapes pays
+//! A page is a pure function of one [`Cache`]. Only a scrape fills [`Kept`], so a cluster that nobody scrapes pays
 //! nothing. `docs/metrics.md` lists the names, and a test compares it with the page.
 //!
 //! Refuses to know: HTTP, the store, clocks.
@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod jobs;
+mod kept;
 mod namespaces;
 mod networks;
 mod nodes;
@@ -24,15 +25,16 @@ mod workloads;
 
 use fairlead_metrics::Page;
 use fairlead_objects::Cache;
+pub use kept::Kept;
 pub use targets::targets;
 
-/// Writes all metrics. It computes for several microseconds a pod, so call it off a runtime's threads.
-pub fn write(cache: &Cache, page: &mut Page) {
+/// Writes all metrics. It computes for several microseconds a changed pod, so call it off a runtime's threads.
+pub fn write(cache: &Cache, kept: &Kept, page: &mut Page) {
     namespaces::write(cache, page);
     nodes::write(cache, page);
     workloads::write(cache, page);
     jobs::write(cache, page);
     networks::write(cache, page);
     volumes::write(cache, page);
-    pods::write(cache, page);
+    kept.write(&Vec::from_iter(cache.pods.iter()), page);
 }

@@ -1,6 +1,6 @@
 //! The shapes of metrics that all kinds share.
 
-use std::{mem, ops::Range};
+use std::{mem, ops::Range, sync::Arc};
 
 use fairlead_metrics::{Family, Label, Number, Page, Type};
 use fairlead_objects::{Object, Table};
@@ -35,10 +35,15 @@ pub(crate) struct Series<'a, 'page> {
 impl<'a, K: Object> Objects<'a, K> {
     /// `label` holds an object's name.
     pub(crate) fn new(page: &'a mut Page, table: &'a Table<K>, label: Text) -> Self {
+        Self::of(page, &Vec::from_iter(table.iter()), label)
+    }
+
+    /// [`new`](Self::new) for some objects of a table.
+    pub(crate) fn of(page: &'a mut Page, objects: &[&'a Arc<K>], label: Text) -> Self {
         let mut names = String::new();
-        let objects = Vec::from_iter(table.iter().map(|object| &**object));
-        let touch = |object: &&K| read_ahead::names(*object);
-        let rows = read_ahead::each(&objects, touch).map(|&object| {
+        let touch = |object: &&Arc<K>| read_ahead::names::<K>(object);
+        let rows = read_ahead::each(objects, touch).map(|&object| {
+            let object: &K = object;
             let metadata = object.metadata();
             let texts = [
                 text(&metadata.namespace),

@@ -1,7 +1,8 @@
 //! Pods and their containers. They make most of the page, so no series says that a pod is not in a phase.
 
+use std::sync::Arc;
+
 use fairlead_metrics::{Page, Type};
-use fairlead_objects::Cache;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStatus, Pod, PodCondition, ResourceRequirements,
 };
@@ -56,8 +57,10 @@ const STATES: [(&str, Reason); 3] = [
     ("Why a container's previous run ended.", |it| end_reason(it.last_state.as_ref()?)),
 ];
 
-pub(crate) fn write(cache: &Cache, page: &mut Page) {
-    let mut pods = Objects::new(page, &cache.pods, "pod").with_uid();
+/// [`Kept`](crate::Kept) relies on two rules: every call writes all metrics, even empty ones, and a pod's series depend
+/// only on that pod.
+pub(crate) fn write(pods: &[&Arc<Pod>], page: &mut Page) {
+    let mut pods = Objects::of(page, pods, "pod").with_uid();
     #[rustfmt::skip]
     pods.reading(read_ahead::info).gauge("kube_pod_info", "Its place and its controller.", info)
         .owners("kube_pod_owner")

@@ -30,7 +30,7 @@ pub(crate) type Touch<K> = fn(&K) -> usize;
 pub(crate) fn each<T>(items: &[T], touch: impl Fn(&T) -> usize) -> impl Iterator<Item = &T> {
     let chunks = items.chunks(OBJECTS_AHEAD).enumerate();
     chunks.flat_map(move |(number, chunk)| {
-        if number % CHUNKS_PER_TURN == 0 {
+        if (number + 1) % CHUNKS_PER_TURN == 0 {
             thread::yield_now();
         }
         black_box(chunk.iter().map(&touch).sum::<usize>());

@@ -9,7 +9,7 @@ use crate::objects::ITEMS_MAX;
 
 fn page(cache: &Cache) -> String {
     let mut page = Page::default();
-    crate::write(cache, &mut page);
+    crate::write(cache, &crate::Kept::default(), &mut page);
     page.finish()
 }
 

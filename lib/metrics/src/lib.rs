@@ -27,7 +27,7 @@ mod shown;
 
 pub use histogram::Histogram;
 pub use number::Number;
-pub use page::{Family, Label, Page, Type};
+pub use page::{Family, Label, Page, Section, Type};
 pub use process::write_process;
 pub use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
 pub use shown::Shown;

@@ -21,6 +21,17 @@ pub struct Page {
     /// The newest metric's samples that are not in the text yet.
     open: Option<Samples>,
     sink: Option<Sink>,
+    /// For a [`Section`]: where each metric begins in the text.
+    starts: Vec<usize>,
+    omits_headers: bool,
+}
+
+/// The encoded samples of some objects, by metric. It can be kept, and be [merged](Page::merge) into many pages.
+#[derive(Debug)]
+pub struct Section {
+    text: Box<str>,
+    /// The start of each metric in the text, and its end.
+    bounds: Box<[usize]>,
 }
 
 /// The type of a metric.
@@ -61,8 +72,38 @@ impl Page {
 
     /// Begins a metric. `name` is the whole name, with its unit and `_total`.
     pub fn family(&mut self, name: &'static str, kind: Type, help: &'static str) -> Family<'_> {
-        self.replace_open(Some(Samples::new(name, kind, help)));
+        let mut samples = Samples::new(name, kind, help);
+        samples.is_continuation = self.omits_headers;
+        self.replace_open(Some(samples));
+        self.starts.push(self.text.len());
         Family(self)
+    }
+
+    /// Adds the metrics that `write` begins, each with its samples from all `sections`.
+    ///
+    /// # Panics
+    /// If a section has fewer metrics. All must have those of `write`, in the same order.
+    pub fn merge(&mut self, write: impl FnOnce(&mut Self), sections: &[&Section]) {
+        self.replace_open(None);
+        let first = Self::default().into_section(write);
+        for metric in 1..first.bounds.len() {
+            for Section { text, bounds } in [&first].iter().chain(sections) {
+                self.text
+                    .push_str(&text[bounds[metric - 1]..bounds[metric]]);
+                self.pass_on();
+            }
+        }
+    }
+
+    fn into_section(mut self, write: impl FnOnce(&mut Self)) -> Section {
+        write(&mut self);
+        self.replace_open(None);
+        self.starts.push(self.text.len());
+        // Copies, because an allocator may shrink a block in place and keep the rest.
+        Section {
+            text: self.text.as_str().into(),
+            bounds: self.starts.as_slice().into(),
+        }
     }
 
     /// The text.
@@ -84,12 +125,27 @@ impl Page {
         if let Some(samples) = mem::replace(&mut self.open, next) {
             samples.append_to(&mut self.text);
         }
+        self.pass_on();
+    }
+
+    fn pass_on(&mut self) {
         if let Some(sink) = &mut self.sink
             && self.text.len() >= PART_BYTES
         {
             let next = String::with_capacity(2 * PART_BYTES);
             sink(Some(mem::replace(&mut self.text, next)));
         }
+    }
+}
+
+impl Section {
+    /// The samples that `write` adds to a page.
+    pub fn new(write: impl FnOnce(&mut Page)) -> Self {
+        let page = Page {
+            omits_headers: true,
+            ..Page::default()
+        };
+        page.into_section(write)
     }
 }
 
@@ -134,7 +190,7 @@ impl Family<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::{ops::Range, time::Duration};
 
     use super::*;
 
@@ -195,6 +251,27 @@ h_count 5
             let line = format!("g{{a=\"\",b=\"é\"}} {text}");
             assert_eq!(page.finish().lines().last(), Some(&*line));
         }
+    }
+
+    #[test]
+    fn merged_sections_read_like_one_page() {
+        let write = |page: &mut Page, numbers: Range<u32>| {
+            for (name, divisor) in [("all", 1), ("none", 1_000), ("few", 100)] {
+                let mut family = page.family(name, Type::Gauge, "Numbers.");
+                for number in numbers.clone().filter(|number| number % divisor == 0) {
+                    family.sample(&[("n", &format!("\n# HELP {number}"))], number);
+                }
+            }
+        };
+        let sections = [1..5, 5..5, 5..700].map(|some| Section::new(|page| write(page, some)));
+        let [mut merged, mut whole] = [(); 2].map(|()| {
+            let mut page = Page::default();
+            page.family("before", Type::Gauge, "B.").sample(&[], 1);
+            page
+        });
+        merged.merge(|page| write(page, 0..0), &sections.each_ref());
+        write(&mut whole, 1..700);
+        assert_eq!(merged.finish(), whole.finish());
     }
 
     #[test]

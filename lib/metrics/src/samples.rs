@@ -32,8 +32,8 @@ pub(crate) struct Samples {
     values: String,
     /// Upper bounds, with counts that are not cumulative.
     buckets: Vec<(f64, u64)>,
-    /// Whether an earlier batch has written the metric's header.
-    is_continuation: bool,
+    /// Whether an earlier batch or section has the metric's header.
+    pub(crate) is_continuation: bool,
 }
 
 /// A value or a histogram's sum, and where the sample ends in each buffer.
@@ -114,6 +114,9 @@ impl Samples {
     }
 
     pub(crate) fn append_to(self, text: &mut String) {
+        if self.is_continuation && self.samples.is_empty() {
+            return;
+        }
         let skipped_lines = if self.is_continuation {
             HEADER_LINES
         } else {

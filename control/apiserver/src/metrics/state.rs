@@ -1,18 +1,24 @@
 //! Answers `/metrics/state` and `/metrics/targets`. The state of a large cluster has tens of megabytes, so it is sent
 //! while it is written.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use fairlead_api::status::Status;
 use fairlead_metrics::{CONTENT_TYPE, Page};
 use fairlead_objects::Informer;
+use fairlead_state_metrics::Kept;
 use futures::{Stream, StreamExt, stream};
 use http::StatusCode;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, mpsc},
-    time::{Instant, timeout, timeout_at},
+    task::{AbortHandle, spawn_blocking, yield_now},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use crate::{
@@ -29,17 +35,40 @@ const PAGES_MAX: usize = 2;
 const PARTS_AHEAD: usize = 8;
 /// kube-prometheus' time-out for this scrape. A slower client would keep others from their turn.
 const TIME_MAX: Duration = Duration::from_secs(30);
+/// Prometheus takes a series for stale after this time, so nobody scrapes less often.
+const KEPT_FOR: Duration = Duration::from_secs(300);
 
 /// The source of the pages.
 pub(crate) struct StatePages {
     informer: Informer,
     turns: Arc<Semaphore>,
+    kept: Arc<Kept>,
+    /// The task that will clear `kept`.
+    expiry: Mutex<Option<AbortHandle>>,
 }
 
 impl StatePages {
     pub(crate) fn new(informer: Informer) -> Self {
-        let turns = Arc::new(Semaphore::new(PAGES_MAX));
-        Self { informer, turns }
+        Self {
+            informer,
+            turns: Arc::new(Semaphore::new(PAGES_MAX)),
+            kept: Arc::default(),
+            expiry: Mutex::default(),
+        }
+    }
+
+    /// The series of the last scrape. They are freed if no call follows within [`KEPT_FOR`].
+    fn keep(&self) -> Arc<Kept> {
+        let kept = Arc::clone(&self.kept);
+        let task = tokio::spawn(async move {
+            sleep(KEPT_FOR).await;
+            spawn_blocking(move || kept.clear());
+        });
+        let mut expiry = self.expiry.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(earlier) = expiry.replace(task.abort_handle()) {
+            earlier.abort();
+        }
+        Arc::clone(&self.kept)
     }
 }
 
@@ -55,9 +84,9 @@ pub(crate) async fn scrape(api: &Api) -> Result<Response, Status> {
         let message = "this member is busy with other scrapes or with recent writes: try again";
         return Err(Status::unavailable(message));
     };
-    let cache = pages.informer.cache();
+    let (cache, kept) = (pages.informer.cache(), pages.keep());
     let parts = parts(TIME_MAX, move |page| {
-        fairlead_state_metrics::write(&cache, page);
+        fairlead_state_metrics::write(&cache, &kept, page);
         drop(turn);
     });
     Ok(response::stream(CONTENT_TYPE, parts))
@@ -90,6 +119,8 @@ fn parts(
         if matches!(runtime.block_on(sending), Ok(Ok(()))) {
             sender = Some(open);
         }
+        // Linux lets even a thread of low priority finish its time slice.
+        std::thread::yield_now();
     };
     let work = move || {
         // On Linux this affects only the calling thread, which then delays no request.
@@ -104,6 +135,8 @@ fn parts(
     );
     let parts = stream::unfold(Some(receiver), |receiver| async move {
         let mut receiver = receiver?;
+        // Kept series come faster than TLS encrypts them. The connection would hold its worker for many parts.
+        yield_now().await;
         match receiver.recv().await {
             Some(Some(part)) => Some((Ok(part), Some(receiver))),
             Some(None) => None,
