@@ -149,7 +149,7 @@ impl Pipeline<'_> {
         for source in &mut self.sources.all {
             source.tidy(now);
         }
-        if let Some(error) = self.sources.error.take() {
+        if let Some(error) = self.sources.error.take().or_else(|| self.take_hint()) {
             self.note(error);
         }
         // The new batch leaves only afterwards, so its cuts and its files' ids are on disk by then.
@@ -246,6 +246,19 @@ impl Pipeline<'_> {
         }
     }
 
+    fn is_failing(&self) -> bool {
+        self.sender.is_failing() || !self.is_usable
+    }
+
+    /// The status has one message, so hints wait while it says why the pipeline fails.
+    fn take_hint(&mut self) -> Option<String> {
+        if self.is_failing() {
+            return None;
+        }
+        let sources = self.sources.all.iter_mut();
+        sources.filter_map(|source| source.hint.take()).min()
+    }
+
     fn note(&self, error: String) {
         note(self.reports, error);
     }
@@ -253,7 +266,7 @@ impl Pipeline<'_> {
     fn report(&self) {
         let sources = &self.sources.all;
         let drained = sources.iter().filter(|source| source.is_drained);
-        let is_failing = self.sender.is_failing() || !self.is_usable;
+        let is_failing = self.is_failing();
         self.reports.send_modify(|report| {
             let status = &mut report.status;
             if is_failing != status.failing {

@@ -4,6 +4,7 @@ mod container;
 mod listing;
 mod scan;
 mod text_files;
+mod unmatched;
 
 use std::{
     io, mem,
@@ -14,7 +15,7 @@ use std::{
 
 use fairlead_proto::follower::{self, source::Files};
 
-use self::scan::Scan;
+use self::{scan::Scan, unmatched::Unmatched};
 use crate::{
     batch::{Batch, Filter},
     framing::Format,
@@ -36,11 +37,14 @@ pub(crate) struct Source {
     pub(crate) watches: Vec<Watch>,
     /// Whether it has ended, and all its lines are answered for. Its files are then closed.
     pub(crate) is_drained: bool,
+    /// A message about patterns without a file, until the pipeline takes it.
+    pub(crate) hint: Option<String>,
     need: Need,
     /// Whether a write may turn a file that the last scan has passed over into a log.
     has_empty_files: bool,
     /// Whether the last scan has failed, so that files may be unknown.
     is_uncertain: bool,
+    unmatched: Unmatched,
     scan_at: Option<Instant>,
     read_at: Option<Instant>,
     is_unsaved: bool,
@@ -55,9 +59,11 @@ impl Source {
             logs: saved.into_iter().map(Log::restore).collect(),
             watches: Vec::new(),
             is_drained: false,
+            hint: None,
             need: Need::Scan,
             has_empty_files: false,
             is_uncertain: false,
+            unmatched: Unmatched::default(),
             scan_at: None,
             read_at: None,
         }
@@ -135,6 +141,14 @@ impl Source {
         (self.watches, self.has_empty_files) = (scan.watched, scan.has_empty_files);
         scanned?;
         self.measure()?;
+        if scan.warning.is_none() && matches!(self.spec.files, Some(Files::VolumeFiles(_))) {
+            // An ended pod's volume may be unmounted. If the source has logs, a pattern did match before.
+            let is_last = self.spec.ended && self.logs.is_empty();
+            if let Some(hint) = self.unmatched.report(scan.patterns, is_last, now) {
+                self.hint = Some(format!("in {}, {hint}", self.name()));
+            }
+            self.scan_at = self.scan_at.into_iter().chain(self.unmatched.due).min();
+        }
         scan.warning.map_or(Ok(true), |w| Err(io::Error::other(w)))
     }
 

@@ -73,7 +73,10 @@ pub(super) fn list(
             let rule = "must be a relative path without `.`, `..` and `**`";
             return Err(io::Error::other(format!("the pattern {pattern:?} {rule}")));
         }
+        let earlier = walk.matches.len();
         walk.visit(&volume, "", pattern)?;
+        let has_matched = walk.matches.len() > earlier;
+        walk.scan.patterns.push((pattern.clone(), has_matched));
     }
     let Walk {
         scan, mut matches, ..

@@ -21,6 +21,8 @@ pub(super) struct Scan<'a> {
     pub(super) now: Instant,
     pub(super) watched: Vec<Watch>,
     pub(super) has_empty_files: bool,
+    /// The patterns that were tried, each with whether a file matches it.
+    pub(super) patterns: Vec<(String, bool)>,
     /// Whether a rotation came in between. The scan has then changed nothing, and is repeated.
     pub(super) is_overtaken: bool,
     /// Set if the kernel would not report the next change.
@@ -43,6 +45,7 @@ impl<'a> Scan<'a> {
             now,
             watched: Vec::new(),
             has_empty_files: false,
+            patterns: Vec::new(),
             is_overtaken: false,
             repeat_after: None,
             warning: None,

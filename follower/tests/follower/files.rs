@@ -238,3 +238,32 @@ async fn namespace_gets_only_its_own_json_lines() {
     assert_eq!(record["file"], "access");
     assert_eq!(record["fields"]["path"], "/cart");
 }
+
+#[tokio::test]
+async fn status_names_a_path_that_matched_no_file() {
+    let mut setup = Setup::new().await;
+    append(&setup.logs().join("app.log"), numbers(0..10));
+    setup.follow([ended(volume(setup.logs(), "*.lgo"))]).await;
+    let status = setup.until(|status| !status.drained.is_empty()).await;
+    let hint = r#"no file has matched "*.lgo"; if one should, check spec.files[].path"#;
+    assert!(status.last_error.contains(hint), "{status:?}");
+    assert!(!status.failing);
+}
+
+#[tokio::test]
+async fn hint_about_a_path_waits_while_the_output_fails() {
+    let mut setup = Setup::new().await;
+    append(&setup.logs().join("app.log"), numbers(0..10));
+    let read = claim(setup.logs(), "db-0");
+    setup.receiver.set_down(true);
+    setup.follow([read.clone()]).await;
+    setup.until(|status| status.failing).await;
+    let mistyped = ended(volume(setup.logs(), "*.lgo"));
+    setup.follow([read, mistyped]).await;
+    let status = setup.until(|status| !status.drained.is_empty()).await;
+    assert!(!status.last_error.contains("*.lgo"), "{status:?}");
+    setup.receiver.set_down(false);
+    setup
+        .until(|status| status.last_error.contains("*.lgo"))
+        .await;
+}
