@@ -9,6 +9,7 @@ use bench_api::{Call, Connection, Control, Wire};
 use bench_cluster::cluster;
 use bench_figures::table::{Table, grouped};
 use serde::Serialize;
+use serde_json::json;
 use testbed::Workspace;
 use tokio::task::block_in_place;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -24,12 +25,25 @@ const SCRAPE_PERIOD: Duration = Duration::from_millis(713);
 /// The time before each scrape whose writes serve for comparison.
 const PAUSE: Duration = Duration::from_millis(150);
 const WRITE_PERIOD: Duration = Duration::from_millis(4);
+/// A member encodes only the pods that have changed since its last scrape. These percentages of them change.
+const CHANGED_PERCENT: [usize; 2] = [1, 5];
+const CHANGED_ROUNDS: usize = 9;
 
 #[derive(Serialize)]
 pub(crate) struct Scrapes {
     pods: u32,
     pages: Vec<Page>,
     writes: Vec<Writes>,
+    /// The member's first `/metrics/state`.
+    first_ms: f64,
+    changed: Vec<Changed>,
+}
+
+/// `/metrics/state` after some pods have changed.
+#[derive(Serialize)]
+struct Changed {
+    percent: usize,
+    p50_ms: f64,
 }
 
 #[derive(Serialize)]
@@ -68,17 +82,17 @@ pub(crate) fn measure(workspace: &Workspace, nodes: u32) -> Result<Scrapes> {
 async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrapes> {
     eprintln!("measure: scrapes of a member");
     let mut api = Connection::open(&control.login).await?;
+    let mut wire = Wire::open(&control.login).await?;
+    let first = read(&mut wire, PAGES[0]).await?;
     let mut texts = Vec::new();
     for path in PAGES {
         texts.push(api.text(Call::get(path)).await?);
     }
-    let shown = texts[0].matches("\nkube_pod_info{").count();
+    let pod_paths = Vec::from_iter(texts[0].lines().filter_map(pod_path));
+    let shown = pod_paths.len();
     ensure!(shown == pods as usize, "{shown} of {pods} pods are shown");
 
-    let (mut wire, logins) = (
-        Wire::open(&control.login).await?,
-        vec![control.login.clone()],
-    );
+    let logins = vec![control.login.clone()];
     let load = block_in_place(|| clients.load(logins, WRITE_PERIOD, SMALL_BYTES))?;
     let (mut spans, mut pauses) = (PAGES.map(|_| Vec::new()), Vec::new());
     let mut turns = interval(SCRAPE_PERIOD);
@@ -88,11 +102,15 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
             turns.tick().await;
             pauses.push(Instant::now()..Instant::now() + PAUSE);
             sleep(PAUSE).await;
-            let began = Instant::now();
-            let code = wire.send(&Call::get(path)).await?;
-            spans.push(began..Instant::now());
-            ensure!(code == 200, "{path} has answered {code}");
+            spans.push(read(&mut wire, path).await?);
         }
+    }
+    let (mut changed, mut changed_windows) = (Vec::new(), Vec::new());
+    for percent in CHANGED_PERCENT {
+        let spans = after_changes(&mut wire, &pod_paths, percent).await?;
+        let p50_ms = percentile_ms(spans.iter().map(|span| span.end - span.start), 50);
+        changed.push(Changed { percent, p50_ms });
+        changed_windows.extend(windows(&spans, p50_ms));
     }
     let all = block_in_place(|| load.finish())?;
     let is_whole = all.iter().all(|write| write.is_acknowledged);
@@ -109,17 +127,61 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
             p50_ms: time_ms(50),
             max_ms: time_ms(100),
         });
-        // Whatever slows writes also stretches a scrape, so the scrapes' own spans would attract the slow writes.
-        let usual = Duration::from_secs_f64(time_ms(50) / 1e3);
-        let windows = spans.iter().map(|span| span.start..span.start + usual);
-        writes.push(Writes::of(path, &all, &Vec::from_iter(windows)));
+        writes.push(Writes::of(path, &all, &windows(spans, time_ms(50))));
     }
     writes.push(Writes::of("no scrape", &all, &pauses));
+    writes.push(Writes::of(
+        "/metrics/state after changes",
+        &all,
+        &changed_windows,
+    ));
     Ok(Scrapes {
         pods,
         pages,
         writes,
+        first_ms: (first.end - first.start).as_secs_f64() * 1e3,
+        changed,
     })
+}
+
+async fn read(wire: &mut Wire, path: &str) -> Result<Range<Instant>> {
+    let began = Instant::now();
+    let code = wire.send(&Call::get(path)).await?;
+    ensure!(code == 200, "{path} has answered {code}");
+    Ok(began..Instant::now())
+}
+
+/// The pod's path in the API, if the line is a series of `kube_pod_info`.
+fn pod_path(line: &str) -> Option<String> {
+    let mut pieces = line.strip_prefix("kube_pod_info{")?.split('"');
+    let (namespace, name) = (pieces.nth(1)?, pieces.nth(1)?);
+    Some(format!("/api/v1/namespaces/{namespace}/pods/{name}"))
+}
+
+/// The changes are spread evenly, which costs most: a member encodes a changed pod's neighbours too.
+async fn after_changes(
+    wire: &mut Wire,
+    pod_paths: &[String],
+    percent: usize,
+) -> Result<Vec<Range<Instant>>> {
+    eprintln!("measure: scrapes after changes of {percent} % of the pods");
+    let mut spans = Vec::new();
+    for round in 0..CHANGED_ROUNDS {
+        let change = json!({"metadata": {"annotations": {"round": format!("{percent}-{round}")}}});
+        for path in pod_paths.iter().skip(round).step_by(100 / percent) {
+            let code = wire.send(&Call::patch(path, change.clone())).await?;
+            ensure!(code == 200, "a patch of {path} was answered with {code}");
+        }
+        sleep(SCRAPE_PERIOD).await;
+        spans.push(read(wire, PAGES[0]).await?);
+    }
+    Ok(spans)
+}
+
+/// Whatever slows writes also stretches a scrape, so the scrapes' own spans would attract the slow writes.
+fn windows(spans: &[Range<Instant>], p50_ms: f64) -> Vec<Range<Instant>> {
+    let usual = Duration::from_secs_f64(p50_ms / 1e3);
+    Vec::from_iter(spans.iter().map(|span| span.start..span.start + usual))
 }
 
 impl Writes {
@@ -139,9 +201,9 @@ impl Writes {
 }
 
 impl Scrapes {
-    pub(crate) fn tables(&self) -> [Table; 2] {
+    pub(crate) fn tables(&self) -> [Table; 3] {
         let columns = ["page", "pods", "series", "kB", "p50 ms (aim 300)", "max ms"];
-        let mut pages = Table::new("A scrape of a member", columns);
+        let mut pages = Table::new("A scrape of a member whose pods do not change", columns);
         for page in &self.pages {
             pages.add([
                 page.path.to_owned(),
@@ -159,6 +221,15 @@ impl Scrapes {
             let times = [row.p50_ms, row.p99_ms, row.max_ms].map(|ms| format!("{ms:.1}"));
             writes.add(names.into_iter().chain(times));
         }
-        [pages, writes]
+        let columns = ["changed pods", "p50 ms (aim 300)"];
+        let mut changed = Table::new("/metrics/state after changes", columns);
+        for row in &self.changed {
+            changed.add([format!("{} %", row.percent), format!("{:.0}", row.p50_ms)]);
+        }
+        changed.add([
+            "all: the one first scrape".to_owned(),
+            format!("{:.0}", self.first_ms),
+        ]);
+        [pages, changed, writes]
     }
 }
