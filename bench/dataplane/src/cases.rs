@@ -11,6 +11,8 @@ use crate::services;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub(crate) enum Action {
+    /// `TC_ACT_OK`.
+    Ok = 0,
     /// `XDP_DROP`.
     Drop = 1,
     /// `XDP_PASS`.
@@ -38,18 +40,12 @@ pub(crate) enum Program {
     RestoredSources,
     /// Balances, and puts all headers back.
     PutBack,
-    /// Takes what a pod sends to another one, which changes nothing but MAC addresses.
-    Leaving {
+    /// A TC program of the node. It changes only the MAC addresses of a pod's packet.
+    OfNode {
+        name: &'static str,
         /// Whether policies are about the pods here.
         are_subjects: bool,
         /// Whether flow history is on.
-        has_history: bool,
-    },
-    /// Takes what another node's pod sends to one here.
-    Arriving {
-        /// As above.
-        are_subjects: bool,
-        /// As above.
         has_history: bool,
     },
 }
@@ -65,15 +61,14 @@ impl Program {
             Self::RestoredFlows => "xdp_measured_flows",
             Self::RestoredSources => "xdp_measured_sources",
             Self::PutBack => "xdp_rewritten",
-            Self::Leaving { .. } => "tc_from_pod",
-            Self::Arriving { .. } => "tc_uplink_in",
+            Self::OfNode { name, .. } => name,
         }
     }
 
     /// How the frame becomes again what it was, in a word.
     pub(crate) const fn method(self) -> &'static str {
         match self {
-            Self::Floor | Self::FloorFlows | Self::Leaving { .. } | Self::Arriving { .. } => "none",
+            Self::Floor | Self::FloorFlows | Self::OfNode { .. } => "none",
             Self::Restored | Self::RestoredFlows | Self::RestoredSources => "restored",
             Self::FloorPutBack | Self::PutBack => "put back",
         }

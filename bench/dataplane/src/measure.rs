@@ -106,9 +106,7 @@ impl Measured {
     /// Times one run of a case, in nanoseconds a packet. It leaves no flow entries.
     pub(crate) fn trial(&mut self, world: &mut World, case: &Case, packets: u32) -> Result<u128> {
         self.set_whole(case)?;
-        if let Program::Leaving { are_subjects, .. } | Program::Arriving { are_subjects, .. } =
-            case.program
-        {
+        if let Program::OfNode { are_subjects, .. } = case.program {
             pods::set_subjects(world, are_subjects)?;
         }
         let packets = if case.begins {
@@ -140,7 +138,7 @@ impl Measured {
         };
         let name = case.program.name();
         let result = match case.program {
-            Program::Leaving { has_history, .. } | Program::Arriving { has_history, .. } => {
+            Program::OfNode { has_history, .. } => {
                 let (programs, _) = &mut self.nodes[usize::from(has_history)];
                 let program = programs.get_mut(name)?;
                 let program: &mut SchedClassifier = program.try_into()?;

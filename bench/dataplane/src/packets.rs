@@ -49,7 +49,7 @@ pub(crate) fn measure(
             // What a feature costs does not depend on other services.
             cases.extend(features::all(&mut world)?);
             cases.extend(crate::guards::all(&mut world)?);
-            cases.extend(pods::all());
+            cases.extend(pods::all(&mut world)?);
         }
         cases.retain(|case| selection.has(case));
         // All copies stay loaded, so that each has other addresses.

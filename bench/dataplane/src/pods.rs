@@ -1,18 +1,19 @@
-//! What a pod's packet costs on its way to another pod, on the same node and between two without encapsulation;
-//! and how much more if policies are about the pods, which look at who sends and at who gets it, or if flow history counts it.
+//! What a pod's packet costs on its way from or to another pod, a VIP's client or the host; and how much more if policies
+//! are about the pods, or if flow history counts it. Nodes reach each other without encapsulation.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::{
     EndpointEntry, EndpointKey, POD_SUBJECT, POLICY_EGRESS, POLICY_PEER_ANY, PodEntry, PolicyKey,
-    SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SubjectEntry, identity_words, mac,
+    SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, SubjectEntry, identity_words, mac, protocol,
 };
 use packet_tests::frame::{ACK, OWN_MAC, SYN};
-use packet_tests::{POD_1, POD_1_V6, POD_2, POD_2_V6, World, dual};
+use packet_tests::{CLIENT, CLIENT_V6, NODE_1, POD_1, POD_1_V6, POD_2, POD_2_V6, World, dual};
 
 use crate::cases::{Action, Case, DATA, Program, V4, V6};
+use crate::services::NODE_1_V6;
 
 /// The veth of the pod that sends, which is the packet tests' own, and of the one that gets.
 const VETHS: [u32; 2] = [1, 2];
@@ -26,9 +27,18 @@ const FAR: [IpAddr; 2] = [IpAddr::V4(POD_2), IpAddr::V6(POD_2_V6)];
 /// The other node, by its slot and its id.
 const NODE: (u32, u32) = (1, 2);
 
-/// The cases: a packet of an established connection on each path, plain, with policies and with flow history.
-/// A SYN takes no shortcut, so it shows the cost of flow history on the full path.
-pub(crate) fn all() -> Vec<Case> {
+const CLIENTS: [IpAddr; 2] = [IpAddr::V4(CLIENT), IpAddr::V6(CLIENT_V6)];
+const HOST: [IpAddr; 2] = [IpAddr::V4(NODE_1), IpAddr::V6(NODE_1_V6)];
+/// The slots and the port of the packet tests' backends at [`SENDS`].
+const BACKENDS: ([u32; 2], u16) = ([1, 11], 8080);
+const CLIENT_PORT: u16 = 40_000;
+
+const FROM_POD: &str = "tc_from_pod";
+const FROM_UPLINK: &str = "tc_uplink_in";
+const FROM_HOST: &str = "tc_to_pod";
+
+/// The cases: a packet on each path, plain, with policies and with flow history. Only the first three paths have shortcuts.
+pub(crate) fn all(world: &mut World) -> Result<Vec<Case>> {
     macro_rules! names {
         ($name:literal) => {
             [
@@ -38,45 +48,67 @@ pub(crate) fn all() -> Vec<Case> {
             ]
         };
     }
+    connect_clients(world)?;
+    let (web, request, reply) = (
+        (CLIENT_PORT, 80),
+        (CLIENT_PORT, BACKENDS.1),
+        (BACKENDS.1, CLIENT_PORT),
+    );
+    #[rustfmt::skip]
     let paths = [
-        (names!("pod_to_pod"), SENDS, GETS, ACK),
-        (names!("pod_to_node"), SENDS, FAR, ACK),
-        (names!("node_to_pod"), FAR, GETS, ACK),
-        (names!("node_to_pod_syn"), FAR, GETS, SYN),
-        (names!("pod_to_node_syn"), SENDS, FAR, SYN),
-        (names!("pod_to_pod_syn"), SENDS, GETS, SYN),
+        (names!("pod_to_pod"), FROM_POD, SENDS, GETS, web, ACK, Action::Redirect),
+        (names!("pod_to_node"), FROM_POD, SENDS, FAR, web, ACK, Action::Redirect),
+        (names!("node_to_pod"), FROM_UPLINK, FAR, GETS, web, ACK, Action::Redirect),
+        (names!("node_to_pod_syn"), FROM_UPLINK, FAR, GETS, web, SYN, Action::Redirect),
+        (names!("pod_to_node_syn"), FROM_POD, SENDS, FAR, web, SYN, Action::Redirect),
+        (names!("pod_to_pod_syn"), FROM_POD, SENDS, GETS, web, SYN, Action::Redirect),
+        (names!("client_to_pod"), FROM_UPLINK, CLIENTS, SENDS, request, ACK, Action::Redirect),
+        // No route of the kernel leads through the uplink, so the stack gets the reply.
+        (names!("pod_to_client"), FROM_POD, SENDS, CLIENTS, reply, ACK, Action::Ok),
+        (names!("host_to_pod"), FROM_HOST, HOST, SENDS, web, ACK, Action::Ok),
     ];
     let mut cases = Vec::new();
-    for ([name, with_policies, with_history], from, to, flags) in paths {
-        for (family, ends) in [V4, V6].into_iter().zip(from.into_iter().zip(to)) {
-            let (from, to) = (SocketAddr::new(ends.0, 40_000), SocketAddr::new(ends.1, 80));
-            let mut frame = dual::tcp(from, to, flags, &DATA);
-            let is_arriving = FAR.contains(&from.ip());
-            if is_arriving {
+    for ([name, with_policies, with_history], program, from, to, ports, flags, action) in paths {
+        for (family, (from, to)) in [V4, V6].into_iter().zip(from.into_iter().zip(to)) {
+            let mut frame = dual::tcp((from, ports.0).into(), (to, ports.1).into(), flags, &DATA);
+            if FAR.contains(&from) {
                 let source = mac::of_pods(NODE.1, 0).expect("both fit");
                 frame[6..12].copy_from_slice(&source);
             }
             let case = |name, over, are_subjects, has_history| Case {
-                program: if is_arriving {
-                    Program::Arriving {
-                        are_subjects,
-                        has_history,
-                    }
-                } else {
-                    Program::Leaving {
-                        are_subjects,
-                        has_history,
-                    }
+                program: Program::OfNode {
+                    name: program,
+                    are_subjects,
+                    has_history,
                 },
                 over: Some(over),
-                ..Case::new(name, family, frame.clone(), Action::Redirect)
+                ..Case::new(name, family, frame.clone(), action)
             };
             cases.push(case(name, "floor", false, false));
             cases.push(case(with_policies, name, true, false));
             cases.push(case(with_history, name, false, true));
         }
     }
-    cases
+    Ok(cases)
+}
+
+/// Opens a connection from each of the [`CLIENTS`] through a VIP. The VIP is its backend's own address, so that a
+/// translated packet can run again.
+fn connect_clients(world: &mut World) -> Result<()> {
+    let (slots, port) = BACKENDS;
+    for ((client, vip), slot) in CLIENTS.into_iter().zip(SENDS).zip(slots) {
+        world.add_service_at(vip, protocol::TCP, port, &[slot]);
+        let (client, vip) = (
+            SocketAddr::new(client, CLIENT_PORT),
+            SocketAddr::new(vip, port),
+        );
+        world.run_blindly(FROM_UPLINK, &dual::tcp(client, vip, SYN, b""));
+        world.run_blindly(FROM_POD, &dual::tcp(vip, client, ACK, b""));
+        let mut replies = world.tables.replies.keys().flatten();
+        let is_open = replies.any(|flow| flow.destination == client.ip().into());
+        ensure!(is_open, "the VIP has not taken the connection of {client}");
+    }
+    Ok(())
 }
 
 /// Has policies be about both pods, which allow the two everything, or not.

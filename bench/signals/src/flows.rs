@@ -8,13 +8,16 @@ use serde::{Deserialize, Serialize};
 use testbed::Workspace;
 
 /// The cases without flow history, and their titles.
-const CASES: [(&str, &str); 6] = [
+const CASES: [(&str, &str); 9] = [
     ("pod_to_pod", "to a pod of the same node"),
     ("pod_to_node", "to another node"),
     ("node_to_pod", "from another node"),
     ("node_to_pod_syn", "a SYN from another node"),
     ("pod_to_node_syn", "a SYN to another node"),
     ("pod_to_pod_syn", "a SYN to a pod of the same node"),
+    ("client_to_pod", "from a VIP's client"),
+    ("pod_to_client", "to a VIP's client"),
+    ("host_to_pod", "from the host"),
 ];
 /// Follows the name of a case with flow history.
 const ON: &str = "_history";
