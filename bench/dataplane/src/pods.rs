@@ -1,5 +1,5 @@
-//! What a pod's packet costs on its way from or to another pod, a VIP's client or the host; and how much more if policies
-//! are about the pods, or if flow history counts it. Nodes reach each other without encapsulation.
+//! The cost of a pod's packet, plain, with policies and with flow history. Its peer is another pod, a VIP's client or
+//! the host. Nodes reach each other without encapsulation.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -172,6 +172,7 @@ async fn after_changes(
             let code = wire.send(&Call::patch(path, change.clone())).await?;
             ensure!(code == 200, "a patch of {path} was answered with {code}");
         }
+        // The nodes' work on this burst of patches must not count as the scrape's.
         sleep(SCRAPE_PERIOD).await;
         spans.push(read(wire, PAGES[0]).await?);
     }
