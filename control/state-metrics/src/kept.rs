@@ -20,7 +20,7 @@ const GROUP_PODS: u64 = 16;
 #[derive(Debug, Default)]
 pub struct Kept(Mutex<Groups>);
 
-/// By the address of the first pod.
+/// By the first pod's place in memory.
 type Groups = HashMap<usize, Arc<Group>>;
 
 /// Neighbouring pods and their series.
@@ -62,7 +62,7 @@ impl Kept {
     }
 }
 
-/// Only the pod's address decides, so a new or deleted pod does not shift the later groups.
+/// Only the pod's place in memory decides, so a new or deleted pod does not shift the later groups.
 fn begins_group(pod: &Arc<Pod>) -> bool {
     let hasher = BuildHasherDefault::<DefaultHasher>::new();
     hasher.hash_one(Arc::as_ptr(pod)).is_multiple_of(GROUP_PODS)
