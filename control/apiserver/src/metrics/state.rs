@@ -29,7 +29,7 @@ use crate::{
 pub(crate) const PATH: &str = "/metrics/state";
 pub(crate) const TARGETS_PATH: &str = "/metrics/targets";
 
-/// Enough for a pair of Prometheus servers. Each page takes a thread and a CPU.
+/// Enough for a pair of Prometheus servers. Each page takes at least one CPU.
 const PAGES_MAX: usize = 2;
 /// Lets the writer go on while the connection sends.
 const PARTS_AHEAD: usize = 8;
@@ -43,8 +43,7 @@ pub(crate) struct StatePages {
     informer: Informer,
     turns: Arc<Semaphore>,
     kept: Arc<Kept>,
-    /// The task that will clear `kept`.
-    expiry: Mutex<Option<AbortHandle>>,
+    expiry: Expiry,
 }
 
 impl StatePages {
@@ -53,22 +52,32 @@ impl StatePages {
             informer,
             turns: Arc::new(Semaphore::new(PAGES_MAX)),
             kept: Arc::default(),
-            expiry: Mutex::default(),
+            expiry: Expiry::default(),
         }
     }
 
     /// The series of the last scrape. They are freed if no call follows within [`KEPT_FOR`].
     fn keep(&self) -> Arc<Kept> {
         let kept = Arc::clone(&self.kept);
+        self.expiry.restart(move || kept.clear());
+        Arc::clone(&self.kept)
+    }
+}
+
+/// The task that will clear the kept series.
+#[derive(Default)]
+struct Expiry(Mutex<Option<AbortHandle>>);
+
+impl Expiry {
+    fn restart(&self, clear: impl FnOnce() + Send + 'static) {
         let task = tokio::spawn(async move {
             sleep(KEPT_FOR).await;
-            spawn_blocking(move || kept.clear());
+            spawn_blocking(clear);
         });
-        let mut expiry = self.expiry.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(earlier) = expiry.replace(task.abort_handle()) {
+        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(earlier) = current.replace(task.abort_handle()) {
             earlier.abort();
         }
-        Arc::clone(&self.kept)
     }
 }
 
@@ -168,6 +177,19 @@ mod tests {
         long(&mut whole);
         assert!(parts.len() > PARTS_AHEAD);
         assert!(parts.concat() == whole.finish().as_bytes());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn series_are_cleared_five_minutes_after_the_last_scrape() {
+        let (expiry, (cleared, mut clearings)) = (Expiry::default(), mpsc::unbounded_channel());
+        for _ in 0..3 {
+            let cleared = cleared.clone();
+            expiry.restart(move || cleared.send(()).unwrap());
+            let early = timeout(Duration::from_secs(299), clearings.recv());
+            assert!(early.await.is_err());
+        }
+        let due = timeout(Duration::from_secs(2), clearings.recv());
+        assert_eq!(due.await, Ok(Some(())));
     }
 
     #[tokio::test]
