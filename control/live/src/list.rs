@@ -6,7 +6,6 @@ mod tests;
 use std::{
     borrow::Borrow,
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
-    thread,
 };
 
 use fairlead_api::{
@@ -27,7 +26,6 @@ use crate::{
 
 /// Fewer objects are not worth another thread.
 const OBJECTS_PER_THREAD_MIN: usize = 1_000;
-const THREADS_MAX: usize = 4;
 
 /// One subscription's objects. A change costs one object's work, and only the window's rows are rendered.
 pub struct List {
@@ -173,7 +171,7 @@ impl List {
             }
             (items, matches)
         };
-        let parts = in_parts(entries, read);
+        let parts = fairlead_threads::in_parts(entries, OBJECTS_PER_THREAD_MIN, read);
         self.items
             .reserve(parts.iter().map(|(items, _)| items.len()).sum());
         for (items, matches) in parts {
@@ -386,25 +384,4 @@ impl Matches {
         self.sorted
             .remove(&(item.rank.clone(), item.entry.key.clone()));
     }
-}
-
-/// Cuts `all` into parts, and does the `work` for each on a thread of its own. The calling thread takes the first part.
-fn in_parts<E: Sync, T: Send>(all: &[E], work: impl Fn(&[E]) -> T + Sync) -> Vec<T> {
-    let wanted = (all.len() / OBJECTS_PER_THREAD_MIN).min(THREADS_MAX);
-    if wanted < 2 {
-        return vec![work(all)];
-    }
-    let threads = wanted.min(thread::available_parallelism().map_or(1, usize::from));
-    let size = all.len().div_ceil(threads);
-    let (first, rest) = all.split_at(size);
-    let work = &work;
-    thread::scope(|scope| {
-        let others = Vec::from_iter(
-            rest.chunks(size)
-                .map(|part| scope.spawn(move || work(part))),
-        );
-        let others =
-            (others.into_iter()).map(|other| other.join().expect("reading does not panic"));
-        [work(first)].into_iter().chain(others).collect()
-    })
 }

@@ -15,6 +15,10 @@ use crate::pods;
 
 /// The mean size of a group. One changed pod makes a scrape encode its whole group, and each group has a fixed cost.
 const GROUP_PODS: u64 = 16;
+/// The fewest groups that are worth a thread: about 15 ms of encoding.
+const THREAD_GROUPS: usize = 100;
+
+type Pods<'a> = &'a [&'a Arc<Pod>];
 
 /// The pods' series of the last scrape. They take about as much memory as the page has bytes.
 #[derive(Debug, Default)]
@@ -37,24 +41,31 @@ impl Kept {
         *self.lock() = Groups::new();
     }
 
-    pub(crate) fn write(&self, all: &[&Arc<Pod>], page: &mut Page) {
+    pub(crate) fn write(&self, all: Pods<'_>, page: &mut Page) {
         let groups = self.update(all);
         let sections = Vec::from_iter(groups.iter().map(|group| &group.series));
         page.merge(|page| pods::write(&[], page), &sections);
     }
 
     /// The groups of `all` pods, in order.
-    fn update(&self, all: &[&Arc<Pod>]) -> Vec<Arc<Group>> {
+    fn update(&self, all: Pods<'_>) -> Vec<Arc<Group>> {
         let mut kept = self.lock();
         let mut earlier = mem::take(&mut *kept);
-        let groups = all.chunk_by(|_, next| !begins_group(next)).map(|pods| {
-            let key = Arc::as_ptr(pods[0]).addr();
-            let group = earlier.remove(&key).filter(|group| group.is_of(pods));
-            let group = group.unwrap_or_else(|| Arc::new(Group::new(pods)));
-            kept.insert(key, Arc::clone(&group));
-            group
+        let key = |pods: Pods<'_>| Arc::as_ptr(pods[0]).addr();
+        let groups = Vec::from_iter(all.chunk_by(|_, next| !begins_group(next)));
+        let mut changed = Vec::new();
+        for &pods in &groups {
+            match earlier.remove(&key(pods)).filter(|group| group.is_of(pods)) {
+                Some(group) => drop(kept.insert(key(pods), group)),
+                None => changed.push(pods),
+            }
+        }
+        drop(earlier);
+        let encoded = fairlead_threads::in_parts(&changed, THREAD_GROUPS, |some| {
+            Vec::from_iter(some.iter().map(|pods| (key(pods), Group::new(pods).into())))
         });
-        groups.collect()
+        kept.extend(encoded.into_iter().flatten());
+        Vec::from_iter(groups.iter().map(|pods| Arc::clone(&kept[&key(pods)])))
     }
 
     fn lock(&self) -> MutexGuard<'_, Groups> {
@@ -69,7 +80,7 @@ fn begins_group(pod: &Arc<Pod>) -> bool {
 }
 
 impl Group {
-    fn new(pods: &[&Arc<Pod>]) -> Self {
+    fn new(pods: Pods<'_>) -> Self {
         // `read_ahead::each` gives way to other threads only in walks that are longer than a group.
         thread::yield_now();
         Self {
@@ -78,7 +89,7 @@ impl Group {
         }
     }
 
-    fn is_of(&self, pods: &[&Arc<Pod>]) -> bool {
+    fn is_of(&self, pods: Pods<'_>) -> bool {
         let own = self.pods.iter().map(Weak::as_ptr);
         own.eq(pods.iter().copied().map(Arc::as_ptr))
     }
@@ -88,10 +99,24 @@ impl Group {
 mod tests {
     use super::*;
 
+    fn is_whole(kept: &Kept, all: Pods<'_>) -> bool {
+        let (mut merged, mut whole) = (Page::default(), Page::default());
+        kept.write(all, &mut merged);
+        pods::write(all, &mut whole);
+        merged.finish() == whole.finish()
+    }
+
     fn pod(name: &str) -> Arc<Pod> {
         let mut pod = Pod::default();
         pod.metadata.name = Some(name.to_owned());
         Arc::new(pod)
+    }
+
+    #[test]
+    fn many_new_pods_come_once_and_in_order() {
+        let count = 3 * THREAD_GROUPS as u64 * GROUP_PODS;
+        let all = Vec::from_iter((0..count).map(|number| pod(&number.to_string())));
+        assert!(is_whole(&Kept::default(), &Vec::from_iter(&all)));
     }
 
     #[test]
@@ -114,11 +139,7 @@ mod tests {
                 let is_new = |one: &&Arc<Group>| !before.iter().any(|old| Arc::ptr_eq(old, one));
                 assert!(after.iter().filter(is_new).count() <= 2);
                 assert_eq!(kept.lock().len(), after.len());
-
-                let (mut merged, mut whole) = (Page::default(), Page::default());
-                kept.write(&all, &mut merged);
-                pods::write(&all, &mut whole);
-                assert!(merged.finish() == whole.finish(), "at {place}");
+                assert!(is_whole(&kept, &all), "at {place}");
                 before = after;
             }
         }
