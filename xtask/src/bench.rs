@@ -236,6 +236,12 @@ fn signals(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -
         let follower = workspace.clone().with_profile(profile).binary(name)?;
         arguments.extend(["--follower".into(), follower.into()]);
     }
+    if builds("member") && !has("--member") {
+        arguments.extend([
+            "--member".into(),
+            packaged_member(workspace, progress)?.into(),
+        ]);
+    }
     if wants("node") {
         image::build(workspace, progress)?;
     }
@@ -245,7 +251,6 @@ fn signals(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -
     let mut programs = String::new();
     for (part, needed) in [
         ("node", "fairlead-control fairlead-agent netctl traffic"),
-        ("member", "fairlead-control"),
         ("flows", "bench-dataplane"),
     ] {
         if builds(part) {
@@ -292,19 +297,19 @@ fn packaged(
     progress: &Progress,
     arguments: &[OsString],
 ) -> Result<()> {
-    const MEMBER: &str = "fairlead-control";
     const VARIABLE: &str = "FAIRLEAD_CONTROL";
     build_release(&[name], workspace, progress)?;
     let mut program = Command::new(workspace.clone().with_profile("release").binary(name)?);
     if env::var_os(VARIABLE).is_none() && !mention(arguments, "--help") {
-        dist::link::build(&[MEMBER], workspace, progress)?;
-        let member = workspace
-            .clone()
-            .with_profile(dist::PROFILE)
-            .binary(MEMBER)?;
-        program.env(VARIABLE, member);
+        program.env(VARIABLE, packaged_member(workspace, progress)?);
     }
     measure(program, name, workspace, progress, arguments)
+}
+
+fn packaged_member(workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
+    const MEMBER: &str = "fairlead-control";
+    dist::link::build(&[MEMBER], workspace, progress)?;
+    workspace.clone().with_profile(dist::PROFILE).binary(MEMBER)
 }
 
 fn build_release(programs: &[&str], workspace: &Workspace, progress: &Progress) -> Result<()> {

@@ -28,6 +28,9 @@ struct Options {
     /// The follower, which is all that the part `logs` needs [default: fairlead-follower among the programs].
     #[arg(long, value_name = "FILE")]
     follower: Option<PathBuf>,
+    /// The program of the part `member` [default: fairlead-control among the programs].
+    #[arg(long, value_name = "FILE")]
+    member: Option<PathBuf>,
     #[command(flatten)]
     logs: logs::Effort,
     /// Simulated nodes with 30 pods each, in the part `member`.
@@ -60,6 +63,10 @@ fn main() -> Result<()> {
     if let Some(folder) = &options.programs {
         workspace = workspace.with_binaries(path::absolute(folder)?);
     }
+    let program = |file: &Option<PathBuf>, name| match file {
+        Some(file) => Ok(path::absolute(file)?),
+        None => workspace.binary(name),
+    };
     let (mut results, mut tables) = (Map::new(), Vec::new());
     for part in chosen(&options.part) {
         let (name, figures) = match part {
@@ -69,7 +76,8 @@ fn main() -> Result<()> {
                 ("node", json!(pages))
             }
             Part::Member => {
-                let scrapes = member::measure(&workspace, options.nodes)?;
+                let member = program(&options.member, "fairlead-control")?;
+                let scrapes = member::measure(member, options.nodes)?;
                 tables.extend(scrapes.tables());
                 ("member", json!(scrapes))
             }
@@ -79,10 +87,7 @@ fn main() -> Result<()> {
                 ("flows", json!(costs))
             }
             Part::Logs => {
-                let follower = match &options.follower {
-                    Some(file) => file.clone(),
-                    None => workspace.binary("fairlead-follower")?,
-                };
+                let follower = program(&options.follower, "fairlead-follower")?;
                 let logs = logs::measure(&workspace, &follower, &options.logs)?;
                 tables.extend(logs.tables());
                 ("logs", json!(logs))

@@ -1,6 +1,7 @@
 //! The time of a member's pages with 30,000 pods, and of the writes that meet a scrape.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -10,7 +11,6 @@ use bench_cluster::cluster;
 use bench_figures::table::{Table, grouped};
 use serde::Serialize;
 use serde_json::json;
-use testbed::Workspace;
 use tokio::task::block_in_place;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
@@ -64,12 +64,11 @@ struct Writes {
     max_ms: f64,
 }
 
-pub(crate) fn measure(workspace: &Workspace, nodes: u32) -> Result<Scrapes> {
+pub(crate) fn measure(program: PathBuf, nodes: u32) -> Result<Scrapes> {
     if cfg!(debug_assertions) {
         eprintln!("note: this debug build reads pages slowly, which adds to their times");
     }
     cluster::allow_connections(nodes)?;
-    let program = workspace.binary("fairlead-control")?;
     let control = Control::start_from(program, &cluster::RANGES, &[])?;
     let clients = Clients::new(control.host())?;
     control.run(async || {
