@@ -73,10 +73,10 @@ pub struct TableSizes {
 }
 
 impl TableSizes {
-    /// Enough for about 800 services of ten backends.
+    /// Enough for about 350 services of ten backends.
     pub const INITIAL: Self = Self {
-        services: 1 << 12,
-        backends: 1 << 13,
+        services: 1 << 11,
+        backends: 1 << 12,
         lut: 1 << 20,
         guards: 1,
     };

@@ -66,13 +66,13 @@ mod tests {
     }
 
     #[test]
-    fn empty_maps_take_80_mib_with_2_cpus_and_430_with_128() {
+    fn empty_maps_take_80_mib_with_2_cpus_and_400_with_128() {
         if testbed::skip_without_programs(object::embedded().is_ok()) {
             return;
         }
         let here = nr_cpus().unwrap();
         let is_memlock_exact = KernelVersion::current().unwrap() >= KernelVersion::new(6, 4, 0);
-        for (cpus, limit) in [(2, 80 * MIB), (128, 430 * MIB)] {
+        for (cpus, limit) in [(2, 80 * MIB), (128, 400 * MIB)] {
             let capacities = Capacities::of_machine(cpus, 1 << 40);
             let ebpf = open_object(object::embedded().unwrap(), None, capacities).unwrap();
             let calculated = of_object(&ebpf, cpus).unwrap();

@@ -153,14 +153,14 @@ fn sweep_enlarges_maps_that_are_nearly_full() {
     };
     life(&served.fixture, OLD, async |dataplane| {
         let replaced = [maps::BACKENDS, maps::LUT].map(|map| served.id_of(OLD, map));
-        let applied = dataplane.apply(with_services(800, 9), Generation(6)).await;
+        let applied = dataplane.apply(with_services(400, 9), Generation(6)).await;
         applied.unwrap();
         dataplane.sweep().await.unwrap();
         let capacity = dataplane.state().loaded.tables.backends.capacity();
         assert_eq!(capacity, 2 * TableSizes::INITIAL.backends);
         assert_ne!(served.id_of(OLD, maps::BACKENDS), replaced[0]);
         assert_eq!(served.id_of(OLD, maps::LUT), replaced[1], "it has room");
-        served.assert_echoes(1_799);
+        served.assert_echoes(1_399);
     });
 }
 
