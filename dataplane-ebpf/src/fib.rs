@@ -14,7 +14,7 @@ use aya_ebpf::bindings::{
 use aya_ebpf::helpers::{bpf_fib_lookup, bpf_redirect_neigh};
 use aya_ebpf::programs::TcContext;
 use core::mem;
-use fairlead_dataplane_common::{Address, DropReason, UplinkEntry, checksum};
+use fairlead_dataplane_common::{Address, DropReason, PodEntry, UplinkEntry, checksum};
 
 use crate::frame::Frame;
 use crate::header::{Ipv4, Ipv6, NETWORK};
@@ -32,16 +32,15 @@ const ECN: u8 = 0b11;
 
 /// Forwards a pod's packet that would otherwise go to the stack.
 #[inline(never)]
-#[unsafe(export_name = "fib_forward")]
-pub extern "C" fn forward(skb: *mut __sk_buff) -> Packed {
-    try_forward(&TcContext::new(skb)).pack()
+pub fn forward(skb: *mut __sk_buff, pod: &PodEntry) -> Packed {
+    try_forward(&TcContext::new(skb), pod).pack()
 }
 
 #[inline(always)]
-fn try_forward(ctx: &TcContext) -> Result<Next, DropReason> {
+fn try_forward(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     let packet = &parse::of(ctx, 0)?;
     let (source, destination) = (&packet.flow.source, &packet.flow.destination);
-    let has_own_source = lookup::pod(ctx.ifindex()).is_some_and(|pod| pod.owns(source));
+    let has_own_source = pod.owns(source);
     if lookup::config()?.is_own(destination) {
         return if has_own_source {
             Ok(Next::PASS)

@@ -5,11 +5,12 @@
 //! after all translation. Counting a packet yields a [`Ticket`], which a shortcut keeps for the
 //! flow's later packets. The agent starts a new epoch when it flips the banks.
 //!
-//! [`usual`] counts most packets of the full path inline. Subprograms count the others.
+//! On the full path, most packets get their ticket with their pod, from [`contacts`]. Subprograms count the others.
 
 mod cells;
+mod contacts;
 mod roles;
-mod usual;
+mod talk;
 
 use core::hint::{black_box, cold_path};
 
@@ -19,6 +20,7 @@ use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::DropReason;
 use fairlead_dataplane_common::history::{DENIED, Key, SERVES};
 
+pub use self::contacts::{attached_pod, endpoint, endpoint_at};
 use self::roles::Ends;
 use crate::frame::Frame;
 use crate::parse::{self, Family, Packet, Shape};
@@ -35,13 +37,22 @@ pub const NO_TICKET: Ticket = Ticket::MAX;
 
 /// The local pod for which a packet counts. The number is the word of the skb's `cb` that holds its ticket.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+pub enum End {
+    /// The pod sends it.
     Sender = 3,
-    /// Until the packet counts here, the word holds the ticket that the sender's cell expects.
+    /// The pod receives it.
     Receiver = 4,
 }
 
 impl End {
+    /// Detaches the packet from any contact, so that it searches for its counters.
+    #[inline(always)]
+    pub fn forget(self, ctx: &TcContext) {
+        if is_on() {
+            self.set_ticket(ctx, u32::MAX);
+        }
+    }
+
     #[inline(always)]
     fn interface(self, ctx: &TcContext) -> u32 {
         match self {
@@ -82,49 +93,16 @@ fn verdict<T>(checked: &Result<T, DropReason>) -> u32 {
     }
 }
 
-/// Counts a packet of the pod on whose veth the program runs, once its policies have `checked` it.
+/// Counts a packet of the [`attached_pod`], once its policies have `checked` it.
 #[inline(always)]
 pub fn sent<T>(ctx: &TcContext, checked: &Result<T, DropReason>) {
-    if !is_on() {
-        return;
-    }
-    if checked.is_ok()
-        && let Some(cell) = usual::count(ctx, End::Sender)
-    {
-        return End::Receiver.set_ticket(ctx, (!cell.partner).into());
-    }
-    cold_path();
-    count(ctx, End::Sender, verdict(checked), NO_TICKET);
-    End::Receiver.set_ticket(ctx, NO_TICKET.into());
+    count(ctx, End::Sender, verdict(checked));
 }
 
 /// Counts a packet for the current [`receiver`], once its policies have `checked` it.
 #[inline(always)]
 pub fn received<T>(ctx: &TcContext, checked: &Result<T, DropReason>) {
-    if is_on() && (checked.is_err() || usual::count(ctx, End::Receiver).is_none()) {
-        cold_path();
-        count(ctx, End::Receiver, verdict(checked), NO_TICKET);
-    }
-}
-
-/// [`received`] for an allowed packet that [`receiver::deliver_to_pod`] has addressed. If it is a local
-/// pod's and unchanged, the sender's cell usually names the receiver's.
-#[inline(always)]
-pub fn delivered(ctx: &TcContext) {
-    if !is_on() {
-        return;
-    }
-    if !receiver::is_unchanged(ctx) {
-        return received(ctx, &Ok(()));
-    }
-    // The address may have passed to another pod.
-    if let Some(cell) = cells::get(End::Receiver.ticket(ctx) >> 1)
-        && cell.key.interface() == receiver::ifindex(ctx)
-    {
-        return cells::add(ctx, cell, End::Receiver.ticket(ctx));
-    }
-    cold_path();
-    count(ctx, End::Receiver, ALLOWED, senders_ticket(ctx));
+    count(ctx, End::Receiver, verdict(checked));
 }
 
 /// The ticket that [`sent`] got for this packet.
@@ -133,7 +111,7 @@ pub fn senders_ticket(ctx: &TcContext) -> Ticket {
     End::Sender.ticket(ctx) as Ticket
 }
 
-/// The ticket that [`received`] or [`delivered`] got for this packet.
+/// The ticket that [`received`] got for this packet.
 #[inline(always)]
 pub fn receivers_ticket(ctx: &TcContext) -> Ticket {
     End::Receiver.ticket(ctx) as Ticket
@@ -150,14 +128,22 @@ pub fn count_again(ctx: &TcContext, ticket: Ticket) {
     }
 }
 
-/// Counts any packet at one `end`, and saves its ticket. If `sender` is the packet's ticket at a local pod,
-/// that cell learns the receiver's.
+/// Counts any packet at one `end`, and saves its ticket.
 #[inline(always)]
-fn count(ctx: &TcContext, end: End, verdict: u32, sender: Ticket) {
+fn count(ctx: &TcContext, end: End, verdict: u32) {
+    if !is_on() {
+        return;
+    }
+    if verdict == ALLOWED
+        && let Some(cell) = cells::get(end.ticket(ctx) >> 1)
+    {
+        return cells::add(ctx, cell, end.ticket(ctx));
+    }
+    cold_path();
     let (skb, sends) = (ctx.skb.skb, end == End::Sender);
     let mut ticket = NOT_PLAIN;
     if verdict == ALLOWED {
-        ticket = count_plain(skb, end.interface(ctx), sends, sender.into());
+        ticket = count_plain(skb, end.interface(ctx), sends, end.ticket(ctx));
     }
     if ticket == NOT_PLAIN {
         ticket = count_other(skb, end.interface(ctx), sends, verdict);
@@ -166,9 +152,10 @@ fn count(ctx: &TcContext, end: End, verdict: u32, sender: Ticket) {
 }
 
 /// [`count`] for an allowed packet of TCP or UDP. Returns [`NOT_PLAIN`] for all others.
+/// `pending` is the ticket from the packet's contact.
 #[inline(never)]
 #[unsafe(export_name = "history_count_plain")]
-extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, sender: u32) -> u32 {
+extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, pending: u32) -> u32 {
     let ctx = &TcContext::new(skb);
     let ends = match ctx.ethertype().ok().and_then(Family::of) {
         Some(Family::V4) => plain_ends(parse::ipv4(ctx, 0), interface, sends),
@@ -181,13 +168,7 @@ extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, send
     let serves = ends.is_pod_the_server();
     let is_usual = ends.is_usual(serves);
     let ticket = count_for(ctx, &ends, serves, 0, is_usual);
-    // Each end has its own notes, so they may disagree about the server.
-    if is_usual
-        && (ticket ^ sender) & 1 == 0
-        && let Some(cell) = cells::get(sender >> 1)
-    {
-        cell.partner = !(ticket as Ticket);
-    }
+    contacts::learn(pending, ticket, is_usual);
     ticket
 }
 

@@ -40,7 +40,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if next != Next::PASS {
         return Ok(next);
     }
-    let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
+    let pod = history::attached_pod(ctx, history::End::Sender).ok_or(DropReason::Spoofed)?;
     if let Some(queued) = bandwidth::queue_sent(ctx, pod) {
         return Ok(queued);
     }
@@ -70,7 +70,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         _ => next,
     };
     if next == Next::PASS {
-        return fib::forward(skb).unpack_skb();
+        return fib::forward(skb, pod).unpack_skb();
     }
     if !next.is(Stage::Admit) && !next.is(Stage::AdmitFlow) {
         return Ok(next);
@@ -95,7 +95,7 @@ fn may_send_saved_flow(pod: &PodEntry) -> bool {
 pub fn send_to_service(ctx: &TcContext, first: Next) -> Result<Next, Refusal> {
     let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
     match pod_service::balance(ctx.skb.skb, pod, first)? {
-        Next::PASS => Ok(fib::forward(ctx.skb.skb).unpack_skb()?),
+        Next::PASS => Ok(fib::forward(ctx.skb.skb, pod).unpack_skb()?),
         next => Ok(policy::admit_or_defer(ctx, next)),
     }
 }
@@ -154,7 +154,7 @@ fn try_check_and_route(
     // A shortcut would lead past the pod's queue.
     let may_cache =
         is_as_sent && shortcut::applies_to(&packet) && pod.flags & POD_LIMITS_EGRESS == 0;
-    route(ctx, config, packet, may_cache, is_as_sent && is_own)
+    route(ctx, config, packet, may_cache)
 }
 
 /// Routes a fragment or an ICMP error that has its final source.
@@ -163,19 +163,17 @@ fn try_check_and_route(
 extern "C" fn route_translated(skb: *mut __sk_buff, vpc: u32) -> Packed {
     let ctx = &TcContext::new(skb);
     parse::of(ctx, vpc)
-        .and_then(|packet| route(ctx, lookup::config()?, packet, false, false))
+        .and_then(|packet| route(ctx, lookup::config()?, packet, false))
         .pack()
 }
 
 /// Routes a pod's packet. If `may_cache`, later packets of the flow may take a [`shortcut`].
-/// `is_unchanged` tells that it is as the pod sent it from its own address.
 #[inline(always)]
 fn route(
     ctx: &TcContext,
     config: &Config,
     mut packet: Packet,
     may_cache: bool,
-    is_unchanged: bool,
 ) -> Result<Next, DropReason> {
     let flow = &mut packet.flow;
     // A pod reaches its own node regardless of routes, because DNS and probes depend on it.
@@ -196,12 +194,9 @@ fn route(
     };
     match route.kind {
         ROUTE_LOCAL => {
-            let endpoint =
-                lookup::endpoint(route.vpc, flow.destination).ok_or(DropReason::NoEndpoint)?;
+            let endpoint = history::endpoint(ctx, route.vpc, flow.destination)
+                .ok_or(DropReason::NoEndpoint)?;
             let next = receiver::deliver_to_pod(ctx, endpoint)?;
-            if history::is_on() && is_unchanged {
-                receiver::set_unchanged(ctx);
-            }
             Ok(if may_cache {
                 Stage::AdmitFlow.into()
             } else {

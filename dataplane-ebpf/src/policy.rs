@@ -106,7 +106,7 @@ pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
         history::received(ctx, &Err::<(), _>(reason));
         return Err(reason);
     }
-    history::delivered(ctx);
+    history::received(ctx, &Ok(()));
     Ok(bandwidth::deliver(ctx))
 }
 

@@ -14,8 +14,6 @@ use crate::vlan;
 const IFINDEX: usize = 0;
 /// The word of `cb` that holds the receiver's [`EndpointEntry::flags`].
 const FLAGS: usize = 1;
-/// A further flag in that word, see [`set_unchanged`].
-const UNCHANGED: u32 = 1 << u16::BITS;
 
 /// Addresses a packet to a local pod. If policies allow it, [`Stage::Admit`] then injects it at the
 /// pod's own interface, bypassing the host's stack.
@@ -29,20 +27,6 @@ pub fn deliver_to_pod(ctx: &TcContext, endpoint: &EndpointEntry) -> Result<Next,
     // SAFETY: as in `set`.
     unsafe { (*ctx.skb.skb).cb[FLAGS] = endpoint.flags.into() };
     Ok(Stage::Admit.into())
-}
-
-/// Records, after [`deliver_to_pod`], that the packet is as a local pod sent it from its own address.
-#[inline(always)]
-pub fn set_unchanged(ctx: &TcContext) {
-    // SAFETY: as in `set`.
-    unsafe { (*ctx.skb.skb).cb[FLAGS] |= UNCHANGED };
-}
-
-/// Whether [`set_unchanged`] followed [`deliver_to_pod`].
-#[inline(always)]
-pub fn is_unchanged(ctx: &TcContext) -> bool {
-    // SAFETY: as in `set`.
-    unsafe { (*ctx.skb.skb).cb[FLAGS] & UNCHANGED != 0 }
 }
 
 /// Records that the packet has no receiver yet.

@@ -66,6 +66,8 @@ pub(crate) fn all(world: &mut World) -> Result<Vec<Case>> {
         // No route of the kernel leads through the uplink, so the stack gets the reply.
         (names!("pod_to_client"), FROM_POD, SENDS, CLIENTS, reply, ACK, Action::Ok),
         (names!("host_to_pod"), FROM_HOST, HOST, SENDS, web, ACK, Action::Ok),
+        (names!("host_to_high_port"), FROM_HOST, HOST, SENDS, (CLIENT_PORT, 50_051), ACK, Action::Ok),
+        (names!("node_to_high_port_syn"), FROM_UPLINK, FAR, GETS, (CLIENT_PORT, 50_051), SYN, Action::Redirect),
     ];
     let mut cases = Vec::new();
     for ([name, with_policies, with_history], program, from, to, ports, flags, action) in paths {
@@ -159,5 +161,5 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
         let written = tables.policies.insert(&rule, [1, 7], 0);
         written.context("write a rule")?;
     }
-    Ok(())
+    tables.change(|_| Ok(())).context("start an epoch")
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use testbed::Workspace;
 
 /// The cases without flow history, and their titles.
-const CASES: [(&str, &str); 9] = [
+const CASES: [(&str, &str); 11] = [
     ("pod_to_pod", "to a pod of the same node"),
     ("pod_to_node", "to another node"),
     ("node_to_pod", "from another node"),
@@ -18,6 +18,8 @@ const CASES: [(&str, &str); 9] = [
     ("client_to_pod", "from a VIP's client"),
     ("pod_to_client", "to a VIP's client"),
     ("host_to_pod", "from the host"),
+    ("host_to_high_port", "from the host, to port 50051"),
+    ("node_to_high_port_syn", "a SYN to port 50051"),
 ];
 /// Follows the name of a case with flow history.
 const ON: &str = "_history";

@@ -12,7 +12,7 @@ use fairlead_dataplane_common::history::{CELLS, Control, DENIED, Key, SERVES, SH
 use fairlead_dataplane_common::maps::HISTORY;
 use fairlead_dataplane_common::protocol::{ICMP, SCTP, TCP, UDP};
 use fairlead_dataplane_common::{
-    DropReason, EndpointKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, mac,
+    BackendEntry, DropReason, EndpointKey, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, mac,
 };
 use fairlead_plan::capacity::Capacities;
 use packet_tests::dual::{self, Kind};
@@ -133,6 +133,7 @@ fn set_local_pod(world: &mut World, address: IpAddr, ifindex: u32) {
     let mut endpoint = endpoints.get(&at(POD_1.into()), 0).unwrap();
     endpoint.ifindex = ifindex;
     endpoints.insert(at(address), endpoint, 0).unwrap();
+    world.tables.change(|_| Ok(())).unwrap();
 }
 
 #[test]
@@ -159,6 +160,29 @@ fn new_connections_count_in_the_cell_of_the_first() {
             ];
             assert_eq!(packets(&mut world), HashMap::from(expected), "{client}");
         }
+    }
+}
+
+#[test]
+fn flows_without_shortcuts_count_under_the_servers_port() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let (clients, servers) = ([40_000, 60_000, 2_000, 20_000], [80, 8_080, 50_051, 50_052]);
+    for client in clients.map(|port| SocketAddr::from((CLIENT, port))) {
+        for server in servers.map(|port| SocketAddr::from((POD_1, port))) {
+            for flags in [SYN, ACK, ACK, ACK] {
+                world.run(TO_POD, &dual::tcp(client, server, flags, b""));
+                world.run(FROM_POD, &dual::tcp(server, client, flags | ACK, b""));
+                world.run(TO_POD, &dual::udp(client, server, b"question"));
+                world.run(FROM_POD, &dual::udp(server, client, b"answer"));
+            }
+        }
+    }
+    let counted = packets(&mut world);
+    for port in servers {
+        assert_eq!(counted[&key(CLIENT, TCP, port, SERVES)], (16, 16), "{port}");
+        assert_eq!(counted[&key(CLIENT, UDP, port, SERVES)], (16, 16), "{port}");
     }
 }
 
@@ -262,6 +286,114 @@ fn translated_packets_count_as_the_pod_sees_them() {
         (key(NODE_1, TCP, 8080, SERVES), (1, 0)),
     ];
     assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn one_clients_packets_count_apart_with_and_without_translation() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    world.add_backend(30, 0);
+    let host = BackendEntry {
+        address: NODE_1.into(),
+        ..world.backend(30)
+    };
+    world.set_backend(30, host);
+    world.add_service_at(VIP.into(), TCP, 90, &[30]);
+    world.run(IN, &tcp((POD_1, 40_001), (VIP, 90), SYN, b""));
+    for _ in 0..3 {
+        for server in [VIP, POD_1] {
+            world.run(IN, &tcp((CLIENT, 40_000), (server, 81), SYN, b""));
+        }
+        for port in [40_000, 40_001] {
+            world.run(TO_POD, &tcp((NODE_1, 8080), (POD_1, port), ACK, b""));
+        }
+    }
+    let expected = [
+        (key(CLIENT, TCP, 8080, SERVES), (3, 0)),
+        (key(CLIENT, TCP, 81, SERVES), (3, 0)),
+        (key(NODE_1, TCP, 8080, 0), (0, 3)),
+        (key(VIP, TCP, 90, 0), (0, 3)),
+    ];
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn each_of_many_pods_counts_only_its_own_packets() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    // The addresses end alike, so their contacts have one place.
+    let pods = [2, 3, 4].map(|number| (number, IpAddr::from([0xfd00, 0, 0, 0, number, 0, 0, 1])));
+    for (number, address) in pods {
+        set_local_pod(&mut world, address, number.into());
+    }
+    for (number, address) in pods.repeat(2) {
+        let frame = dual::tcp((POD_2_V6, 40_000).into(), (address, 80).into(), SYN, b"");
+        (0..number).for_each(|_| exchange(&mut world, false, frame.clone()));
+    }
+    let expected = pods.map(|(number, _)| {
+        let key = Key::new(number.into(), words_of(&POD_2_V6.into()), TCP, 80, SERVES);
+        (key, (2 * u64::from(number), 0))
+    });
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn known_peers_address_in_another_vpc_does_not_reach_the_pod() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    world.tables.vpcs.insert(7, 1, 0).unwrap();
+    let mut frame = tcp((POD_2, 40_000), (POD_1, 80), SYN, b"");
+    for vpc in [0, 7, 0, 7] {
+        frame[6..12].copy_from_slice(&mac::of_pods(2, vpc).unwrap());
+        let verdict = world.run(IN, &frame).verdict;
+        assert_eq!(verdict == Verdict::Redirect, vpc == 0, "{verdict:?}");
+    }
+    let expected = [(key(POD_2, TCP, 80, SERVES), (2, 0))];
+    assert_eq!(packets(&mut world), HashMap::from(expected));
+}
+
+#[test]
+fn changes_of_a_pod_apply_to_the_next_packet_of_a_known_peer() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let sent = tcp((POD_1, 40_000), (POD_2, 80), SYN, b"");
+    let received = tcp((CLIENT, 40_000), (VIP, 81), SYN, b"");
+    let expect = |world: &mut World, verdicts: [Verdict; 2]| {
+        for _ in 0..3 {
+            let outcomes = [world.run(FROM_POD, &sent), world.run(IN, &received)];
+            assert_eq!(outcomes.map(|it| it.verdict), verdicts);
+        }
+    };
+    let at = EndpointKey {
+        address: POD_1.into(),
+        vpc: 0,
+    };
+    let pod = world.tables.pods.get(&VETH, 0).unwrap();
+    let endpoint = world.tables.endpoints.get(&at, 0).unwrap();
+    expect(&mut world, [Verdict::Redirect; 2]);
+
+    world.tables.pods.remove(&VETH).unwrap();
+    world.tables.endpoints.remove(&at).unwrap();
+    world.tables.change(|_| Ok(())).unwrap();
+    let gone = [DropReason::Spoofed, DropReason::NoEndpoint];
+    expect(&mut world, gone.map(Verdict::Drop));
+
+    world.tables.pods.insert(VETH, pod, 0).unwrap();
+    world.tables.endpoints.insert(at, endpoint, 0).unwrap();
+    world.tables.change(|_| Ok(())).unwrap();
+    expect(&mut world, [Verdict::Redirect; 2]);
+
+    isolate(
+        &mut world,
+        SUBJECT_ISOLATED_EGRESS | SUBJECT_ISOLATED_INGRESS,
+        1,
+    );
+    let denied = [DropReason::PolicyEgress, DropReason::PolicyIngress];
+    expect(&mut world, denied.map(Verdict::Drop));
 }
 
 #[test]
@@ -371,9 +503,9 @@ fn older_agents_cells_are_counted_on_and_drained() {
     let (control, ports) = (Control(0), [80, 443]);
     let keys = ports.map(|port| key(POD_2, TCP, port, 0));
     let home = control.home(&keys[0]);
-    // Its cell has the key, the packets and bytes of both directions, and 64 bits of claims.
-    for (position, key) in (home..).zip(keys) {
-        let words = [key.peer[0], key.peer[1], key.rest, 5, 500, 7, 700, 2];
+    // Its cell has the key, the packets and bytes of both directions, and claims, with or without marks above them.
+    for ((position, key), claims) in (home..).zip(keys).zip([0xfffd_0001_0000_0002, 2]) {
+        let words = [key.peer[0], key.peer[1], key.rest, 5, 500, 7, 700, claims];
         write_cell(&mut ebpf, control.index(position), words);
     }
     let cpus = write_cell(&mut ebpf, control.overflow(), [0, 0, 0, 0, 0, 0, 0, 2]);
@@ -415,8 +547,17 @@ fn programs_without_history_are_shorter_and_forward_alike() {
     let ebpf = open_object(object::embedded().unwrap(), None, capacities).unwrap();
     let (programs, tables) = Programs::of(ebpf).unwrap();
     let mut without = World::of(programs, tables);
-    let frame = tcp((NODE_1, 40_000), (POD_1, 80), SYN, b"");
-    assert_eq!(with.run(TO_POD, &frame), without.run(TO_POD, &frame));
+    let frames = [
+        (TO_POD, tcp((NODE_1, 40_000), (POD_1, 80), SYN, b"")),
+        (IN, tcp((CLIENT, 40_000), (VIP, 81), SYN, b"")),
+        (
+            FROM_POD,
+            tcp((POD_1, 8080), (CLIENT, 40_000), SYN | ACK, b""),
+        ),
+    ];
+    for (program, frame) in frames.iter().chain(&frames) {
+        assert_eq!(with.run(program, frame), without.run(program, frame));
+    }
     let [with, without] = [&mut with, &mut without].map(|world| {
         let program = world.programs_mut().get_mut(TO_POD).unwrap();
         program.info().unwrap().size_translated().unwrap()

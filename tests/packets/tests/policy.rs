@@ -75,6 +75,7 @@ fn flag(world: &mut World) {
         endpoint.flags = POD_SUBJECT;
         world.tables.endpoints.insert(key, endpoint, 0).unwrap();
     }
+    world.tables.change(|_| Ok(())).unwrap();
 }
 
 /// A rule for TCP at a port, or for everything.

@@ -98,7 +98,8 @@ impl Tables {
                 insert(&mut self.subjects, names::SUBJECTS, *whom, *entry)
             }
             Action::RemoveSubject { whom } => remove(&mut self.subjects, names::SUBJECTS, whom),
-            Action::WritePod { pod } => self.set_pod(pod),
+            // The programs must drop their copies of the pod's flags before a later action removes its subject.
+            Action::WritePod { pod } => self.change(|tables| tables.set_pod(pod)),
         }
     }
 

@@ -95,7 +95,7 @@ impl Planned {
         self.apply(|_, _| {});
     }
 
-    fn apply(&mut self, mut after: impl FnMut(&mut World, &policies::Action)) {
+    pub(super) fn apply(&mut self, mut after: impl FnMut(&mut World, &policies::Action)) {
         let plan = policies::plan(
             &self.desired,
             &self.held,

@@ -147,6 +147,25 @@ fn pod_without_an_identity_passes_no_rule_that_may_deny_it() {
 }
 
 #[test]
+fn allowed_connections_begin_while_the_last_policy_goes() {
+    let Some(mut planned) = World::open().map(Planned::of) else {
+        return;
+    };
+    packet_tests::stay_on_one_cpu();
+    planned.enforce(subject(
+        OPEN,
+        vec![egress(Admin, Deny, Peers::Anyone, Some(1))],
+    ));
+    let frame = tcp((POD_1, 40_000), (POD_2, 80), SYN, b"");
+    assert_eq!(planned.world.run(FROM_POD, &frame).verdict, Redirect);
+    planned.desired.subjects = Default::default();
+    planned.apply(|world, action| {
+        assert_eq!(world.run(FROM_POD, &frame).verdict, Redirect, "{action:?}");
+    });
+    assert_eq!(sent(&mut planned, 40_000, (POD_2, 1), SYN), Redirect);
+}
+
+#[test]
 fn cluster_ip_leads_to_no_backend_that_a_rule_denies() {
     let Some(mut planned) = cluster_ips::world().map(Planned::of) else {
         return;
