@@ -110,16 +110,26 @@ fn counts(seen: &[Seen<'_>]) -> (Option<Counts>, Counts, Counts) {
 
 /// `None` if no record has the verdict.
 fn describe(seen: &[Seen<'_>], verdict: Verdict, counts: Counts) -> Option<MergedFlow> {
+    let has = |direction, verdict| {
+        let mut flows = seen.iter().map(|(_, record)| &record.flow);
+        flows.any(|flow| (flow.direction, flow.verdict) == (direction, verdict))
+    };
+    // The client's node also counts what the server's denies, so its times would suggest a leak.
+    let is_timed_by_server = verdict != Verdict::Denied
+        && has(Direction::Ingress, Verdict::Denied)
+        && has(Direction::Ingress, verdict);
     let mut seen = seen.to_vec();
     seen.retain(|(_, record)| record.flow.verdict == verdict);
-    let (_, latest) = seen.iter().max_by_key(|(_, record)| record.time)?;
+    let timed = seen.iter().map(|(_, record)| *record);
+    let timed = timed.filter(|one| !is_timed_by_server || one.flow.direction == Direction::Ingress);
+    let latest = timed.clone().max_by_key(|record| record.time)?;
     let policies = |direction: Direction| -> BTreeSet<String> {
         let flows = seen.iter().map(|(_, record)| &record.flow);
         let flows = flows.filter(|flow| flow.direction == direction);
         flows.flat_map(|flow| flow.policies.clone()).collect()
     };
     Some(MergedFlow {
-        since: seen.iter().map(|(_, record)| record.since).min()?,
+        since: timed.map(|record| record.since).min()?,
         time: latest.time,
         from: Arc::clone(&latest.flow.from),
         to: Arc::clone(&latest.flow.to),
@@ -145,40 +155,59 @@ mod tests {
     type Count = (Direction, Verdict, u64, u64);
     type Merged = (Verdict, u64, u64);
 
+    /// Each count has its position as its time in seconds.
+    fn flows(counts: &[Count]) -> Vec<MergedFlow> {
+        let replies =
+            (0..)
+                .zip(counts)
+                .map(|(second, &(direction, verdict, packets, reply_packets))| {
+                    let record = Record {
+                        since: Timestamp::from_second(second).unwrap(),
+                        time: Timestamp::from_second(second).unwrap(),
+                        flow: Flow {
+                            direction,
+                            from: Arc::default(),
+                            to: Arc::default(),
+                            protocol: None,
+                            port: Some(80),
+                            verdict,
+                            policies: Vec::new(),
+                        },
+                        counts: Counts {
+                            packets,
+                            reply_packets,
+                            ..Counts::default()
+                        },
+                    };
+                    OnNode {
+                        body: History {
+                            records: vec![record],
+                            ..History::default()
+                        },
+                        node: direction.to_string(),
+                    }
+                });
+        flow_history(&Vec::from_iter(replies))
+    }
+
     fn merge(counts: &[Count]) -> Vec<Merged> {
-        let replies = counts
-            .iter()
-            .map(|&(direction, verdict, packets, reply_packets)| {
-                let record = Record {
-                    since: Timestamp::UNIX_EPOCH,
-                    time: Timestamp::UNIX_EPOCH,
-                    flow: Flow {
-                        direction,
-                        from: Arc::default(),
-                        to: Arc::default(),
-                        protocol: None,
-                        port: Some(80),
-                        verdict,
-                        policies: Vec::new(),
-                    },
-                    counts: Counts {
-                        packets,
-                        reply_packets,
-                        ..Counts::default()
-                    },
-                };
-                OnNode {
-                    body: History {
-                        records: vec![record],
-                        ..History::default()
-                    },
-                    node: direction.to_string(),
-                }
-            });
-        let merged = flow_history(&Vec::from_iter(replies)).into_iter();
-        merged
+        flows(counts)
+            .into_iter()
             .map(|one| (one.verdict, one.counts.packets, one.counts.reply_packets))
             .collect()
+    }
+
+    #[test]
+    fn denied_packets_do_not_prolong_an_allowed_flow() {
+        let (sent, received) = ((Egress, Allowed, 5, 4), (Ingress, Allowed, 7, 8));
+        let span = |counts: &[Count]| {
+            let allowed = flows(counts).pop().unwrap();
+            [allowed.since, allowed.time].map(Timestamp::as_second)
+        };
+        let refused = (Ingress, Denied, 3, 0);
+        assert_eq!(span(&[sent, received, sent]), [0, 2]);
+        assert_eq!(span(&[sent, received, sent, refused]), [1, 1]);
+        assert_eq!(span(&[sent, sent, refused]), [0, 1]);
     }
 
     #[test]
