@@ -48,7 +48,7 @@ union Entry {
 }
 
 /// The pod on whose veth the program runs, and which is the packet's `end`. For a sender,
-/// [`shortcut::save_epoch`] must precede. Whoever then changes the peer before the count must call [`End::forget`].
+/// [`shortcut::save_epoch`] must precede. If the peer changes before the count, call [`End::forget`].
 #[inline(always)]
 pub fn attached_pod(ctx: &TcContext, end: End) -> Option<&'static PodEntry> {
     if !is_on() {
