@@ -2,8 +2,6 @@
 
 use std::{
     collections::HashMap,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
-    mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     thread,
 };
@@ -13,86 +11,96 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::pods;
 
-/// The mean size of a group. One changed pod makes a scrape encode its whole group, and each group has a fixed cost.
-const GROUP_PODS: u64 = 16;
-/// The fewest groups that are worth a thread: about 15 ms of encoding.
-const THREAD_GROUPS: usize = 100;
+/// Neighbouring pods share a section, because each section has a fixed cost. This many pods fit into the processor's cache.
+const SECTION_PODS: usize = 128;
+/// The fewest sections that are worth a thread: about 15 ms of encoding.
+const THREAD_SECTIONS: usize = 16;
 
 type Pods<'a> = &'a [&'a Arc<Pod>];
 
-/// The pods' series of the last scrape. They take about as much memory as the page has bytes.
+/// The pods' series of the last scrape. They take a little more memory than the page has bytes.
 #[derive(Debug, Default)]
-pub struct Kept(Mutex<Groups>);
+pub struct Kept(Mutex<Vec<Place>>);
 
-/// By the first pod's place in memory.
-type Groups = HashMap<usize, Arc<Group>>;
-
-/// Neighbouring pods and their series.
+/// Where a pod's series are.
 #[derive(Debug)]
-struct Group {
+struct Place {
     /// A changed pod is a new allocation, and a weak pointer keeps the old address from being used again.
-    pods: Vec<Weak<Pod>>,
-    series: Section,
+    pod: Weak<Pod>,
+    section: Arc<Section>,
+    number: usize,
 }
 
 impl Kept {
     /// Frees the memory. The next scrape encodes all pods.
     pub fn clear(&self) {
-        *self.lock() = Groups::new();
+        *self.lock() = Vec::new();
     }
 
     pub(crate) fn write(&self, all: Pods<'_>, page: &mut Page) {
-        let groups = self.update(all);
-        let sections = Vec::from_iter(groups.iter().map(|group| &group.series));
+        let sections = self.update(all, encode);
+        let sections = Vec::from_iter(sections.iter().map(Arc::as_ref));
         page.merge(|page| pods::write(&[], page), &sections);
     }
 
-    /// The groups of `all` pods, in order.
-    fn update(&self, all: Pods<'_>) -> Vec<Arc<Group>> {
+    /// The series of `all` pods, in order. `encode` gets the new and the changed pods.
+    fn update(
+        &self,
+        all: Pods<'_>,
+        encode: impl FnOnce(Pods<'_>) -> Vec<Place>,
+    ) -> Vec<Arc<Section>> {
         let mut kept = self.lock();
-        let mut earlier = mem::take(&mut *kept);
-        let key = |pods: Pods<'_>| Arc::as_ptr(pods[0]).addr();
-        let groups = Vec::from_iter(all.chunk_by(|_, next| !begins_group(next)));
-        let mut changed = Vec::new();
-        for &pods in &groups {
-            match earlier.remove(&key(pods)).filter(|group| group.is_of(pods)) {
-                Some(group) => drop(kept.insert(key(pods), group)),
-                None => changed.push(pods),
-            }
-        }
-        drop(earlier);
-        let encoded = fairlead_threads::in_parts(&changed, THREAD_GROUPS, |some| {
-            Vec::from_iter(some.iter().map(|pods| (key(pods), Group::new(pods).into())))
-        });
-        kept.extend(encoded.into_iter().flatten());
-        Vec::from_iter(groups.iter().map(|pods| Arc::clone(&kept[&key(pods)])))
+        let by_pod = |place: Place| (place.pod.as_ptr(), place);
+        let mut places: HashMap<_, _> = kept.drain(..).map(by_pod).collect();
+        let mut changed = all.to_vec();
+        changed.retain(|pod| !places.contains_key(&Arc::as_ptr(pod)));
+        places.extend(encode(&changed).into_iter().map(by_pod));
+        kept.extend(
+            all.iter()
+                .filter_map(|pod| places.remove(&Arc::as_ptr(pod))),
+        );
+        // Without the former pods, an old section is freed as soon as it has been copied.
+        drop(places);
+        kept.chunks_mut(SECTION_PODS).map(unite).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Groups> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Place>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Only the pod's place in memory decides, so a new or deleted pod does not shift the later groups.
-fn begins_group(pod: &Arc<Pod>) -> bool {
-    let hasher = BuildHasherDefault::<DefaultHasher>::new();
-    hasher.hash_one(Arc::as_ptr(pod)).is_multiple_of(GROUP_PODS)
+fn encode(pods: Pods<'_>) -> Vec<Place> {
+    let chunks = Vec::from_iter(pods.chunks(SECTION_PODS));
+    let parts = fairlead_threads::in_parts(&chunks, THREAD_SECTIONS, |chunks| {
+        Vec::from_iter(chunks.iter().copied().flat_map(encode_section))
+    });
+    parts.into_iter().flatten().collect()
 }
 
-impl Group {
-    fn new(pods: Pods<'_>) -> Self {
-        // `read_ahead::each` gives way to other threads only in walks that are longer than a group.
-        thread::yield_now();
-        Self {
-            pods: pods.iter().copied().map(Arc::downgrade).collect(),
-            series: Section::new(|page| pods::write(pods, page)),
-        }
-    }
+fn encode_section(pods: Pods<'_>) -> impl Iterator<Item = Place> {
+    let section = Arc::new(Section::new(pods.len(), |page| pods::write(pods, page)));
+    pods.iter().enumerate().map(move |(number, pod)| Place {
+        pod: Arc::downgrade(pod),
+        section: Arc::clone(&section),
+        number,
+    })
+}
 
-    fn is_of(&self, pods: Pods<'_>) -> bool {
-        let own = self.pods.iter().map(Weak::as_ptr);
-        own.eq(pods.iter().copied().map(Arc::as_ptr))
+/// Moves these pods to a section of their own, unless they have one. Copying takes far less time than encoding.
+fn unite(places: &mut [Place]) -> Arc<Section> {
+    let first = &places[0].section;
+    let stays = |(number, it): (_, &Place)| it.number == number && Arc::ptr_eq(&it.section, first);
+    if first.objects() == places.len() && places.iter().enumerate().all(stays) {
+        return Arc::clone(first);
     }
+    // For the same reason as in `read_ahead::each`.
+    thread::yield_now();
+    let objects = Vec::from_iter(places.iter().map(|it| (&*it.section, it.number)));
+    let section = Arc::new(Section::gather(&objects));
+    for (number, place) in places.iter_mut().enumerate() {
+        (place.section, place.number) = (Arc::clone(&section), number);
+    }
+    section
 }
 
 #[cfg(test)]
@@ -106,41 +114,46 @@ mod tests {
         merged.finish() == whole.finish()
     }
 
-    fn pod(name: &str) -> Arc<Pod> {
+    /// Some pods have a series in a metric that leaves the others out.
+    fn pod(number: usize) -> Arc<Pod> {
         let mut pod = Pod::default();
-        pod.metadata.name = Some(name.to_owned());
+        pod.metadata.name = Some(number.to_string());
+        pod.status.get_or_insert_default().reason = (number % 3 == 1).then(|| "Evicted".into());
         Arc::new(pod)
     }
 
     #[test]
     fn many_new_pods_come_once_and_in_order() {
-        let count = 3 * THREAD_GROUPS as u64 * GROUP_PODS;
-        let all = Vec::from_iter((0..count).map(|number| pod(&number.to_string())));
-        assert!(is_whole(&Kept::default(), &Vec::from_iter(&all)));
+        let all = Vec::from_iter((0..3 * THREAD_SECTIONS * SECTION_PODS + 1).map(pod));
+        let kept = Kept::default();
+        assert!(is_whole(&kept, &Vec::from_iter(&all)));
+        assert!(is_whole(&kept, &[]));
     }
 
     #[test]
-    fn change_shows_and_costs_at_most_two_groups() {
+    fn change_shows_and_no_other_pod_is_encoded() {
         type Change = fn(&mut Vec<Arc<Pod>>, usize);
-        let changes: [Change; 4] = [
-            |all, place| all.insert(place, pod("new")),
-            |all, place| all[place] = pod("replaced"),
-            |all, place| Arc::make_mut(&mut all[place]).metadata.uid = Some("edited".into()),
-            |all, place| drop(all.remove(place)),
+        #[rustfmt::skip]
+        let changes: [(Change, usize); 5] = [
+            (|all, place| all.insert(place, pod(1_000)), 1),
+            (|all, place| all[place] = pod(1_001), 1),
+            (|all, place| Arc::make_mut(&mut all[place]).metadata.uid = Some("edited".into()), 1),
+            (|all, place| drop(all.remove(place)), 0),
+            (|_, _| (), 0),
         ];
-        let mut all = Vec::from_iter((0..200).map(|number| pod(&number.to_string())));
+        let mut all = Vec::from_iter((0..2 * SECTION_PODS + 5).map(pod));
         let kept = Kept::default();
-        let mut before = kept.update(&Vec::from_iter(&all));
-        for place in (0..=all.len()).step_by(5) {
-            for change in changes {
+        kept.update(&Vec::from_iter(&all), encode);
+        for place in [0, 1, 50, SECTION_PODS - 1, SECTION_PODS, all.len()] {
+            for (change, encoded) in changes {
                 change(&mut all, place);
                 let all = Vec::from_iter(&all);
-                let after = kept.update(&all);
-                let is_new = |one: &&Arc<Group>| !before.iter().any(|old| Arc::ptr_eq(old, one));
-                assert!(after.iter().filter(is_new).count() <= 2);
-                assert_eq!(kept.lock().len(), after.len());
+                kept.update(&all, |changed| {
+                    assert_eq!(changed.len(), encoded, "at {place}");
+                    encode(changed)
+                });
+                assert_eq!(kept.lock().len(), all.len());
                 assert!(is_whole(&kept, &all), "at {place}");
-                before = after;
             }
         }
     }

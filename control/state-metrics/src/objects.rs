@@ -20,8 +20,8 @@ pub(crate) struct Objects<'a, K> {
     has_uid: bool,
     /// Every metric reads them, so they lie together. In the objects, each would miss the processor's caches.
     names: String,
-    /// Each object, with the places of its namespace, name and uid in `names`.
-    rows: Vec<([Range<usize>; 3], &'a K)>,
+    /// The places of an object's namespace, name and uid in `names`, the object, and its number among all.
+    rows: Vec<([Range<usize>; 3], &'a K, usize)>,
     /// Reads what the next walk through the objects needs.
     touch: Touch<K>,
 }
@@ -42,7 +42,8 @@ impl<'a, K: Object> Objects<'a, K> {
     pub(crate) fn of(page: &'a mut Page, objects: &[&'a Arc<K>], label: Text) -> Self {
         let mut names = String::new();
         let touch = |object: &&Arc<K>| read_ahead::names::<K>(object);
-        let rows = read_ahead::each(objects, touch).map(|&object| {
+        let rows = read_ahead::each(objects, touch).enumerate();
+        let rows = rows.map(|(number, &object)| {
             let object: &K = object;
             let metadata = object.metadata();
             let texts = [
@@ -54,7 +55,7 @@ impl<'a, K: Object> Objects<'a, K> {
                 names.push_str(text);
                 names.len() - text.len()..names.len()
             });
-            (ranges, object)
+            (ranges, object, number)
         });
         let rows = rows.collect();
         Self {
@@ -98,10 +99,11 @@ impl<'a, K: Object> Objects<'a, K> {
     ) -> &mut Self {
         let touch = mem::replace(&mut self.touch, |_| 0);
         let mut family = self.page.family(name, kind, help);
-        for &(ref ranges, object) in read_ahead::each(&self.rows, |row| touch(row.1)) {
+        for &(ref ranges, object, number) in read_ahead::each(&self.rows, |row| touch(row.1)) {
             let [namespace, name, uid] = ranges.clone().map(|range| &self.names[range]);
             let labels = [("namespace", namespace), (self.label, name), ("uid", uid)];
             let labels = &labels[usize::from(namespace.is_empty())..2 + usize::from(self.has_uid)];
+            family.begin_object(number);
             let family = &mut family;
             add(object, &mut Series { family, labels });
         }

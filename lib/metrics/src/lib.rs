@@ -23,11 +23,13 @@ mod number;
 mod page;
 mod process;
 mod samples;
+mod section;
 mod shown;
 
 pub use histogram::Histogram;
 pub use number::Number;
-pub use page::{Family, Label, Page, Section, Type};
+pub use page::{Family, Label, Page, Type};
 pub use process::write_process;
 pub use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
+pub use section::Section;
 pub use shown::Shown;

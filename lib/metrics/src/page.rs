@@ -2,7 +2,11 @@
 
 use std::{fmt, mem};
 
-use crate::{Histogram, Number, samples::Samples};
+use crate::{
+    Histogram, Number, Section,
+    samples::{HEADER_LINES, Samples},
+    section::Outline,
+};
 
 /// Samples are encoded in batches, so that their buffers stay in the processor's cache.
 const BATCH_SAMPLES: usize = 256;
@@ -21,17 +25,8 @@ pub struct Page {
     /// The newest metric's samples that are not in the text yet.
     open: Option<Samples>,
     sink: Option<Sink>,
-    /// For a [`Section`]: where each metric begins in the text.
-    starts: Vec<usize>,
-    omits_headers: bool,
-}
-
-/// The encoded samples of some objects, by metric. It can be kept, and be [merged](Page::merge) into many pages.
-#[derive(Debug)]
-pub struct Section {
-    text: Box<str>,
-    /// The start of each metric in the text, and its end.
-    bounds: Box<[usize]>,
+    /// Only a page that becomes a [`Section`] has it. Such a page has no headers.
+    outline: Option<Outline>,
 }
 
 /// The type of a metric.
@@ -73,37 +68,41 @@ impl Page {
     /// Begins a metric. `name` is the whole name, with its unit and `_total`.
     pub fn family(&mut self, name: &'static str, kind: Type, help: &'static str) -> Family<'_> {
         let mut samples = Samples::new(name, kind, help);
-        samples.is_continuation = self.omits_headers;
+        if let Some(outline) = &mut self.outline {
+            outline.begin_metric();
+            samples.is_continuation = true;
+        }
         self.replace_open(Some(samples));
-        self.starts.push(self.text.len());
         Family(self)
     }
 
-    /// Adds the metrics that `write` begins, each with its samples from all `sections`.
+    /// Adds the metrics that `write` begins, each with its samples from all `sections`. `write` must add no sample.
     ///
     /// # Panics
     /// If a section has fewer metrics. All must have those of `write`, in the same order.
     pub fn merge(&mut self, write: impl FnOnce(&mut Self), sections: &[&Section]) {
         self.replace_open(None);
-        let first = Self::default().into_section(write);
-        for metric in 1..first.bounds.len() {
-            for Section { text, bounds } in [&first].iter().chain(sections) {
-                self.text
-                    .push_str(&text[bounds[metric - 1]..bounds[metric]]);
+        let mut headers = Self::default();
+        write(&mut headers);
+        let headers = headers.finish();
+        let lines = Vec::from_iter(headers.split_inclusive('\n'));
+        for (metric, header) in lines.chunks(HEADER_LINES).enumerate() {
+            self.text.push_str(&header.concat());
+            for section in sections {
+                self.text.push_str(section.lines_of(metric));
                 self.pass_on();
             }
         }
     }
 
-    fn into_section(mut self, write: impl FnOnce(&mut Self)) -> Section {
-        write(&mut self);
-        self.replace_open(None);
-        self.starts.push(self.text.len());
-        // Copies, because an allocator may shrink a block in place and keep the rest.
-        Section {
-            text: self.text.as_str().into(),
-            bounds: self.starts.as_slice().into(),
-        }
+    pub(crate) fn outlined(outline: Outline, write: impl FnOnce(&mut Self)) -> (String, Outline) {
+        let mut page = Self {
+            outline: Some(outline),
+            ..Self::default()
+        };
+        write(&mut page);
+        let outline = page.outline.take().expect("only this function takes it");
+        (page.finish(), outline)
     }
 
     /// The text.
@@ -138,17 +137,6 @@ impl Page {
     }
 }
 
-impl Section {
-    /// The samples that `write` adds to a page.
-    pub fn new(write: impl FnOnce(&mut Page)) -> Self {
-        let page = Page {
-            omits_headers: true,
-            ..Page::default()
-        };
-        page.into_section(write)
-    }
-}
-
 impl fmt::Debug for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Page").finish_non_exhaustive()
@@ -156,6 +144,13 @@ impl fmt::Debug for Page {
 }
 
 impl Family<'_> {
+    /// In a [`Section`], gives the next samples to the object with this number. The numbers must rise.
+    pub fn begin_object(&mut self, number: usize) {
+        if let Some(outline) = &mut self.0.outline {
+            outline.begin_object(number);
+        }
+    }
+
     /// Adds a sample.
     pub fn sample(&mut self, labels: &[Label<'_>], value: impl Number) {
         self.sample_with(labels, &[], value);
@@ -164,6 +159,9 @@ impl Family<'_> {
     /// Adds a sample that has the labels of both lists.
     pub fn sample_with(&mut self, labels: &[Label<'_>], more: &[Label<'_>], value: impl Number) {
         self.0.batch().push(labels, more, value.to_f64());
+        if let Some(outline) = &mut self.0.outline {
+            outline.add_line();
+        }
     }
 
     /// Adds the buckets, the sum and the count of a histogram.
@@ -190,7 +188,7 @@ impl Family<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::{ops::Range, time::Duration};
+    use std::time::Duration;
 
     use super::*;
 
@@ -251,27 +249,6 @@ h_count 5
             let line = format!("g{{a=\"\",b=\"é\"}} {text}");
             assert_eq!(page.finish().lines().last(), Some(&*line));
         }
-    }
-
-    #[test]
-    fn merged_sections_read_like_one_page() {
-        let write = |page: &mut Page, numbers: Range<u32>| {
-            for (name, divisor) in [("all", 1), ("none", 1_000), ("few", 100)] {
-                let mut family = page.family(name, Type::Gauge, "Numbers.");
-                for number in numbers.clone().filter(|number| number % divisor == 0) {
-                    family.sample(&[("n", &format!("\n# HELP {number}"))], number);
-                }
-            }
-        };
-        let sections = [1..5, 5..5, 5..700].map(|some| Section::new(|page| write(page, some)));
-        let [mut merged, mut whole] = [(); 2].map(|()| {
-            let mut page = Page::default();
-            page.family("before", Type::Gauge, "B.").sample(&[], 1);
-            page
-        });
-        merged.merge(|page| write(page, 0..0), &sections.each_ref());
-        write(&mut whole, 1..700);
-        assert_eq!(merged.finish(), whole.finish());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::{Label, Type};
 
 const COUNTER_SUFFIX: &str = "_total";
 /// The encoder begins each batch with `# HELP` and `# TYPE`, which a page may have only once for a metric.
-const HEADER_LINES: usize = 2;
+pub(crate) const HEADER_LINES: usize = 2;
 /// The encoder's spelling of the scheduler's smallest bound, and the published one. To Prometheus 2 they are two series.
 const RESPELLED: (&str, &str) = (r#"{le="5e-05"}"#, r#"{le="0.00005"}"#);
 
