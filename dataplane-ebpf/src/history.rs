@@ -191,10 +191,10 @@ extern "C" fn count_other(skb: *mut __sk_buff, interface: u32, sends: bool, verd
         Some(Family::V6) => any_ends(ctx, parse::ipv6(ctx, 0), interface, sends),
         None => None,
     };
-    let Some((mut ends, shape)) = ends else {
+    let Some(mut ends) = ends else {
         return NO_TICKET.into();
     };
-    ends.complete_ports(shape);
+    ends.complete_ports();
     let serves = match verdict {
         ALLOWED | UNKNOWN => ends.is_pod_the_server(),
         INGRESS => true,
@@ -212,7 +212,7 @@ fn any_ends(
     packet: Result<Packet, DropReason>,
     interface: u32,
     sends: bool,
-) -> Option<(Ends, Shape)> {
+) -> Option<Ends> {
     let mut packet = packet.ok()?;
     parse::read_sctp(ctx, &mut packet).ok()?;
     let flow = match packet.shape {
@@ -221,7 +221,7 @@ fn any_ends(
         Shape::FirstFragment => fragment::first(ctx, &packet).ok()?.unwrap_or(packet.flow),
         _ => packet.flow,
     };
-    Some((Ends::of(&flow, &packet, interface, sends), packet.shape))
+    Some(Ends::of(&flow, &packet, interface, sends))
 }
 
 #[inline(always)]

@@ -31,7 +31,7 @@ pub(super) struct Ends {
     tcp_flags: u8,
     /// Whether the pod sends the packet.
     pub sends: bool,
-    is_echo_reply: bool,
+    shape: Shape,
 }
 
 impl Ends {
@@ -52,13 +52,13 @@ impl Ends {
             protocol: flow.protocol,
             tcp_flags: packet.tcp_flags,
             sends,
-            is_echo_reply: packet.shape == Shape::EchoReply,
+            shape: packet.shape,
         }
     }
 
     /// Gives a later fragment the ports of the latest first one, and clears an echo's identifier.
     #[inline(always)]
-    pub(super) fn complete_ports(&mut self, shape: Shape) {
+    pub(super) fn complete_ports(&mut self) {
         if !self.has_ports() {
             (self.own_port, self.peer_port) = (0, 0);
             return;
@@ -67,9 +67,9 @@ impl Ends {
         let Some(note) = note(FRAGMENTS, tag) else {
             return;
         };
-        if shape == Shape::FirstFragment {
+        if self.shape == Shape::FirstFragment {
             *note = tag << 32 | u64::from(self.own_port) << 16 | u64::from(self.peer_port);
-        } else if shape == Shape::LaterFragment {
+        } else if self.shape == Shape::LaterFragment {
             let noted = *note;
             if noted >> 32 == tag & u64::from(u32::MAX) {
                 (self.own_port, self.peer_port) = ((noted >> 16) as u16, noted as u16);
@@ -81,7 +81,7 @@ impl Ends {
     #[inline(always)]
     pub(super) fn is_pod_the_server(&self) -> bool {
         if !self.has_ports() {
-            return self.sends == self.is_echo_reply;
+            return self.sends == (self.shape == Shape::EchoReply);
         }
         let is_own_higher = self.own_port >= self.peer_port;
         is_own_higher == self.is_higher_the_server(is_own_higher)
@@ -135,14 +135,15 @@ impl Ends {
             }
             return false;
         }
-        if is_known {
+        let has_flags = self.protocol != protocol::UDP;
+        // Nothing removes a UDP server's note, and a resolver may get its port later.
+        if is_known && (has_flags || low >= SOURCE_PORT_MIN || high < SOURCE_PORT_MIN) {
             return true;
         }
         if is_syn && is_from_higher {
             *server = higher;
             return true;
         }
-        let has_flags = self.protocol != protocol::UDP;
         let is_evident = match has_flags {
             true => self.tcp_flags & (Tcp::SYN | Tcp::RST) == 0,
             false => is_well_known(low, high),
@@ -160,7 +161,8 @@ impl Ends {
             return !is_from_higher;
         }
         let is_server = noted == tag | 1;
-        if is_server && is_from_higher && !has_flags && high != low {
+        let is_answer = is_from_higher && self.shape != Shape::Error;
+        if is_server && is_answer && !has_flags && high != low {
             *server = higher;
         }
         is_server

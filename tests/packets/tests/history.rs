@@ -206,6 +206,30 @@ fn former_servers_port_counts_as_a_clients() {
 }
 
 #[test]
+fn earlier_datagram_to_a_clients_port_does_not_reverse_its_flow() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let caller = SocketAddr::from((POD_2, 35_000));
+    let [closed, open] = [40_000, 40_001].map(|port| SocketAddr::from((POD_1, port)));
+    let probe = dual::udp(caller, closed, b"probe");
+    let refusal = dual::error(Kind::Unreachable, closed, caller, &probe);
+    exchange(&mut world, false, probe);
+    exchange(&mut world, true, refusal);
+    exchange(&mut world, false, dual::udp(caller, open, b"question"));
+    exchange(&mut world, true, dual::udp(open, caller, b"answer"));
+    let served = [closed, open].map(|own| (key(POD_2, UDP, own.port(), SERVES), (1, 1)));
+    assert_eq!(packets(&mut world), HashMap::from(served));
+
+    for (own, port) in [(closed, 8_125), (open, 53)] {
+        let server = SocketAddr::from((POD_2, port));
+        exchange(&mut world, true, dual::udp(own, server, b"question"));
+    }
+    let asked = [8_125, 53].map(|port| (key(POD_2, UDP, port, 0), (1, 0)));
+    assert_eq!(packets(&mut world), HashMap::from(asked));
+}
+
+#[test]
 fn malformed_packet_of_a_known_flow_does_not_count() {
     let Some(mut world) = world() else {
         return;
