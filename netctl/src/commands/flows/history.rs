@@ -4,7 +4,7 @@ use anyhow::anyhow;
 use clap::Args;
 use fairlead_views::moment;
 use fairlead_views::{
-    history::{Filter, History},
+    history::{Filter, History, Selector},
     merge::{self, MergedFlow, OnNode},
     query,
 };
@@ -90,14 +90,33 @@ pub(crate) async fn run(source: &Source, options: Options, output: Output) -> an
     {
         source.ensure_exists("namespace", namespace).await?;
     }
-    let is_named = query.from.is_some() || query.to.is_some() || query.port.is_some();
-    let empty = match is_named {
-        true => {
-            "No recorded flow matches. Name a workload as KIND/NAME; behind a Service, use its workload and the pods' port."
-        }
-        false => "No recorded flow matches.",
-    };
-    print_rows(output, COLUMNS, &flows, empty)
+    let hints = hints(&filter).concat();
+    print_rows(
+        output,
+        COLUMNS,
+        &flows,
+        &format!("No recorded flow matches.{hints}"),
+    )
+}
+
+/// Says how the options were read, because an empty answer to a mistake would look like good news.
+fn hints(filter: &Filter) -> Vec<String> {
+    let ends = [("--from", &filter.from), ("--to", &filter.to)].into_iter();
+    let ends = ends.filter_map(|(option, selector)| {
+        Some(match selector.as_ref()? {
+            Selector::Namespace(name) => format!(
+                "\n{option} selects the namespace {name}. For a workload, give its kind too: deployment/{name}."
+            ),
+            Selector::Addresses(_) => format!(
+                "\n{option} finds only the addresses of nodes and outside hosts. For a pod or a Service, name its workload."
+            ),
+            Selector::Named { .. } => format!(
+                "\nLeave out {option} to see the recorded names. Most pods and Services appear as their workloads."
+            ),
+        })
+    });
+    let port = "\nBehind a Service, --port is the pods' port.";
+    ends.chain(filter.port.map(|_| port.to_owned())).collect()
 }
 
 /// The reasons why a node's reply may be incomplete.
