@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -36,6 +37,8 @@ pub(crate) struct Scrapes {
     writes: Vec<Writes>,
     /// The member's first `/metrics/state`.
     first_ms: f64,
+    /// How much the member's resident memory grows by it.
+    first_grown_bytes: u64,
     changed: Vec<Changed>,
 }
 
@@ -60,6 +63,7 @@ struct Writes {
     during: &'static str,
     count: usize,
     p50_ms: f64,
+    p90_ms: f64,
     p99_ms: f64,
     max_ms: f64,
 }
@@ -82,7 +86,9 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
     eprintln!("measure: scrapes of a member");
     let mut api = Connection::open(&control.login).await?;
     let mut wire = Wire::open(&control.login).await?;
+    let resident_bytes = control.resident_bytes()?;
     let first = read(&mut wire, PAGES[0]).await?;
+    let first_grown_bytes = control.resident_bytes()?.saturating_sub(resident_bytes);
     let mut texts = Vec::new();
     for path in PAGES {
         texts.push(api.text(Call::get(path)).await?);
@@ -93,7 +99,7 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
 
     let logins = vec![control.login.clone()];
     let load = block_in_place(|| clients.load(logins, WRITE_PERIOD, SMALL_BYTES))?;
-    let (mut spans, mut pauses) = (PAGES.map(|_| Vec::new()), Vec::new());
+    let (mut spans, mut pauses, mut floors) = (PAGES.map(|_| Vec::new()), Vec::new(), Vec::new());
     let mut turns = interval(SCRAPE_PERIOD);
     turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for _ in 0..ROUNDS {
@@ -103,6 +109,8 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
             sleep(PAUSE).await;
             spans.push(read(&mut wire, path).await?);
         }
+        turns.tick().await;
+        floors.push(block_in_place(use_spare_cpu));
     }
     let (mut changed, mut changed_windows) = (Vec::new(), Vec::new());
     for percent in CHANGED_PERCENT {
@@ -134,11 +142,13 @@ async fn scrape(control: &Control, clients: &Clients, pods: u32) -> Result<Scrap
         &all,
         &changed_windows,
     ));
+    writes.push(Writes::of("floor: a busy thread", &all, &floors));
     Ok(Scrapes {
         pods,
         pages,
         writes,
         first_ms: (first.end - first.start).as_secs_f64() * 1e3,
+        first_grown_bytes,
         changed,
     })
 }
@@ -150,6 +160,15 @@ async fn read(wire: &mut Wire, path: &str) -> Result<Range<Instant>> {
     Ok(began..Instant::now())
 }
 
+/// Keeps a CPU busy outside the member, but gives way to any other thread at once.
+fn use_spare_cpu() -> Range<Instant> {
+    let span = Instant::now()..Instant::now() + PAUSE;
+    while Instant::now() < span.end {
+        thread::yield_now();
+    }
+    span
+}
+
 /// The pod's path in the API, if the line is a series of `kube_pod_info`.
 fn pod_path(line: &str) -> Option<String> {
     let mut pieces = line.strip_prefix("kube_pod_info{")?.split('"');
@@ -157,7 +176,7 @@ fn pod_path(line: &str) -> Option<String> {
     Some(format!("/api/v1/namespaces/{namespace}/pods/{name}"))
 }
 
-/// The changes are spread evenly, which costs most: a member encodes a changed pod's neighbours too.
+/// The changes are spread evenly, which costs most: a member copies the series of a changed pod's neighbours.
 async fn after_changes(
     wire: &mut Wire,
     pod_paths: &[String],
@@ -194,6 +213,7 @@ impl Writes {
             during,
             count: times.len(),
             p50_ms: time_ms(50),
+            p90_ms: time_ms(90),
             p99_ms: time_ms(99),
             max_ms: time_ms(100),
         }
@@ -214,11 +234,12 @@ impl Scrapes {
                 format!("{:.0}", page.max_ms),
             ]);
         }
-        let columns = ["during", "writes", "p50 ms", "p99 ms", "max ms"];
+        let columns = ["during", "writes", "p50 ms", "p90 ms", "p99 ms", "max ms"];
         let mut writes = Table::new("A write's time beside scrapes", columns);
         for row in &self.writes {
             let names = [row.during.to_owned(), grouped(row.count as u64)];
-            let times = [row.p50_ms, row.p99_ms, row.max_ms].map(|ms| format!("{ms:.1}"));
+            let times =
+                [row.p50_ms, row.p90_ms, row.p99_ms, row.max_ms].map(|ms| format!("{ms:.1}"));
             writes.add(names.into_iter().chain(times));
         }
         let columns = ["changed pods", "p50 ms (aim 300)"];
