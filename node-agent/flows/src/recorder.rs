@@ -129,7 +129,8 @@ impl Recorder {
             }
         };
         let unreadable = self.store.read(filter, &mut visit);
-        if filter.overlaps(self.start, Timestamp::MAX) {
+        let minutes_end = Timestamp::from_second((self.end.as_second() / 60 + 1) * 60);
+        if filter.overlaps(self.start, minutes_end.unwrap_or(Timestamp::MAX)) {
             visit(Minute {
                 start: self.start,
                 end: self.end,

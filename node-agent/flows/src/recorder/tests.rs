@@ -29,6 +29,7 @@ fn query_sums_the_minutes_of_its_time_across_restarts() {
         (Some(60), Some(120), 1),
         (Some(119), None, 3),
         (Some(3_600), None, 1),
+        (Some(7_259), None, 1),
     ] {
         let history = recorder.query(&Filter {
             since: since.map(at),
@@ -44,6 +45,11 @@ fn query_sums_the_minutes_of_its_time_across_restarts() {
         ..Filter::default()
     };
     assert!(recorder.query(&denied).records.is_empty());
+    let next_minute = Filter {
+        since: Some(at(7_260)),
+        ..Filter::default()
+    };
+    assert!(recorder.query(&next_minute).records.is_empty());
 }
 
 #[test]
