@@ -82,9 +82,11 @@ impl Source {
                 node: Some(node),
                 ..
             } => {
-                return Ok(vec![
-                    through_control_plane(client, node.clone(), query).await?,
-                ]);
+                let reply = through_control_plane(client, node.clone(), query).await;
+                if reply.is_err() {
+                    self.ensure_exists("node", node).await?;
+                }
+                return Ok(vec![reply?]);
             }
             Self::Cluster {
                 client, node: None, ..

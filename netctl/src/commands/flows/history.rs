@@ -90,33 +90,34 @@ pub(crate) async fn run(source: &Source, options: Options, output: Output) -> an
     {
         source.ensure_exists("namespace", namespace).await?;
     }
-    let hints = hints(&filter).concat();
-    print_rows(
-        output,
-        COLUMNS,
-        &flows,
-        &format!("No recorded flow matches.{hints}"),
-    )
+    print_rows(output, COLUMNS, &flows, &no_match(&filter))
 }
 
 /// Says how the options were read, because an empty answer to a mistake would look like good news.
-fn hints(filter: &Filter) -> Vec<String> {
+fn no_match(filter: &Filter) -> String {
     let ends = [("--from", &filter.from), ("--to", &filter.to)].into_iter();
-    let ends = ends.filter_map(|(option, selector)| {
-        Some(match selector.as_ref()? {
-            Selector::Namespace(name) => format!(
-                "\n{option} selects the namespace {name}. For a workload, give its kind too: deployment/{name}."
-            ),
-            Selector::Addresses(_) => format!(
-                "\n{option} finds only the addresses of nodes and outside hosts. For a pod or a Service, name its workload."
-            ),
-            Selector::Named { .. } => format!(
-                "\nLeave out {option} to see the recorded names. Most pods and Services appear as their workloads."
-            ),
-        })
-    });
-    let port = "\nBehind a Service, --port is the pods' port.";
-    ends.chain(filter.port.map(|_| port.to_owned())).collect()
+    let ends = ends.filter_map(|(option, selector)| Some(hint(option, selector.as_ref()?)));
+    let port = "--port is the pods' port, not the Service's. The cluster's DNS has 6453.";
+    let hints = Vec::from_iter(ends.chain(filter.port.map(|_| port.to_owned())));
+    if hints.is_empty() {
+        return "No recorded flow matches.".to_owned();
+    }
+    let hints = hints.join("\n  ");
+    format!("No recorded flow matches. If you expected one:\n  {hints}")
+}
+
+fn hint(option: &str, selector: &Selector) -> String {
+    match selector {
+        Selector::Namespace(name) => format!(
+            "{option} takes {name} for a namespace. Anything else needs its kind, as in deployment/{name} or node/{name}."
+        ),
+        Selector::Addresses(_) => format!(
+            "{option} finds only the addresses of nodes and outside hosts. For a pod or a Service, name its workload."
+        ),
+        Selector::Named { name, .. } => {
+            format!("{option} takes {name} for KIND/NAME. Leave it out to see the recorded names.")
+        }
+    }
 }
 
 /// The reasons why a node's reply may be incomplete.
