@@ -138,8 +138,11 @@ fn switch(spec: &Spec, layout: &Layout) -> Step {
 
 fn plug(host: Host, layout: &Layout) -> [String; 2] {
     let netns = layout.netns(host);
+    // A random MAC address may begin like a node's mark, and nodes would drop the host's packets.
+    let [.., number] = address(host).expect("only the switch has none").octets();
+    let mac = format!("02:00:c6:12:00:{number:02x}");
     [
-        format!("link add {host} type veth peer name eth0 netns {netns}"),
+        format!("link add {host} type veth peer name eth0 address {mac} netns {netns}"),
         format!("link set {host} master br0 up"),
     ]
 }
