@@ -67,9 +67,9 @@ impl Filter {
             only_audited: query.audited.is_some(),
         };
         match filter.since.zip(filter.until) {
-            Some((since, until)) if until <= since => {
-                Err("until: give a time after since".to_owned())
-            }
+            Some((since, until)) if until <= since => Err(format!(
+                "until: {until:.0} is not after the start, {since:.0}: give a later time or a smaller age"
+            )),
             Some(_) | None => Ok(filter),
         }
     }
@@ -140,7 +140,7 @@ impl FromStr for Selector {
         };
         selector.ok_or_else(|| {
             format!(
-                "{text:?} selects nothing: give KIND/NAME, NAMESPACE/KIND/NAME, a namespace, an address or a CIDR"
+                "{text:?} has no known form: give KIND/NAME, NAMESPACE/KIND/NAME, a namespace, an address or a CIDR"
             )
         })
     }
