@@ -540,7 +540,7 @@ mod tests {
             root: "Config",
             sources: &[
                 "node-agent/src/config.rs",
-                "node-agent/images/src/settings.rs",
+                "lib/images/src/settings.rs",
                 "node-agent/runtime/src/settings.rs",
             ],
             defaults: serde_json::json!({
