@@ -10,7 +10,7 @@ use fairlead_apiserver::{TOKEN_NAMESPACE, secret_name};
 use fairlead_credentials::{Error, Trust, nodes};
 use fairlead_objects::api_address;
 use fairlead_pki::{Authority, JoinToken, Role, Subject, Summary, Usage};
-use fairlead_proto::node::{JoinRequest, JoinResponse, RenewRequest, RenewResponse};
+use fairlead_proto_node::{JoinRequest, JoinResponse, RenewRequest, RenewResponse};
 use fairlead_publisher::Enrollment;
 use fairlead_store::{Key, NamedMember, Store};
 use serde::{Deserialize, Serialize};

@@ -17,7 +17,7 @@ use fairlead_credentials::{Caller, Trust};
 use fairlead_doctor::{Doctor, NodeFacts};
 use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
-use fairlead_proto::node::{ClusterDns, Parameters};
+use fairlead_proto_node::{ClusterDns, Parameters};
 use fairlead_registry::Registry;
 use fairlead_scheduler::SchedulerMetrics;
 use fairlead_store::{Limits, MemberId, Store, Timing};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use fairlead_proto::follower::JsonLines;
+use fairlead_proto_follower::JsonLines;
 use jiff::Timestamp;
 use memchr::memmem::Finder;
 use serde::de::IgnoredAny;

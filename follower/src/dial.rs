@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::follower::Network;
+use fairlead_proto_follower::Network;
 use nix::{
     sched::{CloneFlags, setns},
     sys::socket::{setsockopt, sockopt::TcpUserTimeout},

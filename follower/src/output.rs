@@ -18,10 +18,8 @@ mod syslog;
 
 use std::time::Duration;
 
-use fairlead_proto::{
-    follower::Network,
-    log_output::{self, output::Receiver},
-};
+use fairlead_proto_follower::Network;
+use fairlead_proto_follower::log_output::{self, output::Receiver};
 use futures::future::LocalBoxFuture;
 
 use self::{

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_proto::follower::{self, PipelineStatus};
+use fairlead_proto_follower::{self as follower, PipelineStatus};
 use jiff::Timestamp;
 use tokio::{
     sync::watch,

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use fairlead_proto::follower::{Configuration, Reply, Request};
+use fairlead_proto_follower::{Configuration, Reply, Request};
 use fairlead_supervisor::{
     DAEMON_USER, Listener,
     privileges::{self, Capability},

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_proto::follower::{self, source::Files};
+use fairlead_proto_follower::{self as follower, source::Files};
 
 use self::{scan::Scan, unmatched::Unmatched};
 use crate::{

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use fairlead_api::bandwidth::{self, Bandwidth};
 use fairlead_dataplane::NotLimited;
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 

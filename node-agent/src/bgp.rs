@@ -17,7 +17,8 @@ use fairlead_api::BackendId;
 use fairlead_bgp::Speaker;
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::inquiry::server_checks;
-use fairlead_proto::{bgp::Settings, octets};
+use fairlead_proto::octets;
+use fairlead_proto_bgp::Settings;
 use fairlead_views::{bgp as views, vitals::BgpSession};
 use tokio::{
     process::Command,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use fairlead_plan::policies::CutOff;
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use tokio::{sync::watch, time::sleep};
 
 use crate::health_port::Notifier;

@@ -10,7 +10,7 @@ use fairlead_api::{Generation, kinds::pod::mirror};
 use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_dns::Changes as NameChanges;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{Bgp, Delta, LogPipelines, Object, Pod, PodBlocks, Snapshot};
+use fairlead_proto_node::{Bgp, Delta, LogPipelines, Object, Pod, PodBlocks, Snapshot};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -243,7 +243,7 @@ impl Workload {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::node::{
+    use fairlead_proto_node::{
         DataplaneState, DnsName, NodeAddress, ObjectKey, Parameters, PodKey, Route, RouteKey,
         Service,
     };

@@ -7,7 +7,7 @@ use fairlead_plan::{
     desired::{Changes, Desired, Tier},
     policies::names,
 };
-use fairlead_proto::node::{Event, SubjectPolicy};
+use fairlead_proto_node::{Event, SubjectPolicy};
 
 use crate::{node, work::Node};
 
@@ -108,7 +108,7 @@ fn owner(tier: Tier, policy: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::node::PolicyRule;
+    use fairlead_proto_node::PolicyRule;
 
     use super::*;
 

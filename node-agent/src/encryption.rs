@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fairlead_api::encryption::UNAVAILABLE;
 use fairlead_dataplane::EncryptionStatus;
-use fairlead_proto::node::{EncryptionReport, Event, NodeKey};
+use fairlead_proto_node::{EncryptionReport, Event, NodeKey};
 use serde_json::Value;
 
 use crate::{node, work::Node};

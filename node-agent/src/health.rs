@@ -12,7 +12,7 @@ use fairlead_dataplane::Dataplane;
 use fairlead_health::{Health, Monitor, Probe, Report, Target, Timing};
 use fairlead_plan::desired::inquiry::ServerCheck;
 use fairlead_plan::desired::{HealthCheck, HealthCheckKind};
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use tokio::sync::{mpsc, watch};
 
 use crate::outbox::about_service;

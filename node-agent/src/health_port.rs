@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::inquiry::LocalBackends;
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use http::{Response, StatusCode, header};
 use http_body_util::Full;
 use serde_json::json;

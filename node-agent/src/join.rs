@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use fairlead_api::NodeName;
 use fairlead_config::write_private;
 use fairlead_pki::JoinToken;
-use fairlead_proto::node::JoinResponse;
+use fairlead_proto_node::JoinResponse;
 
 use crate::{
     Join, Rejoin,

@@ -10,7 +10,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use fairlead_config::read;
 use fairlead_pki::{Clients, Identity, Leaf};
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use futures::{
     StreamExt, TryStreamExt,
     future::{BoxFuture, join_all},

@@ -243,7 +243,8 @@ async fn run_process(supervisor: &mut Supervisor) -> io::Result<Connection> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::{node::Endpoint, octets};
+    use fairlead_proto::octets;
+    use fairlead_proto_node::Endpoint;
 
     use super::*;
 

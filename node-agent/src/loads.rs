@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use fairlead_api::BackendId;
-use fairlead_proto::node::{BackendLoad, Loads};
+use fairlead_proto_node::{BackendLoad, Loads};
 
 /// What one session has been told.
 #[derive(Default)]

@@ -23,7 +23,8 @@ use std::{
 
 use fairlead_files::remove_tree_if_any;
 use fairlead_pods::Pods;
-use fairlead_proto::{follower::PipelineStatus, node};
+use fairlead_proto_follower::PipelineStatus;
+use fairlead_proto_node as node;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{
     sync::Notify,

@@ -6,10 +6,8 @@ use async_trait::async_trait;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_pods::{ClusterDns, ClusterService, ClusterServicePort, NetworkError, PodNetwork};
-use fairlead_proto::{
-    from_octets,
-    node::{DnsName, DnsPort, Protocol},
-};
+use fairlead_proto::from_octets;
+use fairlead_proto_node::{DnsName, DnsPort, Protocol};
 
 /// Gives pods their namespaces and addresses through the dataplane, and names through the DNS.
 pub(crate) struct DataplaneNetwork {

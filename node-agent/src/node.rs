@@ -8,7 +8,7 @@ use fairlead_api::balancing::SYN_COOKIES_FEATURE;
 use fairlead_api::cluster_network_policy::CLUSTER_POLICY_FEATURE;
 use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
 use fairlead_pods::{Availability, Pressure};
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 

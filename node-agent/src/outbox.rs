@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Acknowledgement, AgentMessage, EncryptionReport, Event, LogReport, NodeStatus, NodeStorage,
     PodGone, PodStatus, ProxyStatus, StaticPods, VolumeStatus, Wake, agent_message::Message,
 };

@@ -1,6 +1,7 @@
 //! Connects the node's proxy to the session: its items come in, and acknowledgements and its status go out.
 
-use fairlead_proto::{node::Acknowledgement, proxy};
+use fairlead_proto_node::Acknowledgement;
+use fairlead_proto_proxy as proxy;
 use fairlead_proxy_handle::Ticket;
 use tokio::sync::mpsc;
 

@@ -14,10 +14,8 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::{
-    node::ProxyStatus,
-    proxy::{Route, Traffic, Upstream, item},
-};
+use fairlead_proto_node::ProxyStatus;
+use fairlead_proto_proxy::{Route, Traffic, Upstream, item};
 use fairlead_proxy_handle::{Items, ProxyHandle};
 use fairlead_views::{query, usage::RouteRate};
 use serde_json::{Value, json};

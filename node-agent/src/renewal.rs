@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, ensure};
 use fairlead_config::{read, write_private};
 use fairlead_pki::Validity;
-use fairlead_proto::node::{RenewRequest, node_client::NodeClient};
+use fairlead_proto_node::{RenewRequest, node_client::NodeClient};
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
@@ -89,7 +89,7 @@ mod tests {
 
     use async_trait::async_trait;
     use fairlead_pki::{Authority, CONTROL_SERVER_NAME, Subject, Usage};
-    use fairlead_proto::node::{
+    use fairlead_proto_node::{
         AgentMessage, ControlMessage, JoinRequest, JoinResponse, RenewResponse, TokenRequest,
         TokenResponse, TunnelFrame,
         node_server::{Node, NodeServer},

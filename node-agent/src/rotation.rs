@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use fairlead_config::{read, write_private};
 use fairlead_pki::Summary;
-use fairlead_proto::node::{Authorities, node_client::NodeClient};
+use fairlead_proto_node::{Authorities, node_client::NodeClient};
 use tokio::{sync::watch, time::sleep};
 use tonic::transport::Channel;
 

@@ -9,7 +9,7 @@ use anyhow::Context;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::DnsHandle;
 use fairlead_pods::{Pods, Report};
-use fairlead_proto::node::{CsiDriver, Event, NodeStorage, PodGone, PodStatus, VolumeStatus};
+use fairlead_proto_node::{CsiDriver, Event, NodeStorage, PodGone, PodStatus, VolumeStatus};
 use fairlead_proxy_handle::ProxyHandle;
 use tokio::{
     signal::unix::{SignalKind, signal},

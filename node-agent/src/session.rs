@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use fairlead_api::{BackendId, Generation};
 use fairlead_client::{Line, heartbeat_pause};
 use fairlead_config::read;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     AgentMessage, Authorities, ControlMessage, Heartbeat, Hello, agent_message,
     control_message::Message, node_client::NodeClient,
 };

@@ -8,7 +8,8 @@ use std::{
 
 use fairlead_api::error_chain;
 use fairlead_dataplane::{Listeners, SleeperTraffic};
-use fairlead_proto::{node::Wake, proxy::item};
+use fairlead_proto_node::Wake;
+use fairlead_proto_proxy::item;
 use fairlead_views::sleep::{Arrival, Use, Uses};
 use tokio::{
     sync::Mutex,

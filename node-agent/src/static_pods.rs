@@ -13,7 +13,7 @@ use fairlead_api::{
     metadata,
 };
 use fairlead_oci::Digest;
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use serde_json::Value;
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_pods::{TokenIssuer, TokenRequest};
-use fairlead_proto::node::{self, node_client::NodeClient};
+use fairlead_proto_node::{self as node, node_client::NodeClient};
 use tokio::{sync::watch, time::timeout};
 use tonic::transport::Channel;
 

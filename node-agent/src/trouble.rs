@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use fairlead_api::{cluster_dns, error_chain};
-use fairlead_proto::node::Event;
+use fairlead_proto_node::Event;
 use fairlead_views::history::{Counts, Flow, Verdict};
 use ipnetwork::IpNetwork;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use fairlead_pods::{LogRequest, LogSearch};
-use fairlead_proto::node::OpenTunnel;
+use fairlead_proto_node::OpenTunnel;
 use fairlead_stream::{Sender, Stream, pod, tunnel};
 use fairlead_views::{logs, query::Relayed, sleep, usage};
 use futures::StreamExt;

@@ -10,7 +10,7 @@ use std::{
 use fairlead_config::read;
 use fairlead_dataplane::Dataplane;
 use fairlead_pki::Validity;
-use fairlead_proto::node::{self, AgentMessage, agent_message::Message};
+use fairlead_proto_node::{self as node, AgentMessage, agent_message::Message};
 use fairlead_usage::Filesystem;
 use fairlead_views::vitals::{Certificate, Disk, Rate, Vitals};
 use tokio::{

@@ -17,7 +17,7 @@ use fairlead_api::error_chain;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::{Changes as NameChanges, DnsHandle};
 use fairlead_pods::{Objects, Pods, StorageObjects};
-use fairlead_proto::node::{Acknowledgement, Event, NodeStatus, StaticPods};
+use fairlead_proto_node::{Acknowledgement, Event, NodeStatus, StaticPods};
 use fairlead_proxy_handle::{ProxyHandle, Ticket};
 use fairlead_views::usage::{Page, PageRequest};
 use ipnetwork::IpNetwork;

@@ -17,7 +17,7 @@ use std::{
     task::Poll,
 };
 
-use fairlead_proto::proxy::SiteMode;
+use fairlead_proto_proxy::SiteMode;
 use fairlead_routing::Listener;
 use http::StatusCode;
 use tokio::{

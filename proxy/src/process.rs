@@ -4,7 +4,7 @@ use std::{net::IpAddr, num::NonZero, path::PathBuf, sync::Arc, thread, time::Dur
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use fairlead_proto::proxy::{Fault, Reply, Request, Traffic, Update, request};
+use fairlead_proto_proxy::{Fault, Reply, Request, Traffic, Update, request};
 use fairlead_supervisor::{DAEMON_USER, Listener, privileges};
 use prost::Message;
 use tokio::{

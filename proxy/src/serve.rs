@@ -26,7 +26,7 @@ use std::{
     time::Instant,
 };
 
-use fairlead_proto::proxy::Traffic;
+use fairlead_proto_proxy::Traffic;
 use fairlead_routing::{Limiter, Peer, Permit, Table};
 use http::{Response, request::Parts};
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::proxy::{Fault, Item, Settings, Update, item::Value};
+use fairlead_proto_proxy::{Fault, Item, Settings, Update, item::Value};
 use fairlead_routing::Table;
 use imbl::{HashMap, OrdMap};
 use prost::{Message, encoding};

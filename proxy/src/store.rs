@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use fairlead_proto::proxy::Update;
+use fairlead_proto_proxy::Update;
 use nix::{
     dir::Dir,
     fcntl::{OFlag, openat, renameat},

@@ -9,7 +9,7 @@ mod x25519;
 use std::sync::{Arc, LazyLock};
 
 use anyhow::{Context as _, Result, ensure};
-use fairlead_proto::proxy::{self as proto, SiteMode, item::Value};
+use fairlead_proto_proxy::{self as proto, SiteMode, item::Value};
 use fairlead_routing::Site;
 use imbl::HashMap;
 use rustls::{

@@ -13,7 +13,7 @@ mod upload;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use fairlead_proto::proxy::{Retry, Timeouts};
+use fairlead_proto_proxy::{Retry, Timeouts};
 use http::{Response, StatusCode, request::Parts};
 use tokio::{
     io::AsyncWriteExt,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context, Result};
 use fairlead_client::{Line, heartbeat_pause};
 use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Acknowledgement, AgentMessage, ControlMessage, Heartbeat, Hello, Pod, PodStatus,
     agent_message::Message as ToControl, control_message::Message as ToAgent,
     node_client::NodeClient,

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{FrontendScope, Protocol, Service};
 use fairlead_proto::octets;
+use fairlead_proto_node::{FrontendScope, Protocol, Service};
 use fairlead_types::{Bandwidth, Generation};
 use serde::Serialize;
 use testbed::NetNsHandle;

@@ -12,7 +12,7 @@ use fairlead_dataplane::{Config, Dataplane, Tc};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Backend, BackendState, ClusterDns, DataplaneState, Frontend, FrontendScope, NodeAddress,
     Parameters, Protocol, Route, RouteKey, Service,
 };

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Endpoint, EndpointKey, IpBlock, PolicyRule, PortRange, Protocol, SubjectPolicy,
 };
 use serde::Serialize;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::{Certificate, Challenge, item::Value};
+use fairlead_proto_proxy::{Certificate, Challenge, item::Value};
 
 use crate::{
     changes::Changes,

@@ -1,7 +1,7 @@
 //! Keeps a plan current.
 
 use fairlead_objects::Cache;
-use fairlead_proto::proxy::item::Value;
+use fairlead_proto_proxy::item::Value;
 
 use crate::{
     Plan, PortUse,

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, mem, sync::Arc};
 
-use fairlead_proto::proxy::Item;
+use fairlead_proto_proxy::Item;
 use serde_json::Value;
 
 use crate::{Notice, Plan, Source, Wish, part::Part};

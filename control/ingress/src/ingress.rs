@@ -25,7 +25,7 @@ use fairlead_api::{
     proxy_settings,
 };
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::Item;
+use fairlead_proto_proxy::Item;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use self::{

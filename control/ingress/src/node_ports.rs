@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::kinds;
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::LISTENER_PORTS;
+use fairlead_proto_proxy::LISTENER_PORTS;
 use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
 use crate::{Entrance, EntranceName, PortUse};
@@ -124,7 +124,7 @@ mod tests {
     use std::sync::Arc;
 
     use fairlead_objects::Serialized;
-    use fairlead_proto::node::Protocol;
+    use fairlead_proto_node::Protocol;
 
     use super::*;
 

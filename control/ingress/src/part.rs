@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use fairlead_proto::proxy::{Item, Upstream, item::Value};
+use fairlead_proto_proxy::{Item, Upstream, item::Value};
 
 use crate::ServicePort;
 

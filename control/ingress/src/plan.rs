@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use fairlead_objects::ObjectName;
-use fairlead_proto::{node::Protocol, proxy::Item};
+use fairlead_proto_node::Protocol;
+use fairlead_proto_proxy::Item;
 use imbl::OrdMap;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fairlead_api::kinds;
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::{Certificate, Item, item::Value};
+use fairlead_proto_proxy::{Certificate, Item, item::Value};
 use k8s_openapi::ByteString;
 use rustls::{
     RootCertStore,

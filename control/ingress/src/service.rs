@@ -3,7 +3,7 @@
 use std::fmt;
 
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::Upstream;
+use fairlead_proto_proxy::Upstream;
 
 use crate::ServicePort;
 

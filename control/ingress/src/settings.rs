@@ -2,7 +2,7 @@
 
 use fairlead_api::proxy_settings::{self, ProxySettingsSpec};
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::Settings;
+use fairlead_proto_proxy::Settings;
 
 /// The spec of the cluster's ProxySettings, if it has them.
 pub(crate) fn spec(cache: &Cache) -> Option<&ProxySettingsSpec> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::acme::{ANNOTATION, Challenge, Issuer, Scope};
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::item::Value;
+use fairlead_proto_proxy::item::Value;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::{EntranceName, Plan, Source, keys, settings};

@@ -1,6 +1,6 @@
 //! The features that an older agent lacks, and the state that it gets instead.
 
-use fairlead_proto::node::{Hello, control_message::Message};
+use fairlead_proto_node::{Hello, control_message::Message};
 use serde_json::Value;
 
 use crate::tokens::without_automounted;
@@ -67,7 +67,7 @@ fn is_confined(spec: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::node::{Pod, Snapshot};
+    use fairlead_proto_node::{Pod, Snapshot};
     use serde_json::json;
 
     use super::*;

@@ -19,7 +19,7 @@ use fairlead_api::{
 use fairlead_objects::{
     About, Cache, EventType, Grace, Object, ObjectName, Recorder, WriteError, Writer,
 };
-use fairlead_proto::node::{self, BackendState};
+use fairlead_proto_node::{self as node, BackendState};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::{

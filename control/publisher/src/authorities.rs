@@ -3,7 +3,7 @@
 use std::{sync::Arc, task::Poll};
 
 use fairlead_credentials::Trust;
-use fairlead_proto::node::{Authorities, ControlMessage, control_message::Message};
+use fairlead_proto_node::{Authorities, ControlMessage, control_message::Message};
 use futures::{FutureExt, Stream, stream};
 use tokio::sync::watch;
 use tonic::Status;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairlead_api::balancing::{
     self, Balancing, Percents, Weights, percents_of_slice, weights_of_slice,
 };
-use fairlead_proto::node::{self, BackendState};
+use fairlead_proto_node::{self as node, BackendState};
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
     discovery::v1::EndpointSlice,

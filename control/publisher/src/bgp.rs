@@ -16,7 +16,7 @@ use fairlead_api::{
     selector::LabelSelector,
 };
 use fairlead_objects::{Cache, Changed, Object, ObjectName, Others};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use fairlead_store::Key;
 use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1 as meta};
 

@@ -19,7 +19,7 @@ use std::{
 
 use fairlead_api::{Generation, Revision, kinds::service_cidr::added_ranges};
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::node::Parameters;
+use fairlead_proto_node::Parameters;
 use k8s_openapi::api::core::v1::Node;
 
 use self::{

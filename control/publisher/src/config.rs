@@ -1,6 +1,6 @@
 use std::{net::IpAddr, time::Duration};
 
-use fairlead_proto::node::Parameters;
+use fairlead_proto_node::Parameters;
 use tokio::sync::watch;
 
 /// The publisher's settings and timeouts.

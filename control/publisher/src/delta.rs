@@ -4,10 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use fairlead_api::object::without_managed_fields;
-use fairlead_proto::{
-    node::{self, control_message::Message},
-    proxy,
-};
+use fairlead_proto_node::{self as node, control_message::Message};
+use fairlead_proto_proxy as proxy;
 use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message as _;
 

@@ -13,10 +13,8 @@ use std::{
 };
 
 use fairlead_api::Generation;
-use fairlead_proto::{
-    node::{BackendState, Service},
-    proxy::{Item, item::Value as Kind},
-};
+use fairlead_proto_node::{BackendState, Service};
+use fairlead_proto_proxy::{Item, item::Value as Kind};
 use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::{sync::watch, time::Instant};
 
@@ -197,7 +195,7 @@ impl Departures {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use fairlead_proto::node::{Backend, Service};
+    use fairlead_proto_node::{Backend, Service};
     use serde_json::{Value, json};
     use tokio::time::advance;
 
@@ -307,7 +305,7 @@ mod tests {
 
     #[test]
     fn pod_is_held_back_while_a_proxy_has_it() {
-        use fairlead_proto::proxy::{Endpoint, Upstream};
+        use fairlead_proto_proxy::{Endpoint, Upstream};
         let upstream = Upstream {
             endpoints: vec![Endpoint {
                 address: address(),

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_proto::proxy::Item;
+use fairlead_proto_proxy::Item;
 use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message;
 
@@ -112,7 +112,7 @@ pub(crate) fn hash(value: &impl Hash) -> u64 {
 mod tests {
     use std::sync::Arc;
 
-    use fairlead_proto::node::Service;
+    use fairlead_proto_node::Service;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use fairlead_api::{
     network::DEFAULT_VPC,
 };
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::node::{Encryption, NodeKey};
+use fairlead_proto_node::{Encryption, NodeKey};
 use k8s_openapi::api::core::v1::Node;
 
 /// The nodes' work in the current phase; `None` if encryption is off.

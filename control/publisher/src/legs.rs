@@ -11,7 +11,7 @@ use std::{
 
 use fairlead_api::{legs, network};
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::node::{NodeAddress, Route, RouteKey};
+use fairlead_proto_node::{NodeAddress, Route, RouteKey};
 use imbl::OrdMap;
 use ipnetwork::IpNetwork;
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use tokio::sync::watch;
 
 /// The shortest time between two updates to one node. Counts are a hint, and a pick may use counts as old as this.

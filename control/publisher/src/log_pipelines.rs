@@ -14,7 +14,8 @@ use std::{
 };
 
 use fairlead_objects::{Cache, Changed, Object, ObjectName, Others};
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as node;
 use fairlead_store::Key;
 use imbl::{OrdMap, ordmap::DiffItem};
 

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use fairlead_objects::Object;
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as node;
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort},
     discovery::v1::{EndpointPort, EndpointSlice},

@@ -12,7 +12,8 @@ use fairlead_api::{
     network::{self, Vpc, VpcRoute},
 };
 use fairlead_objects::{Cache, Object, ObjectName, Table};
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as node;
 use imbl::OrdMap;
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Node;

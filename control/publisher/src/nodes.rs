@@ -7,10 +7,8 @@ use std::{
 
 use fairlead_api::balancing::{SYN_COOKIES_FEATURE, ZONE_LABEL};
 use fairlead_objects::{Cache, Object};
-use fairlead_proto::{
-    node::{Encryption, NodeAddress},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_node::{Encryption, NodeAddress};
 use k8s_openapi::api::core::v1::Node;
 
 use crate::{

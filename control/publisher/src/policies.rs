@@ -24,10 +24,8 @@ use std::{
 
 use fairlead_api::{legs, log_pipeline, network::Vpc};
 use fairlead_objects::{Cache, Object, ObjectName, pod_addresses};
-use fairlead_proto::{
-    node::{self, Endpoint},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_node::{self as node, Endpoint};
 use imbl::OrdMap;
 use k8s_openapi::api::core::v1::Pod;
 

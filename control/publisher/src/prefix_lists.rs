@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use fairlead_api::{floods::Prefix, prefix_list::PrefixList};
 use fairlead_objects::{Cache, Object};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use imbl::OrdMap;
 
 use crate::state::Dataplane;

@@ -1,4 +1,4 @@
-use fairlead_proto::node::Protocol;
+use fairlead_proto_node::Protocol;
 
 /// Parses a port's `protocol` field, which defaults to TCP. An unknown name gives `None`.
 pub(crate) fn protocol(text: Option<&str>) -> Option<Protocol> {

@@ -10,10 +10,8 @@ use std::{
 use fairlead_api::network::Subnet;
 use fairlead_ingress::{Compiler, Plan, PortUse, ServicePort, Wiring, port_name};
 use fairlead_objects::{Cache, Object, ObjectName, Table};
-use fairlead_proto::{
-    node::Sleep,
-    proxy::{Item, Origin, item::Value},
-};
+use fairlead_proto_node::Sleep;
+use fairlead_proto_proxy::{Item, Origin, item::Value};
 use imbl::{OrdMap, ordmap::DiffItem};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 

@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use fairlead_api::{Generation, NodeName};
 use fairlead_metrics::Page;
 use fairlead_objects::Informer;
-use fairlead_proto::node::node_server::NodeServer;
+use fairlead_proto_node::node_server::NodeServer;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
 use fairlead_views::{status::NodeProgress, vitals::Reading};

@@ -12,7 +12,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, Recorder, WriteError, Writer};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -54,7 +54,7 @@ pub(crate) struct Reports {
     /// The node's last reported status. It is written again if the node was declared dead and returns.
     last_status: Option<NodeStatus>,
     /// The faults of the proxy's last report.
-    proxy_faults: Vec<fairlead_proto::proxy::Fault>,
+    proxy_faults: Vec<fairlead_proto_proxy::Fault>,
 }
 
 impl Reports {

@@ -2,7 +2,7 @@ use std::{pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
 use fairlead_credentials::{Trust, nodes};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     AgentMessage, ControlMessage, JoinRequest, JoinResponse, RenewRequest, RenewResponse,
     TokenRequest, TokenResponse, TunnelFrame, agent_message, node_server::Node,
 };

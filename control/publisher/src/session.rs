@@ -7,7 +7,7 @@ mod sending;
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use fairlead_api::Generation;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     AgentMessage, ControlMessage, Heartbeat, Hello, LogReport, Members, OpenTunnel, ProxyStatus,
     agent_message, control_message,
 };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use fairlead_api::network;
 use fairlead_objects::{About, Cache, Object, ObjectName, Table, pod_addresses};
-use fairlead_proto::proxy::Origin;
+use fairlead_proto_proxy::Origin;
 use imbl::OrdMap;
 
 pub(crate) use self::report::Reporter;

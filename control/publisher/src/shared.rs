@@ -11,7 +11,7 @@ use fairlead_access::token::Tokens;
 use fairlead_api::Generation;
 use fairlead_metrics::Histogram;
 use fairlead_objects::{Informer, Recorder, Writer};
-use fairlead_proto::node::{AgentMessage, Hello, OpenTunnel};
+use fairlead_proto_node::{AgentMessage, Hello, OpenTunnel};
 use fairlead_store::Store;
 use fairlead_stream::Stream;
 use tokio::{

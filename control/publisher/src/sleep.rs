@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairlead_api::balancing::sleep::{self, Phase};
 use fairlead_objects::{Object, ObjectName, WriteError};
-use fairlead_proto::node::{self, BackendState};
+use fairlead_proto_node::{self as node, BackendState};
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::Time};
 use tracing::warn;

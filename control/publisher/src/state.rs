@@ -6,7 +6,7 @@ use std::{
 
 use bytes::Bytes;
 use fairlead_api::Generation;
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use imbl::OrdMap;
 
 use crate::{

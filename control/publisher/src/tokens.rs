@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fairlead_access::token::{Claims, TokenSpec, Tokens};
 use fairlead_objects::{Object, ObjectName, Writer};
-use fairlead_proto::node::TokenRequest;
+use fairlead_proto_node::TokenRequest;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use serde_json::Value;

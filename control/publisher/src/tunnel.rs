@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::node::{OpenTunnel, TunnelFrame};
+use fairlead_proto_node::{OpenTunnel, TunnelFrame};
 use fairlead_stream::{Stream, tunnel};
 use futures::{StreamExt, stream::BoxStream};
 use tokio::sync::{mpsc, oneshot};

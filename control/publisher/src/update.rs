@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::node::{ControlMessage, control_message::Message};
+use fairlead_proto_node::{ControlMessage, control_message::Message};
 
 /// A connection buffers a few pieces at most, so a thousand snapshots under way need no thousand copies. A session
 /// keeps a buffer for its largest message, rounded up to a power of two.
@@ -107,7 +107,7 @@ impl Recent {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::node::Delta;
+    use fairlead_proto_node::Delta;
     use prost::Message as _;
 
     use super::*;

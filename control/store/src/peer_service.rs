@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_proto::raft::{Payload, SnapshotChunk, raft_server};
+use fairlead_proto_raft::{Payload, SnapshotChunk, raft_server};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status, Streaming};

@@ -3,7 +3,7 @@ mod members;
 use std::{sync::Arc, time::Instant};
 
 use fairlead_metrics::Page;
-use fairlead_proto::raft::raft_server::RaftServer;
+use fairlead_proto_raft::raft_server::RaftServer;
 use fairlead_types::Revision;
 use futures::{Stream, future::BoxFuture};
 use openraft::{

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fairlead_proto::follower::{ContainerLog, Source, source::Files};
+use fairlead_proto_follower::{ContainerLog, Source, source::Files};
 use jiff::Timestamp;
 
 /// The container `app` of a pod in the namespace `shop`.

@@ -13,10 +13,8 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::{
-    follower::{Configuration, Pipeline, PipelineStatus, Reply, Request},
-    log_output::Output,
-};
+use fairlead_proto_follower::log_output::Output;
+use fairlead_proto_follower::{Configuration, Pipeline, PipelineStatus, Reply, Request};
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use tempfile::TempDir;
 use tokio::{

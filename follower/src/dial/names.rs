@@ -7,7 +7,7 @@ use std::{
 };
 
 use fairlead_dns_client::{over_tcp, over_udp};
-use fairlead_proto::follower::Network;
+use fairlead_proto_follower::Network;
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, RecordType},

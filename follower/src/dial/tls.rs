@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use fairlead_http::tls::{AnyServer, certificates, client_config, system_roots};
 use fairlead_pki::Trusted;
-use fairlead_proto::log_output;
+use fairlead_proto_follower::log_output;
 use rustls::{
     CertificateError, InvalidMessage, client::danger::ServerCertVerifier, pki_types::ServerName,
 };

@@ -1,6 +1,6 @@
 //! Decides whether a line continues the record before it.
 
-use fairlead_proto::follower::{self, Pipeline};
+use fairlead_proto_follower::{self as follower, Pipeline};
 use regex_automata::{meta::Regex, util::syntax};
 
 /// Bounds the memory of a pattern, and the time to compile it.

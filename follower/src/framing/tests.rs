@@ -1,4 +1,4 @@
-use fairlead_proto::follower::{self, Pipeline};
+use fairlead_proto_follower::{self as follower, Pipeline};
 
 use super::*;
 

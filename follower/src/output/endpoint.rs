@@ -5,10 +5,8 @@ use std::{error::Error, io, time::Duration};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use fairlead_http::Sender;
-use fairlead_proto::{
-    follower::Network,
-    log_output::{Output, output::Credentials},
-};
+use fairlead_proto_follower::Network;
+use fairlead_proto_follower::log_output::{Output, output::Credentials};
 use http_body_util::{BodyExt, Full};
 use hyper::{
     HeaderMap, Method, Request, StatusCode, Uri,

@@ -8,10 +8,8 @@ use std::{
 
 use bytes::Bytes;
 use fairlead_pki::{Authority, Leaf, Subject, Usage};
-use fairlead_proto::{
-    follower::Network,
-    log_output::{self, output::Receiver},
-};
+use fairlead_proto_follower::Network;
+use fairlead_proto_follower::log_output::{self, output::Receiver};
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;

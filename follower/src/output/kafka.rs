@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::{follower::Network, log_output};
+use fairlead_proto_follower::Network;
+use fairlead_proto_follower::log_output;
 use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
 

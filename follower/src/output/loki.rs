@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, io::Write};
 
-use fairlead_proto::log_output;
+use fairlead_proto_follower::log_output;
 use hyper::{HeaderMap, header::HeaderValue};
 
 use super::{

@@ -1,7 +1,8 @@
 //! The outputs over HTTP. A [`Format`] encodes requests and reads replies; the [`Poster`] splits, counts and keeps order.
 
 use bytes::Bytes;
-use fairlead_proto::{follower::Network, log_output};
+use fairlead_proto_follower::Network;
+use fairlead_proto_follower::log_output;
 use futures::future::LocalBoxFuture;
 use hyper::{
     HeaderMap, StatusCode,

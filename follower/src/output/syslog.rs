@@ -7,7 +7,8 @@ mod message;
 
 use std::{collections::VecDeque, io, mem, time::Duration};
 
-use fairlead_proto::{follower::Network, log_output};
+use fairlead_proto_follower::Network;
+use fairlead_proto_follower::log_output;
 use futures::future::LocalBoxFuture;
 use tokio::{io::AsyncWriteExt, time::Instant};
 

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::follower::PipelineStatus;
+use fairlead_proto_follower::PipelineStatus;
 use jiff::Timestamp;
 use tokio::sync::watch;
 

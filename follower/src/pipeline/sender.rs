@@ -6,7 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_proto::{NO_LOG_OUTPUT, follower};
+use fairlead_proto_follower as follower;
+use fairlead_proto_follower::NO_LOG_OUTPUT;
 use futures::future::LocalBoxFuture;
 
 use crate::output::{self, Answer, Failure, Output};

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, io, mem, time::Instant};
 
-use fairlead_proto::follower;
+use fairlead_proto_follower as follower;
 
 use crate::{
     batch::Batch,

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use fairlead_proto::follower::{JsonLines, Source, VolumeFiles, source::Files};
+use fairlead_proto_follower::{JsonLines, Source, VolumeFiles, source::Files};
 use nix::{sys::stat::Mode, unistd::mkfifo};
 
 use crate::setup::{Setup, ended, numbers};

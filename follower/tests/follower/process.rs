@@ -2,10 +2,8 @@
 
 use std::{fs, net::TcpListener};
 
-use fairlead_proto::{
-    follower::{Joining, Pipeline},
-    log_output::{Http, Output, output::Receiver},
-};
+use fairlead_proto_follower::log_output::{Http, Output, output::Receiver};
+use fairlead_proto_follower::{Joining, Pipeline};
 use follower_kit::pipeline;
 
 use crate::setup::{Setup, numbers};

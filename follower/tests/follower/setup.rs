@@ -2,7 +2,7 @@
 
 use std::{ops::Range, path::Path};
 
-use fairlead_proto::follower::{Pipeline, PipelineStatus, Source};
+use fairlead_proto_follower::{Pipeline, PipelineStatus, Source};
 use follower_kit::{Container, Follower, Receiver, pipeline};
 use tempfile::TempDir;
 

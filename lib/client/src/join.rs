@@ -1,7 +1,10 @@
 use std::net::SocketAddr;
 
 use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken, PinError};
-use fairlead_proto::node::{JoinRequest, JoinResponse, node_client::NodeClient};
+use fairlead_proto::{
+    call,
+    join::{JoinRequest, JoinResponse},
+};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 /// The port in kubeconfigs. The port for joining has the same certificate authority, so only the number differs.
@@ -91,10 +94,8 @@ async fn ask(
         node_name: name.to_owned(),
         csr_pem: csr_pem.to_owned(),
     };
-    NodeClient::new(channel)
-        .join(request)
+    call::join(channel, request)
         .await
-        .map(tonic::Response::into_inner)
         .map_err(|status| JoinError::Refused {
             server,
             message: status.message().to_owned(),

@@ -15,9 +15,10 @@ const BUFFER_BYTES: usize = 512;
 const BATCH_BYTES: usize = 32 << 10;
 
 /// Protocol Buffers, in buffers that grow only to the size of a message.
-pub(crate) struct Codec<T, U>(PhantomData<(T, U)>);
+pub struct Codec<T, U>(PhantomData<(T, U)>);
 
-pub(crate) struct Encoder<T>(PhantomData<T>);
+/// The encoding half of [`Codec`].
+pub struct Encoder<T>(PhantomData<T>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {

@@ -2,52 +2,78 @@
 
 use std::{fs, path::Path};
 
+use tonic_prost_build::{Builder, configure};
+
+/// The messages of the package `fairlead.node.v1` that this crate holds, by module.
+const SHARED: [(&str, &str); 5] = [
+    ("join", "JoinRequest"),
+    ("join", "JoinResponse"),
+    ("tunnel", "OpenTunnel"),
+    ("tunnel", "TunnelEnd"),
+    ("tunnel", "TunnelFrame"),
+];
+
 #[test]
 fn generated_code_is_current() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let out = tempfile::tempdir().expect("a temporary directory");
-    let generate = |builder: tonic_prost_build::Builder, names: &[&str]| {
-        let files = Vec::from_iter(
-            names
-                .iter()
-                .map(|name| root.join(format!("proto/{name}.proto"))),
-        );
-        builder
-            .out_dir(out.path())
-            .emit_rerun_if_changed(false)
-            .bytes(".")
-            .compile_protos(&files, &[root.join("proto")])
-            .expect("protoc accepts the files (Debian: protobuf-compiler)");
-    };
-    let node = tonic_prost_build::configure()
-        .extern_path(".fairlead.proxy.v1", "crate::proxy")
-        .codec_path("crate::codec::Codec");
-    generate(node, &["node"]);
-    generate(
-        tonic_prost_build::configure(),
-        &["raft", "device_plugin", "proxy", "log_output", "bgp"],
-    );
-    let follower =
-        tonic_prost_build::configure().extern_path(".fairlead.log_output.v1", "crate::log_output");
-    generate(follower, &["follower"]);
-    let clients = tonic_prost_build::configure()
-        .build_server(false)
-        .btree_map(".");
-    generate(clients, &["csi", "plugin_registration"]);
-    for file in fs::read_dir(out.path()).expect("the directory exists") {
-        let name = file.expect("the directory is readable").file_name();
-        let name = name.to_str().expect("packages have ASCII names");
-        let made = fs::read_to_string(out.path().join(name)).expect("protoc wrote the file");
-        let kept_at = root.join("src/generated").join(name);
-        if std::env::var_os("FAIRLEAD_BLESS").is_some() {
-            fs::write(&kept_at, &made).expect("src/generated is writable");
-        }
-        let kept = fs::read_to_string(&kept_at).unwrap_or_default();
-        assert!(
-            kept == made,
-            "{name} is stale: run FAIRLEAD_BLESS=1 cargo test -p fairlead-proto"
+    let mut node = configure()
+        .extern_path(".fairlead.proxy.v1", "::fairlead_proto_proxy")
+        .codec_path("fairlead_proto::codec::Codec");
+    for (module, message) in SHARED {
+        node = node.extern_path(
+            format!(".fairlead.node.v1.{message}"),
+            format!("::fairlead_proto::{module}::{message}"),
         );
     }
+    let follower = configure().extern_path(".fairlead.log_output.v1", "crate::log_output");
+    let client = || configure().build_server(false).btree_map(".");
+    for (folder, name, builder) in [
+        (".", "join", configure()),
+        (".", "tunnel", configure()),
+        ("bgp", "bgp", configure()),
+        ("csi", "csi", client()),
+        ("csi", "plugin_registration", client()),
+        ("device-plugin", "device_plugin", configure()),
+        ("follower", "follower", follower),
+        ("follower", "log_output", configure()),
+        ("node", "node", node),
+        ("proxy", "proxy", configure()),
+        ("raft", "raft", configure()),
+    ] {
+        let folder = root().join(folder);
+        let made = generate(builder, &folder, name);
+        let kept_at = folder.join(format!("src/generated/{name}.rs"));
+        let is_current = fs::read_to_string(&kept_at).is_ok_and(|kept| kept == made);
+        if !is_current {
+            assert!(
+                std::env::var_os("FAIRLEAD_BLESS").is_some(),
+                "{name}.rs is stale: run FAIRLEAD_BLESS=1 cargo test -p fairlead-proto"
+            );
+            fs::write(&kept_at, &made).expect("src/generated is writable");
+        }
+    }
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Returns the Rust code for the file `name`.proto in `folder`.
+fn generate(builder: Builder, folder: &Path, name: &str) -> String {
+    let file = folder.join(format!("{name}.proto"));
+    let out = tempfile::tempdir().expect("a temporary directory");
+    let imports = [folder.to_owned(), root().to_owned(), root().join("proxy")];
+    builder
+        .out_dir(out.path())
+        .emit_rerun_if_changed(false)
+        .bytes(".")
+        .compile_protos(std::slice::from_ref(&file), &imports)
+        .expect("protoc accepts the file (Debian: protobuf-compiler)");
+    let text = fs::read_to_string(file).expect("protoc has read the file");
+    let package = text
+        .lines()
+        .find_map(|line| line.strip_prefix("package ")?.strip_suffix(';'))
+        .expect("the file names its package");
+    fs::read_to_string(out.path().join(format!("{package}.rs"))).expect("protoc wrote the file")
 }
 
 /// Each field, value and call of a file, after the blocks that it is in.
@@ -72,8 +98,12 @@ fn statements(text: &str) -> Vec<String> {
 /// Members and agents of the last release must understand this one, and the other way round.
 #[test]
 fn released_fields_keep_their_numbers_and_types() {
-    let node = statements(include_str!("../proto/node.proto"));
-    let raft = statements(include_str!("../proto/raft.proto"));
+    let node = statements(concat!(
+        include_str!("../node/node.proto"),
+        include_str!("../join.proto"),
+        include_str!("../tunnel.proto")
+    ));
+    let raft = statements(include_str!("../raft/raft.proto"));
     for line in include_str!("released.txt").lines() {
         let (file, statement) = line.split_once(": ").expect("a line names its file");
         let current = if file == "node" { &node } else { &raft };

@@ -1,6 +1,6 @@
 //! The cookie that keeps a client with one endpoint.
 
-use fairlead_proto::proxy as proto;
+use fairlead_proto_proxy as proto;
 use http::HeaderValue;
 
 use crate::{

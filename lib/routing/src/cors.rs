@@ -1,6 +1,6 @@
 //! Cross-origin requests (the Fetch standard, §3.2).
 
-use fairlead_proto::proxy as proto;
+use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderValue, Method, header};
 
 use crate::{

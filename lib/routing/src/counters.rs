@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::proxy::RouteTraffic;
+use fairlead_proto_proxy::RouteTraffic;
 use http::StatusCode;
 
 /// Counts that all threads add to without a lock.

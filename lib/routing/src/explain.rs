@@ -8,7 +8,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use fairlead_proto::proxy::{self as proto, Item, SiteMode, Update, item::Value};
+use fairlead_proto_proxy::{self as proto, Item, SiteMode, Update, item::Value};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use serde::{Deserialize, Serialize};
 

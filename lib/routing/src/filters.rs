@@ -1,6 +1,6 @@
 //! Changes to a request and to its answer.
 
-use fairlead_proto::proxy::{self as proto, path_change::Change};
+use fairlead_proto_proxy::{self as proto, path_change::Change};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, uri::PathAndQuery};
 
 use crate::{

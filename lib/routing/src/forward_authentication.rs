@@ -1,6 +1,6 @@
 //! The question to an authentication server, and the use of its answer.
 
-use fairlead_proto::proxy as proto;
+use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_proto::proxy::{self as proto, Origin};
+use fairlead_proto_proxy::{self as proto, Origin};
 use prost::Message as _;
 
 use crate::{

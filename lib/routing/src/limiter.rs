@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::proxy::{self as proto, Origin};
+use fairlead_proto_proxy::{self as proto, Origin};
 
 use crate::{Networks, unusable::Unusable};
 

@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use fairlead_proto::proxy::{self as proto, Origin, Retry, Timeouts};
+use fairlead_proto_proxy::{self as proto, Origin, Retry, Timeouts};
 use http::StatusCode;
 
 use crate::{

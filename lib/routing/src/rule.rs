@@ -1,6 +1,6 @@
 //! One match of a route.
 
-use fairlead_proto::proxy::{self as proto, r#match};
+use fairlead_proto_proxy::{self as proto, r#match};
 use http::{HeaderName, Method};
 use smallvec::SmallVec;
 

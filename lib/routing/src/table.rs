@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use fairlead_proto::proxy::{self as proto, Fault, SiteMode, Traffic, Update, item::Value};
+use fairlead_proto_proxy::{self as proto, Fault, SiteMode, Traffic, Update, item::Value};
 use http::{HeaderMap, Method};
 use imbl::OrdMap;
 use prost::Message as _;

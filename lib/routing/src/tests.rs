@@ -8,7 +8,7 @@ mod naive;
 mod peers;
 mod spelling;
 
-use fairlead_proto::proxy::{self as proto, Item, Update, item::Value, r#match::Path};
+use fairlead_proto_proxy::{self as proto, Item, Update, item::Value, r#match::Path};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
 use crate::{Client, Found, Location, Refusal, Request, Table};

@@ -8,7 +8,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use fairlead_proto::proxy as proto;
+use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderValue, header};
 use ring::digest::{Context, Digest, SHA256};
 use subtle::ConstantTimeEq as _;

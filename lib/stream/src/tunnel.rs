@@ -12,7 +12,10 @@
 
 mod pump;
 
-use fairlead_proto::node::{OpenTunnel, TunnelFrame, node_client::NodeClient};
+use fairlead_proto::{
+    call,
+    tunnel::{OpenTunnel, TunnelFrame},
+};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Status, transport::Channel};
@@ -48,8 +51,8 @@ pub fn connect(channel: Channel, open: &OpenTunnel) -> Stream {
     let frames = tokio_stream::once(first).chain(ReceiverStream::new(frames));
     let (stream, local) = Stream::pair();
     tokio::spawn(async move {
-        match NodeClient::new(channel).tunnel(frames).await {
-            Ok(response) => pump::run(local, peer, response.into_inner(), outgoing).await,
+        match call::tunnel(channel, frames).await {
+            Ok(incoming) => pump::run(local, peer, incoming, outgoing).await,
             Err(status) => {
                 tracing::warn!(tunnel, error = status.message(), "cannot open a tunnel");
                 local.sender.fail(status.message());

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     AgentMessage, ControlMessage, JoinRequest, JoinResponse, OpenTunnel, RenewRequest,
     RenewResponse, TokenRequest, TokenResponse, TunnelFrame,
     node_server::{Node, NodeServer},

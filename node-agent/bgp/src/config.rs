@@ -8,10 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::{
-    bgp::{self, Family},
-    from_octets,
-};
+use fairlead_proto::from_octets;
+use fairlead_proto_bgp::{self as bgp, Family};
 
 use crate::{
     bfd::Timers,

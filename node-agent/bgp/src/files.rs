@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use fairlead_proto::bgp::Settings;
+use fairlead_proto_bgp::Settings;
 use prost::Message;
 
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::bgp::{Settings, Status, TableStatus};
+use fairlead_proto_bgp::{Settings, Status, TableStatus};
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use prost::Message;
 use tokio::{

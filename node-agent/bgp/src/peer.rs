@@ -14,10 +14,8 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use fairlead_proto::{
-    bgp::{BfdState, PeerStatus, State},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_bgp::{BfdState, PeerStatus, State};
 use nix::poll::{PollFd, PollFlags};
 
 use self::{bfd_link::BfdLink, refusal::Refusal, unnumbered::Discovery};

@@ -22,7 +22,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::bgp::Settings;
+use fairlead_proto_bgp::Settings;
 use fairlead_supervisor::{
     DAEMON_USER, Listener,
     privileges::{self, Capability},

@@ -3,7 +3,7 @@
 //! Either side may be of another release, so fields may be added, but nothing else may change.
 
 use bytes::Bytes;
-use fairlead_proto::bgp::{PeerStatus, Route, Settings, Status};
+use fairlead_proto_bgp::{PeerStatus, Route, Settings, Status};
 use prost::Message;
 
 /// Field 3 is the supervisor's.

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_proto::{
-    bgp::{LargeCommunity, Prefix, Route},
-    from_octets, octets,
-};
+use fairlead_proto::{from_octets, octets};
+use fairlead_proto_bgp::{LargeCommunity, Prefix, Route};
 use ipnet::IpNet;
 use netgauze_bgp_pkt::nlri::{Ipv4Unicast, Ipv6Unicast};
 

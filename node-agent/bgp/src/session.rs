@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::bgp::{PeerStatus, State};
+use fairlead_proto_bgp::{PeerStatus, State};
 use netgauze_bgp_pkt::{
     BgpMessage,
     notification::{

@@ -8,7 +8,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use fairlead_proto::bgp::{Table, TableStatus};
+use fairlead_proto_bgp::{Table, TableStatus};
 use futures::TryStreamExt;
 use ipnet::IpNet;
 use rtnetlink::{

@@ -6,7 +6,7 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_proto::node::{DataplaneState, Delta, DnsKey, DnsName, DnsNamespace, Parameters};
+use fairlead_proto_node::{DataplaneState, Delta, DnsKey, DnsName, DnsNamespace, Parameters};
 
 use crate::check::{self, Invalid};
 

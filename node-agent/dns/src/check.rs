@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use hickory_proto::rr::Name;
 use ipnetwork::IpNetwork;
 

@@ -1,6 +1,6 @@
 //! A small cluster's names, for tests.
 
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     ClusterDns, DnsEndpoint, DnsEndpoints, DnsName, DnsNamespace, DnsPort, Parameters, Protocol,
 };
 

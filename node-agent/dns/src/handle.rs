@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use fairlead_metrics::{Page, Type};
-use fairlead_proto::node::DnsName;
+use fairlead_proto_node::DnsName;
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use serde_json::Value;
 use tokio::{

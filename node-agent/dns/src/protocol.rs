@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fs, io, net::IpAddr, path::Path};
 
 use bytes::Bytes;
-use fairlead_proto::node::{DnsKey, DnsName, DnsNamespace, Parameters};
+use fairlead_proto_node::{DnsKey, DnsName, DnsNamespace, Parameters};
 use prost::Message;
 
 use crate::{Changes, NamePatterns};

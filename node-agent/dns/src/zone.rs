@@ -54,7 +54,7 @@ impl Zones {
         for ((vpc, name), is_there) in &changes.namespaces {
             if *is_there {
                 let (vpc, name) = (*vpc, name.clone());
-                check::namespace(&fairlead_proto::node::DnsNamespace { vpc, name })?;
+                check::namespace(&fairlead_proto_node::DnsNamespace { vpc, name })?;
             }
         }
         let mut services = Vec::with_capacity(changes.names.len());

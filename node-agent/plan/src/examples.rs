@@ -1,6 +1,6 @@
 //! Example states for tests: a cluster with three nodes and two services. This node is the first.
 
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Backend, BackendState, DataplaneState, Frontend, FrontendScope, HealthCheck, NodeAddress,
     Parameters, Protocol, Route, RouteKey, Service,
 };

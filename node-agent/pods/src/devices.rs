@@ -15,7 +15,7 @@ use std::sync::Arc;
 use fairlead_api::footprint::Side;
 use fairlead_files::{remove_file_if_any, write_atomically};
 use fairlead_podspec::{Role, roles};
-use fairlead_proto::device_plugin::{
+use fairlead_proto_device_plugin::{
     AllocateRequest, Allocation, DeviceChoice, DeviceIds, PreferredAllocationRequest,
 };
 use fairlead_runtime::Config;

@@ -4,7 +4,7 @@ use std::{
     ffi::OsString, fs::DirBuilder, io, os::unix::fs::DirBuilderExt, pin::pin, time::Duration,
 };
 
-use fairlead_proto::proxy::{ReadTraffic, Reply, Request, Traffic, request};
+use fairlead_proto_proxy::{ReadTraffic, Reply, Request, Traffic, request};
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use tokio::{
     sync::{mpsc, oneshot, watch},

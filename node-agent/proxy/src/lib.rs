@@ -16,10 +16,8 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::{
-    node::ProxyStatus,
-    proxy::{Traffic, Update},
-};
+use fairlead_proto_node::ProxyStatus;
+use fairlead_proto_proxy::{Traffic, Update};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use fairlead_proto::{node::ProxyStatus, proxy::Fault};
+use fairlead_proto_node::ProxyStatus;
+use fairlead_proto_proxy::Fault;
 use tokio::{sync::watch, time::Instant};
 
 use crate::wanted::Wanted;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fairlead_proto::proxy::{Item, Update, item::Value};
+use fairlead_proto_proxy::{Item, Update, item::Value};
 use imbl::{OrdMap, ordmap::DiffItem};
 
 /// Items by key. Cloning takes constant time.

@@ -2,10 +2,8 @@
 
 use std::{fs, future::pending, time::Duration};
 
-use fairlead_proto::{
-    node::ProxyStatus,
-    proxy::{Fault, Item, Listener, Reply, Request, Update, item::Value, request},
-};
+use fairlead_proto_node::ProxyStatus;
+use fairlead_proto_proxy::{Fault, Item, Listener, Reply, Request, Update, item::Value, request};
 use fairlead_proxy_handle::{Config, ProxyHandle};
 use prost::Message;
 use tempfile::TempDir;

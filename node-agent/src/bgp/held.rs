@@ -111,10 +111,8 @@ impl Held {
 mod tests {
     use fairlead_api::NodeName;
     use fairlead_plan::desired::Changes;
-    use fairlead_proto::{
-        node::{self, BackendState},
-        octets,
-    };
+    use fairlead_proto::octets;
+    use fairlead_proto_node::{self as node, BackendState};
 
     use super::*;
 

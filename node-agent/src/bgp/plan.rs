@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use fairlead_api::bgp::{BGPAdvertisementSpec, Community, FLOATING_IPS, NAT_GATEWAYS, POD_RANGES};
 use fairlead_bgp::COMMUNITIES_MAX;
 use fairlead_plan::desired::range_text;
-use fairlead_proto::{bgp, octets};
+use fairlead_proto::octets;
+use fairlead_proto_bgp as bgp;
 use ipnetwork::IpNetwork;
 
 use super::{

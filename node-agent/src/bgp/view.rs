@@ -5,10 +5,8 @@ use fairlead_metrics::{
     Page,
     Type::{self, Counter, Gauge},
 };
-use fairlead_proto::{
-    bgp::{self, BfdState, State},
-    from_octets,
-};
+use fairlead_proto::from_octets;
+use fairlead_proto_bgp::{self as bgp, BfdState, State};
 use fairlead_views::{
     bgp::{ESTABLISHED, Peer, Route, WRITTEN},
     vitals::BgpSession,

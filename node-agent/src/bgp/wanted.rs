@@ -4,7 +4,9 @@ use std::{net::IpAddr, ops::RangeInclusive};
 
 use bytes::Bytes;
 use fairlead_api::bgp::{BGPAdvertisementSpec, BGPPeerSpec, GRACEFUL_RESTART_SECONDS};
-use fairlead_proto::{bgp, from_octets, node, octets};
+use fairlead_proto::{from_octets, octets};
+use fairlead_proto_bgp as bgp;
+use fairlead_proto_node as node;
 use ipnetwork::IpNetwork;
 
 use crate::work::read;

@@ -8,7 +8,7 @@ use std::{
 
 use fairlead_api::log_pipeline::LogPipelineSpec;
 use fairlead_dns::ClusterDns;
-use fairlead_proto::follower::{
+use fairlead_proto_follower::{
     ContainerLog, Joining, JsonLines, Network, Pipeline, Source, VolumeFiles, source::Files,
 };
 

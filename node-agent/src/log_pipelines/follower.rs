@@ -2,7 +2,7 @@
 
 use std::{fs::DirBuilder, io, os::unix::fs::DirBuilderExt, path::PathBuf, time::Duration};
 
-use fairlead_proto::follower::{Configuration, Pipeline, PipelineStatus, Reply, Request};
+use fairlead_proto_follower::{Configuration, Pipeline, PipelineStatus, Reply, Request};
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use tokio::time::timeout;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-use fairlead_proto::follower::PipelineStatus;
+use fairlead_proto_follower::PipelineStatus;
 use tokio::time::{Instant, sleep};
 
 use super::{

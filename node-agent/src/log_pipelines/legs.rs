@@ -12,7 +12,8 @@ use std::{
 use fairlead_api::error_chain;
 use fairlead_dataplane::{Dataplane, kernel::netns};
 use fairlead_pods::PodNetwork;
-use fairlead_proto::{from_octets, node};
+use fairlead_proto::from_octets;
+use fairlead_proto_node as node;
 
 use super::listed::Listed;
 use crate::network::DataplaneNetwork;

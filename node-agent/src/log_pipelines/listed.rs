@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::log_pipeline::LogPipelineSpec;
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 
 /// By uid.
 pub(super) type Listed = BTreeMap<String, Pipeline>;

@@ -6,7 +6,7 @@ use fairlead_metrics::{
     Page,
     Type::{self, Counter, Gauge},
 };
-use fairlead_proto::follower::PipelineStatus;
+use fairlead_proto_follower::PipelineStatus;
 
 use super::record::{Record, missed_lines};
 

@@ -2,13 +2,11 @@
 
 use bytes::Bytes;
 use fairlead_api::log_pipeline::{self as api, SecretKey};
-use fairlead_proto::{
-    log_output::{
-        self as proto, SaslMechanism,
-        output::{Credentials, Receiver},
-    },
-    node,
+use fairlead_proto_follower::log_output::{
+    self as proto, SaslMechanism,
+    output::{Credentials, Receiver},
 };
+use fairlead_proto_node as node;
 
 /// The error is for the pipeline's status.
 pub(super) fn of(

@@ -7,7 +7,8 @@ use std::{
 };
 
 use fairlead_api::log_pipeline::LogPipelineSpec;
-use fairlead_proto::{follower::PipelineStatus, node};
+use fairlead_proto_follower::PipelineStatus;
+use fairlead_proto_node as node;
 use k8s_openapi::api::core::v1::{self, Pod, PodSpec};
 use serde::{Deserialize, Serialize};
 

@@ -5,11 +5,9 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::{
-    NO_LOG_OUTPUT,
-    node::{LogClaim, LogPipelineStatus, LogReport, PodLabels},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_follower::NO_LOG_OUTPUT;
+use fairlead_proto_node::{LogClaim, LogPipelineStatus, LogReport, PodLabels};
 use jiff::Timestamp;
 use tokio::time::Instant;
 

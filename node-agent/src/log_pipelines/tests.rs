@@ -1,10 +1,8 @@
 use std::{collections::BTreeSet, path::Path, pin::pin, time::Duration};
 
 use fairlead_dns::ClusterDns;
-use fairlead_proto::{
-    follower::{self, source::Files},
-    log_output::output::Credentials,
-};
+use fairlead_proto_follower::log_output::output::Credentials;
+use fairlead_proto_follower::{self as follower, source::Files};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 

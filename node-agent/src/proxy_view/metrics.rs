@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairlead_metrics::{Label, Page, Shown, Type};
-use fairlead_proto::proxy::{RouteTraffic, Traffic};
+use fairlead_proto_proxy::{RouteTraffic, Traffic};
 use fairlead_proxy_handle::Items;
 
 /// Each rule has 22 series. The others are left out, not summed: a sum would fall whenever a rule leaves it.

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use fairlead_proto::proxy::Traffic;
+use fairlead_proto_proxy::Traffic;
 use fairlead_proxy_handle::Items;
 use fairlead_views::usage::RouteRate;
 use tokio::time::Instant;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use fairlead_proto::from_octets;
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     self as proto, EndpointTraffic, RouteTraffic, Traffic, item::Value, r#match::Path,
 };
 use fairlead_proxy_handle::Items;

@@ -1,4 +1,4 @@
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Attachment, BasicAuthentication, Certificate, Endpoint, EndpointTraffic, Guards, Header,
     HeaderChanges, Item, Listener, Match, Origin, RouteTraffic, Site, Target, r#match::Path,
 };

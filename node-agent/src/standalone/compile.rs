@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use fairlead_api::balancing::CheckKind;
 use fairlead_plan::desired::single;
-use fairlead_proto::{node as proto, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as proto;
 use ipnetwork::IpNetwork;
 use serde_saphyr::Spanned;
 

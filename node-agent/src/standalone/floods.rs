@@ -7,7 +7,7 @@ use std::{
 };
 
 use fairlead_api::floods::{LISTS_MAX, Prefix, RATE_MAX};
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use serde_saphyr::{Location, Spanned};
 
 use super::file::{File, Invalid, floods::Floods};

@@ -123,7 +123,7 @@ mod tests {
     use std::path::Path;
 
     use fairlead_api::balancing::Scheduler;
-    use fairlead_proto::node::DataplaneState;
+    use fairlead_proto_node::DataplaneState;
 
     use crate::standalone::{compile::compile, field::Seed, file::File};
 

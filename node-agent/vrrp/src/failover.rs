@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::Announcement;
 use fairlead_proto::octets;
+use fairlead_proto_node::Announcement;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::proxy::SiteMode;
+use fairlead_proto_proxy::SiteMode;
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
     header::{CONNECTION, COOKIE, HOST, UPGRADE},

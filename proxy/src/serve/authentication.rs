@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use fairlead_proto::proxy::Timeouts;
+use fairlead_proto_proxy::Timeouts;
 use fairlead_routing::{
     self as routing, ForwardAuthentication, Found, Guards, Location, Login, Refusal, Users,
 };

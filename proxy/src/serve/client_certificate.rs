@@ -1,7 +1,7 @@
 //! Tells a pod of the client's certificate, in ingress-nginx's headers.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use fairlead_proto::proxy::ClientAuthentication;
+use fairlead_proto_proxy::ClientAuthentication;
 use fairlead_routing::remove_lookalikes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 

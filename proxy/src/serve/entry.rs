@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, net::IpAddr, rc::Rc, time::Instant};
 
-use fairlead_proto::proxy::Origin;
+use fairlead_proto_proxy::Origin;
 use fairlead_routing::Client;
 use http::{header, request::Parts};
 use jiff::Timestamp;

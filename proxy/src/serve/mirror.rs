@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::proxy::Timeouts;
+use fairlead_proto_proxy::Timeouts;
 use fairlead_routing::{Mirror, Route};
 use http::{header, request::Parts};
 use hyper::body::{Body as _, Frame, SizeHint};

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_proto::proxy::Origin;
+use fairlead_proto_proxy::Origin;
 use fairlead_routing::PasswordCheck;
 use tokio::{
     sync::{Mutex, Semaphore},

@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, io, sync::Arc};
 
 use anyhow::Result;
-use fairlead_proto::proxy::ClientAuthentication;
+use fairlead_proto_proxy::ClientAuthentication;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
     SignatureScheme,

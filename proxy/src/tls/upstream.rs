@@ -4,7 +4,7 @@ use std::{io, net::IpAddr, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_http::tls::{AnyServer, system_roots};
-use fairlead_proto::proxy::UpstreamTls;
+use fairlead_proto_proxy::UpstreamTls;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{

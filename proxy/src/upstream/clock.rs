@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::proxy::Timeouts;
+use fairlead_proto_proxy::Timeouts;
 use tokio::time::Instant;
 
 use super::upload::Source;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use fairlead_proto::proxy::{self as proto, EndpointTraffic, Timeouts, UpstreamTls};
+use fairlead_proto_proxy::{self as proto, EndpointTraffic, Timeouts, UpstreamTls};
 
 use super::{Failure, clock::Limits, retries::Miss};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_proto::proxy::Retry;
+use fairlead_proto_proxy::Retry;
 use http::{Method, StatusCode};
 
 use super::Failure;

@@ -1,6 +1,6 @@
 //! The lines of the access log.
 
-use fairlead_proto::proxy::{Origin, Route, Settings};
+use fairlead_proto_proxy::{Origin, Route, Settings};
 use serde_json::{Value, json};
 
 use crate::harness::*;

@@ -1,6 +1,6 @@
 //! Ambiguous requests, slow clients and floods.
 
-use fairlead_proto::proxy::Settings;
+use fairlead_proto_proxy::Settings;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},

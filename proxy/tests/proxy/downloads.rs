@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use fairlead_proto::proxy::Settings;
+use fairlead_proto_proxy::Settings;
 use nix::libc::{BPF_K, BPF_RET};
 use socket2::{SockFilter, SockRef};
 use tokio::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io::Write as _};
 
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Affinity, Filters, Header, HeaderChanges, Mirror, PathChange, Redirect, Rewrite, Route,
     Settings, Target, path_change::Change,
 };

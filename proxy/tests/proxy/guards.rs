@@ -1,7 +1,7 @@
 //! The checks that a request must pass before it reaches a pod.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     BasicAuthentication, Challenge, Cors, Filters, ForwardAuthentication, Guards, Item, Match,
     RateLimit, Route, Settings, r#match::Path,
 };

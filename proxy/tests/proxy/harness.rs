@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Attachment, Endpoint, Item, Listener, ReadTraffic, Reply, Request, Route, Site, Target,
     Traffic, Update, Upstream, item::Value, request,
 };
@@ -228,7 +228,7 @@ pub(crate) trait IntoValue {
 
 macro_rules! values {
     ($($kind:ident)*) => {$(
-        impl IntoValue for fairlead_proto::proxy::$kind {
+        impl IntoValue for fairlead_proto_proxy::$kind {
             fn into_value(self) -> Value {
                 Value::$kind(self)
             }

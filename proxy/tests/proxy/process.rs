@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use fairlead_proto::proxy::{Certificate, Settings, Update};
+use fairlead_proto_proxy::{Certificate, Settings, Update};
 use fairlead_supervisor::descriptors::receive;
 use hyper::body::Frame;
 use socket2::SockRef;

@@ -1,7 +1,7 @@
 //! HTTP/1, HTTP/2 and upgrades, in both directions.
 
 use bytes::Bytes;
-use fairlead_proto::proxy::{Settings, Upstream};
+use fairlead_proto_proxy::{Settings, Upstream};
 use http::HeaderMap;
 use http_body_util::BodyExt;
 use hyper::body::Frame;

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use fairlead_http::tls::AnyServer;
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Certificate, Challenge, ClientAuthentication, Item, Route, Site, SiteMode, Timeouts, Update,
     Upstream, UpstreamTls,
 };

@@ -1,6 +1,6 @@
 //! Balancing, retries, ejection and time-outs.
 
-use fairlead_proto::proxy::{Retry, Route, Timeouts, Upstream};
+use fairlead_proto_proxy::{Retry, Route, Timeouts, Upstream};
 use http_body_util::BodyExt;
 use hyper::body::Frame;
 use tokio::sync::mpsc;

@@ -10,10 +10,8 @@ use fairlead_bgp::{
     bfd::{Bfd, Packet, State, Timers},
     session::Session,
 };
-use fairlead_proto::{
-    bgp::{Peer, Prefix, Route},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_bgp::{Peer, Prefix, Route};
 
 use crate::{Outcome, Refusal};
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use fairlead_dataplane::MapsOnly;
 use fairlead_pki::{CONTROL_SERVER_NAME, JoinToken};
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Acknowledgement, AgentMessage, ControlMessage, Heartbeat, Hello, agent_message,
     control_message, node_client::NodeClient,
 };

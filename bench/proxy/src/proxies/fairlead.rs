@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::Ipv4Addr, time::Duration};
 
 use anyhow::{Result, ensure};
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Attachment, Certificate, Endpoint, Item, Listener, Match, Origin, Reply, Request, Route, Site,
     Target, Update, Upstream, item::Value, r#match::Path, request,
 };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use bench_machine::{Cpus, memory_kib};
 use clap::ValueEnum;
-use fairlead_proto::log_output::{
+use fairlead_proto_follower::log_output::{
     Elasticsearch, Http, Kafka, Loki, Otlp, Output, Syslog, output::Receiver as Target,
 };
 use follower_kit::{Container, Follower};

@@ -169,7 +169,7 @@ fn replace_copies(
 #[cfg(test)]
 mod tests {
     use control_fixtures::patched;
-    use fairlead_proto::node::Protocol;
+    use fairlead_proto_node::Protocol;
     use serde_json::json;
 
     use super::*;

@@ -7,9 +7,9 @@ use std::{
 
 use fairlead_api::gateway::{self, ClientValidation, GROUP, Gateway, Namespaces};
 use fairlead_objects::{Object, ObjectName};
-use fairlead_proto::{
-    node::Protocol,
-    proxy::{self, ClientAuthentication, Item, Site, SiteMode, item::Value},
+use fairlead_proto_node::Protocol;
+use fairlead_proto_proxy::{
+    self as proxy, ClientAuthentication, Item, Site, SiteMode, item::Value,
 };
 
 use super::{

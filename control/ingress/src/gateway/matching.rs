@@ -4,7 +4,7 @@ use fairlead_api::{
     gateway::{self, FieldMatch, GrpcMethod, Method, PathMatch},
     ingress::check_pattern,
 };
-use fairlead_proto::proxy::{Field, Match, r#match::Path};
+use fairlead_proto_proxy::{Field, Match, r#match::Path};
 
 /// An error begins with the name of the match's field.
 pub(super) fn compile(given: &gateway::Match) -> Result<Match, String> {

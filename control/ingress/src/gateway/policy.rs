@@ -7,7 +7,7 @@ use std::{
 
 use fairlead_api::gateway::{BackendTLSPolicy, CONTROLLER, GROUP, Reference};
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::UpstreamTls;
+use fairlead_proto_proxy::UpstreamTls;
 use serde_json::{Value, json};
 
 use super::{

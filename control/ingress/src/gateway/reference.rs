@@ -7,7 +7,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::Item;
+use fairlead_proto_proxy::Item;
 use serde::Deserialize;
 
 use super::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::gateway::{CONTROLLER, GROUP, Reference, Reports, RouteSpec, Rule};
 use fairlead_objects::Cache;
-use fairlead_proto::proxy::{Attachment, Match, Origin, Route, item};
+use fairlead_proto_proxy::{Attachment, Match, Origin, Route, item};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 

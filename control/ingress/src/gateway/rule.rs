@@ -5,7 +5,7 @@ use fairlead_api::{
     gateway::{self, Filter, Rule},
     ingress::is_token,
 };
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Cors, Filters, Header, HeaderChanges, Mirror, PathChange, Redirect, Retry, Rewrite, Route,
     Target, Timeouts, path_change::Change,
 };

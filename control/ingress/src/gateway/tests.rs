@@ -6,10 +6,8 @@ use fairlead_api::{
 };
 use fairlead_objects::{Object, Serialized, Table};
 use fairlead_pki::{Authority, Subject, Usage};
-use fairlead_proto::{
-    node::Protocol,
-    proxy::{Route, Site, Upstream, item, r#match::Path},
-};
+use fairlead_proto_node::Protocol;
+use fairlead_proto_proxy::{Route, Site, Upstream, item, r#match::Path};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 

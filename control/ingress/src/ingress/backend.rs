@@ -1,6 +1,6 @@
 //! Where an Ingress sends requests.
 
-use fairlead_proto::proxy::{Upstream, UpstreamTls, item::Value};
+use fairlead_proto_proxy::{Upstream, UpstreamTls, item::Value};
 
 use crate::{keys, part::Part, service::Found};
 

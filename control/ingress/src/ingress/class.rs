@@ -4,10 +4,8 @@ use std::{net::IpAddr, sync::Arc};
 
 use fairlead_api::{ingress::ADDRESSES, proxy_settings::CONTROLLER};
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::{
-    node::Protocol,
-    proxy::{Listener, item},
-};
+use fairlead_proto_node::Protocol;
+use fairlead_proto_proxy::{Listener, item};
 use k8s_openapi::api::networking::v1::IngressClass;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use fairlead_api::ingress::Path;
 use fairlead_objects::ObjectName;
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Attachment, ClientAuthentication, Filters, Item, Origin, Redirect, Route, Site, SiteMode,
     item::Value,
 };

@@ -8,7 +8,7 @@ use std::{
 
 use fairlead_api::{cluster_dns, ingress::ONLY_SERVICES, kinds, network::DEFAULT_VPC};
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto::proxy::Item;
+use fairlead_proto_proxy::Item;
 use k8s_openapi::api::{core::v1::ConfigMap, networking::v1::IngressBackend};
 
 use super::backend::Backend;

@@ -7,7 +7,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_objects::ObjectName;
-use fairlead_proto::proxy::{ClientAuthentication, ForwardAuthentication, Redirect, Route};
+use fairlead_proto_proxy::{ClientAuthentication, ForwardAuthentication, Redirect, Route};
 use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec, IngressTLS};
 use prost::Message;
 

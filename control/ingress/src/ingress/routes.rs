@@ -5,7 +5,7 @@ mod canary;
 use std::{collections::HashMap, ptr};
 
 use fairlead_api::ingress::{self, Key, Path};
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value, r#match,
     path_change::Change,
 };

@@ -2,7 +2,7 @@
 
 use fairlead_api::ingress::{Finding, Key, Options, Url, is_token};
 use fairlead_objects::ObjectName;
-use fairlead_proto::proxy::{
+use fairlead_proto_proxy::{
     Affinity, BasicAuthentication, ClientAuthentication, Cors, Filters, ForwardAuthentication,
     Guards, Header, HeaderChanges, RateLimit, Redirect, Retry, Route, Timeouts, UpstreamTls,
 };

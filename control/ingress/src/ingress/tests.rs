@@ -7,7 +7,7 @@ use std::sync::Arc;
 use fairlead_api::{kinds, patch};
 use fairlead_objects::{Cache, Object, ObjectName, Serialized, Table};
 use fairlead_pki::{Authority, Leaf, Subject, Usage};
-use fairlead_proto::proxy::{Route, Site, item};
+use fairlead_proto_proxy::{Route, Site, item};
 use fairlead_routing::{Question, explain};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use fairlead_api::{
     network::ENTRANCE_LABEL,
 };
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::node::Protocol;
+use fairlead_proto_node::Protocol;
 use k8s_openapi::{
     api::{
         core::v1::{ObjectReference, Service},

@@ -4,7 +4,7 @@ use fairlead_api::{
     network::{ENTRANCE_LABEL, PROXY_PORTS, VPC_LABEL},
 };
 use fairlead_objects::{Serialized, Table};
-use fairlead_proto::node::Protocol;
+use fairlead_proto_node::Protocol;
 use serde_json::{Value, json};
 
 use super::*;

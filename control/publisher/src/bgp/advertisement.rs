@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use fairlead_api::bgp::{BGPAdvertisement, BGPAdvertisementSpec, VIPS};
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as node;
 
 use super::{Selector, Verdict, is_in_service, to_json};
 use crate::{

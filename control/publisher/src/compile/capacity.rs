@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use fairlead_api::balancing::{Choice, Scheduler};
 use fairlead_objects::ObjectName;
-use fairlead_proto::node::{self, BackendState, FrontendScope};
+use fairlead_proto_node::{self as node, BackendState, FrontendScope};
 
 use crate::{set_aside::Problem, shares::sort_for_removal};
 

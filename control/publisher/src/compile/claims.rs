@@ -8,7 +8,7 @@ use std::{
 };
 
 use fairlead_objects::{Object, ObjectName, api_address};
-use fairlead_proto::node::{self, FrontendScope};
+use fairlead_proto_node::{self as node, FrontendScope};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Service;
 

@@ -8,7 +8,7 @@ use std::{
 
 use fairlead_api::balancing::HEADLESS_LABEL;
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
 use crate::{addresses::is_usable, identities::PortKey};

@@ -1,5 +1,5 @@
 use fairlead_objects::Cache;
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 
 use crate::identities::Identities;
 

@@ -9,7 +9,8 @@ use std::{
 use fairlead_api::balancing::{Percents, Weights};
 use fairlead_ingress::PROXY_PORT_PREFIX;
 use fairlead_objects::Object;
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as node;
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort},
     discovery::v1::{Endpoint, EndpointHints, EndpointSlice},

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fairlead_api::balancing::FORWARDING;
-use fairlead_proto::node::{self, Protocol};
+use fairlead_proto_node::{self as node, Protocol};
 
 use crate::set_aside::Problem;
 

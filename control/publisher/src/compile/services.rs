@@ -7,7 +7,7 @@ use std::{
 };
 
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use k8s_openapi::api::{core::v1::Service, discovery::v1::EndpointSlice};
 
 use super::{

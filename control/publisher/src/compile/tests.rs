@@ -4,7 +4,8 @@ mod proxies;
 mod set_aside;
 
 use fairlead_objects::Serialized;
-use fairlead_proto::{node, octets};
+use fairlead_proto::octets;
+use fairlead_proto_node as node;
 use k8s_openapi::api::{
     core::v1::{Node, Pod, Service},
     discovery::v1::EndpointSlice,

@@ -11,7 +11,8 @@ use std::{
 
 use fairlead_api::legs;
 use fairlead_objects::{Cache, Object, ObjectName, Table};
-use fairlead_proto::{from_octets, node::Endpoint};
+use fairlead_proto::from_octets;
+use fairlead_proto_node::Endpoint;
 use fairlead_views::history::Peer;
 use imbl::OrdMap;
 use k8s_openapi::{

@@ -9,7 +9,7 @@ mod tests;
 use std::{net::IpAddr, ptr};
 
 use fairlead_api::legs;
-use fairlead_proto::node::{IpBlock, PolicyRule, PortRange, RuleAction, SubjectPolicy};
+use fairlead_proto_node::{IpBlock, PolicyRule, PortRange, RuleAction, SubjectPolicy};
 use fairlead_views::history::{Direction, Peer};
 use ipnetwork::IpNetwork;
 

@@ -10,10 +10,8 @@ use std::{
 
 use fairlead_api::{legs, network};
 use fairlead_objects::{Object, ObjectName};
-use fairlead_proto::{
-    from_octets,
-    node::{LogClaim, Route},
-};
+use fairlead_proto::from_octets;
+use fairlead_proto_node::{LogClaim, Route};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::{Node, Pod};
 

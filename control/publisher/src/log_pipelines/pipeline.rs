@@ -8,7 +8,7 @@ use fairlead_api::{
     selector::LabelSelector,
 };
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use fairlead_store::Key;
 use k8s_openapi::{
     api::core::v1::{Pod, Secret},

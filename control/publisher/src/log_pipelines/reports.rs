@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use fairlead_proto::node::{LogPipelineStatus, LogReport};
+use fairlead_proto_node::{LogPipelineStatus, LogReport};
 use tokio::sync::Notify;
 
 use super::Claims;

@@ -7,7 +7,7 @@ use fairlead_api::{
     network::READY,
 };
 use fairlead_objects::{Cache, Object, ObjectName, Table, WriteError};
-use fairlead_proto::node;
+use fairlead_proto_node as node;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use tokio::time::{Instant, sleep};

@@ -1,6 +1,6 @@
 use fairlead_api::{kinds::SECRET, log_pipeline::LABEL};
 use fairlead_objects::{Serialized, Table};
-use fairlead_proto::node::{LogClaim, LogPipelineStatus, LogReport, PodLabels};
+use fairlead_proto_node::{LogClaim, LogPipelineStatus, LogReport, PodLabels};
 use serde_json::{Value, json};
 
 use super::{
@@ -242,7 +242,7 @@ fn leg_may_do_no_more_than_each_followed_pod() {
 
 #[test]
 fn cluster_policy_for_some_followed_pods_only_restricts() {
-    use fairlead_proto::node::RuleAction::{Accept, Deny, Pass};
+    use fairlead_proto_node::RuleAction::{Accept, Deny, Pass};
     let among = |apps: &[&str]| json!({"matchExpressions": [{"key": "app", "operator": "In", "values": apps}]});
     for (selector, expected) in [
         (among(&["unfollowed"]), &[][..]),

@@ -5,7 +5,7 @@ use std::{
 
 use fairlead_api::{legs, log_pipeline, traffic_policy::Pods};
 use fairlead_objects::ObjectName;
-use fairlead_proto::node::Protocol;
+use fairlead_proto_node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
 
 use super::{Guard, NODE, NODE_PORTS};

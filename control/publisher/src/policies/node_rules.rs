@@ -10,7 +10,7 @@ use std::{
 use fairlead_api::traffic_policy::Subjects;
 use fairlead_ingress::NodePorts;
 use fairlead_objects::{Object, ObjectName};
-use fairlead_proto::node::{PolicyRule, PortRange, Protocol, SubjectPolicy};
+use fairlead_proto_node::{PolicyRule, PortRange, Protocol, SubjectPolicy};
 use k8s_openapi::api::core::v1::Node;
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
 
 use fairlead_api::traffic_policy::{self, Action, Direction, Policy, Ports, Rule};
 use fairlead_objects::Table;
-use fairlead_proto::node::{IpBlock, PolicyRule, PortRange, Protocol, RuleAction};
+use fairlead_proto_node::{IpBlock, PolicyRule, PortRange, Protocol, RuleAction};
 use k8s_openapi::api::core::v1::Node;
 
 use super::group::{Group, Labels};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use fairlead_api::traffic_policy::{Direction, Mode, Tier};
-use fairlead_proto::node::{PolicyRule, RuleAction, SubjectPolicy};
+use fairlead_proto_node::{PolicyRule, RuleAction, SubjectPolicy};
 use prost::Message;
 
 use super::{

@@ -1,7 +1,7 @@
 //! Describes a pod's workload for flow history.
 
 use bytes::Bytes;
-use fairlead_proto::node::Endpoint;
+use fairlead_proto_node::Endpoint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::group::{Group, Labels};

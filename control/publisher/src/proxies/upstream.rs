@@ -6,10 +6,8 @@ use fairlead_api::balancing::Percents;
 use fairlead_api::balancing::sleep::{self, Phase};
 use fairlead_ingress::{ServicePort, Wiring};
 use fairlead_objects::Cache;
-use fairlead_proto::{
-    octets,
-    proxy::{self, Upstream},
-};
+use fairlead_proto::octets;
+use fairlead_proto_proxy::{self as proxy, Upstream};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::{core::v1::Service, discovery::v1::Endpoint};
 

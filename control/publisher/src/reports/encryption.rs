@@ -2,7 +2,7 @@
 
 use fairlead_api::encryption::{PUBLIC_KEYS, STEP, keys_text};
 use fairlead_objects::{ObjectName, annotate};
-use fairlead_proto::node::EncryptionReport;
+use fairlead_proto_node::EncryptionReport;
 use k8s_openapi::api::core::v1::Node;
 
 use super::{Error, Reports};

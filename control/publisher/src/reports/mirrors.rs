@@ -5,7 +5,7 @@ use fairlead_api::kinds::{
     pod::mirror::{self, MIRROR_ANNOTATION},
 };
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, WriteError};
-use fairlead_proto::node::StaticPods;
+use fairlead_proto_node::StaticPods;
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Node, Pod, Toleration};
 use serde_json::{Value, json};

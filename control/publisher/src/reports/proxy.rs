@@ -3,10 +3,8 @@
 use fairlead_api::network::PROXY_PORTS;
 use fairlead_ingress::Source;
 use fairlead_objects::{About, EventType, ObjectName, Serialized, annotate};
-use fairlead_proto::{
-    node::ProxyStatus,
-    proxy::{Fault, item::Value},
-};
+use fairlead_proto_node::ProxyStatus;
+use fairlead_proto_proxy::{Fault, item::Value};
 use k8s_openapi::api::core::v1::Node;
 
 use super::{Error, Reports};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use fairlead_access::node::is_reserved_label;
 use fairlead_api::storage::{self, RESIZE_PENDING, SELECTED_NODE, local};
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, WriteError};
-use fairlead_proto::node::{CsiDriver, NodeStorage, VolumeStatus};
+use fairlead_proto_node::{CsiDriver, NodeStorage, VolumeStatus};
 use k8s_openapi::{
     api::{
         core::v1::{Node, PersistentVolume, PersistentVolumeClaim},

@@ -1,6 +1,6 @@
 //! The queue from a session to its connection. A leader has thousands, and most are empty most of the time.
 
-use fairlead_proto::node::ControlMessage;
+use fairlead_proto_node::ControlMessage;
 use futures::{StreamExt, stream, stream::BoxStream};
 use tokio::{sync::mpsc, task::yield_now};
 use tonic::Status;

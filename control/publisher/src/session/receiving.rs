@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use fairlead_proto::node::{AgentMessage, agent_message::Message};
+use fairlead_proto_node::{AgentMessage, agent_message::Message};
 use tokio::{
     sync::mpsc,
     time::{Instant, interval, sleep},

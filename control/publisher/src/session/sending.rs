@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairlead_api::Generation;
-use fairlead_proto::node::{Delta, Hello, OpenTunnel, control_message::Message};
+use fairlead_proto_node::{Delta, Hello, OpenTunnel, control_message::Message};
 use tokio::sync::mpsc;
 use tracing::debug;
 

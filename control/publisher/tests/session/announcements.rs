@@ -10,7 +10,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_objects::{Grace, Object, ObjectName};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     AgentMessage, BackendLoad, Delta, Heartbeat, Loads, agent_message::Message as ToControl,
     control_message::Message as ToAgent,
 };

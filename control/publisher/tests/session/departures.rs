@@ -10,7 +10,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_objects::{Grace, Object};
-use fairlead_proto::node::{BackendState, Delta, control_message::Message as ToAgent};
+use fairlead_proto_node::{BackendState, Delta, control_message::Message as ToAgent};
 use serde_json::{Value, json};
 
 use crate::fixture::Control;

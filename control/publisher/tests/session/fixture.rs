@@ -7,7 +7,7 @@ use fairlead_api::k8s_openapi::api::core::v1::{Namespace, Pod};
 use fairlead_credentials::{Gate, Trust};
 use fairlead_objects::{Informer, Object, Writer};
 use fairlead_pki::{Authority, Leaf, Subject, Usage};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Acknowledgement, AgentMessage, ControlMessage, Delta, Hello, JoinRequest, JoinResponse,
     RenewRequest, RenewResponse, Snapshot, agent_message::Message as ToControl,
     control_message::Message as ToAgent, node_client::NodeClient,
@@ -91,7 +91,7 @@ impl Control {
             silence_max: Duration::from_secs(4),
             steady_min: Duration::from_secs(1),
             departure_max: DEADLINE,
-            ..Config::new(fairlead_proto::node::Parameters {
+            ..Config::new(fairlead_proto_node::Parameters {
                 vxlan_port: 4789,
                 dns: Some(Default::default()),
                 ..Default::default()

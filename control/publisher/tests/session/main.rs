@@ -23,7 +23,7 @@ use fairlead_api::{
     kinds,
 };
 use fairlead_objects::{Grace, Object, ObjectName};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Acknowledgement, Heartbeat, PodGone, PodStatus, RenewRequest,
     agent_message::Message as ToControl, control_message::Message as ToAgent,
     node_client::NodeClient,
@@ -208,7 +208,7 @@ async fn reports_are_written_only_about_the_nodes_own() {
         .await;
     assert_ne!(phase(&other).as_deref(), Some("Running"));
 
-    let event = fairlead_proto::node::Event {
+    let event = fairlead_proto_node::Event {
         kind: "Pod".to_owned(),
         namespace: "default".to_owned(),
         name: "own".to_owned(),

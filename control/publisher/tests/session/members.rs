@@ -1,6 +1,6 @@
 //! Agents learn where the members are.
 
-use fairlead_proto::node::{Hello, control_message::Message as ToAgent};
+use fairlead_proto_node::{Hello, control_message::Message as ToAgent};
 use fairlead_store::{Limits, MemberId, Store, Timing};
 
 use crate::fixture::{Agent, Control};

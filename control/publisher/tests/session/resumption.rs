@@ -2,7 +2,7 @@
 
 use fairlead_api::k8s_openapi::api::core::v1::{Pod, Service};
 use fairlead_objects::Object;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     ControlMessage, Hello, PodStatus, agent_message::Message as ToControl,
     control_message::Message as ToAgent,
 };

@@ -1,7 +1,7 @@
 //! Further ranges of ClusterIPs.
 
 use fairlead_api::k8s_openapi::api::networking::v1::ServiceCIDR;
-use fairlead_proto::node::control_message::Message as ToAgent;
+use fairlead_proto_node::control_message::Message as ToAgent;
 use serde_json::json;
 
 use crate::fixture::Control;

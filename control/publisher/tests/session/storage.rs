@@ -8,7 +8,7 @@ use fairlead_api::{
     storage::{self, SELECTED_NODE, local},
 };
 use fairlead_objects::{Object, ObjectName};
-use fairlead_proto::node::{CsiDriver, NodeStorage, VolumeStatus, agent_message::Message};
+use fairlead_proto_node::{CsiDriver, NodeStorage, VolumeStatus, agent_message::Message};
 use serde_json::{Value, json};
 
 use crate::fixture::Control;

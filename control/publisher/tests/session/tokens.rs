@@ -3,7 +3,7 @@
 use fairlead_access::token::{ISSUER, Rejection, Tokens};
 use fairlead_api::k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use fairlead_objects::Object;
-use fairlead_proto::node::{TokenRequest, node_client::NodeClient};
+use fairlead_proto_node::{TokenRequest, node_client::NodeClient};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use tonic::{Code, Status};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairlead_api::{Generation, NodeName};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Heartbeat, OpenTunnel, TunnelFrame, agent_message::Message as ToControl,
     control_message::Message as ToAgent, node_client::NodeClient,
 };

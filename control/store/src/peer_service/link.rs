@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use fairlead_proto::raft::{Call, Method, Payload, Reply, raft_server::Raft};
+use fairlead_proto_raft::{Call, Method, Payload, Reply, raft_server::Raft};
 use futures::StreamExt;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};

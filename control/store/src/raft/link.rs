@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::raft::{Call, Method, Payload, Reply};
+use fairlead_proto_raft::{Call, Method, Payload, Reply};
 use futures::StreamExt;
 use prost::Message;
 use tokio::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use fairlead_proto::raft::{Method, Payload, SnapshotChunk, raft_client::RaftClient};
+use fairlead_proto_raft::{Method, Payload, SnapshotChunk, raft_client::RaftClient};
 use futures::future::{Either, select};
 use openraft::{
     BasicNode, OptionalSend, RaftNetworkFactory,

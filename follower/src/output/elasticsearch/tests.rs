@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use fairlead_proto::log_output::{self, output::Receiver};
+use fairlead_proto_follower::log_output::{self, output::Receiver};
 use http_body_util::Full;
 use hyper::{Request, Response};
 use serde_json::{Value, json};
@@ -122,7 +122,7 @@ async fn opensearch_stores_each_record_once() {
     );
     let address = "127.0.0.1:9200".parse().unwrap();
     let server = OpenSearch::start(&netns, address, folder.path()).unwrap();
-    let network = fairlead_proto::follower::Network {
+    let network = fairlead_proto_follower::Network {
         namespace_path: netns.path().to_str().unwrap().into(),
         ..Default::default()
     };

@@ -3,7 +3,7 @@
 use std::{num::NonZeroU32, ops::RangeInclusive};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use fairlead_proto::log_output::{self, Basic, SaslMechanism, output::Credentials};
+use fairlead_proto_follower::log_output::{self, Basic, SaslMechanism, output::Credentials};
 use ring::{
     digest, hmac, pbkdf2,
     rand::{SystemRandom, generate},

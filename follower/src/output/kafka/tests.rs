@@ -4,7 +4,7 @@ use std::{
 };
 
 use bytes::BufMut;
-use fairlead_proto::log_output::{
+use fairlead_proto_follower::log_output::{
     Basic,
     output::{Credentials, Receiver},
 };

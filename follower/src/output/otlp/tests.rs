@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use fairlead_proto::log_output::{self, output::Receiver};
+use fairlead_proto_follower::log_output::{self, output::Receiver};
 use http_body_util::Full;
 use hyper::{Request, Response as Http};
 

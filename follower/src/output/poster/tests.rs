@@ -1,7 +1,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
-use fairlead_proto::log_output::{
+use fairlead_proto_follower::log_output::{
     Basic, Header, Http, Tls,
     output::{Credentials, Receiver},
 };

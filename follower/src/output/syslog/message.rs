@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use fairlead_proto::log_output;
+use fairlead_proto_follower::log_output;
 
 use crate::record::{Origin, Record, Stream, rfc3339};
 

@@ -1,6 +1,6 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
-use fairlead_proto::log_output::output::Receiver;
+use fairlead_proto_follower::log_output::output::Receiver;
 use serde_json::{Value, json};
 use testbed::{
     Deadline,

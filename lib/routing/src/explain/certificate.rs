@@ -1,6 +1,6 @@
 //! Which certificate a client sees.
 
-use fairlead_proto::proxy::item::Value;
+use fairlead_proto_proxy::item::Value;
 use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
 
 use super::{Items, Step};

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use fairlead_proto::proxy::{self as proto, SiteMode, r#match::Path, path_change::Change};
+use fairlead_proto_proxy::{self as proto, SiteMode, r#match::Path, path_change::Change};
 
 use super::{Items, Step, TargetAccount, upstream};
 use crate::{Listener, Route, Site};

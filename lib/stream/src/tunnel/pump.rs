@@ -4,7 +4,7 @@
 //! incoming ─▶ read ─▶ backlog ─▶ deliver ─▶ local stream ─▶ transmit ─▶ outgoing
 //! ```
 
-use fairlead_proto::node::{TunnelEnd, TunnelFrame};
+use fairlead_proto::tunnel::{TunnelEnd, TunnelFrame};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;

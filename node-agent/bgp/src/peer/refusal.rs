@@ -1,7 +1,7 @@
 //! Why a session does not come up. After a failed handshake, BIRD closes every connection for a minute or more, and
 //! that must not hide the cause.
 
-use fairlead_proto::bgp::State;
+use fairlead_proto_bgp::State;
 
 /// The reason for which the last handshake failed.
 #[derive(Default)]

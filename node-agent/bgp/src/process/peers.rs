@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use fairlead_proto::bgp::{PeerStatus, Settings, Status};
+use fairlead_proto_bgp::{PeerStatus, Settings, Status};
 use nix::poll::PollFd;
 
 use crate::{

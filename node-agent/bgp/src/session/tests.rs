@@ -1,9 +1,7 @@
 //! The expected bytes are written by hand from the RFCs, so they check the codec too.
 
-use fairlead_proto::{
-    bgp::{LargeCommunity, Peer, Route},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_bgp::{LargeCommunity, Peer, Route};
 
 use super::*;
 

@@ -8,10 +8,8 @@ use std::{
 };
 
 use fairlead_bgp::Speaker;
-use fairlead_proto::{
-    bgp::{Bfd, BfdState, Peer, PeerStatus, Prefix, Route, Settings, State, Status},
-    octets,
-};
+use fairlead_proto::octets;
+use fairlead_proto_bgp::{Bfd, BfdState, Peer, PeerStatus, Prefix, Route, Settings, State, Status};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use tempfile::TempDir;
 use testbed::{Deadline, NetNs, ProcessId, Router, RouterKind, RouterSpec, Workspace};

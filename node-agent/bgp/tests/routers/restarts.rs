@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use fairlead_proto::bgp::Peer;
+use fairlead_proto_bgp::Peer;
 use nix::sys::signal::Signal;
 use testbed::{Launch, ProcessId, skip_without_root};
 

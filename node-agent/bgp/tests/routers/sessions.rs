@@ -1,10 +1,8 @@
 //! Routes arrive and leave.
 
 use bytes::Bytes;
-use fairlead_proto::{
-    bgp::{Family, LargeCommunity, Peer, State},
-    from_octets, octets,
-};
+use fairlead_proto::{from_octets, octets};
+use fairlead_proto_bgp::{Family, LargeCommunity, Peer, State};
 use nix::sys::signal::Signal;
 use testbed::{Router, RouterKind, RouterSpec, skip_without_root};
 

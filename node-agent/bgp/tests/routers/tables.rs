@@ -2,7 +2,7 @@
 
 use std::{fs, net::IpAddr, path::Path};
 
-use fairlead_proto::bgp::{Settings, Table};
+use fairlead_proto_bgp::{Settings, Table};
 use testbed::{Router, RouterKind, RouterSpec, Workspace, skip_without_root};
 
 use crate::network::{Network, Node, PROGRAM, VIP, VIP_V6, ipv4, ipv6, prefix, soon, spec};

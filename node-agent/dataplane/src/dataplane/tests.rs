@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use fairlead_plan::examples::{backend, own, service, state};
-use fairlead_proto::node::DataplaneState;
+use fairlead_proto_node::DataplaneState;
 use fairlead_views::View;
 use serde_json::{Value, json};
 use testbed::{Deadline, NetNs, NetNsHandle, skip_without_programs};

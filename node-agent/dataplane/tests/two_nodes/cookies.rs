@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use aya::util::KernelVersion;
 use fairlead_dataplane::Dataplane;
-use fairlead_proto::node::Guard;
+use fairlead_proto_node::Guard;
 use serde_json::json;
 use testbed::Deadline;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{Route, RouteKey};
+use fairlead_proto_node::{Route, RouteKey};
 use fairlead_types::Generation;
 
 use crate::family::V4;

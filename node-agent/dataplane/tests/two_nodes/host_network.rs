@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_proto::node::DataplaneState;
+use fairlead_proto_node::DataplaneState;
 use testbed::NetNsHandle;
 
 use crate::family::{Family, V4, octets};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use fairlead_proto::node::DataplaneState;
+use fairlead_proto_node::DataplaneState;
 use testbed::{NetNs, NetNsHandle};
 
 use crate::family::{Family, V4, address, octets};

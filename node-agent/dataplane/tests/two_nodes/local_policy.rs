@@ -1,6 +1,6 @@
 //! `externalTrafficPolicy: Local` while a node's only pod leaves and the VIP moves.
 
-use fairlead_proto::node::BackendState;
+use fairlead_proto_node::BackendState;
 use testbed::NetNsHandle;
 
 use crate::family::V4;

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use fairlead_dataplane::{Dataplane, object};
-use fairlead_proto::node::BackendState;
+use fairlead_proto_node::BackendState;
 use serde_json::json;
 use testbed::{NetNs, NetNsHandle, skip_without_programs};
 

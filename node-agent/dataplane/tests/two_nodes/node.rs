@@ -9,7 +9,7 @@ use fairlead_dataplane::{Config, Dataplane, Tc};
 use fairlead_plan::capacity::Capacities;
 use fairlead_plan::desired::Changes;
 use fairlead_plan::local::FlowLimits;
-use fairlead_proto::node::DataplaneState;
+use fairlead_proto_node::DataplaneState;
 use fairlead_types::{Generation, NodeName};
 use serde_json::{Value, json};
 use testbed::{Deadline, NetNs, NetNsHandle};

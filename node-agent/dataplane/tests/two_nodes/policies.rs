@@ -8,7 +8,7 @@ use std::time::Duration;
 use fairlead_dataplane::Dataplane;
 use fairlead_plan::desired::Changes;
 use fairlead_plan::policies::CutOff;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     DataplaneState, Endpoint, EndpointKey, PolicyRule, PortRange, Protocol, SubjectPolicy,
 };
 use fairlead_types::Generation;

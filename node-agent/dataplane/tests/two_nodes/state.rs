@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Backend, BackendState, ClusterDns, DataplaneState, Frontend, FrontendScope, NodeAddress,
     Parameters, Protocol, Route, RouteKey, Service,
 };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fairlead_dataplane::Dataplane;
 use fairlead_dataplane::pod_network::ipam::Subnet;
 use fairlead_plan::desired::Changes;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Announcement, Backend, BackendState, DataplaneState, FloatingIp, Frontend, FrontendScope,
     NatGateway, Protocol, Route, RouteKey, Service, Vpc,
 };

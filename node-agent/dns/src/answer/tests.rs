@@ -1,6 +1,6 @@
 use std::str::FromStr;
 
-use fairlead_proto::node::DnsNamespace;
+use fairlead_proto_node::DnsNamespace;
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;

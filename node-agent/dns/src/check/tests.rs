@@ -1,4 +1,4 @@
-use fairlead_proto::node::{DnsName, Parameters, Protocol};
+use fairlead_proto_node::{DnsName, Parameters, Protocol};
 
 use super::*;
 use crate::examples::{cluster_ip, external, headless, parameters, port};

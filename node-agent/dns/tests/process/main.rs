@@ -11,7 +11,7 @@ use std::{
 };
 
 use fairlead_dns::{Changes, Config, DnsHandle, Listen};
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     ClusterDns, DataplaneState, Delta, DnsEndpoint, DnsEndpoints, DnsKey, DnsName, Parameters,
 };
 use hickory_proto::{

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::{NodeName, ServiceId, VpcId};
 use ipnetwork::IpNetwork;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use bytes::Bytes;
-use fairlead_proto::node::{
+use fairlead_proto_node::{
     Announcement, DataplaneState, Delta, Endpoint, EndpointKey, FloatingIp, NatGateway,
     NodeAddress, Parameters, PrefixList, Route, RouteKey, Service, SubjectPolicy, Vpc,
 };

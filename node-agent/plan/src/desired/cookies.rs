@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_dataplane_common::protocol;
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::balancing::{Forwarding, SynCookies};
 use fairlead_types::floods::SYN_COOKIE_THRESHOLD;
 use fairlead_types::{NodeName, ServiceId};

@@ -1,6 +1,6 @@
 //! The current step of encryption between nodes, and the nodes' public keys.
 
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 
 use super::Invalid;
 use super::field::invalid;

@@ -1,6 +1,6 @@
 //! The guards of services and of the node.
 
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::floods::{Guard, LISTS_MAX, RATE_MAX};
 
 use super::field::{Invalid, invalid};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::balancing::CheckKind;
 use fairlead_types::health_check::{DnsCheck, HttpCheck, ScriptCheck, UdpCheck};
 

@@ -93,7 +93,7 @@ fn object_name(service: &Service) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::node::{BackendState, DataplaneState};
+    use fairlead_proto_node::{BackendState, DataplaneState};
 
     use super::*;
     use crate::desired::Changes;

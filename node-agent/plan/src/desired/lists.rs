@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::floods::Prefix;
 use ipnetwork::IpNetwork;
 

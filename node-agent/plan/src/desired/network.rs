@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::{NodeName, VpcId};
 use ipnetwork::IpNetwork;
 

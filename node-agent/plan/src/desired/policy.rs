@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 

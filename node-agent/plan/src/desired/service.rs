@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use fairlead_dataplane_common::{FrontendKey, protocol};
-use fairlead_proto::node::{self as proto, BackendState, FrontendScope, Protocol};
+use fairlead_proto_node::{self as proto, BackendState, FrontendScope, Protocol};
 use fairlead_types::balancing::{Choice, Forwarding, Scheduler, Tracking, Tunnel};
 use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, VpcId};

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fairlead_proto::node::{self as proto, DataplaneState, Service as ServiceMessage};
+use fairlead_proto_node::{self as proto, DataplaneState, Service as ServiceMessage};
 use fairlead_types::balancing::{Choice, Forwarding, Scheduler, Tunnel};
 
 use super::*;

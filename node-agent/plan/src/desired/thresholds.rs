@@ -1,6 +1,6 @@
 //! Thresholds with hysteresis: a service's quorum, and a real server's limit of connections.
 
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 
 /// The total weight that a service's usable servers need, as in keepalived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 use fairlead_dataplane_common::NodeEntry;
-use fairlead_proto::node::{self as proto, DataplaneState};
+use fairlead_proto_node::{self as proto, DataplaneState};
 use fairlead_types::Generation;
 
 use super::*;

@@ -60,7 +60,7 @@ impl Drains {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::node::BackendState;
+    use fairlead_proto_node::BackendState;
     use fairlead_types::ServiceId;
 
     use super::*;

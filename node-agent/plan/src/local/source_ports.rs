@@ -12,7 +12,7 @@ use fairlead_dataplane_common::maps::{
     NAT_PORT_MAX, NAT_PORT_MIN, SNAT_PORT_MAX, SNAT_PORT_MIN, SOURCE_PORT_MIN, USUAL_PORT_MIN,
 };
 use fairlead_dataplane_common::{PortPlan, protocol};
-use fairlead_proto::LISTENER_PORTS;
+use fairlead_proto_proxy::LISTENER_PORTS;
 
 /// Kubernetes' node port range. The programs treat packets to these ports as requests.
 const NODE_PORTS: RangeInclusive<u16> = 30_000..=32_767;

@@ -137,7 +137,7 @@ impl Planner<'_> {
 mod tests {
 
     use fairlead_dataplane_common::{BACKEND_SERVER, NODE_ADJACENT, NODE_LOCAL, NODE_RESOLVED};
-    use fairlead_proto::node as proto;
+    use fairlead_proto_node as proto;
     use fairlead_types::Generation;
 
     use super::*;

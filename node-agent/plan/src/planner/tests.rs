@@ -21,7 +21,7 @@ use fairlead_dataplane_common::{
     FRONTEND_ANNOUNCED, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FRONTEND_USED, LUT_EMPTY,
     NODE_LOCAL, NODE_RESOLVED, NodeEntry, SERVICE_DR,
 };
-use fairlead_proto::node::{self as proto, BackendState, DataplaneState};
+use fairlead_proto_node::{self as proto, BackendState, DataplaneState};
 
 use super::*;
 use crate::desired::Changes;

@@ -3,7 +3,7 @@ use std::net::IpAddr;
 use fairlead_dataplane_common::{
     POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, protocol,
 };
-use fairlead_proto::node as proto;
+use fairlead_proto_node as proto;
 
 use super::identities::identities;
 use super::*;

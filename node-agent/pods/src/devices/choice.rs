@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_proto::device_plugin::{Device, DeviceChoice};
+use fairlead_proto_device_plugin::{Device, DeviceChoice};
 use fairlead_runtime::Topology;
 
 pub(super) const HEALTHY: &str = "Healthy";
@@ -125,7 +125,7 @@ fn nodes(device: &Device) -> impl Iterator<Item = i64> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_proto::device_plugin::{NumaNode, TopologyInfo};
+    use fairlead_proto_device_plugin::{NumaNode, TopologyInfo};
 
     use super::*;
 

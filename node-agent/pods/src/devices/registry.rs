@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use fairlead_api::kinds::is_extended;
 use fairlead_files::write_atomically;
-use fairlead_proto::device_plugin::device_plugin_client::DevicePluginClient;
-use fairlead_proto::device_plugin::registration_server::{Registration, RegistrationServer};
-use fairlead_proto::device_plugin::{Device, DevicePluginOptions, Empty, RegisterRequest};
+use fairlead_proto_device_plugin::device_plugin_client::DevicePluginClient;
+use fairlead_proto_device_plugin::registration_server::{Registration, RegistrationServer};
+use fairlead_proto_device_plugin::{Device, DevicePluginOptions, Empty, RegisterRequest};
 use fairlead_runtime::Config;
 use tokio::net::UnixListener;
 use tokio::sync::watch;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use fairlead_images::Image;
 use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
-use fairlead_proto::device_plugin::Allocation;
+use fairlead_proto_device_plugin::Allocation;
 use fairlead_runtime::{
     ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, stop_signal,
 };

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use fairlead_proto::device_plugin::device_plugin_server::{DevicePlugin, DevicePluginServer};
-use fairlead_proto::device_plugin::registration_client::RegistrationClient;
-use fairlead_proto::device_plugin::*;
+use fairlead_proto_device_plugin::device_plugin_server::{DevicePlugin, DevicePluginServer};
+use fairlead_proto_device_plugin::registration_client::RegistrationClient;
+use fairlead_proto_device_plugin::*;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use serde_json::json;
 use tokio::net::UnixListener;

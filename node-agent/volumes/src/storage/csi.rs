@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_api::{error_chain, storage};
-use fairlead_proto::csi::node_client::NodeClient;
-use fairlead_proto::csi::node_service_capability::rpc::Type as Capability;
-use fairlead_proto::csi::volume_capability::access_mode::Mode;
-use fairlead_proto::csi::volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume};
-use fairlead_proto::csi::{
+use fairlead_proto_csi::node_client::NodeClient;
+use fairlead_proto_csi::node_service_capability::rpc::Type as Capability;
+use fairlead_proto_csi::volume_capability::access_mode::Mode;
+use fairlead_proto_csi::volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume};
+use fairlead_proto_csi::{
     CapacityRange, NodeExpandVolumeRequest, NodePublishVolumeRequest, NodeStageVolumeRequest,
     NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest, VolumeCapability,
 };

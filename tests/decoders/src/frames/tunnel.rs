@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use fairlead_proto::node::{TunnelEnd, TunnelFrame};
+use fairlead_proto_node::{TunnelEnd, TunnelFrame};
 use fairlead_stream::{Stream, tunnel};
 use prost::Message;
 use tokio::sync::mpsc;

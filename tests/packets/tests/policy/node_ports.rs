@@ -4,7 +4,7 @@ use fairlead_dataplane_common::{
     FRONTEND_EVERY_NODE, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, SERVICE_NODE_POLICY,
 };
 use fairlead_plan::desired::{NODE_IDENTITY, NODE_PORTS_IDENTITY};
-use fairlead_proto::node::{IpBlock, PolicyRule, Protocol, RuleAction, SubjectPolicy};
+use fairlead_proto_node::{IpBlock, PolicyRule, Protocol, RuleAction, SubjectPolicy};
 use packet_tests::frame::ends;
 
 use super::planned::{Planned, for_peer};

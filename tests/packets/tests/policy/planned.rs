@@ -11,7 +11,7 @@ use fairlead_plan::desired::{
 use fairlead_plan::entries::PodEntries;
 use fairlead_plan::examples;
 use fairlead_plan::policies::{self, Extent, Held, LocalPod, REVISIONS, names};
-use fairlead_proto::node::{self, PolicyRule, Protocol, SubjectPolicy};
+use fairlead_proto_node::{self as node, PolicyRule, Protocol, SubjectPolicy};
 use fairlead_types::VpcId;
 
 use super::*;

@@ -3,8 +3,8 @@
 
 use std::net::SocketAddr;
 
-use fairlead_proto::node::RuleAction::{Accept, Deny, Pass as Skip};
-use fairlead_proto::node::{IpBlock, PolicyRule, Protocol, RuleAction, SubjectPolicy};
+use fairlead_proto_node::RuleAction::{Accept, Deny, Pass as Skip};
+use fairlead_proto_node::{IpBlock, PolicyRule, Protocol, RuleAction, SubjectPolicy};
 use packet_tests::sctp::{Chunk, packet};
 
 use super::planned::{Planned, for_peer};

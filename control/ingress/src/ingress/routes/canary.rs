@@ -1,7 +1,7 @@
 //! Gives a canary its share of a route: by a header, then by a cookie, then by weight.
 
 use fairlead_api::ingress::{self, Key, Options};
-use fairlead_proto::proxy::{Field, Route, Target};
+use fairlead_proto_proxy::{Field, Route, Target};
 
 use crate::ingress::template::number;
 

@@ -11,7 +11,8 @@ use fairlead_plan::{
     planner::{self, PlanTime},
     policies::{self, Extent},
 };
-use fairlead_proto::{node::control_message::Message, proxy::Update};
+use fairlead_proto_node::control_message::Message;
+use fairlead_proto_proxy::Update;
 
 use super::*;
 use crate::{delta, state::NodeState, update::Encodings};

@@ -5,7 +5,7 @@ use fairlead_api::{
     network::{ENTRANCE_LABEL, PROXY_PORTS},
 };
 use fairlead_ingress::{Compiler, NodePorts};
-use fairlead_proto::proxy::item::Value as Kind;
+use fairlead_proto_proxy::item::Value as Kind;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use fairlead_api::NodeName;
 use fairlead_plan::desired::{Changes, Connection, Desired, Subject};
-use fairlead_proto::node::Protocol;
+use fairlead_proto_node::Protocol;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fairlead_proto::node::Announcement;
+use fairlead_proto_node::Announcement;
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn announced_by(node: &str) -> DataplaneState {
     ];
     for vip in vips {
         let frontends = &mut state.services[0].frontends;
-        frontends.push(fairlead_proto::node::Frontend {
+        frontends.push(fairlead_proto_node::Frontend {
             address: vip.clone().into(),
             ..frontends[0].clone()
         });

@@ -6,7 +6,7 @@ use fairlead_dataplane_common::{
     BackendStats, FLOW_DATAGRAMS, FlowCount, FlowEntry, FlowKey, TrackEntry, hash,
 };
 use fairlead_plan::tables::moving;
-use fairlead_proto::node::{BackendState, Timeouts};
+use fairlead_proto_node::{BackendState, Timeouts};
 
 use super::*;
 use crate::kernel::jiffies::Jiffies;

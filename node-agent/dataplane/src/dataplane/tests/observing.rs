@@ -3,7 +3,7 @@
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
-use fairlead_proto::node::{Endpoint, EndpointKey, FloatingIp, NatGateway, Route, RouteKey, Vpc};
+use fairlead_proto_node::{Endpoint, EndpointKey, FloatingIp, NatGateway, Route, RouteKey, Vpc};
 
 use super::*;
 

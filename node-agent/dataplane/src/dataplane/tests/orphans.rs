@@ -6,7 +6,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use fairlead_proto::node::{Backend, Protocol};
+use fairlead_proto_node::{Backend, Protocol};
 use tokio::task::spawn_blocking;
 
 use super::*;

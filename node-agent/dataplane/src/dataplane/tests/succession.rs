@@ -14,7 +14,7 @@ use fairlead_dataplane_common::flow_table::Home;
 use fairlead_dataplane_common::flow_table::spill::Spill;
 use fairlead_dataplane_common::{FlowEntry, FlowKey, Tail, TrackEntry};
 use fairlead_plan::entries::range_of;
-use fairlead_proto::node::{BackendState, Protocol};
+use fairlead_proto_node::{BackendState, Protocol};
 use testbed::PinnedMap;
 
 use super::flows::count_packets;

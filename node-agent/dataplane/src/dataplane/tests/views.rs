@@ -6,7 +6,7 @@ use fairlead_dataplane_common::{
     ServiceDropKey, TrackEntry, protocol,
 };
 use fairlead_plan::desired::NODE_IDENTITY;
-use fairlead_proto::node::{Announcement, FloatingIp, SubjectPolicy, Vpc};
+use fairlead_proto_node::{Announcement, FloatingIp, SubjectPolicy, Vpc};
 use fairlead_types::ServiceId;
 use fairlead_views::{Query, query};
 

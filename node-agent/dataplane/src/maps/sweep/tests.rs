@@ -10,7 +10,7 @@ use fairlead_dataplane_common::{
 };
 use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::examples::{own, state};
-use fairlead_proto::node::{DataplaneState, Timeouts as TimeoutsMessage};
+use fairlead_proto_node::{DataplaneState, Timeouts as TimeoutsMessage};
 use fairlead_types::{BackendId, ServiceId};
 
 use super::*;

@@ -1,4 +1,4 @@
-use fairlead_proto::node::{self as proto, DataplaneState};
+use fairlead_proto_node::{self as proto, DataplaneState};
 
 use super::*;
 use crate::desired::{Changes, RouteTarget, Scope};

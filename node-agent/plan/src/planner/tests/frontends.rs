@@ -54,7 +54,7 @@ fn shared_address_is_the_source_and_is_announced_by_its_holder() {
         let mut state = state();
         state
             .announcements
-            .extend(is_held.then(|| fairlead_proto::node::Announcement {
+            .extend(is_held.then(|| fairlead_proto_node::Announcement {
                 address: fairlead_proto::octets(shared),
                 node: own().to_string(),
             }));

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::{
     SERVICE_SCHEDULER_SHIFT, SERVICE_SOCKETS_HASH, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
     SERVICE_TRACK,
 };
-use fairlead_proto::node::{Protocol, Service as ServiceMessage};
+use fairlead_proto_node::{Protocol, Service as ServiceMessage};
 
 use super::*;
 use crate::entries::SourceRange;
@@ -494,7 +494,7 @@ fn policy_for_node_ports_flags_only_services_that_have_one() {
     let mut maps = Maps::default();
     apply(&mut maps, &state, 1);
     let mut before = desired(&state);
-    let covering = fairlead_proto::node::SubjectPolicy::default();
+    let covering = fairlead_proto_node::SubjectPolicy::default();
     for (generation, policy) in [(2, Some(covering)), (3, None)] {
         let is_covered = policy.is_some();
         let mut changes = Changes::default();

@@ -1,7 +1,7 @@
 //! The tables of a service while a backend's weight grows.
 
 use fairlead_dataplane_common::{LUT_MOVING, SERVICE_SCHEDULER_SHIFT};
-use fairlead_proto::node::Service as ServiceMessage;
+use fairlead_proto_node::Service as ServiceMessage;
 
 use super::*;
 

@@ -123,7 +123,7 @@ fn state_beyond_a_capacity_is_refused_by_name() {
     let mut state = state();
     state.nodes.extend((4..maps::NODES_MAX + 2).map(|id| {
         let [_, _, c, d] = id.to_be_bytes();
-        fairlead_proto::node::NodeAddress {
+        fairlead_proto_node::NodeAddress {
             name: format!("node-{id}"),
             id,
             address: vec![198, 19, c, d].into(),

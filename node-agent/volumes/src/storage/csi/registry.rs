@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use fairlead_api::names;
 use fairlead_api::storage::local;
-use fairlead_proto::csi::node_client::NodeClient;
-use fairlead_proto::csi::node_service_capability::Type;
-use fairlead_proto::csi::{NodeGetCapabilitiesRequest, NodeGetInfoRequest};
-use fairlead_proto::plugin_registration::registration_client::RegistrationClient;
-use fairlead_proto::plugin_registration::{InfoRequest, PluginInfo, RegistrationStatus};
+use fairlead_proto_csi::node_client::NodeClient;
+use fairlead_proto_csi::node_service_capability::Type;
+use fairlead_proto_csi::plugin_registration::registration_client::RegistrationClient;
+use fairlead_proto_csi::plugin_registration::{InfoRequest, PluginInfo, RegistrationStatus};
+use fairlead_proto_csi::{NodeGetCapabilitiesRequest, NodeGetInfoRequest};
 
 use super::{Driver, DriverInfo, call};
 use crate::storage::locked;

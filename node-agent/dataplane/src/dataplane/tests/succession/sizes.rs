@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use fairlead_dataplane_common::maps::RATE_PAIRS;
 use fairlead_plan::capacity::TableSizes;
-use fairlead_proto::node::Guard;
+use fairlead_proto_node::Guard;
 
 use super::*;
 

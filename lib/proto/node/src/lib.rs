@@ -1,0 +1,30 @@
+//! The session between the control plane and a node's agent.
+
+#![forbid(unsafe_code)]
+
+#[allow(missing_docs, unreachable_pub, clippy::all)] // generated; documented in node.proto
+mod generated {
+    include!("generated/node.rs");
+}
+
+use prost::{DecodeError, Message as _};
+
+pub use fairlead_proto::{join::*, tunnel::*};
+
+pub use self::generated::*;
+
+impl control_message::Message {
+    /// Completes a Snapshot or a Delta with the joined pieces of [`ControlMessage::shared`].
+    ///
+    /// # Errors
+    /// They are not an encoded message of the same type.
+    pub fn merge_shared(&mut self, shared: &[u8]) -> Result<(), DecodeError> {
+        match self {
+            Self::Snapshot(snapshot) => snapshot.merge(shared),
+            Self::Delta(delta) => delta.merge(shared),
+            Self::OpenTunnel(_) | Self::Loads(_) | Self::Members(_) | Self::Authorities(_) => {
+                Ok(())
+            }
+        }
+    }
+}
