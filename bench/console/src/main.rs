@@ -148,41 +148,24 @@ fn now_ms() -> Result<f64> {
 
 impl Figures {
     fn table(&self) -> Table {
-        let mut table = Table::new("The console's pod list", ["figure", "measured", "aim"]);
-        for (figure, measured, aim) in [
-            ("pods", self.pods.into(), ""),
-            ("first load, kB", self.first_load.bytes / 1e3, "150"),
-            (
-                "first load until a pod's row, ms",
-                self.first_load.ms,
-                "1,000",
-            ),
-            ("changes a second", self.changes_per_s, "50"),
+        let mut table = Table::new("The console's pod list", ["figure", "measured"]);
+        for (figure, measured) in [
+            ("pods", self.pods.into()),
+            ("first load, kB", self.first_load.bytes / 1e3),
+            ("first load until a pod's row, ms", self.first_load.ms),
+            ("changes a second", self.changes_per_s),
             (
                 "changes never on the screen",
                 (self.changes - self.changes_seen) as f64,
-                "0",
             ),
-            ("traffic, kB/s", self.bytes_per_s / 1e3, "50"),
-            ("the tab's private memory, MB", self.tab_bytes / 1e6, "100"),
-            ("of that the scripts' heap, MB", self.heap_bytes / 1e6, ""),
-            (
-                "after a garbage collection, MB",
-                self.collected_bytes / 1e6,
-                "",
-            ),
-            ("from a write to the screen, p50 ms", self.delay_p50_ms, ""),
-            (
-                "from a write to the screen, p99 ms",
-                self.delay_p99_ms,
-                "300",
-            ),
+            ("traffic, kB/s", self.bytes_per_s / 1e3),
+            ("the tab's private memory, MB", self.tab_bytes / 1e6),
+            ("of that the scripts' heap, MB", self.heap_bytes / 1e6),
+            ("after a garbage collection, MB", self.collected_bytes / 1e6),
+            ("from a write to the screen, p50 ms", self.delay_p50_ms),
+            ("from a write to the screen, p99 ms", self.delay_p99_ms),
         ] {
-            table.add([
-                figure.to_owned(),
-                grouped(f64::round(measured) as u64),
-                aim.to_owned(),
-            ]);
+            table.add([figure.to_owned(), grouped(f64::round(measured) as u64)]);
         }
         table
     }

@@ -12,7 +12,7 @@ const MANY: u32 = 10_000;
 /// touches least.
 pub(crate) fn table(rows: &[Row], rates: &[Rate]) -> Table {
     let mut table = Table::new(
-        "From 10 to 10,000 services (aim: within 10 %)",
+        "From 10 to 10,000 services",
         ["what", "10 services", "10,000 services", "dearer by"],
     );
     for few in rows.iter().filter(|row| row.services == FEW) {

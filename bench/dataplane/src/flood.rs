@@ -126,7 +126,7 @@ fn connect() -> io::Result<Duration> {
 
 pub(crate) fn table(floods: &[Flood]) -> Table {
     let mut table = Table::new(
-        "Connections during a flood of SYNs (aim: with our cookies, 99.9 % succeed)",
+        "Connections during a flood of SYNs",
         [
             "defence",
             "SYNs a second",

@@ -152,7 +152,7 @@ pub(crate) fn table(rows: &[Quality]) -> Table {
 
 pub(crate) fn weighted_table(rows: &[Weighted]) -> Table {
     let mut table = Table::new(
-        "Maglev: shares by weight (aim: within 1 %)",
+        "Maglev: shares by weight",
         ["weight", "slots", "share", "of weights", "off by"],
     );
     for row in rows {

@@ -99,10 +99,7 @@ pub(crate) fn table(rows: &[Row]) -> Table {
     };
     let first = ["case", "family", "frame"].map(str::to_owned).into_iter();
     let names = first.chain(columns.iter().map(name));
-    let mut table = Table::new(
-        "ns per packet, minimum / median",
-        names.chain(["aim".to_owned()]),
-    );
+    let mut table = Table::new("ns per packet, minimum / median", names);
     for line in lines {
         let cell = |&(flows, services): &(u32, u32)| {
             let is_it = |row: &&Row| {
@@ -113,7 +110,7 @@ pub(crate) fn table(rows: &[Row]) -> Table {
         };
         let first = [line.case, line.family, line.method].map(str::to_owned);
         let cells = first.into_iter().chain(columns.iter().map(cell));
-        table.add(cells.chain([aim(line).to_owned()]));
+        table.add(cells);
     }
     table
 }
@@ -156,21 +153,6 @@ pub(crate) fn feature_table(rows: &[Row]) -> Table {
 
 fn both(row: &Row) -> String {
     format!("{} / {}", row.ns_min, row.ns_median)
-}
-
-/// What the project set out for, in nanoseconds.
-fn aim(row: &Row) -> &'static str {
-    match (row.case, row.family) {
-        ("floor", _) => "",
-        (case, "ipv6") if !case.starts_with("syn") => "IPv4 + 20 %",
-        ("pass", _) => "34",
-        ("established_dr", _) => "48; 64k flows 110",
-        ("established_tun", _) => "72",
-        ("established_nat", _) => "110",
-        ("established_udp", _) => "established_tun + 12",
-        ("noted", _) => "",
-        _ => "established + 5",
-    }
 }
 
 /// A directory of a bpffs, by which both objects share their maps. Gone with the value.

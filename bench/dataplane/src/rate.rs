@@ -107,7 +107,7 @@ fn carry(lane: &Lane, cpu: usize, frames: u32) -> Result<u64> {
 pub(crate) fn table(rates: &[Rate]) -> Table {
     let reference = rates.iter().find(|rate| rate.path == "nftables");
     let mut table = Table::new(
-        "Packets a second on one CPU (aim: ours at least 5 times nftables)",
+        "Packets a second on one CPU",
         ["path", "services", "median", "best round", "to nftables"],
     );
     for rate in rates {

@@ -345,32 +345,25 @@ pub(crate) fn tables(measured: &Tables) -> [Table; 4] {
     let filled = format!("{} x {}", measured.services, measured.backends_per_service);
     let mut times = Table::new(
         "Tables, in milliseconds",
-        ["what", "trials", "min", "median", "max", "aim"],
+        ["what", "trials", "min", "median", "max"],
     );
-    for (what, taken, aim) in [
+    for (what, taken) in [
         (
             "Maglev, 65537 slots, 100 backends".to_owned(),
             measured.maglev_build,
-            "2",
         ),
-        (
-            format!("{filled}, from nothing"),
-            measured.from_nothing,
-            "2,000",
-        ),
-        ("… of the CPU".to_owned(), measured.from_nothing_cpu, ""),
-        ("one endpoint's change".to_owned(), measured.one_change, "5"),
+        (format!("{filled}, from nothing"), measured.from_nothing),
+        ("… of the CPU".to_owned(), measured.from_nothing_cpu),
+        ("one endpoint's change".to_owned(), measured.one_change),
         (
             "… and until the state before is gone".to_owned(),
             measured.change_and_clearing_away,
-            "",
         ),
         (
             format!("{filled}, the same again"),
             measured.same_state_again,
-            "",
         ),
-        ("resync with the maps".to_owned(), measured.resync, ""),
+        ("resync with the maps".to_owned(), measured.resync),
     ] {
         let ms = |ms: f64| format!("{ms:.2}");
         times.add([
@@ -379,7 +372,6 @@ pub(crate) fn tables(measured: &Tables) -> [Table; 4] {
             ms(taken.min_ms),
             ms(taken.median_ms),
             ms(taken.max_ms),
-            aim.to_owned(),
         ]);
     }
     let mut memory = Table::new("The agent's memory, resident, in MiB", ["state", "MiB"]);

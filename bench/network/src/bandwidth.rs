@@ -27,8 +27,6 @@ use crate::site::{Path, SERVICE_PORT, cluster_ip, host_address};
 /// At the lower rates, TCP would hold back a warm-up's bytes behind a lost segment, and add them to the count.
 const RUNS: [(u64, u64, u64, usize); 3] =
     [(1, 0, 10_000, 24), (30, 0, 8_000, 8), (1_000, 200, 600, 1)];
-/// The largest deviation from a limit.
-const AIM: f64 = 0.05;
 /// The number of the host outside the cluster.
 const OUTSIDE: u8 = 3;
 const REMOTE_POD: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 244, 2, 1));
@@ -149,17 +147,15 @@ pub(crate) fn table(rows: &[Row]) -> Table {
         .iter()
         .flat_map(|(mbit, ..)| ["TCP", "UDP"].map(|name| format!("{mbit}M {name}")));
     let columns = ["path".to_owned()].into_iter().chain(rates);
-    let title = "Frames that arrive, in percent of a pod's limit (aim: 95 to 105)";
-    let mut table = Table::new(title, columns.chain(["met".to_owned()]));
+    let title = "Frames that arrive, in percent of a pod's limit";
+    let mut table = Table::new(title, columns);
     for (_, path) in PEERS {
         for direction in ["ingress", "egress"] {
             let own = rows
                 .iter()
                 .filter(|row| (row.path, row.direction) == (path, direction));
             let mut cells = vec![format!("{path}, {direction}")];
-            cells.extend(own.clone().map(|row| format!("{:.1}", row.frames * 100.0)));
-            let is_met = own.clone().all(|row| (row.frames - 1.0).abs() <= AIM);
-            cells.push(if is_met { "yes" } else { "no" }.to_owned());
+            cells.extend(own.map(|row| format!("{:.1}", row.frames * 100.0)));
             table.add(cells);
         }
     }

@@ -138,15 +138,7 @@ fn wait_for_statuses(cluster: &Cluster, count: usize) -> Result<()> {
 }
 
 pub(crate) fn table(rows: &[Row]) -> Table {
-    let columns = [
-        "Ingresses",
-        "routes",
-        "median, ms",
-        "p99",
-        "max",
-        "aim",
-        "met",
-    ];
+    let columns = ["Ingresses", "routes", "median, ms", "p99", "max"];
     let mut table = Table::new("A changed route, until it is live on three nodes", columns);
     for row in rows {
         table.add([
@@ -155,8 +147,6 @@ pub(crate) fn table(rows: &[Row]) -> Table {
             format!("{:.0}", row.median_ms),
             format!("{:.0}", row.p99_ms),
             format!("{:.0}", row.max_ms),
-            format!("max <= {AIM_MS}"),
-            if row.is_met { "yes" } else { "no" }.to_owned(),
         ]);
     }
     table

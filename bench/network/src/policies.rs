@@ -145,8 +145,6 @@ pub(crate) fn table(rows: &[Row]) -> Table {
         "kernel without",
         "with",
         "ratio",
-        "aim",
-        "met",
     ];
     let mut table = Table::new("Policies with 1,000 rules", columns);
     for row in rows {
@@ -172,13 +170,6 @@ pub(crate) fn table(rows: &[Row]) -> Table {
             bare,
             guarded,
             theirs,
-            row.aim
-                .map_or_else(String::new, |aim| format!("ratio >= {aim}")),
-            match row.is_met {
-                Some(true) => "yes".to_owned(),
-                Some(false) => "no".to_owned(),
-                None => String::new(),
-            },
         ]);
     }
     table

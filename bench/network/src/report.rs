@@ -84,7 +84,7 @@ impl Report {
     }
 
     pub(crate) fn table(&self) -> Table {
-        let columns = ["", "Fairlead", "kernel", "ratio", "aim", "met"];
+        let columns = ["", "Fairlead", "kernel", "ratio"];
         let mut table = Table::new("Pods to pods and to services", columns);
         for row in self.rows() {
             let precision = if row.fairlead.abs() < 100.0 { 2 } else { 0 };
@@ -95,17 +95,6 @@ impl Report {
                 number(row.kernel),
                 row.ratio
                     .map_or_else(String::new, |ratio| format!("{ratio:.2}")),
-                match row.aim {
-                    Some(Aim::RatioMin(least)) => format!("ratio >= {least}"),
-                    Some(Aim::Min(least)) => format!(">= {least}"),
-                    Some(Aim::Max(most)) => format!("<= {most}"),
-                    None => String::new(),
-                },
-                match row.is_met {
-                    Some(true) => "yes".to_owned(),
-                    Some(false) => "no".to_owned(),
-                    None => String::new(),
-                },
             ]);
         }
         table

@@ -502,8 +502,6 @@ pub(crate) fn table(outcome: &Outcome) -> Table {
         "median",
         "p99",
         "max",
-        "aim",
-        "met",
     ];
     let mut table = Table::new("Changes in a large cluster", columns);
     for row in &outcome.changes {
@@ -514,8 +512,6 @@ pub(crate) fn table(outcome: &Outcome) -> Table {
             format!("{:.0}", row.median_ms),
             format!("{:.0}", row.p99_ms),
             format!("{:.0}", row.max_ms),
-            format!("p99 <= {}", row.aim_p99_ms),
-            if row.is_met { "yes" } else { "no" }.to_owned(),
         ]);
     }
     for (what, cpu_ms) in [
@@ -524,7 +520,7 @@ pub(crate) fn table(outcome: &Outcome) -> Table {
     ] {
         let mut cells = vec![what.to_owned(), String::new(), String::new()];
         cells.push(format!("{cpu_ms:.1}"));
-        cells.resize(8, String::new());
+        cells.resize(columns.len(), String::new());
         table.add(cells);
     }
     table

@@ -202,16 +202,7 @@ fn row(what: &'static str, outcomes: &[Option<f64>]) -> Row {
 }
 
 pub(crate) fn table(rows: &[Row]) -> Table {
-    let columns = [
-        "",
-        "count",
-        "failed",
-        "median, ms",
-        "p99",
-        "max",
-        "aim",
-        "met",
-    ];
+    let columns = ["", "count", "failed", "median, ms", "p99", "max"];
     let mut table = Table::new(
         "A sleeping Service, from the first SYN to the first byte",
         columns,
@@ -224,12 +215,6 @@ pub(crate) fn table(rows: &[Row]) -> Table {
             format!("{:.0}", row.median_ms),
             format!("{:.0}", row.p99_ms),
             format!("{:.0}", row.max_ms),
-            row.is_met
-                .map(|_| format!("median <= {AIM_MS}, 0 failed"))
-                .unwrap_or_default(),
-            row.is_met
-                .map_or("", |is_met| if is_met { "yes" } else { "no" })
-                .to_owned(),
         ]);
     }
     table

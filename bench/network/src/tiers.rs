@@ -185,7 +185,7 @@ fn compare(
 }
 
 pub(crate) fn table(rows: &[Row]) -> Table {
-    let columns = ["", "without", "with", "ratio", "quartiles", "aim", "met"];
+    let columns = ["", "without", "with", "ratio", "quartiles"];
     let mut table = Table::new("1,000 cluster rules and 1,000 names", columns);
     for row in rows {
         let precision = if row.without < 100.0 { 2 } else { 0 };
@@ -195,8 +195,6 @@ pub(crate) fn table(rows: &[Row]) -> Table {
             format!("{:.precision$}", row.with),
             format!("{:.3}", row.ratio),
             format!("{:.2} to {:.2}", row.quartiles[0], row.quartiles[1]),
-            format!("ratio >= {KEPT_MIN}"),
-            if row.is_met { "yes" } else { "no" }.to_owned(),
         ]);
     }
     table

@@ -76,7 +76,7 @@ pub(crate) fn measure(workspace: &Workspace) -> Result<Vec<Cost>> {
 }
 
 pub(crate) fn table(costs: &[Cost]) -> Table {
-    let columns = ["a pod's packet", "family", "off", "on", "added (aim 10)"];
+    let columns = ["a pod's packet", "family", "off", "on", "added"];
     let mut table = Table::new("Flow history, ns per packet", columns);
     for cost in costs {
         table.add([

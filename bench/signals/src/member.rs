@@ -222,7 +222,7 @@ impl Writes {
 
 impl Scrapes {
     pub(crate) fn tables(&self) -> [Table; 3] {
-        let columns = ["page", "pods", "series", "kB", "p50 ms (aim 300)", "max ms"];
+        let columns = ["page", "pods", "series", "kB", "p50 ms", "max ms"];
         let mut pages = Table::new("A scrape of a member whose pods do not change", columns);
         for page in &self.pages {
             pages.add([
@@ -242,7 +242,7 @@ impl Scrapes {
                 [row.p50_ms, row.p90_ms, row.p99_ms, row.max_ms].map(|ms| format!("{ms:.1}"));
             writes.add(names.into_iter().chain(times));
         }
-        let columns = ["changed pods", "p50 ms (aim 300)"];
+        let columns = ["changed pods", "p50 ms"];
         let mut changed = Table::new("/metrics/state after changes", columns);
         for row in &self.changed {
             changed.add([format!("{} %", row.percent), format!("{:.0}", row.p50_ms)]);

@@ -123,7 +123,7 @@ pub(crate) fn table(pages: &[Page]) -> Table {
     let columns = ["page", "series", "kB", "agent's CPU, ms"];
     let mut table = Table::new("A scrape of a node with 100 pods", columns);
     let all = Page {
-        path: "all (aim 20 ms)",
+        path: "all",
         series: pages.iter().map(|page| page.series).sum(),
         bytes: pages.iter().map(|page| page.bytes).sum(),
         cpu_ms: pages.iter().map(|page| page.cpu_ms).sum(),

@@ -64,14 +64,7 @@ async fn sample(bench: &Bench, kind: Kind, containers: usize, lines: usize) -> R
 }
 
 pub(super) fn table(delays: &[Delay]) -> Table {
-    let columns = [
-        "",
-        "containers",
-        "lines/s",
-        "p50 ms",
-        "p99 ms (aim 1,000)",
-        "peak MB",
-    ];
+    let columns = ["", "containers", "lines/s", "p50 ms", "p99 ms", "peak MB"];
     let mut table = Table::new("From a line's write to the receiver", columns);
     for delay in delays {
         let case = [

@@ -74,10 +74,10 @@ pub(super) fn table(rates: &[Rate]) -> Table {
     let columns = [
         "",
         "containers",
-        "lines/s (aim 300,000)",
+        "lines/s",
         "× rsyslog",
         "CPU, ns a line",
-        "peak MB (aim 20)",
+        "peak MB",
     ];
     let mut table = Table::new("Lines of 200 bytes on one core", columns);
     for rate in rates {

@@ -55,18 +55,10 @@ impl Footprint {
         let ratio = self.resident_bytes as f64 / self.stored_bytes as f64;
         let stored = format!("{} objects, {}", self.objects, megabytes(self.stored_bytes));
         let resident = format!("{} ({ratio:.1} ×)", megabytes(self.resident_bytes));
-        let mut table = Table::new("Footprint of a member", ["state", "measured", "aim"]);
-        table.add([
-            "idle: memory",
-            &megabytes(self.idle_resident_bytes),
-            "45 MB",
-        ]);
-        table.add([
-            "idle: CPU",
-            &format!("{:.1} %", self.idle_cpu_percent),
-            "1 %",
-        ]);
-        table.add([stored.as_str(), &resident, "3 ×"]);
+        let mut table = Table::new("Footprint of a member", ["state", "measured"]);
+        table.add(["idle: memory", &megabytes(self.idle_resident_bytes)]);
+        table.add(["idle: CPU", &format!("{:.1} %", self.idle_cpu_percent)]);
+        table.add([stored.as_str(), &resident]);
         table
     }
 }

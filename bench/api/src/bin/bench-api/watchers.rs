@@ -86,7 +86,7 @@ pub(crate) fn percentile_ms(times: &mut [Duration], percent: usize) -> f64 {
 
 impl Delays {
     pub(crate) fn table(&self) -> Table {
-        let columns = ["watchers", "p50 ms", "p99 ms", "aim for p99"];
+        let columns = ["watchers", "p50 ms", "p99 ms"];
         let mut table = Table::new(
             "From a change to its event, at 20 changes a second",
             columns,
@@ -95,7 +95,6 @@ impl Delays {
             grouped(self.watchers.into()),
             format!("{:.1}", self.p50_ms),
             format!("{:.1}", self.p99_ms),
-            "30".to_owned(),
         ]);
         table
     }

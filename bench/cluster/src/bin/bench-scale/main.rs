@@ -106,49 +106,42 @@ fn table(outcomes: &[Outcome]) -> Table {
     let sizes = outcomes
         .iter()
         .map(|one| format!("{} nodes", grouped(one.nodes.into())));
-    let mut table = Table::new(
-        "Scale",
-        [String::new()]
-            .into_iter()
-            .chain(sizes)
-            .chain(["aim".to_owned()]),
-    );
-    let mut add = |title: &str, aim: &str, cell: fn(&Outcome) -> String| {
+    let mut table = Table::new("Scale", [String::new()].into_iter().chain(sizes));
+    let mut add = |title: &str, cell: fn(&Outcome) -> String| {
         table.add(
             [title.to_owned()]
                 .into_iter()
-                .chain(outcomes.iter().map(cell))
-                .chain([aim.to_owned()]),
+                .chain(outcomes.iter().map(cell)),
         );
     };
-    add("pods", "", |one| grouped(one.pods.into()));
-    add("Services", "", |one| grouped(one.services.into()));
-    add("leader's memory, MB", "", |one| {
+    add("pods", |one| grouped(one.pods.into()));
+    add("Services", |one| grouped(one.services.into()));
+    add("leader's memory, MB", |one| {
         grouped(one.resident_bytes / 1_000_000)
     });
-    add("its peak, MB", "", |one| {
+    add("its peak, MB", |one| {
         grouped(one.peak_resident_bytes / 1_000_000)
     });
-    add("its CPU at rest, % of a core", "", |one| {
+    add("its CPU at rest, % of a core", |one| {
         format!("{:.0}", one.idle_cpu_percent)
     });
-    add("at 50 pod changes a second", "", |one| {
+    add("at 50 pod changes a second", |one| {
         format!("{:.0}", one.churn.cpu_percent)
     });
-    add("change to last acknowledgement, p50 ms", "", |one| {
+    add("change to last acknowledgement, p50 ms", |one| {
         one.churn.p50_ms.to_string()
     });
-    add("p99 ms", "1,000", |one| one.churn.p99_ms.to_string());
-    add("leader's death to last session, ms", "3,000", |one| {
+    add("p99 ms", |one| one.churn.p99_ms.to_string());
+    add("leader's death to last session, ms", |one| {
         of_failover(one, |it| grouped(it.sessions_ms))
     });
-    add("to last acknowledgement, ms", "", |one| {
+    add("to last acknowledgement, ms", |one| {
         of_failover(one, |it| grouped(it.current_ms))
     });
-    add("nodes that needed a snapshot", "", |one| {
+    add("nodes that needed a snapshot", |one| {
         of_failover(one, |it| it.snapshots.to_string())
     });
-    add("VIPs moved", "0", |one| {
+    add("VIPs moved", |one| {
         of_failover(one, |it| format!("{} of {}", it.vips_moved, it.vips))
     });
     table

@@ -71,19 +71,12 @@ fn main() -> Result<()> {
     let rows: Vec<Row> = chosen
         .map(|one| measure(*one, &options))
         .collect::<Result<_>>()?;
-    let columns = [
-        "workload",
-        "pods/s",
-        "aim",
-        "decision, mean ms",
-        "p99 ms (aim 5)",
-    ];
+    let columns = ["workload", "pods/s", "decision, mean ms", "p99 ms"];
     let mut table = Table::new("Scheduler", columns);
     for row in &rows {
         table.add([
             format!("{:?}", row.workload),
             grouped(row.pods_per_second),
-            grouped(row.aim_pods_per_second),
             format!("{:.3}", row.decision_mean_ms),
             format!("≤ {}", row.decision_p99_ms_max),
         ]);
