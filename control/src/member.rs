@@ -137,7 +137,7 @@ async fn force_new_cluster(layout: &Layout, key_file: Option<PathBuf>) -> anyhow
     )?;
     let survivor = Survivor::open(store, &keys).await;
     let survivor = survivor.map_err(|error| explain_open(error, layout))?;
-    // If the address has changed, the next run must still find that out, and mend its kubeconfig.
+    // If the address has changed, the next run must still find that out, and fix its kubeconfig.
     let mut endpoint = config.member.peer_endpoint();
     for member in survivor.members() {
         if member.id.0 == config.member.id {

@@ -31,7 +31,7 @@ impl Joining {
     pub(crate) const VERSION: u32 = 1;
 }
 
-/// The context of an error that no restart mends. It says what to do.
+/// The context of an error that no restart fixes. It says what to do.
 #[derive(Debug)]
 struct Remedy(String);
 
@@ -235,7 +235,7 @@ pub(crate) fn explain_open(error: OpenError, layout: &Layout) -> anyhow::Error {
     }
 }
 
-/// Ends the process with a status of its own if only an operator can mend the error.
+/// Ends the process with a status of its own if only an operator can fix the error.
 pub(crate) fn exit_if_final(error: &anyhow::Error) {
     if error.is::<Remedy>() {
         eprintln!("Error: {error:?}");

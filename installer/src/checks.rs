@@ -84,7 +84,7 @@ pub(crate) fn report(mut findings: Vec<Finding>, ignored: &[Check]) -> Result<()
     };
     ensure!(
         findings.is_empty(),
-        "nothing was changed. Mend the faults above, and run the command again{hint}"
+        "nothing was changed. Fix the faults above, and run the command again{hint}"
     );
     Ok(())
 }

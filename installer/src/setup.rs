@@ -43,7 +43,7 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<()> {
     let done = set_up(goal, installed, &place).await;
     done.inspect_err(|_| {
         eprintln!(
-            "The setup is incomplete. Mend the error below, and run the same command again: it continues here. \
+            "The setup is incomplete. Fix the error below, and run the same command again: it continues here. \
              `fairlead reset` undoes it."
         );
     })

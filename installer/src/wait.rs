@@ -18,7 +18,7 @@ use crate::{
 pub(crate) const PAUSE: Duration = Duration::from_millis(300);
 /// The time between two lines that say what is missing.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
-/// A program that has exited this often will not mend itself.
+/// A program that has exited this often will not fix itself.
 const RESTARTS_MAX: u32 = 2;
 
 /// Returns the members once this one votes.

@@ -233,7 +233,7 @@ impl Chain {
     }
 }
 
-/// Whether a webhook or a policy may apply. Their own objects are exempt, so a broken one can always be mended.
+/// Whether a webhook or a policy may apply. Their own objects are exempt, so a broken one can always be fixed.
 fn is_configured(subject: Subject<'_>, snapshot: &Snapshot) -> bool {
     subject.resource.group != cache::GROUP && cache::is_anything_configured(snapshot)
 }

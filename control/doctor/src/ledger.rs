@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     fn symptom(check: Check) -> Symptom {
-        Symptom::new(check, Subject::new("Node", "", "n1"), "Bad.", "Mend it.")
+        Symptom::new(check, Subject::new("Node", "", "n1"), "Bad.", "Fix it.")
     }
 
     /// Runs a round `seconds` ago, and returns the starts of its findings.

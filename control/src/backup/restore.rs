@@ -85,7 +85,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
     );
     if let Err(error) = Settings::of(&config.options, &config.member, data_dir) {
         let file = layout.config();
-        eprintln!("First mend the options in {}: {error:#}", file.display());
+        eprintln!("First fix the options in {}: {error:#}", file.display());
     }
     Ok(())
 }

@@ -302,7 +302,7 @@ impl Store {
     }
 
     /// Returns when this member has stopped taking part: after [`Store::shutdown`], or because its
-    /// disk failed, which only a restart of the process can mend.
+    /// disk failed, which only a restart of the process can fix.
     pub async fn stopped(&self) {
         let mut leadership = self.leadership();
         while leadership.changed().await.is_ok() {}

@@ -195,7 +195,7 @@ fn hints_for(file: &Item<'_>) -> Vec<String> {
         if service.entries("backends").is_empty() {
             let name = service.get("name").map(Item::inline).unwrap_or_default();
             hints.push(format!(
-                "the service {name} has no server; add `backends`, or mend the lines that were \
+                "the service {name} has no server; add `backends`, or fix the lines that were \
                  left out and import again"
             ));
         }

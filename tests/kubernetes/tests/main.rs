@@ -109,7 +109,7 @@ fn fairlead_answers_as_kubernetes_does() -> Result<()> {
     println!("compared {pods} pods and {} objects", cases.len() - pods);
     ensure!(
         problems.is_empty(),
-        "mend these, or change docs/differences.md (seed {seed}):\n{}",
+        "fix these, or change docs/differences.md (seed {seed}):\n{}",
         problems.join("\n")
     );
     Ok(())

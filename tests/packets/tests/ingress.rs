@@ -26,7 +26,7 @@ fn case(description: &'static str, frame: Vec<u8>, verdict: Verdict) -> Case {
     }
 }
 
-/// Changes a frame's IP header and mends its checksum.
+/// Changes a frame's IP header and fixes its checksum.
 fn with_ip(mut frame: Vec<u8>, change: impl FnOnce(&mut [u8])) -> Vec<u8> {
     change(&mut frame[NETWORK..TRANSPORT]);
     mend_ip(&mut frame);

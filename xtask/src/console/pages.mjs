@@ -1,4 +1,4 @@
-// Compares console/dist with the compressed copies in control/console/pages. `write` mends them, `check` only reports.
+// Compares console/dist with the compressed copies in control/console/pages. `write` fixes them, `check` only reports.
 // It compares the decompressed bytes, because brotli's output differs between versions.
 
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -24,7 +24,7 @@ function holds(copy, content) {
   }
 }
 
-function mend(problem, change) {
+function fix(problem, change) {
   if (writes) {
     change();
   } else {
@@ -37,7 +37,7 @@ for (const name of files(built)) {
   const content = readFileSync(join(built, name));
   const copy = join(kept, `${name}.br`);
   if (!holds(copy, content)) {
-    mend(`${name}.br is missing or stale`, () => {
+    fix(`${name}.br is missing or stale`, () => {
       mkdirSync(dirname(copy), { recursive: true });
       writeFileSync(copy, brotliCompressSync(content));
     });
@@ -45,6 +45,6 @@ for (const name of files(built)) {
 }
 for (const name of files(kept)) {
   if (name.endsWith('.br') && !existsSync(join(built, name.slice(0, -'.br'.length)))) {
-    mend(`${name} is no longer built`, () => rmSync(join(kept, name)));
+    fix(`${name} is no longer built`, () => rmSync(join(kept, name)));
   }
 }

@@ -23,7 +23,7 @@ fn every_relative_link_and_anchor_resolves() {
             }
         }
     }
-    assert!(broken.is_empty(), "mend these links: {broken:#?}");
+    assert!(broken.is_empty(), "fix these links: {broken:#?}");
 }
 
 #[test]

@@ -320,7 +320,7 @@ impl Planner<'_> {
                 (Some(pod), None) => return self.delete(pod),
                 (None, None) if !pod.is_some_and(|pod| self.is_healthy(pod)) => return,
                 (Some(pod), Some(limit)) => {
-                    // A pod that is not ready waits only for other replacements, so an update can mend a set whose
+                    // A pod that is not ready waits only for other replacements, so an update can fix a set whose
                     // pods are all broken.
                     let is_ready = pod_state::is_ready(pod);
                     let ahead = if is_ready {

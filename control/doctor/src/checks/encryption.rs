@@ -24,7 +24,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
         };
         let why = fault.message.as_deref().unwrap_or("no reason");
         let message = format!("It cannot encrypt, because {why}.");
-        let remedy = "Mend that, or turn `spec.encryption` of the VPC `default` off.";
+        let remedy = "Fix that, or turn `spec.encryption` of the VPC `default` off.";
         let symptom = Symptom::new(
             Check::EncryptionFailing,
             subject_of(&**node),
@@ -46,7 +46,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
                 status.phase, status.message
             );
             let remedy = format!(
-                "Mend or delete that node. {} shows the progress.",
+                "Fix or delete that node. {} shows the progress.",
                 describe(&subject)
             );
             found.push(

@@ -56,7 +56,7 @@ fn deployment(deployment: &Deployment, facts: &Facts) -> Option<Symptom> {
         (None, Some((_, pod))) => (pods::account(pod, 1, facts), pods::remedy(pod)),
         (Some(refusal), _) => {
             let why = refusal.message.as_deref().unwrap_or_default();
-            let remedy = "Mend the quota, the policy or the webhook that refuses them.";
+            let remedy = "Fix the quota, the policy or the webhook that refuses them.";
             (format!("Its pods are refused: {why}"), remedy.to_owned())
         }
         (None, None) => missing(&subject),

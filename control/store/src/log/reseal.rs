@@ -18,7 +18,7 @@ use crate::{
     encryption::{HEADER_BYTES, Seal},
 };
 
-/// Returns whether it rewrote a segment. The log must have been read and mended: every frame is whole.
+/// Returns whether it rewrote a segment. The log must have been read and repaired: every frame is whole.
 pub(super) fn reseal(dir: &Path, keys: &Keys) -> Result<bool, OpenError> {
     let failed = |path: &Path| {
         let path = path.to_owned();

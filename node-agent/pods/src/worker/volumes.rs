@@ -23,7 +23,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct PodVolumes {
     mounting: Mounting,
     pub(super) tokens: Renewal,
-    /// Whether the last start of the sandbox failed for a volume. A new object or token may mend that.
+    /// Whether the last start of the sandbox failed for a volume. A new object or token may fix that.
     pub(super) has_failed: bool,
 }
 
