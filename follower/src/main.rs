@@ -1,4 +1,4 @@
-//! A node's follower of logs. Its agent starts it.
+//! A node's log shipper. Its agent starts it.
 
 use std::{io::IsTerminal, process::ExitCode};
 

@@ -34,14 +34,14 @@ const STOP_WAIT: Duration = Duration::from_secs(5);
 /// To read pods' files, and to enter network namespaces.
 const CAPABILITIES: [Capability; 2] = [Capability::CAP_DAC_READ_SEARCH, Capability::CAP_SYS_ADMIN];
 
-/// A node's follower of logs. The node's agent starts it.
+/// A node's log shipper. The node's agent starts it.
 #[derive(Debug, clap::Parser)]
 #[command(name = "fairlead-follower", version)]
 pub struct Options {
     /// The Unix socket at which the agent sends the pipelines.
     #[arg(long, value_name = "PATH")]
     socket: PathBuf,
-    /// The folder for the places in the logs, and for the last pipelines, which include credentials. The places in
+    /// The folder for the positions in the logs, and for the last pipelines, which include credentials. The positions in
     /// claims go to `DIR.claims`.
     #[arg(long, value_name = "DIR")]
     state: PathBuf,

@@ -105,7 +105,7 @@ pub(crate) enum ViewCommand {
     /// Pods that nodes deliver packets to.
     #[command(subcommand)]
     Endpoint(NamedCommand),
-    /// NAT gateways and floating IPs: the addresses that pods use outside the cluster.
+    /// Egress gateways (NatGateways) and floating IPs: the addresses that pods use outside the cluster.
     #[command(subcommand)]
     Nat(NamedCommand),
     /// The nodes' BGP sessions, and the routes that they announce to each peer.

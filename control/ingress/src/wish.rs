@@ -23,7 +23,7 @@ pub struct Wish {
     pub entrance: EntranceName,
     /// Whether the object asks by itself. Otherwise the ProxySettings ask for it.
     pub is_annotated: bool,
-    /// If not, it has a problem and no Secrets.
+    /// Whether the wish can be followed. An invalid wish has an entry in `problems`, and its `secrets` are empty.
     pub is_valid: bool,
     /// The only challenge that it allows.
     pub challenge: Option<Challenge>,

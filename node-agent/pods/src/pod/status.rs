@@ -299,7 +299,8 @@ fn not_created(view: &View<'_>, name: &str) -> ApiState {
     }
 }
 
-/// What a container waits for that nothing keeps: upstream looks only whether the pod has init containers.
+/// The reason shown for a waiting container that has no recorded obstacle. As upstream does, it depends only on
+/// whether the pod has init containers.
 fn begins(view: &View<'_>) -> &'static str {
     if view.roles().any(|(role, _)| role != Role::Main) {
         "PodInitializing"
