@@ -10,7 +10,7 @@ use testbed::{Progress, Workspace};
 
 use crate::{build, cargo, setup};
 
-pub(crate) const LAST_RELEASE: &str = "d3d7cce5fa93";
+pub(crate) const LAST_RELEASE: &str = "f73ec0be4f44";
 const PROGRAMS: &str =
     "build --workspace --bin fairlead-control --bin fairlead-agent --bin netctl --bin traffic";
 
