@@ -1,8 +1,8 @@
 //! Tests of whole clusters with unmodified clients.
 //!
-//! A cluster takes longer to start than most of what is tested on it, so each file in `tests/` is
-//! one cluster and a list of named steps. Every step leaves the cluster as it found it, and one
-//! that fails does not keep the next ones from running.
+//! A cluster takes longer to start than most of what is tested on it, so each file in `tests/` is one topic: a list
+//! of named steps. Topics that break nothing share a cluster. A step that fails does not keep the next ones from
+//! running, unless they need it.
 
 mod answering;
 mod holder;
@@ -14,6 +14,7 @@ mod netctl;
 mod outage;
 mod running;
 mod scenario;
+mod step;
 mod upstream;
 mod webhook;
 
@@ -26,7 +27,8 @@ pub use machine::Machine;
 pub use netctl::{check_netctl, netctl, netctl_command, netctl_json};
 pub use outage::{Revive, take_away, wait_until_heard};
 pub use running::Running;
-pub use scenario::{Scenario, Step};
+pub use scenario::Scenario;
+pub use step::Step;
 pub use upstream::{LARGE, NAMED_HOSTS, NameServer};
 pub use webhook::Webhook;
 

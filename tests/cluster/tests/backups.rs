@@ -21,34 +21,28 @@ fn cluster_is_backed_up_and_restored() {
 #[test]
 #[ignore = "needs seaweedfs: cargo xtask test --long backups"]
 fn scheduled_backups_reach_s3() {
-    const STEPS: &[Step] = &[Step {
-        name: "bucket_keeps_the_newest_backups_and_they_are_whole",
-        check: uploads,
-    }];
+    const STEPS: &[Step] = &[Step::new(
+        "bucket_keeps_the_newest_backups_and_they_are_whole",
+        uploads,
+    )];
     Scenario::new(Spec::named("backups-s3").nodes(1), STEPS).run();
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "backup_is_verified_and_a_damaged_one_is_refused",
-        check: creates,
-    },
-    Step {
-        name: "restore_in_place_undoes_later_writes_and_keeps_the_pods",
-        check: restores_in_place,
-    },
-    Step {
-        name: "restore_at_another_address_needs_only_the_backup_and_its_key",
-        check: restores_elsewhere,
-    },
-    Step {
-        name: "restore_starts_the_pods_that_were_deleted",
-        check: restores_deleted_pods,
-    },
-    Step {
-        name: "schedule_keeps_the_stated_number",
-        check: schedules,
-    },
+    Step::needed("backup_is_verified_and_a_damaged_one_is_refused", creates),
+    Step::new(
+        "restore_in_place_undoes_later_writes_and_keeps_the_pods",
+        restores_in_place,
+    ),
+    Step::needed(
+        "restore_at_another_address_needs_only_the_backup_and_its_key",
+        restores_elsewhere,
+    ),
+    Step::new(
+        "restore_starts_the_pods_that_were_deleted",
+        restores_deleted_pods,
+    ),
+    Step::new("schedule_keeps_the_stated_number", schedules),
 ];
 
 /// Runs `fairlead-control` on the member's host. `@` stands for the cluster's folder, `%` for the data directory.

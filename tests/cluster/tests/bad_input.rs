@@ -16,30 +16,27 @@ fn bad_input_is_refused_with_its_cause_and_leaves_nothing() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "manifest_with_a_bad_field_is_refused_with_the_fields_name",
-        check: bad_fields,
-    },
-    Step {
-        name: "service_without_a_free_vip_waits_and_gets_the_next_one_freed",
-        check: no_free_vip,
-    },
-    Step {
-        name: "pod_with_a_missing_image_says_so_in_its_state_and_an_event",
-        check: missing_image,
-    },
-    Step {
-        name: "pod_too_large_for_every_node_is_unschedulable_with_the_reason",
-        check: unschedulable,
-    },
-    Step {
-        name: "host_with_a_wrong_token_does_not_join",
-        check: wrong_token,
-    },
-    Step {
-        name: "user_without_or_with_foreign_credentials_is_turned_away",
-        check: wrong_credentials,
-    },
+    Step::new(
+        "manifest_with_a_bad_field_is_refused_with_the_fields_name",
+        bad_fields,
+    ),
+    Step::new(
+        "service_without_a_free_vip_waits_and_gets_the_next_one_freed",
+        no_free_vip,
+    ),
+    Step::new(
+        "pod_with_a_missing_image_says_so_in_its_state_and_an_event",
+        missing_image,
+    ),
+    Step::new(
+        "pod_too_large_for_every_node_is_unschedulable_with_the_reason",
+        unschedulable,
+    ),
+    Step::new("host_with_a_wrong_token_does_not_join", wrong_token),
+    Step::new(
+        "user_without_or_with_foreign_credentials_is_turned_away",
+        wrong_credentials,
+    ),
 ];
 
 /// A manifest, and what its refusal must say.

@@ -17,17 +17,15 @@ use testbed::{Deadline, ProcessId, Progress, Router, RouterKind, by_suite, cgrou
 
 const FRR: (&str, &[Step]) = (
     "bgp-frr",
-    &[Step {
-        name: "frr_follows_the_nodes",
-        check: |cluster| follows_the_nodes(cluster, RouterKind::Frr),
-    }],
+    &[Step::new("frr_follows_the_nodes", |cluster| {
+        follows_the_nodes(cluster, RouterKind::Frr)
+    })],
 );
 const BIRD: (&str, &[Step]) = (
     "bgp-bird",
-    &[Step {
-        name: "bird_follows_the_nodes",
-        check: |cluster| follows_the_nodes(cluster, RouterKind::Bird),
-    }],
+    &[Step::new("bird_follows_the_nodes", |cluster| {
+        follows_the_nodes(cluster, RouterKind::Bird)
+    })],
 );
 
 #[test]

@@ -8,28 +8,23 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cluster_tests::{Scenario, Step};
+use cluster_tests::Step;
 use fairlead_pki::{Authority, Subject, Usage};
 use serde_json::{Value, json};
 use testbed::{
     Deadline, Launch,
-    cluster::{CLIENT, Cluster, Host, Spec},
+    cluster::{CLIENT, Cluster, Host},
 };
 
 /// A renewal is due after two thirds of it.
 const LIFETIME_SECONDS: u32 = 30;
 const GATEWAY: &str = "gateways.gateway.networking.k8s.io/door";
 
-#[test]
-fn certificates_are_ordered_served_and_renewed() {
-    Scenario::new(Spec::named("acme").nodes(2), STEPS).run();
-}
-
-/// One step, because a scenario goes on after a failure, and nothing may be ordered before pebble is the issuer.
-const STEPS: &[Step] = &[Step {
-    name: "both_challenges_pass_and_the_next_leader_renews",
+/// One step, because pebble must run throughout, and nothing may be ordered before it is the issuer.
+pub(crate) const STEPS: &[Step] = &[Step::new(
+    "both_challenges_pass_and_the_next_leader_renews",
     check,
-}];
+)];
 
 /// The issuer and its name server. Dropping this value stops them.
 struct Pebble {

@@ -4,55 +4,26 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, follower, programs_of_the_node};
+use cluster_tests::{Step, check_contains, follower, programs_of_the_node};
 use serde_json::json;
-use testbed::cluster::{Cluster, KUBECTL, Spec};
+use testbed::cluster::{Cluster, KUBECTL};
 use testbed::{Deadline, Kubectl};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
 
-#[test]
-fn helm_operators_and_python_work_unmodified() {
-    Scenario::new(Spec::named("clients").controls(3).nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "helm_installs_a_chart_with_a_crd_and_a_hook",
-        check: install,
-    },
-    Step {
-        name: "custom_resource_has_columns_help_and_rules",
-        check: custom_resource,
-    },
-    Step {
-        name: "webhook_in_a_pod_sees_clients_and_controllers",
-        check: webhook,
-    },
-    Step {
-        name: "python_client_reads_watches_and_executes",
-        check: python,
-    },
-    Step {
-        name: "client_go_informs_applies_elects_and_discovers",
-        check: client_go,
-    },
-    Step {
-        name: "second_replica_takes_over_the_lease",
-        check: take_over,
-    },
-    Step {
-        name: "helm_upgrades_and_rolls_back",
-        check: upgrade,
-    },
-    Step {
-        name: "deleted_widget_is_finalized_and_collected",
-        check: delete_widget,
-    },
-    Step {
-        name: "helm_uninstalls_and_the_crd_goes",
-        check: uninstall,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed("helm_installs_a_chart_with_a_crd_and_a_hook", install),
+    Step::new(
+        "custom_resource_has_columns_help_and_rules",
+        custom_resource,
+    ),
+    Step::new("webhook_in_a_pod_sees_clients_and_controllers", webhook),
+    Step::new("python_client_reads_watches_and_executes", python),
+    Step::new("client_go_informs_applies_elects_and_discovers", client_go),
+    Step::new("second_replica_takes_over_the_lease", take_over),
+    Step::new("helm_upgrades_and_rolls_back", upgrade),
+    Step::needed("deleted_widget_is_finalized_and_collected", delete_widget),
+    Step::new("helm_uninstalls_and_the_crd_goes", uninstall),
 ];
 
 fn kubectl(cluster: &Cluster) -> Result<Kubectl> {

@@ -15,19 +15,15 @@ fn console_works_in_a_browser() {
     Scenario::new(Spec::named("console").controls(3).nodes(2), STEPS).run();
 }
 
+/// The part of the topic that the short suite runs.
+pub(crate) const FIRST_STEPS: &[Step] = &[
+    Step::new("link_of_netctl_leads_to_the_embedded_pages", pages),
+    Step::new("link_signs_a_browser_in_once", sign_in),
+];
+
 const STEPS: &[Step] = &[
-    Step {
-        name: "link_of_netctl_leads_to_the_embedded_pages",
-        check: pages,
-    },
-    Step {
-        name: "browser_tests_pass",
-        check: browser,
-    },
-    Step {
-        name: "page_reconnects_after_a_change_of_leader",
-        check: change_of_leader,
-    },
+    Step::needed("browser_tests_pass", browser),
+    Step::new("page_reconnects_after_a_change_of_leader", change_of_leader),
 ];
 
 fn pages(cluster: &mut Cluster) -> Result<()> {
@@ -49,6 +45,13 @@ fn pages(cluster: &mut Cluster) -> Result<()> {
             "/console/assets/",
         ],
     )
+}
+
+fn sign_in(cluster: &mut Cluster) -> Result<()> {
+    cluster.apply_hello(&Progress::quiet())?;
+    let mut npm = e2e(cluster, Host::Control(1))?;
+    npm.args(["--", "session", "-t", "a link works once"]);
+    check_contains(&output(&mut npm)?, &["Tests  1 passed"])
 }
 
 fn browser(cluster: &mut Cluster) -> Result<()> {

@@ -18,18 +18,18 @@ fn node_follows_a_rotation_and_ends_with_its_deletion() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "rotation_waits_for_a_stopped_agent_and_reaches_its_pods",
-        check: rotates,
-    },
-    Step {
-        name: "node_that_missed_a_rotation_joins_again_under_its_name",
-        check: misses_a_rotation,
-    },
-    Step {
-        name: "deleted_node_stays_out_even_after_its_name_is_taken",
-        check: is_deleted,
-    },
+    Step::new(
+        "rotation_waits_for_a_stopped_agent_and_reaches_its_pods",
+        rotates,
+    ),
+    Step::new(
+        "node_that_missed_a_rotation_joins_again_under_its_name",
+        misses_a_rotation,
+    ),
+    Step::new(
+        "deleted_node_stays_out_even_after_its_name_is_taken",
+        is_deleted,
+    ),
 ];
 
 fn control(cluster: &Cluster, line: &str) -> Result<String> {

@@ -11,48 +11,49 @@ use cluster_tests::{
 use serde_json::{Value, json};
 use testbed::cluster::{CLIENT, Cluster, Host, Spec, address, address_v6, client_of};
 use testbed::traffic::{DatagramsReport, KeptReport};
-use testbed::{Deadline, Progress, by_suite};
+use testbed::{Deadline, Progress};
 
 #[test]
 fn a_service_of_tcp_and_udp_at_one_port_is_served_everywhere() {
-    // The last three steps wait for flows and affinities to end, and count losses.
-    let steps = by_suite(&STEPS[..STEPS.len() - 3], STEPS);
-    Scenario::new(Spec::named("datagrams"), steps).run();
+    Scenario::new(Spec::named("datagrams"), STEPS).run();
 }
 
+/// The part of the topic that the short suite runs. The other steps wait for flows and affinities to end, and count losses.
+pub(crate) const FIRST_STEPS: &[Step] = STEPS.split_at(STEPS.len() - 3).0;
+
 const STEPS: &[Step] = &[
-    Step {
-        name: "both_protocols_at_one_port_answer_the_client_at_a_vip_of_each_family",
-        check: vips_answer,
-    },
-    Step {
-        name: "both_protocols_answer_nodes_and_pods_at_cluster_ips_of_each_family",
-        check: cluster_ips_answer,
-    },
-    Step {
-        name: "external_ips_and_node_ports_answer_in_both_protocols_and_families",
-        check: external_ips_and_node_ports_answer,
-    },
-    Step {
-        name: "node_ports_answer_nodes_and_pods_at_every_node_and_processes_at_the_loopback",
-        check: node_ports_answer_inside,
-    },
-    Step {
-        name: "netctl_names_the_client_of_each_flow_and_how_many_packets_it_sends",
-        check: netctl_shows_flows,
-    },
-    Step {
-        name: "flows_keep_their_pods_while_others_are_added_and_go_on_when_they_are_removed",
-        check: pods_are_scaled,
-    },
-    Step {
-        name: "client_keeps_its_pod_until_it_was_silent_for_the_time_of_its_affinity",
-        check: affinity_ends,
-    },
-    Step {
-        name: "agents_killed_and_restarted_one_after_the_other_lose_no_packet",
-        check: agents_are_restarted,
-    },
+    Step::needed(
+        "both_protocols_at_one_port_answer_the_client_at_a_vip_of_each_family",
+        vips_answer,
+    ),
+    Step::new(
+        "both_protocols_answer_nodes_and_pods_at_cluster_ips_of_each_family",
+        cluster_ips_answer,
+    ),
+    Step::new(
+        "external_ips_and_node_ports_answer_in_both_protocols_and_families",
+        external_ips_and_node_ports_answer,
+    ),
+    Step::new(
+        "node_ports_answer_nodes_and_pods_at_every_node_and_processes_at_the_loopback",
+        node_ports_answer_inside,
+    ),
+    Step::new(
+        "netctl_names_the_client_of_each_flow_and_how_many_packets_it_sends",
+        netctl_shows_flows,
+    ),
+    Step::new(
+        "flows_keep_their_pods_while_others_are_added_and_go_on_when_they_are_removed",
+        pods_are_scaled,
+    ),
+    Step::new(
+        "client_keeps_its_pod_until_it_was_silent_for_the_time_of_its_affinity",
+        affinity_ends,
+    ),
+    Step::new(
+        "agents_killed_and_restarted_one_after_the_other_lose_no_packet",
+        agents_are_restarted,
+    ),
 ];
 
 const SERVICE: &str = "service both -n hello";

@@ -18,54 +18,39 @@ fn names_are_found_by_pods_whatever_happens_to_the_rest() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "pod_is_told_to_ask_the_clusters_dns_and_finds_it",
-        check: pod_asks_kube_dns,
-    },
-    Step {
-        name: "every_record_and_error_over_udp_and_tcp",
-        check: every_record,
-    },
-    Step {
-        name: "plain_sockets_connected_or_not_are_answered_from_the_address_they_asked",
-        check: plain_sockets,
-    },
-    Step {
-        name: "headless_service_follows_its_pods",
-        check: headless_follows,
-    },
-    Step {
-        name: "other_names_are_asked_of_others_and_kept",
-        check: others_are_asked,
-    },
-    Step {
-        name: "node_and_strangers",
-        check: node_and_strangers,
-    },
-    Step {
-        name: "netctl_shows_what_is_known_and_asked",
-        check: netctl_shows,
-    },
-    Step {
-        name: "agent_killed_changes_nothing_and_its_successor_adopts_the_dns",
-        check: agent_is_killed,
-    },
-    Step {
-        name: "egress_rule_allows_only_the_resolved_addresses_of_its_names",
-        check: egress_names::only_resolved_names_are_reached,
-    },
-    Step {
-        name: "restarts_of_agent_and_dns_deny_no_allowed_name",
-        check: egress_names::restarts_deny_nothing,
-    },
-    Step {
-        name: "connection_outlives_its_answer_and_a_change_of_policy",
-        check: egress_names::connection_outlives_its_answer,
-    },
-    Step {
-        name: "names_are_answered_without_a_control_plane_also_by_agents_that_restart",
-        check: without_control_plane,
-    },
+    Step::needed(
+        "pod_is_told_to_ask_the_clusters_dns_and_finds_it",
+        pod_asks_kube_dns,
+    ),
+    Step::new("every_record_and_error_over_udp_and_tcp", every_record),
+    Step::new(
+        "plain_sockets_connected_or_not_are_answered_from_the_address_they_asked",
+        plain_sockets,
+    ),
+    Step::new("headless_service_follows_its_pods", headless_follows),
+    Step::new("other_names_are_asked_of_others_and_kept", others_are_asked),
+    Step::new("node_and_strangers", node_and_strangers),
+    Step::new("netctl_shows_what_is_known_and_asked", netctl_shows),
+    Step::needed(
+        "agent_killed_changes_nothing_and_its_successor_adopts_the_dns",
+        agent_is_killed,
+    ),
+    Step::needed(
+        "egress_rule_allows_only_the_resolved_addresses_of_its_names",
+        egress_names::only_resolved_names_are_reached,
+    ),
+    Step::needed(
+        "restarts_of_agent_and_dns_deny_no_allowed_name",
+        egress_names::restarts_deny_nothing,
+    ),
+    Step::new(
+        "connection_outlives_its_answer_and_a_change_of_policy",
+        egress_names::connection_outlives_its_answer,
+    ),
+    Step::new(
+        "names_are_answered_without_a_control_plane_also_by_agents_that_restart",
+        without_control_plane,
+    ),
 ];
 
 const SERVER: &str = "10.96.0.10";

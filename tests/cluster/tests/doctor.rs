@@ -12,18 +12,12 @@ fn doctor_says_what_is_wrong() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "new_cluster_needs_nobody",
-        check: healthy,
-    },
-    Step {
-        name: "stuck_rollout_is_explained_and_outlives_the_leader",
-        check: stuck_rollout,
-    },
-    Step {
-        name: "lost_quorum_and_dead_member_are_named",
-        check: control_plane_gone,
-    },
+    Step::new("new_cluster_needs_nobody", healthy),
+    Step::new(
+        "stuck_rollout_is_explained_and_outlives_the_leader",
+        stuck_rollout,
+    ),
+    Step::new("lost_quorum_and_dead_member_are_named", control_plane_gone),
 ];
 
 /// The findings that need a person, without those about the test machine's own disk.

@@ -3,36 +3,31 @@
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_answers, check_client_seen};
-use testbed::cluster::{Cluster, Host, Spec, client_of};
+use cluster_tests::{Step, check_answers, check_client_seen};
+use testbed::cluster::{Cluster, Host, client_of};
 use testbed::{Deadline, Progress};
 
-#[test]
-fn a_cluster_of_both_families_serves_both() {
-    Scenario::new(Spec::named("dual-stack").nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "service_answers_at_a_vip_of_each_family_and_sees_the_clients_own_address",
-        check: vips_answer,
-    },
-    Step {
-        name: "cluster_ips_of_both_families_answer_on_nodes_and_in_pods",
-        check: cluster_ips_answer,
-    },
-    Step {
-        name: "pods_have_addresses_of_both_families_and_reach_each_other_at_all",
-        check: pods_reach_each_other,
-    },
-    Step {
-        name: "pods_reach_the_outside_over_ipv6_in_their_own_names",
-        check: pods_reach_outside,
-    },
-    Step {
-        name: "first_syn_wakes_a_sleeping_service",
-        check: crate::sleep::one_wake_up,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed(
+        "service_answers_at_a_vip_of_each_family_and_sees_the_clients_own_address",
+        vips_answer,
+    ),
+    Step::new(
+        "cluster_ips_of_both_families_answer_on_nodes_and_in_pods",
+        cluster_ips_answer,
+    ),
+    Step::new(
+        "pods_have_addresses_of_both_families_and_reach_each_other_at_all",
+        pods_reach_each_other,
+    ),
+    Step::new(
+        "pods_reach_the_outside_over_ipv6_in_their_own_names",
+        pods_reach_outside,
+    ),
+    Step::new(
+        "first_syn_wakes_a_sleeping_service",
+        crate::sleep::one_wake_up,
+    ),
 ];
 
 fn vips_answer(cluster: &mut Cluster) -> Result<()> {

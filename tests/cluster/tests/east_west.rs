@@ -5,37 +5,23 @@ mod encryption;
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, netctl, netctl_json};
+use cluster_tests::{Step, check_contains, netctl, netctl_json};
 use serde_json::{Value, json};
-use testbed::cluster::{Cluster, PodProcess, Spec};
+use testbed::cluster::{Cluster, PodProcess};
 use testbed::{Deadline, Progress};
 
-#[test]
-fn pods_reach_pods_close_by_and_netctl_tells_how() {
-    Scenario::new(Spec::named("east-west").nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "service_that_prefers_close_endpoints_stays_in_the_zone",
-        check: stays_in_the_zone,
-    },
-    Step {
-        name: "networks_and_ways_are_shown",
-        check: networks,
-    },
-    Step {
-        name: "pods_packet_is_traced_to_the_other_node",
-        check: trace,
-    },
-    Step {
-        name: "new_flows_are_observed_by_name",
-        check: observe,
-    },
-    Step {
-        name: "encryption_works_or_names_the_kernel_that_lacks_wireguard",
-        check: encryption::on_and_off,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed(
+        "service_that_prefers_close_endpoints_stays_in_the_zone",
+        stays_in_the_zone,
+    ),
+    Step::new("networks_and_ways_are_shown", networks),
+    Step::new("pods_packet_is_traced_to_the_other_node", trace),
+    Step::new("new_flows_are_observed_by_name", observe),
+    Step::new(
+        "encryption_works_or_names_the_kernel_that_lacks_wireguard",
+        encryption::on_and_off,
+    ),
 ];
 
 /// A pod of the example on each node.

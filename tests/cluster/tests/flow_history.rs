@@ -3,25 +3,18 @@
 mod advice;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, netctl, netctl_json};
+use cluster_tests::{Step, check_contains, netctl, netctl_json};
 use serde_json::json;
 use testbed::Deadline;
-use testbed::cluster::{Cluster, Spec};
+use testbed::cluster::Cluster;
 
-#[test]
-fn history_tells_who_talked_to_the_database() {
-    const STEPS: &[Step] = &[
-        Step {
-            name: "allowed_and_denied_flows_are_listed_once",
-            check: talk,
-        },
-        Step {
-            name: "dry_run_warns_and_suggested_policies_fit",
-            check: advice::warn_and_suggest,
-        },
-    ];
-    Scenario::new(Spec::named("flows").nodes(2), STEPS).run();
-}
+pub(crate) const STEPS: &[Step] = &[
+    Step::new("allowed_and_denied_flows_are_listed_once", talk),
+    Step::new(
+        "dry_run_warns_and_suggested_policies_fit",
+        advice::warn_and_suggest,
+    ),
+];
 
 const POLICY: &str = "apiVersion: networking.k8s.io/v1\nkind: NetworkPolicy\nmetadata: {name: db}\n\
     spec: {podSelector: {matchLabels: {app: db}}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}\n";

@@ -1,4 +1,4 @@
-//! Images from a registry and from a peer: steps of the scenario in `kubectl.rs`.
+//! Images from a registry and from a peer: steps of the topic in `kubectl.rs`.
 
 use std::fs;
 use std::path::Path;

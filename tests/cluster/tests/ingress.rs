@@ -23,44 +23,40 @@ fn ingresses_and_gateways_are_served_by_the_nodes() {
     Scenario::new(Spec::named("ingress").nodes(2), STEPS).run();
 }
 
-/// Each builds on the one before.
 const STEPS: &[Step] = &[
-    Step {
-        name: "ingress_starts_proxies_that_see_the_clients_own_address",
-        check: ingress_answers,
-    },
-    Step {
-        name: "netctl_prometheus_and_an_autoscaler_see_the_requests",
-        check: requests_are_seen,
-    },
-    Step {
-        name: "pods_behind_an_ingress_get_the_gate_and_become_ready",
-        check: pods_are_gated,
-    },
-    Step {
-        name: "proxy_is_adopted_by_the_next_agent_and_restarted_after_a_crash",
-        check: proxy_is_kept,
-    },
-    Step {
-        name: "node_policy_leaves_the_vip_open",
-        check: nodes_are_isolated,
-    },
-    Step {
-        name: "gateway_serves_http_tcp_and_udp_routes_at_one_address",
-        check: gateway_answers,
-    },
-    Step {
-        name: "new_pod_starts_slowly_at_both_layers",
-        check: pace::new_pod_starts_slowly,
-    },
-    Step {
-        name: "annotation_limits_a_running_pods_bandwidth",
-        check: pace::annotation_limits_bandwidth,
-    },
-    Step {
-        name: "no_proxy_and_no_service_outlives_the_last_listener",
-        check: nothing_is_left,
-    },
+    Step::needed(
+        "ingress_starts_proxies_that_see_the_clients_own_address",
+        ingress_answers,
+    ),
+    Step::new(
+        "netctl_prometheus_and_an_autoscaler_see_the_requests",
+        requests_are_seen,
+    ),
+    Step::new(
+        "pods_behind_an_ingress_get_the_gate_and_become_ready",
+        pods_are_gated,
+    ),
+    Step::new(
+        "proxy_is_adopted_by_the_next_agent_and_restarted_after_a_crash",
+        proxy_is_kept,
+    ),
+    Step::new("node_policy_leaves_the_vip_open", nodes_are_isolated),
+    Step::needed(
+        "gateway_serves_http_tcp_and_udp_routes_at_one_address",
+        gateway_answers,
+    ),
+    Step::new(
+        "new_pod_starts_slowly_at_both_layers",
+        pace::new_pod_starts_slowly,
+    ),
+    Step::new(
+        "annotation_limits_a_running_pods_bandwidth",
+        pace::annotation_limits_bandwidth,
+    ),
+    Step::new(
+        "no_proxy_and_no_service_outlives_the_last_listener",
+        nothing_is_left,
+    ),
 ];
 
 pub(crate) fn apply(cluster: &Cluster, objects: &[Value]) -> Result<()> {

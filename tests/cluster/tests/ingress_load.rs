@@ -24,10 +24,10 @@ fn changes_around_an_ingress_lose_no_request() {
     Scenario::new(Spec::named("ingress-load"), STEPS).run();
 }
 
-const STEPS: &[Step] = &[Step {
-    name: "routes_certificates_agents_proxies_and_pods_change",
-    check: lossless,
-}];
+const STEPS: &[Step] = &[Step::new(
+    "routes_certificates_agents_proxies_and_pods_change",
+    lossless,
+)];
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ingress-load");
 const HOST: &str = "echo.example";

@@ -14,30 +14,24 @@ fn proxy_reaches_each_tenant_and_obeys_policies() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "tenants_with_one_pod_address_each_get_their_own_pod",
-        check: same_address,
-    },
-    Step {
-        name: "tenants_gateway_leads_to_its_own_pod_over_http_and_tcp",
-        check: tenants_gateway,
-    },
-    Step {
-        name: "tenants_own_slice_does_not_lead_to_a_node",
-        check: own_slices,
-    },
-    Step {
-        name: "isolated_pods_admit_the_proxy_once_a_policy_names_it",
-        check: policies,
-    },
-    Step {
-        name: "proxy_opens_connections_while_its_agent_is_dead",
-        check: dead_agent,
-    },
-    Step {
-        name: "legs_go_with_the_last_ingress",
-        check: last_ingress,
-    },
+    Step::needed(
+        "tenants_with_one_pod_address_each_get_their_own_pod",
+        same_address,
+    ),
+    Step::new(
+        "tenants_gateway_leads_to_its_own_pod_over_http_and_tcp",
+        tenants_gateway,
+    ),
+    Step::new("tenants_own_slice_does_not_lead_to_a_node", own_slices),
+    Step::new(
+        "isolated_pods_admit_the_proxy_once_a_policy_names_it",
+        policies,
+    ),
+    Step::new(
+        "proxy_opens_connections_while_its_agent_is_dead",
+        dead_agent,
+    ),
+    Step::new("legs_go_with_the_last_ingress", last_ingress),
 ];
 
 /// A namespace and a name. A Service and an Ingress have both, and serve the host `NAME.NAMESPACE.example`.

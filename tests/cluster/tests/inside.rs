@@ -1,33 +1,25 @@
 //! Pods as clients of Services: source ranges, other nodes' node ports, and a pod that redirects its own traffic.
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, hello_vip};
+use cluster_tests::{Step, hello_vip};
 use serde_json::{Value, json};
-use testbed::cluster::{Cluster, Host, Spec, address};
+use testbed::cluster::{Cluster, Host, address};
 use testbed::{Deadline, Progress};
 
-#[test]
-fn pods_reach_services_as_with_kube_proxy() {
-    Scenario::new(Spec::named("inside").nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "one_server_and_a_client_on_each_node_start",
-        check: start,
-    },
-    Step {
-        name: "source_ranges_count_a_pod_by_its_own_address",
-        check: source_ranges_apply,
-    },
-    Step {
-        name: "other_nodes_node_port_follows_the_local_policy",
-        check: local_policy_applies,
-    },
-    Step {
-        name: "rule_in_a_pod_sees_the_cluster_ip",
-        check: rule_sees_the_cluster_ip,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed("one_server_and_a_client_on_each_node_start", start),
+    Step::new(
+        "source_ranges_count_a_pod_by_its_own_address",
+        source_ranges_apply,
+    ),
+    Step::new(
+        "other_nodes_node_port_follows_the_local_policy",
+        local_policy_applies,
+    ),
+    Step::new(
+        "rule_in_a_pod_sees_the_cluster_ip",
+        rule_sees_the_cluster_ip,
+    ),
 ];
 
 /// The client beside the server, and the other one.

@@ -8,76 +8,44 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains};
-use testbed::cluster::{Cluster, Host, KUBECTL, KUBECTL_OLD, Spec};
+use cluster_tests::{Step, check_contains};
+use testbed::cluster::{Cluster, Host, KUBECTL, KUBECTL_OLD};
 use testbed::{Deadline, Kubectl, Progress};
 
-#[test]
-fn both_kubectls_do_what_their_users_do() {
-    Scenario::new(Spec::named("kubectl").nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "old_kubectl_deploys_the_example",
-        check: old_kubectl_deploys,
-    },
-    Step {
-        name: "every_view_of_objects_holds_what_its_users_look_for",
-        check: views,
-    },
-    Step {
-        name: "watched_pods_show_a_change_as_it_happens",
-        check: watch,
-    },
-    Step {
-        name: "labels_are_set_selected_and_removed",
-        check: labels,
-    },
-    Step {
-        name: "scale_and_rollout_status_reach_the_asked_number",
-        check: scale,
-    },
-    Step {
-        name: "controllers_and_nodes_own_the_fields_they_write",
-        check: managed_fields,
-    },
-    Step {
-        name: "config_maps_are_created_configured_unchanged_patched_and_deleted",
-        check: config_maps,
-    },
-    Step {
-        name: "imperative_creation_sends_what_the_server_understands",
-        check: create,
-    },
-    Step {
-        name: "second_protocol_at_a_port_is_applied_and_taken_back",
-        check: two_protocols,
-    },
-    Step {
-        name: "impersonated_user_has_only_their_roles",
-        check: impersonate,
-    },
-    Step {
-        name: "logs_are_the_containers_own",
-        check: logs,
-    },
-    Step {
-        name: "the_example_is_deleted",
-        check: delete,
-    },
-    Step {
-        name: "file_of_many_objects_is_deleted_in_one_go",
-        check: delete_many,
-    },
-    Step {
-        name: "pod_pulls_a_pushed_image_with_its_secret",
-        check: crate::images::from_a_registry,
-    },
-    Step {
-        name: "pod_pulls_an_image_that_another_node_imported",
-        check: crate::images::from_a_peer,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed("old_kubectl_deploys_the_example", old_kubectl_deploys),
+    Step::new("every_view_of_objects_holds_what_its_users_look_for", views),
+    Step::new("watched_pods_show_a_change_as_it_happens", watch),
+    Step::new("labels_are_set_selected_and_removed", labels),
+    Step::new("scale_and_rollout_status_reach_the_asked_number", scale),
+    Step::new(
+        "controllers_and_nodes_own_the_fields_they_write",
+        managed_fields,
+    ),
+    Step::new(
+        "config_maps_are_created_configured_unchanged_patched_and_deleted",
+        config_maps,
+    ),
+    Step::new(
+        "imperative_creation_sends_what_the_server_understands",
+        create,
+    ),
+    Step::new(
+        "second_protocol_at_a_port_is_applied_and_taken_back",
+        two_protocols,
+    ),
+    Step::new("impersonated_user_has_only_their_roles", impersonate),
+    Step::new("logs_are_the_containers_own", logs),
+    Step::new("the_example_is_deleted", delete),
+    Step::new("file_of_many_objects_is_deleted_in_one_go", delete_many),
+    Step::new(
+        "pod_pulls_a_pushed_image_with_its_secret",
+        crate::images::from_a_registry,
+    ),
+    Step::new(
+        "pod_pulls_an_image_that_another_node_imported",
+        crate::images::from_a_peer,
+    ),
 ];
 
 /// Runs a check with both clients.

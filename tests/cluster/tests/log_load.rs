@@ -21,10 +21,7 @@ fn faults_around_a_pipeline_lose_no_line() {
     Scenario::new(Spec::named("log-load").nodes(1), STEPS).run();
 }
 
-const STEPS: &[Step] = &[Step {
-    name: "each_line_arrives_once_and_in_order",
-    check: lossless,
-}];
+const STEPS: &[Step] = &[Step::new("each_line_arrives_once_and_in_order", lossless)];
 
 const NODE: Host = Host::Node(1);
 /// The kernel keeps 15 bytes of a program's name.

@@ -19,34 +19,22 @@ fn pipelines_send_every_line_as_far_as_policies_allow() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "missing_secret_is_named_until_it_exists",
-        check: secrets,
-    },
-    Step {
-        name: "cluster_pipeline_resolves_a_services_name",
-        check: cluster_pipeline,
-    },
-    Step {
-        name: "egress_policy_holds_deleted_pods_lines_back",
-        check: held_back,
-    },
-    Step {
-        name: "policies_that_name_the_pipeline_let_them_through",
-        check: let_through,
-    },
-    Step {
-        name: "follower_and_legs_go_with_the_last_pipeline",
-        check: last_pipeline,
-    },
-    Step {
-        name: "short_pods_files_arrive_from_each_kind_of_volume",
-        check: files::volumes,
-    },
-    Step {
-        name: "access_log_and_flow_records_arrive",
-        check: files::node_records,
-    },
+    Step::needed("missing_secret_is_named_until_it_exists", secrets),
+    Step::new(
+        "cluster_pipeline_resolves_a_services_name",
+        cluster_pipeline,
+    ),
+    Step::needed("egress_policy_holds_deleted_pods_lines_back", held_back),
+    Step::needed(
+        "policies_that_name_the_pipeline_let_them_through",
+        let_through,
+    ),
+    Step::new("follower_and_legs_go_with_the_last_pipeline", last_pipeline),
+    Step::new(
+        "short_pods_files_arrive_from_each_kind_of_volume",
+        files::volumes,
+    ),
+    Step::new("access_log_and_flow_records_arrive", files::node_records),
 ];
 
 const OURS: &str = "net.fairlead.io/v1alpha1";

@@ -5,35 +5,21 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, netctl, programs_of_the_node};
+use cluster_tests::{Step, check_contains, netctl, programs_of_the_node};
 use serde_json::json;
 use testbed::Deadline;
-use testbed::cluster::{Cluster, Host, Spec};
+use testbed::cluster::{Cluster, Host};
 
 const SEARCH: &str = "logs deployment/web -n night --since 12h --grep timeout -i";
 
-#[test]
-fn logs_are_searched_on_the_nodes() {
-    Scenario::new(Spec::named("log-search").nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "follower_outlasts_the_leader_and_gets_new_pods",
-        check: follow,
-    },
-    Step {
-        name: "deleted_deployment_is_still_found",
-        check: deleted,
-    },
-    Step {
-        name: "new_namespace_of_the_same_name_finds_nothing",
-        check: new_namespace,
-    },
-    Step {
-        name: "dead_node_is_named",
-        check: dead_node,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed("follower_outlasts_the_leader_and_gets_new_pods", follow),
+    Step::needed("deleted_deployment_is_still_found", deleted),
+    Step::needed(
+        "new_namespace_of_the_same_name_finds_nothing",
+        new_namespace,
+    ),
+    Step::new("dead_node_is_named", dead_node),
 ];
 
 fn command(cluster: &Cluster, arguments: &str) -> Result<Command> {

@@ -35,6 +35,7 @@ mod pipeline;
 mod rollouts;
 mod services;
 mod serving;
+mod shared;
 mod shop;
 mod sleep;
 mod streams;

@@ -23,34 +23,25 @@ fn everybody_reaches_whom_they_may_and_nobody_else() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "tenants_pods_run_on_two_segments",
-        check: set_up,
-    },
-    Step {
-        name: "pods_reach_the_pods_of_their_vpc_and_of_its_peers_by_their_own_addresses",
-        check: pods,
-    },
-    Step {
-        name: "services_answer_in_their_vpc_and_outside_where_they_say_so",
-        check: services,
-    },
-    Step {
-        name: "nodes_and_the_outside_are_reached_in_a_nodes_name",
-        check: outside,
-    },
-    Step {
-        name: "node_says_when_pods_find_no_port_to_leave_by",
-        check: exhausted,
-    },
-    Step {
-        name: "policies_deny_what_was_allowed_on_every_way_and_allow_it_again",
-        check: denied,
-    },
-    Step {
-        name: "nothing_changes_while_agent_and_control_plane_are_killed",
-        check: killed,
-    },
+    Step::needed("tenants_pods_run_on_two_segments", set_up),
+    Step::new(
+        "pods_reach_the_pods_of_their_vpc_and_of_its_peers_by_their_own_addresses",
+        pods,
+    ),
+    Step::new(
+        "services_answer_in_their_vpc_and_outside_where_they_say_so",
+        services,
+    ),
+    Step::new("nodes_and_the_outside_are_reached_in_a_nodes_name", outside),
+    Step::new("node_says_when_pods_find_no_port_to_leave_by", exhausted),
+    Step::new(
+        "policies_deny_what_was_allowed_on_every_way_and_allow_it_again",
+        denied,
+    ),
+    Step::new(
+        "nothing_changes_while_agent_and_control_plane_are_killed",
+        killed,
+    ),
 ];
 
 /// The VPC and namespace, the ranges of its subnet.

@@ -1,28 +1,17 @@
 //! The members' pages for Prometheus, as `docs/metrics.md` describes them.
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, follower, leader};
-use testbed::cluster::{Cluster, KUBECTL, Spec};
+use cluster_tests::{Step, check_contains, follower, leader};
+use testbed::cluster::{Cluster, KUBECTL};
 use testbed::{Deadline, Progress};
 
-#[test]
-fn members_show_themselves_and_the_clusters_objects() {
-    Scenario::new(Spec::named("mmetrics").controls(3).nodes(1), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "every_member_shows_the_objects_with_the_newest_write",
-        check: objects,
-    },
-    Step {
-        name: "only_the_leader_shows_queues_and_nodes",
-        check: members,
-    },
-    Step {
-        name: "objects_need_the_role_for_monitoring",
-        check: access,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::new(
+        "every_member_shows_the_objects_with_the_newest_write",
+        objects,
+    ),
+    Step::new("only_the_leader_shows_queues_and_nodes", members),
+    Step::new("objects_need_the_role_for_monitoring", access),
 ];
 
 fn objects(cluster: &mut Cluster) -> Result<()> {

@@ -63,34 +63,16 @@ fn prometheus_sees_the_cluster_and_alerts() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "applications_get_a_vip_an_ingress_and_a_vpc",
-        check: applications,
-    },
-    Step {
-        name: "one_command_installs_it_without_root",
-        check: install::install,
-    },
-    Step {
-        name: "every_target_is_up",
-        check: targets,
-    },
-    Step {
-        name: "every_query_of_every_dashboard_finds_data",
-        check: dashboards,
-    },
-    Step {
-        name: "rules_read_metrics_that_exist",
-        check: rules,
-    },
-    Step {
-        name: "prometheus_is_closed_to_another_node",
-        check: closed,
-    },
-    Step {
-        name: "stopped_nodes_alert_reaches_a_webhook_and_ends",
-        check: stopped_node,
-    },
+    Step::needed("applications_get_a_vip_an_ingress_and_a_vpc", applications),
+    Step::needed("one_command_installs_it_without_root", install::install),
+    Step::new("every_target_is_up", targets),
+    Step::new("every_query_of_every_dashboard_finds_data", dashboards),
+    Step::new("rules_read_metrics_that_exist", rules),
+    Step::new("prometheus_is_closed_to_another_node", closed),
+    Step::new(
+        "stopped_nodes_alert_reaches_a_webhook_and_ends",
+        stopped_node,
+    ),
 ];
 
 fn applications(cluster: &mut Cluster) -> Result<()> {

@@ -8,52 +8,38 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, netctl, netctl_json};
+use cluster_tests::{Step, check_contains, netctl, netctl_json};
 use testbed::Deadline;
-use testbed::cluster::{Cluster, Host, PodProcess, Spec, address};
+use testbed::cluster::{Cluster, Host, PodProcess, address};
 
-#[test]
-fn pods_and_nodes_reach_whom_policies_let_them() {
-    Scenario::new(Spec::named("policy").nodes(2), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "pods_reach_each_other_while_no_policy_is_about_them",
-        check: create_pods,
-    },
-    Step {
-        name: "every_kind_of_rule",
-        check: every_kind_of_rule,
-    },
-    Step {
-        name: "labels_of_pods_and_namespaces_count_as_they_are_now",
-        check: labels_change,
-    },
-    Step {
-        name: "kubectl_and_netctl_tell_what_is_allowed",
-        check: tools_tell,
-    },
-    Step {
-        name: "cluster_policies_decide_around_a_namespaces_own",
-        check: tiers::tiers,
-    },
-    Step {
-        name: "audited_policy_denies_nothing_until_it_is_enforced",
-        check: tiers::audit,
-    },
-    Step {
-        name: "refused_policy_changes_nothing",
-        check: refused,
-    },
-    Step {
-        name: "node_port_is_closed_only_by_a_policy_that_covers_it",
-        check: node_ports::covered,
-    },
-    Step {
-        name: "node_is_closed_to_strangers_and_stays_in_the_cluster",
-        check: node_policy,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed(
+        "pods_reach_each_other_while_no_policy_is_about_them",
+        create_pods,
+    ),
+    Step::new("every_kind_of_rule", every_kind_of_rule),
+    Step::new(
+        "labels_of_pods_and_namespaces_count_as_they_are_now",
+        labels_change,
+    ),
+    Step::new("kubectl_and_netctl_tell_what_is_allowed", tools_tell),
+    Step::new(
+        "cluster_policies_decide_around_a_namespaces_own",
+        tiers::tiers,
+    ),
+    Step::new(
+        "audited_policy_denies_nothing_until_it_is_enforced",
+        tiers::audit,
+    ),
+    Step::new("refused_policy_changes_nothing", refused),
+    Step::new(
+        "node_port_is_closed_only_by_a_policy_that_covers_it",
+        node_ports::covered,
+    ),
+    Step::new(
+        "node_is_closed_to_strangers_and_stays_in_the_cluster",
+        node_policy,
+    ),
 ];
 
 const NAMESPACES: [&str; 3] = ["x", "w", "z"];

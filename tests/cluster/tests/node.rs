@@ -17,30 +17,15 @@ fn node_runs_and_shows_its_pods() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "settings_show_in_the_node",
-        check: configure,
-    },
-    Step {
-        name: "static_pod_has_a_mirror_that_comes_back",
-        check: static_pod,
-    },
-    Step {
-        name: "top_and_the_nodes_pages_show_usage",
-        check: usage,
-    },
-    Step {
-        name: "metrics_show_the_machine_and_all_parts_of_the_agent",
-        check: metrics,
-    },
-    Step {
-        name: "runtime_class_chooses_containerd",
-        check: containerd,
-    },
-    Step {
-        name: "killed_agent_restarts_leaks_and_forgets_nothing",
-        check: kills,
-    },
+    Step::needed("settings_show_in_the_node", configure),
+    Step::needed("static_pod_has_a_mirror_that_comes_back", static_pod),
+    Step::needed("top_and_the_nodes_pages_show_usage", usage),
+    Step::new(
+        "metrics_show_the_machine_and_all_parts_of_the_agent",
+        metrics,
+    ),
+    Step::new("runtime_class_chooses_containerd", containerd),
+    Step::new("killed_agent_restarts_leaks_and_forgets_nothing", kills),
 ];
 
 fn pod(name: &str, spec: &Value) -> Value {

@@ -1,25 +1,14 @@
 //! A Notifier, as `docs/alerts.md` describes it.
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Scenario, Step, Webhook, check_contains};
+use cluster_tests::{Step, Webhook, check_contains};
 use serde_json::{Value, json};
 use testbed::Deadline;
-use testbed::cluster::{Cluster, Host, Spec};
+use testbed::cluster::{Cluster, Host};
 
-#[test]
-fn notifier_tells_a_webhook() {
-    Scenario::new(Spec::named("notifier").controls(1).nodes(1), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "stuck_rollout_and_its_end_reach_a_webhook",
-        check: stuck_rollout,
-    },
-    Step {
-        name: "test_message_reaches_a_service_that_admits_no_pod",
-        check: service,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::new("stuck_rollout_and_its_end_reach_a_webhook", stuck_rollout),
+    Step::new("test_message_reaches_a_service_that_admits_no_pod", service),
 ];
 
 /// This finding has no grace, so each of its changes takes one round of the doctor.

@@ -17,32 +17,21 @@ use self::repository::Repository;
 #[test]
 #[ignore = "needs buildah: cargo xtask test --long pipeline"]
 fn push_is_built_and_rolled_out() {
-    Scenario::new(Spec::named("pipeline").controls(3).nodes(2), STEPS)
-        .chained()
-        .run();
+    Scenario::new(Spec::named("pipeline").controls(3).nodes(2), STEPS).run();
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "example_is_installed",
-        check: install::install,
-    },
-    Step {
-        name: "pushes_are_rolled_out_and_no_request_fails",
-        check: pushes,
-    },
-    Step {
-        name: "commit_that_does_not_start_is_rolled_back_and_reported",
-        check: broken_commit,
-    },
-    Step {
-        name: "repeated_delivery_runs_once_across_a_change_of_leader",
-        check: change_of_leader,
-    },
-    Step {
-        name: "poll_follows_the_highest_version_in_its_range",
-        check: releases,
-    },
+    Step::needed("example_is_installed", install::install),
+    Step::needed("pushes_are_rolled_out_and_no_request_fails", pushes),
+    Step::needed(
+        "commit_that_does_not_start_is_rolled_back_and_reported",
+        broken_commit,
+    ),
+    Step::needed(
+        "repeated_delivery_runs_once_across_a_change_of_leader",
+        change_of_leader,
+    ),
+    Step::needed("poll_follows_the_highest_version_in_its_range", releases),
 ];
 
 const REGISTRY: &str = "10.96.0.50:5000";

@@ -28,22 +28,19 @@ fn rollouts_and_drains_lose_no_request() {
     Scenario::new(Spec::named("rollouts"), steps).run();
 }
 
-const LOSSLESS: Step = Step {
-    name: "update_drain_and_scaling_fail_no_request",
-    check: lossless,
-};
-const LOCAL_POLICY: Step = Step {
-    name: "drain_and_update_fail_no_request_with_a_local_policy",
-    check: lossless_with_local_policy,
-};
-const ABSENT_AGENT: Step = Step {
-    name: "pods_wait_for_a_node_whose_agent_is_away",
-    check: wait_for_absent_agent,
-};
-const UPGRADE: Step = Step {
-    name: "node_upgrade_respects_budgets_and_stops_at_a_lost_node",
-    check: upgrade,
-};
+const LOSSLESS: Step = Step::needed("update_drain_and_scaling_fail_no_request", lossless);
+const LOCAL_POLICY: Step = Step::new(
+    "drain_and_update_fail_no_request_with_a_local_policy",
+    lossless_with_local_policy,
+);
+const ABSENT_AGENT: Step = Step::new(
+    "pods_wait_for_a_node_whose_agent_is_away",
+    wait_for_absent_agent,
+);
+const UPGRADE: Step = Step::new(
+    "node_upgrade_respects_budgets_and_stops_at_a_lost_node",
+    upgrade,
+);
 
 fn settle(cluster: &Cluster) -> Result<()> {
     cluster

@@ -30,58 +30,58 @@ fn services_are_balanced_as_they_ask() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "local_policy_keeps_traffic_on_the_node_and_the_health_check_tells_which_have_pods",
-        check: local_policy_stays_on_the_node,
-    },
-    Step {
-        name: "source_ranges_let_in_who_is_named_and_nobody_else",
-        check: source_ranges_are_kept,
-    },
-    Step {
-        name: "long_block_list_and_rate_limit_stop_a_client_until_they_change",
-        check: floods::client_is_stopped,
-    },
-    Step {
-        name: "pods_see_the_client_through_syn_cookies",
-        check: floods::cookies_open_connections,
-    },
-    Step {
-        name: "client_keeps_its_pod_under_session_affinity",
-        check: affinity_keeps_the_pod,
-    },
-    Step {
-        name: "machine_outside_serves_a_service_without_a_selector_by_its_weights_and_checks",
-        check: outside::machine_serves,
-    },
-    Step {
-        name: "host_port_of_a_pod_answers_everywhere_and_a_second_pod_waits_for_it",
-        check: ports::host_port_answers,
-    },
-    Step {
-        name: "two_services_share_an_address_that_stays_when_one_is_deleted",
-        check: ports::address_is_shared,
-    },
-    Step {
-        name: "pool_imported_from_metallb_serves_only_its_namespace",
-        check: pools::imported_pool_serves,
-    },
-    Step {
-        name: "new_connections_avoid_the_pod_that_is_busy_with_those_of_another_node",
-        check: counting::nodes_count_together,
-    },
-    Step {
-        name: "connections_silent_for_longer_than_they_are_remembered_go_on",
-        check: silent::connections_go_on,
-    },
-    Step {
-        name: "vip_of_a_node_that_dies_is_answered_by_another",
-        check: vip_is_taken_over,
-    },
-    Step {
-        name: "node_port_answers_at_every_node_from_all_pods_with_the_clients_own_address",
-        check: node_port_answers_everywhere,
-    },
+    Step::new(
+        "local_policy_keeps_traffic_on_the_node_and_the_health_check_tells_which_have_pods",
+        local_policy_stays_on_the_node,
+    ),
+    Step::needed(
+        "source_ranges_let_in_who_is_named_and_nobody_else",
+        source_ranges_are_kept,
+    ),
+    Step::new(
+        "long_block_list_and_rate_limit_stop_a_client_until_they_change",
+        floods::client_is_stopped,
+    ),
+    Step::new(
+        "pods_see_the_client_through_syn_cookies",
+        floods::cookies_open_connections,
+    ),
+    Step::new(
+        "client_keeps_its_pod_under_session_affinity",
+        affinity_keeps_the_pod,
+    ),
+    Step::new(
+        "machine_outside_serves_a_service_without_a_selector_by_its_weights_and_checks",
+        outside::machine_serves,
+    ),
+    Step::new(
+        "host_port_of_a_pod_answers_everywhere_and_a_second_pod_waits_for_it",
+        ports::host_port_answers,
+    ),
+    Step::new(
+        "two_services_share_an_address_that_stays_when_one_is_deleted",
+        ports::address_is_shared,
+    ),
+    Step::new(
+        "pool_imported_from_metallb_serves_only_its_namespace",
+        pools::imported_pool_serves,
+    ),
+    Step::new(
+        "new_connections_avoid_the_pod_that_is_busy_with_those_of_another_node",
+        counting::nodes_count_together,
+    ),
+    Step::new(
+        "connections_silent_for_longer_than_they_are_remembered_go_on",
+        silent::connections_go_on,
+    ),
+    Step::new(
+        "vip_of_a_node_that_dies_is_answered_by_another",
+        vip_is_taken_over,
+    ),
+    Step::new(
+        "node_port_answers_at_every_node_from_all_pods_with_the_clients_own_address",
+        node_port_answers_everywhere,
+    ),
 ];
 
 const SERVICE: &str = "service hello -n hello";

@@ -17,58 +17,51 @@ use testbed::{Deadline, NetNs, Progress, mounts};
 
 #[test]
 fn a_cluster_serves_the_example_through_everything_done_to_it() {
-    Scenario::new(Spec::named("serving"), STEPS).run();
+    Scenario::new(Spec::named("serving"), STEPS)
+        .then(crate::datagrams::FIRST_STEPS)
+        .run();
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "applied_example_answers_every_request_from_three_pods_with_the_clients_own_address",
-        check: example_answers,
-    },
-    Step {
-        name: "kept_connections_answer_like_new_ones",
-        check: kept_connections_answer,
-    },
-    Step {
-        name: "netctl_shows_what_went_through_and_what_would_become_of_a_packet",
-        check: check_netctl,
-    },
-    Step {
-        name: "cluster_ip_and_vip_answer_on_nodes_and_in_pods",
-        check: services_answer_inside,
-    },
-    Step {
-        name: "pods_reach_each_other_across_nodes_with_their_own_addresses",
-        check: pods_reach_each_other,
-    },
-    Step {
-        name: "pods_reach_the_outside_with_their_nodes_address",
-        check: pods_reach_outside,
-    },
-    Step {
-        name: "agent_killed_and_restarted_under_traffic_fails_no_request",
-        check: agent_killed_under_traffic,
-    },
-    Step {
-        name: "scaled_deployment_is_in_all_nodes_maps_within_seconds",
-        check: scale_is_published,
-    },
-    Step {
-        name: "killed_container_is_restarted",
-        check: killed_container_restarts,
-    },
-    Step {
-        name: "deleted_pod_is_replaced",
-        check: deleted_pod_is_replaced,
-    },
-    Step {
-        name: "rolling_update_replaces_every_pod",
-        check: rolling_update,
-    },
-    Step {
-        name: "deleted_example_leaves_no_maps_links_namespaces_mounts_or_cgroups",
-        check: deleted_example_leaves_nothing,
-    },
+    Step::needed(
+        "applied_example_answers_every_request_from_three_pods_with_the_clients_own_address",
+        example_answers,
+    ),
+    Step::needed(
+        "kept_connections_answer_like_new_ones",
+        kept_connections_answer,
+    ),
+    Step::new(
+        "netctl_shows_what_went_through_and_what_would_become_of_a_packet",
+        check_netctl,
+    ),
+    Step::new(
+        "cluster_ip_and_vip_answer_on_nodes_and_in_pods",
+        services_answer_inside,
+    ),
+    Step::new(
+        "pods_reach_each_other_across_nodes_with_their_own_addresses",
+        pods_reach_each_other,
+    ),
+    Step::new(
+        "pods_reach_the_outside_with_their_nodes_address",
+        pods_reach_outside,
+    ),
+    Step::new(
+        "agent_killed_and_restarted_under_traffic_fails_no_request",
+        agent_killed_under_traffic,
+    ),
+    Step::new(
+        "scaled_deployment_is_in_all_nodes_maps_within_seconds",
+        scale_is_published,
+    ),
+    Step::new("killed_container_is_restarted", killed_container_restarts),
+    Step::new("deleted_pod_is_replaced", deleted_pod_is_replaced),
+    Step::new("rolling_update_replaces_every_pod", rolling_update),
+    Step::new(
+        "deleted_example_leaves_no_maps_links_namespaces_mounts_or_cgroups",
+        deleted_example_leaves_nothing,
+    ),
 ];
 
 fn example_answers(cluster: &mut Cluster) -> Result<()> {

@@ -21,26 +21,17 @@ fn shop_loses_no_request_and_no_order() {
 const SCALING: &str = "web.connectionsPerSecond=20,web.maxReplicas=5";
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "helm_installs_it_and_the_hook_migrates_its_database",
-        check: install,
-    },
-    Step {
-        name: "policies_and_roles_admit_only_its_own_parts",
-        check: access,
-    },
-    Step {
-        name: "order_over_https_outlives_the_web_and_database_pods",
-        check: order,
-    },
-    Step {
-        name: "it_grows_is_upgraded_rolled_back_and_drained_under_load",
-        check: under_load,
-    },
-    Step {
-        name: "death_of_the_databases_node_loses_no_order",
-        check: node_dies,
-    },
+    Step::needed(
+        "helm_installs_it_and_the_hook_migrates_its_database",
+        install,
+    ),
+    Step::new("policies_and_roles_admit_only_its_own_parts", access),
+    Step::needed("order_over_https_outlives_the_web_and_database_pods", order),
+    Step::new(
+        "it_grows_is_upgraded_rolled_back_and_drained_under_load",
+        under_load,
+    ),
+    Step::new("death_of_the_databases_node_loses_no_order", node_dies),
 ];
 
 fn kubectl(cluster: &Cluster, arguments: &str) -> Result<String> {

@@ -15,28 +15,17 @@ use crate::ingress_networks::apply;
 
 #[test]
 fn each_kind_of_client_wakes_a_service() {
-    Scenario::new(Spec::named("sleep").nodes(2), STEPS)
-        .chained()
-        .run();
+    Scenario::new(Spec::named("sleep").nodes(2), STEPS).run();
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "idle_workloads_are_scaled_to_zero",
-        check: start,
-    },
-    Step {
-        name: "first_packet_of_each_client_is_answered",
-        check: each_client,
-    },
-    Step {
-        name: "large_datagrams_are_answered",
-        check: large_datagrams,
-    },
-    Step {
-        name: "requests_through_an_ingress_and_a_gateway_are_answered",
-        check: entrances,
-    },
+    Step::needed("idle_workloads_are_scaled_to_zero", start),
+    Step::needed("first_packet_of_each_client_is_answered", each_client),
+    Step::needed("large_datagrams_are_answered", large_datagrams),
+    Step::needed(
+        "requests_through_an_ingress_and_a_gateway_are_answered",
+        entrances,
+    ),
 ];
 
 const AFTER: &str = "net.fairlead.io/sleep-after";

@@ -10,64 +10,44 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, follower, programs_of_the_node};
+use cluster_tests::{Step, check_contains, follower, programs_of_the_node};
 use nix::pty::{Winsize, openpty};
 use serde_json::{Value, json};
-use testbed::cluster::{Cluster, Host, KUBECTL, KUBECTL_OLD, Spec};
+use testbed::cluster::{Cluster, Host, KUBECTL, KUBECTL_OLD};
 use testbed::{Deadline, Kubectl};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-#[test]
-fn both_kubectls_connect_to_pods() {
-    Scenario::new(Spec::named("streams").controls(3).nodes(1), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "pod_with_a_terminal_starts",
-        check: start_pod,
-    },
-    Step {
-        name: "exec_returns_both_outputs_and_the_exit_code",
-        check: |cluster| with_both(cluster, exec),
-    },
-    Step {
-        name: "pod_reaches_the_api_with_its_token",
-        check: |cluster| ask_api(&cluster.kubectl()?),
-    },
-    Step {
-        name: "cp_copies_a_file_in_and_out",
-        check: |cluster| with_both(cluster, copy),
-    },
-    Step {
-        name: "terminals_get_their_size_and_ctrl_c",
-        check: |cluster| with_both(cluster, terminals),
-    },
-    Step {
-        name: "command_and_its_children_end_with_the_client",
-        check: |cluster| with_both(cluster, client_leaves),
-    },
-    Step {
-        name: "attach_pipes_a_file_through_a_container",
-        check: |cluster| with_both(cluster, attach),
-    },
-    Step {
-        name: "port_forward_serves_parallel_connections",
-        check: |cluster| with_both(cluster, port_forward),
-    },
-    Step {
-        name: "proxy_reaches_the_pods_own_address",
-        check: |cluster| with_both(cluster, proxy),
-    },
-    Step {
-        name: "pod_is_debugged_and_resized",
-        check: |cluster| debug_and_resize(&cluster.kubectl()?),
-    },
-    Step {
-        name: "stateful_sets_pod_finds_its_data_again",
-        check: keep_data,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed("pod_with_a_terminal_starts", start_pod),
+    Step::new("exec_returns_both_outputs_and_the_exit_code", |cluster| {
+        with_both(cluster, exec)
+    }),
+    Step::new("pod_reaches_the_api_with_its_token", |cluster| {
+        ask_api(&cluster.kubectl()?)
+    }),
+    Step::new("cp_copies_a_file_in_and_out", |cluster| {
+        with_both(cluster, copy)
+    }),
+    Step::new("terminals_get_their_size_and_ctrl_c", |cluster| {
+        with_both(cluster, terminals)
+    }),
+    Step::new("command_and_its_children_end_with_the_client", |cluster| {
+        with_both(cluster, client_leaves)
+    }),
+    Step::new("attach_pipes_a_file_through_a_container", |cluster| {
+        with_both(cluster, attach)
+    }),
+    Step::new("port_forward_serves_parallel_connections", |cluster| {
+        with_both(cluster, port_forward)
+    }),
+    Step::new("proxy_reaches_the_pods_own_address", |cluster| {
+        with_both(cluster, proxy)
+    }),
+    Step::new("pod_is_debugged_and_resized", |cluster| {
+        debug_and_resize(&cluster.kubectl()?)
+    }),
+    Step::new("stateful_sets_pod_finds_its_data_again", keep_data),
 ];
 
 fn with_both(cluster: &Cluster, check: fn(&Kubectl) -> Result<()>) -> Result<()> {
@@ -347,6 +327,7 @@ fn keep_data(cluster: &mut Cluster) -> Result<()> {
                 "containers": [{"name": "db", "image": "fairlead/hello:0.1", "volumeMounts": mounts}],
                 "volumes": volumes,
                 "securityContext": {"fsGroup": 2000},
+                "nodeSelector": {"kubernetes.io/hostname": "node-1"},
             }},
             "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": demand}],
             "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},

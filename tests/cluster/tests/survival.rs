@@ -19,30 +19,30 @@ fn connections_survive_what_happens_to_agents_backends_and_nodes() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "agents_killed_and_restarted_one_after_the_other_end_no_connection",
-        check: agents_are_restarted,
-    },
-    Step {
-        name: "node_that_dies_ends_its_own_pods_connections_only",
-        check: node_dies,
-    },
-    Step {
-        name: "node_that_dies_just_after_backends_changed_ends_its_own_pods_connections_only",
-        check: node_dies_after_a_change,
-    },
-    Step {
-        name: "backends_added_end_no_connection_and_backends_removed_end_their_own_only",
-        check: backends_come_and_go,
-    },
-    Step {
-        name: "backend_of_weight_0_keeps_its_connections_and_gets_no_new_ones",
-        check: backend_is_taken_out,
-    },
-    Step {
-        name: "pod_that_leaves_keeps_its_connections_until_its_time_is_over_and_then_resets_them",
-        check: pod_leaves,
-    },
+    Step::needed(
+        "agents_killed_and_restarted_one_after_the_other_end_no_connection",
+        agents_are_restarted,
+    ),
+    Step::new(
+        "node_that_dies_ends_its_own_pods_connections_only",
+        node_dies,
+    ),
+    Step::new(
+        "node_that_dies_just_after_backends_changed_ends_its_own_pods_connections_only",
+        node_dies_after_a_change,
+    ),
+    Step::new(
+        "backends_added_end_no_connection_and_backends_removed_end_their_own_only",
+        backends_come_and_go,
+    ),
+    Step::new(
+        "backend_of_weight_0_keeps_its_connections_and_gets_no_new_ones",
+        backend_is_taken_out,
+    ),
+    Step::new(
+        "pod_that_leaves_keeps_its_connections_until_its_time_is_over_and_then_resets_them",
+        pod_leaves,
+    ),
 ];
 
 fn agents_are_restarted(cluster: &mut Cluster) -> Result<()> {

@@ -18,30 +18,27 @@ fn three_members_agree_and_survive_the_loss_of_any_one() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "what_one_member_accepted_every_member_serves",
-        check: replicates,
-    },
-    Step {
-        name: "with_any_member_killed_the_others_accept_and_keep_every_write",
-        check: any_member_killed,
-    },
-    Step {
-        name: "change_of_leader_is_in_time_moves_no_vip_and_marks_no_node",
-        check: leader_changes,
-    },
-    Step {
-        name: "leader_that_dies_after_a_healed_partition_is_replaced_in_time",
-        check: leader_dies_after_partition,
-    },
-    Step {
-        name: "vip_is_taken_over_in_time_when_its_holder_dies_together_with_any_member",
-        check: holder_dies_with_a_member,
-    },
-    Step {
-        name: "pods_and_traffic_outlive_a_control_plane_that_is_gone_and_comes_back",
-        check: whole_control_plane_killed,
-    },
+    Step::needed("what_one_member_accepted_every_member_serves", replicates),
+    Step::needed(
+        "with_any_member_killed_the_others_accept_and_keep_every_write",
+        any_member_killed,
+    ),
+    Step::new(
+        "change_of_leader_is_in_time_moves_no_vip_and_marks_no_node",
+        leader_changes,
+    ),
+    Step::new(
+        "leader_that_dies_after_a_healed_partition_is_replaced_in_time",
+        leader_dies_after_partition,
+    ),
+    Step::new(
+        "vip_is_taken_over_in_time_when_its_holder_dies_together_with_any_member",
+        holder_dies_with_a_member,
+    ),
+    Step::new(
+        "pods_and_traffic_outlive_a_control_plane_that_is_gone_and_comes_back",
+        whole_control_plane_killed,
+    ),
 ];
 
 fn replicates(cluster: &mut Cluster) -> Result<()> {

@@ -1,24 +1,13 @@
 //! A Trigger, as `docs/triggers.md` describes it.
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_contains, netctl, netctl_json};
+use cluster_tests::{Step, check_contains, netctl, netctl_json};
 use serde_json::{Value, json};
-use testbed::cluster::{Cluster, Spec};
+use testbed::cluster::Cluster;
 
-#[test]
-fn trigger_rolls_out_and_back() {
-    Scenario::new(Spec::named("triggers").controls(1).nodes(1), STEPS).run();
-}
-
-const STEPS: &[Step] = &[
-    Step {
-        name: "run_has_only_its_accounts_rights",
-        check: rights,
-    },
-    Step {
-        name: "image_that_does_not_start_is_rolled_back",
-        check: rollback,
-    },
+pub(crate) const STEPS: &[Step] = &[
+    Step::needed("run_has_only_its_accounts_rights", rights),
+    Step::new("image_that_does_not_start_is_rolled_back", rollback),
 ];
 
 const IMAGE: &str = "fairlead/hello:0.1";

@@ -15,54 +15,33 @@ fn networks_are_made_shown_refused_and_removed() {
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "default_vpc_is_there_and_stays",
-        check: default_vpc,
-    },
-    Step {
-        name: "example_makes_a_tenant_whose_nodes_get_blocks",
-        check: tenant,
-    },
-    Step {
-        name: "every_view_of_networks_says_what_its_users_look_for",
-        check: views,
-    },
-    Step {
-        name: "pods_are_told_the_names_of_their_vpc_and_of_the_cluster",
-        check: names,
-    },
-    Step {
-        name: "netctl_looks_into_a_tenants_network",
-        check: netctl_looks_inside,
-    },
-    Step {
-        name: "what_would_not_work_is_refused_with_the_field_and_what_to_do",
-        check: refusals,
-    },
-    Step {
-        name: "full_subnet_says_so_and_so_do_the_pods_without_an_address",
-        check: full_subnet,
-    },
-    Step {
-        name: "pods_are_seen_outside_as_their_gateway_and_as_their_floating_address",
-        check: seen_outside,
-    },
-    Step {
-        name: "route_leads_by_a_pod_that_passes_packets_on",
-        check: by_a_pod,
-    },
-    Step {
-        name: "way_out_of_the_default_vpc_is_not_the_nodes_nor_the_services",
-        check: default_way_out,
-    },
-    Step {
-        name: "gateway_moves_when_its_node_is_lost",
-        check: gateway_moves,
-    },
-    Step {
-        name: "networks_in_use_are_removed_last",
-        check: removed_last,
-    },
+    Step::new("default_vpc_is_there_and_stays", default_vpc),
+    Step::needed("example_makes_a_tenant_whose_nodes_get_blocks", tenant),
+    Step::new("every_view_of_networks_says_what_its_users_look_for", views),
+    Step::new(
+        "pods_are_told_the_names_of_their_vpc_and_of_the_cluster",
+        names,
+    ),
+    Step::new("netctl_looks_into_a_tenants_network", netctl_looks_inside),
+    Step::new(
+        "what_would_not_work_is_refused_with_the_field_and_what_to_do",
+        refusals,
+    ),
+    Step::new(
+        "full_subnet_says_so_and_so_do_the_pods_without_an_address",
+        full_subnet,
+    ),
+    Step::new(
+        "pods_are_seen_outside_as_their_gateway_and_as_their_floating_address",
+        seen_outside,
+    ),
+    Step::new("route_leads_by_a_pod_that_passes_packets_on", by_a_pod),
+    Step::new(
+        "way_out_of_the_default_vpc_is_not_the_nodes_nor_the_services",
+        default_way_out,
+    ),
+    Step::new("gateway_moves_when_its_node_is_lost", gateway_moves),
+    Step::new("networks_in_use_are_removed_last", removed_last),
 ];
 
 fn default_vpc(cluster: &mut Cluster) -> Result<()> {

@@ -40,7 +40,7 @@ pub use process::{Launch, ProcessId};
 pub use progress::Progress;
 pub use registry::Registry;
 pub use router::{Router, RouterKind, RouterSpec};
-pub use suite::{LONG_SUITE, by_suite};
+pub use suite::{LONG_SUITE, STEP, by_suite};
 pub use sys::bpf::{MapDefinition, PinnedMap};
 pub use sys::{forbid_fragments, load_module};
 pub use workspace::Workspace;

@@ -108,7 +108,7 @@ pub(super) fn warn_and_suggest(cluster: &mut Cluster) -> Result<()> {
         ],
     )?;
 
-    // This is the scenario's last step, so the node's history can stay off.
+    // This is the cluster's last step, so the node's history can stay off.
     let settings = cluster.layout().data(Host::Node(2)).join("agent.toml");
     let text = fs::read_to_string(&settings)?;
     fs::write(&settings, format!("flow_history = false\n{text}"))?;

@@ -11,46 +11,25 @@ use super::*;
 #[test]
 fn sleep_follows_users_and_survives_faults() {
     let spec = Spec::named("sleep-changes").nodes(2).controls(3);
-    Scenario::new(spec, STEPS).chained().run();
+    Scenario::new(spec, STEPS).run();
 }
 
 const STEPS: &[Step] = &[
-    Step {
-        name: "two_services_sleep_together_and_wake_to_the_earlier_replicas",
-        check: two_services,
-    },
-    Step {
-        name: "open_connection_keeps_the_pods",
-        check: open_connection,
-    },
-    Step {
-        name: "no_request_fails_while_the_service_falls_asleep",
-        check: every_moment,
-    },
-    Step {
-        name: "policy_applies_to_a_held_packet",
-        check: policy,
-    },
-    Step {
-        name: "node_without_an_agent_holds_and_prevents_sleep",
-        check: dead_agent,
-    },
-    Step {
-        name: "owners_replicas_count",
-        check: by_hand,
-    },
-    Step {
-        name: "refused_wake_up_is_told_and_tried_again",
-        check: refused,
-    },
-    Step {
-        name: "autoscalers_let_it_sleep_and_wake",
-        check: autoscalers,
-    },
-    Step {
-        name: "new_leader_wakes_it",
-        check: new_leader,
-    },
+    Step::needed(
+        "two_services_sleep_together_and_wake_to_the_earlier_replicas",
+        two_services,
+    ),
+    Step::needed("open_connection_keeps_the_pods", open_connection),
+    Step::needed(
+        "no_request_fails_while_the_service_falls_asleep",
+        every_moment,
+    ),
+    Step::needed("policy_applies_to_a_held_packet", policy),
+    Step::needed("node_without_an_agent_holds_and_prevents_sleep", dead_agent),
+    Step::needed("owners_replicas_count", by_hand),
+    Step::needed("refused_wake_up_is_told_and_tried_again", refused),
+    Step::needed("autoscalers_let_it_sleep_and_wake", autoscalers),
+    Step::needed("new_leader_wakes_it", new_leader),
 ];
 
 const WEB: App = ("default", "web");

@@ -1,0 +1,91 @@
+//! One step of a scenario, and the choice of the steps that run.
+
+use std::fmt;
+use std::panic::Location;
+use std::path::Path;
+
+use anyhow::Result;
+use testbed::cluster::Cluster;
+
+type Check = fn(&mut Cluster) -> Result<()>;
+
+/// One thing that is tested: what must hold, and how it is checked. It is shown as `file::name`.
+pub struct Step {
+    /// The condition and the outcome, as a sentence.
+    name: &'static str,
+    check: Check,
+    place: &'static Location<'static>,
+    is_needed: bool,
+}
+
+impl Step {
+    /// A step that later steps can do without.
+    #[track_caller]
+    pub const fn new(name: &'static str, check: Check) -> Self {
+        Self {
+            name,
+            check,
+            place: Location::caller(),
+            is_needed: false,
+        }
+    }
+
+    /// A step that leaves something on which later steps of its topic build.
+    #[track_caller]
+    pub const fn needed(name: &'static str, check: Check) -> Self {
+        Self {
+            is_needed: true,
+            ..Self::new(name, check)
+        }
+    }
+
+    pub(crate) fn check(&self, cluster: &mut Cluster) -> Result<()> {
+        (self.check)(cluster)
+    }
+
+    pub(crate) fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let topic = Path::new(self.place.file()).file_stem();
+        write!(f, "{}::{}", topic.unwrap_or_default().display(), self.name)
+    }
+}
+
+/// The steps of one topic whose names contain `wanted`, with the needed steps before them.
+pub(crate) fn choose<'a>(steps: &'a [Step], wanted: &str) -> Vec<&'a Step> {
+    let is_wanted = |step: &Step| step.to_string().contains(wanted);
+    let end = steps.iter().rposition(is_wanted).map_or(0, |last| last + 1);
+    let chosen = steps[..end].iter();
+    Vec::from_iter(chosen.filter(|step| step.is_needed || is_wanted(step)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chosen_step_runs_after_those_that_it_needs() {
+        const STEPS: &[Step] = &[
+            Step::new("looks", |_| Ok(())),
+            Step::needed("deploys", |_| Ok(())),
+            Step::new("scales", |_| Ok(())),
+            Step::new("rolls", |_| Ok(())),
+            Step::needed("drains", |_| Ok(())),
+        ];
+        for (wanted, expected) in [
+            ("", "looks deploys scales rolls drains"),
+            ("step::", "looks deploys scales rolls drains"),
+            ("looks", "looks"),
+            ("step::rolls", "deploys rolls"),
+            ("drains", "deploys drains"),
+            ("dns::rolls", ""),
+        ] {
+            let chosen = choose(STEPS, wanted).into_iter().map(|step| step.name);
+            assert_eq!(Vec::from_iter(chosen).join(" "), expected, "{wanted:?}");
+        }
+    }
+}

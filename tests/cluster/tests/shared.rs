@@ -1,0 +1,44 @@
+//! Clusters that several topics share. A topic that kills a host or changes its settings comes last.
+
+use cluster_tests::Scenario;
+use testbed::cluster::Spec;
+
+use crate::{
+    certificates, clients, console, dual_stack, east_west, flow_history, inside, kubectl,
+    log_search, member_metrics, network_policy, notifier, streams, triggers,
+};
+
+#[test]
+fn pods_reach_services_and_each_other_and_leave_a_history() {
+    Scenario::new(Spec::named("traffic").nodes(2), dual_stack::STEPS)
+        .then(inside::STEPS)
+        .then(east_west::STEPS)
+        .then(flow_history::STEPS)
+        .run();
+}
+
+#[test]
+fn kubectl_notifiers_triggers_and_the_search_of_logs_work() {
+    Scenario::new(Spec::named("everyday").nodes(2), kubectl::STEPS)
+        .then(notifier::STEPS)
+        .then(triggers::STEPS)
+        .then(log_search::STEPS)
+        .run();
+}
+
+#[test]
+fn policies_hold_and_certificates_are_renewed() {
+    Scenario::new(Spec::named("policy").nodes(2), network_policy::STEPS)
+        .then(certificates::STEPS)
+        .run();
+}
+
+#[test]
+fn three_members_serve_metrics_browsers_clients_and_streams() {
+    let spec = Spec::named("members").controls(3).nodes(2);
+    Scenario::new(spec, member_metrics::STEPS)
+        .then(console::FIRST_STEPS)
+        .then(clients::STEPS)
+        .then(streams::STEPS)
+        .run();
+}
