@@ -1,28 +1,40 @@
 //! `cargo xtask test`: the checks and the short suite, as CI runs them, or the [`long`] suite.
 
 mod arm64;
+mod due;
 mod lints;
 mod long;
+mod part;
+mod runner;
 mod times;
 
-use std::fs::{self, File};
 use std::thread;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use fairlead_ebpf_build::{NODE, TRAFFIC};
 use testbed::{Progress, Workspace};
 
-use self::long::Part;
+use self::part::Part;
+use self::runner::{Runner, WITHOUT_BENCHMARKS};
 use self::times::Times;
 use crate::cache::crates;
-use crate::{build, cargo, console, image, kernels, setup};
+use crate::{console, kernels, setup};
+
+/// Nextest's filter for the tests that consist of steps.
+const SCENARIOS: &str =
+    "binary_id(cluster-tests::cluster) & not test(/^(api_address|installer|packages|upgrade)::/)";
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Run these parts of the long suite instead, or all of them.
     #[arg(long, value_name = "PART", value_delimiter = ',', num_args = 0..)]
     long: Option<Vec<Part>>,
+    /// Leave out the parts whose subject has not changed since they last passed in this work tree.
+    #[arg(long, requires = "long")]
+    due: bool,
+    /// Run only the steps of cluster tests whose names contain this text, such as `dns::` or `dns::headless`.
+    #[arg(long, value_name = "NAME", conflicts_with = "due")]
+    step: Option<String>,
 }
 
 /// Runs a suite, and prints where its time went.
@@ -30,39 +42,58 @@ pub(crate) struct Options {
 /// # Errors
 /// A check or a test failed.
 pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
-    let mut times = Times::new(progress);
-    let outcome = match options.long.as_deref() {
-        None => short(workspace, progress, &mut times),
-        Some([]) => long::run(Part::value_variants(), workspace, progress, &mut times),
-        Some(parts) => long::run(parts, workspace, progress, &mut times),
+    let mut runner = Runner {
+        workspace,
+        progress,
+        times: Times::new(progress),
+        step: options.step.as_deref(),
     };
-    eprintln!("\n{}", times.report());
+    runner
+        .times
+        .phase("set-up", || setup::ensure(workspace, progress))?;
+    let outcome = match options.long.as_deref() {
+        None if options.step.is_some() => steps(&mut runner),
+        None => short(&mut runner),
+        Some([]) => long::run(Part::value_variants(), options.due, &mut runner),
+        Some(parts) => long::run(parts, options.due, &mut runner),
+    };
+    eprintln!("\n{}", runner.times.report());
     outcome?;
     progress.step("test: all passed");
     Ok(())
 }
 
 /// A failed phase ends the suite, but a failed test does not.
-fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Result<()> {
-    times.phase("set-up", || setup::ensure(workspace, progress))?;
-    times.phase("formatting", || lints::format(workspace))?;
-    times.phase("console", || console::check(workspace, progress))?;
-    times.phase("build", || build(workspace, progress))?;
-    times.phase("licences", || lints::dependencies(workspace))?;
-    times.phase("packet tests, other kernels' verifiers", || {
-        // Many packet tests take turns, and would leave a CPU idle.
-        thread::scope(|scope| {
-            let verifiers = scope.spawn(|| kernels::check_programs(workspace, progress));
-            packet_tests(workspace).and(verifiers.join().expect("no panic"))
-        })
-    })?;
+fn short(runner: &mut Runner) -> Result<()> {
+    let (workspace, progress) = (runner.workspace, runner.progress);
+    runner
+        .times
+        .phase("formatting", || lints::format(workspace))?;
+    runner
+        .times
+        .phase("console", || console::check(workspace, progress))?;
+    runner.build(WITHOUT_BENCHMARKS)?;
+    runner
+        .times
+        .phase("licences", || lints::dependencies(workspace))?;
+    runner
+        .times
+        .phase("packet tests, other kernels' verifiers", || {
+            // Many packet tests take turns, and would leave a CPU idle.
+            thread::scope(|scope| {
+                let verifiers = scope.spawn(|| kernels::check_programs(workspace, progress));
+                runner::packet_tests(workspace).and(verifiers.join().expect("no panic"))
+            })
+        })?;
     // Cluster tests wait much of the time, and clippy uses what they leave.
     let elsewhere = format!("binary_id(packet-tests::packets) | {}", long::own_tests());
     let others = ["--filterset", &format!("not ({elsewhere})")];
     let (tests, lints) = thread::scope(|scope| {
         let lints = scope.spawn(|| lints::clippy(workspace));
-        let tests = nextest(workspace, times, "tests", &others, &[]);
-        let lints = times.phase("rest of clippy", || lints.join().expect("no panic"));
+        let tests = runner.nextest("tests", &others, &[]);
+        let lints = runner
+            .times
+            .phase("rest of clippy", || lints.join().expect("no panic"));
         (tests, lints)
     });
     match (tests, lints) {
@@ -72,61 +103,11 @@ fn short(workspace: &Workspace, progress: &Progress, times: &mut Times) -> Resul
     crates::save(workspace, progress)
 }
 
-/// Builds all programs and tests. The tests' tools are downloaded meanwhile.
-fn build(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    thread::scope(|scope| {
-        let tools = scope.spawn(|| {
-            setup::ensure_tests(workspace, progress)?;
-            setup::ensure_kernels(workspace, progress)
-        });
-        crates::restore(workspace, progress)?;
-        cargo::run(workspace, "build --workspace --all-targets")?;
-        build::objects(&[NODE, TRAFFIC], workspace, progress)?;
-        crates::save(workspace, progress)?;
-        image::build(workspace, progress)?;
-        tools.join().expect("no panic")
-    })?;
-    // With this list, nextest needs no lock on the target folder, which clippy holds.
-    let list = "nextest list --workspace --list-type binaries-only --message-format json";
-    let file = File::create(workspace.target().join(TEST_PROGRAMS)).context(TEST_PROGRAMS)?;
-    cargo::run_to_end(cargo::command(workspace, list).stdout(file), list)
-}
-
-/// Runs them in one process, where they share loaded programs. With a process for each, they take four times as long.
-fn packet_tests(workspace: &Workspace) -> Result<()> {
-    let mut tests = cargo::command(workspace, "test --workspace --test packets --");
-    tests.arg(threads()).env("CI", "true");
-    cargo::run_to_end(&mut tests, "the packet tests")
-}
-
-/// The file in the target folder that lists the built test programs.
-const TEST_PROGRAMS: &str = "test-programs.json";
-
-/// The size of the group `clusters` in `.config/nextest.toml`. These tests mostly wait, so they get threads of their own.
-const CLUSTERS_AT_ONCE: usize = 2;
-
-fn threads() -> String {
-    let cpus = thread::available_parallelism().map_or(1, usize::from);
-    format!("--test-threads={}", cpus + CLUSTERS_AT_ONCE)
-}
-
-/// Runs built tests as one phase.
-fn nextest(
-    workspace: &Workspace,
-    times: &mut Times,
-    phase: &str,
-    arguments: &[&str],
-    variables: &[(&str, &str)],
-) -> Result<()> {
-    let report = workspace.root().join("target/nextest/ci/junit.xml");
-    let _ = fs::remove_file(&report);
-    let mut nextest = cargo::command(workspace, "nextest run --profile ci --binaries-metadata");
-    nextest.arg(workspace.target().join(TEST_PROGRAMS));
-    nextest.arg(threads());
-    nextest.args(arguments).envs(variables.iter().copied());
-    // A test that would skip itself fails instead.
-    nextest.env("CI", "true");
-    let outcome = times.phase(phase, || cargo::run_to_end(&mut nextest, "the tests"));
-    times.add_tests(&fs::read_to_string(report).unwrap_or_default());
-    outcome
+/// Runs the short suite's scenarios. Those without a wanted step start no cluster.
+fn steps(runner: &mut Runner) -> Result<()> {
+    runner.build(WITHOUT_BENCHMARKS)?;
+    console::install(runner.workspace, runner.progress)?;
+    let filter = format!("{SCENARIOS} & not ({})", long::own_tests());
+    let arguments = ["--filterset", &filter, "--status-level", "slow"];
+    runner.nextest("steps", &arguments, &[])
 }

@@ -1,0 +1,133 @@
+//! The parts of the long suite, and their subjects.
+
+use clap::ValueEnum;
+
+/// A part of the long suite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Part {
+    /// Millions of random packets.
+    Packets,
+    /// Many kills of an agent while pods start and end.
+    Kills,
+    /// Rollouts under 100,000 requests, beside nftables, and datagrams while pods and agents change.
+    Rollouts,
+    /// 100,000 requests through an Ingress, while its routes, certificate, proxies and pods change.
+    Ingress,
+    /// 100,000 requests through FRR and through BIRD, while nodes are upgraded, drained and added.
+    Bgp,
+    /// Every path between pods of four VPCs, kept connections and sleeping Services through failures, and the example shop.
+    Combinations,
+    /// Interrupted and reversed takeovers and growths of the maps, and the use of the maps that an upgrade adds.
+    Takeovers,
+    /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
+    Sizes,
+    /// The documented times after the death of a node, the leader or a standalone balancer.
+    Failover,
+    /// The same pods and objects on Fairlead and on Kubernetes, and the move from one to the other.
+    Kubernetes,
+    /// Backups, with their upload to an S3 server.
+    Backups,
+    /// 5 million lines through a log pipeline to OpenSearch, while the follower, the agent and the receiver fail.
+    Logs,
+    /// The example pipeline: from a git push through buildah and a registry to a rollout.
+    Pipeline,
+    /// Every page of the console in Chromium.
+    Console,
+    /// The tests of the benchmarks' own code.
+    Benchmarks,
+    /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI, WireGuard and a loss of power.
+    Kernels,
+    /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
+    Debian,
+    /// An upgrade from the last release, under load.
+    Skew,
+    /// 500 faults in clusters of 3 and 5 members, while clients check every answer.
+    Chaos,
+    /// Thirty minutes of objects and pods that come and go, with flat memory and disk.
+    Churn,
+    /// The shipped programs are built and linted for arm64.
+    Arm64,
+}
+
+impl Part {
+    /// The name on the command line.
+    pub(super) fn name(self) -> String {
+        let value = self.to_possible_value().expect("no part is hidden");
+        value.get_name().to_owned()
+    }
+
+    /// The code that a part tests, and its own tests, as git's pathspecs. A `*` also matches `/`.
+    pub(super) fn subject(self) -> &'static str {
+        match self {
+            Self::Packets => "dataplane-ebpf lib/dataplane-common tests/packets",
+            Self::Kills => {
+                "node-agent/pods node-agent/runtime node-agent/shim node-agent/volumes node-agent/src/run.rs \
+             tests/cluster/tests/node.rs"
+            }
+            Self::Rollouts => {
+                "control/controllers/src/endpoints* control/publisher dataplane-ebpf node-agent/plan \
+             netctl/src/commands/upgrade* tests/cluster/tests/rollouts.rs tests/cluster/tests/datagrams.rs"
+            }
+            Self::Ingress => {
+                "control/ingress control/publisher/src/proxies* lib/proto/proxy lib/routing lib/supervisor \
+             node-agent/proxy proxy tests/cluster/src/bin/ingress-load tests/cluster/tests/ingress_load.rs"
+            }
+            Self::Bgp => {
+                "control/publisher/src/bgp* lib/proto/bgp lib/supervisor node-agent/bgp node-agent/src/bgp* \
+             tests/cluster/tests/bgp.rs"
+            }
+            Self::Combinations => {
+                "control/controllers/src/autoscaler* control/controllers/src/network* control/controllers/src/sleep* \
+             control/publisher dataplane-ebpf deploy/examples/shop* node-agent/dataplane node-agent/plan \
+             tests/cluster/tests/matrix.rs tests/cluster/tests/shop.rs tests/cluster/tests/sleep* \
+             tests/cluster/tests/survival.rs"
+            }
+            Self::Takeovers => {
+                "dataplane-ebpf/src/maps.rs dataplane-ebpf/src/tail.rs lib/dataplane-common node-agent/dataplane \
+             tests/cluster/tests/upgrade*"
+            }
+            Self::Sizes => "dataplane-ebpf node-agent/dataplane node-agent/plan",
+            Self::Failover => {
+                "control/controllers/src/node_lifecycle* control/publisher/src/announcements* \
+             control/publisher/src/liveness* control/src/api_address.rs control/store node-agent/vrrp \
+             node-agent/*standalone* node-agent/tests tests/cluster/tests/api_address.rs \
+             tests/cluster/tests/services* tests/cluster/tests/three_controls.rs"
+            }
+            Self::Kubernetes => {
+                "api deploy/moving node-agent/pods node-agent/podspec node-agent/runtime node-agent/shim \
+             node-agent/volumes tests/kubernetes"
+            }
+            Self::Backups => "control/backup control/src/backup* tests/cluster/tests/backups.rs",
+            Self::Logs => {
+                "control/publisher/src/log_pipelines* follower lib/proto/follower node-agent/pods/src/logs* \
+             node-agent/src/log_pipelines* tests/cluster/tests/log_load*"
+            }
+            Self::Pipeline => {
+                "control/trigger deploy/examples/pipeline lib/images lib/oci tests/cluster/tests/pipeline*"
+            }
+            Self::Console => {
+                "console control/apiserver/src/live* control/console control/live tests/cluster/tests/console.rs"
+            }
+            Self::Benchmarks => "bench :!bench/*.md",
+            Self::Kernels => {
+                "dataplane-ebpf node-agent/dataplane node-agent/runtime node-agent/shim node-agent/volumes \
+             xtask/src/kernels*"
+            }
+            Self::Debian => {
+                "deploy/systemd docs/deploy.md installer node-agent/runtime node-agent/shim node-agent/src/shutdown.rs \
+             xtask/src/dist* xtask/src/kernels/debian*"
+            }
+            Self::Skew => {
+                "control/publisher control/store lib/dataplane-common lib/proto node-agent/dataplane/src/loader* \
+             node-agent/shim tests/cluster/src/bin/skew-check xtask/src/skew.rs"
+            }
+            Self::Chaos => {
+                "control/apiserver control/backup control/registry control/src control/store lib/proto/raft tests/chaos"
+            }
+            Self::Churn => "control node-agent tests/chaos",
+            Self::Arm64 => {
+                "Cargo.lock control follower installer lib netctl node-agent proxy xtask/src/test/arm64.rs"
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Builds the test programs, and runs a selection of their tests.
+
+use std::fs::{self, File};
+use std::thread;
+
+use anyhow::{Context, Result, ensure};
+use fairlead_ebpf_build::{NODE, TRAFFIC};
+use testbed::{Progress, STEP, Workspace};
+
+use super::times::Times;
+use crate::cache::crates;
+use crate::{build, cargo, image, setup};
+
+/// Cargo's selection of all crates.
+pub(super) const ALL_CRATES: &str = "--workspace";
+/// The crates of the short suite. Clippy still checks the benchmarks, and a part of the long suite runs their tests.
+pub(super) const WITHOUT_BENCHMARKS: &str = "--workspace --exclude bench-*";
+
+/// The file in the target folder that lists the built test programs.
+const TEST_PROGRAMS: &str = "test-programs.json";
+
+/// The size of the group `clusters` in `.config/nextest.toml`. These tests mostly wait, so they get threads of their own.
+const CLUSTERS_AT_ONCE: usize = 2;
+
+/// One run of a suite.
+pub(super) struct Runner<'a> {
+    pub(super) workspace: &'a Workspace,
+    pub(super) progress: &'a Progress,
+    pub(super) times: Times<'a>,
+    /// A part of the names of the scenarios' steps to run. `None` runs all.
+    pub(super) step: Option<&'a str>,
+}
+
+impl Runner<'_> {
+    /// Builds the programs and tests of `selection`. The tests' tools are downloaded meanwhile.
+    ///
+    /// # Errors
+    /// Something does not build, or a tool cannot be installed.
+    pub(super) fn build(&mut self, selection: &str) -> Result<()> {
+        let (workspace, progress) = (self.workspace, self.progress);
+        self.times.phase("build", || {
+            thread::scope(|scope| {
+                let tools = scope.spawn(|| {
+                    setup::ensure_tests(workspace, progress)?;
+                    setup::ensure_kernels(workspace, progress)
+                });
+                crates::restore(workspace, progress)?;
+                cargo::run(workspace, &format!("build {selection} --all-targets"))?;
+                build::objects(&[NODE, TRAFFIC], workspace, progress)?;
+                crates::save(workspace, progress)?;
+                image::build(workspace, progress)?;
+                tools.join().expect("no panic")
+            })?;
+            // With this list, nextest needs no lock on the target folder, which clippy holds.
+            let list =
+                format!("nextest list {selection} --list-type binaries-only --message-format json");
+            let file =
+                File::create(workspace.target().join(TEST_PROGRAMS)).context(TEST_PROGRAMS)?;
+            cargo::run_to_end(cargo::command(workspace, &list).stdout(file), &list)
+        })
+    }
+
+    /// Runs built tests as one phase.
+    ///
+    /// # Errors
+    /// A test failed, or none of them has the wanted step.
+    pub(super) fn nextest(
+        &mut self,
+        phase: &str,
+        arguments: &[&str],
+        variables: &[(&str, &str)],
+    ) -> Result<()> {
+        let report = self.workspace.root().join("target/nextest/ci/junit.xml");
+        let _ = fs::remove_file(&report);
+        let mut nextest = cargo::command(
+            self.workspace,
+            "nextest run --profile ci --binaries-metadata",
+        );
+        nextest.arg(self.workspace.target().join(TEST_PROGRAMS));
+        nextest.arg(threads());
+        nextest.args(arguments).envs(variables.iter().copied());
+        // A test that would skip itself fails instead.
+        nextest.env("CI", "true");
+        nextest.env(STEP, self.step.unwrap_or_default());
+        let outcome = self
+            .times
+            .phase(phase, || cargo::run_to_end(&mut nextest, "the tests"));
+        let report = fs::read_to_string(report).unwrap_or_default();
+        self.times.add_tests(&report);
+        outcome?;
+        let Some(step) = self.step else {
+            return Ok(());
+        };
+        let passed = report.lines().filter_map(|line| line.split_once("ok     "));
+        let passed = Vec::from_iter(passed.filter(|(_, name)| name.contains(step)));
+        ensure!(
+            !passed.is_empty(),
+            "--step {step}: no step has this in its name; for a step of the long suite, add `--long PART`"
+        );
+        for (_, name) in passed {
+            self.progress.step(format!("test: passed {name}"));
+        }
+        Ok(())
+    }
+}
+
+/// Runs them in one process, where they share loaded programs. With a process for each, they take four times as long.
+///
+/// # Errors
+/// One failed.
+pub(super) fn packet_tests(workspace: &Workspace) -> Result<()> {
+    let line = format!("test {WITHOUT_BENCHMARKS} --test packets --");
+    let mut tests = cargo::command(workspace, &line);
+    tests.arg(threads()).env("CI", "true");
+    cargo::run_to_end(&mut tests, "the packet tests")
+}
+
+fn threads() -> String {
+    let cpus = thread::available_parallelism().map_or(1, usize::from);
+    format!("--test-threads={}", cpus + CLUSTERS_AT_ONCE)
+}
