@@ -8,8 +8,8 @@
 //! interface other than an uplink, or needs an ICMP error.
 
 use aya_ebpf::bindings::{
-    __sk_buff, BPF_FIB_LKUP_RET_NO_NEIGH, BPF_FIB_LKUP_RET_SUCCESS, bpf_fib_lookup as FibLookup,
-    bpf_redir_neigh,
+    __sk_buff, BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH, BPF_FIB_LKUP_RET_SUCCESS,
+    BPF_FIB_LKUP_RET_UNSUPP_LWT, bpf_fib_lookup as FibLookup, bpf_redir_neigh,
 };
 use aya_ebpf::helpers::{bpf_fib_lookup, bpf_redirect_neigh};
 use aya_ebpf::programs::TcContext;
@@ -98,6 +98,53 @@ fn route(
 ) -> Option<(Route, &'static UplinkEntry)> {
     // SAFETY: the struct holds only integers, so zero is valid.
     let mut parameters: FibLookup = unsafe { mem::zeroed() };
+    let found = look_up(ctx, packet, source, destination, length, &mut parameters);
+    // The kernel resolves an unknown neighbour when the packet is sent.
+    if found != BPF_FIB_LKUP_RET_SUCCESS && found != BPF_FIB_LKUP_RET_NO_NEIGH {
+        return None;
+    }
+    let uplink = lookup::uplink(&parameters.ifindex)?;
+    // An IPv4 route may have an IPv6 next hop.
+    let next_hop = if u32::from(parameters.family) == INET {
+        // SAFETY: the kernel has written an address of the family that it names.
+        Address::from_v4_word(unsafe { parameters.__bindgen_anon_4.ipv4_dst })
+    } else {
+        Address {
+            // SAFETY: as above.
+            words: unsafe { parameters.__bindgen_anon_4.ipv6_dst },
+        }
+    };
+    let ifindex = parameters.ifindex;
+    Some((Route { ifindex, next_hop }, uplink))
+}
+
+/// Whether the stack would forward a packet from `source` to `destination` that the program's interface
+/// receives. Otherwise it takes the packet for itself, or drops it.
+#[inline(always)]
+pub fn forwards(ctx: &TcContext, packet: &Packet, source: &Address, destination: &Address) -> bool {
+    // SAFETY: the struct holds only integers, so zero is valid.
+    let mut parameters: FibLookup = unsafe { mem::zeroed() };
+    // The default route would match a group too.
+    is_routable_unicast(destination)
+        && matches!(
+            look_up(ctx, packet, source, destination, 0, &mut parameters),
+            BPF_FIB_LKUP_RET_SUCCESS
+                | BPF_FIB_LKUP_RET_NO_NEIGH
+                | BPF_FIB_LKUP_RET_FRAG_NEEDED
+                | BPF_FIB_LKUP_RET_UNSUPP_LWT
+        )
+}
+
+/// Asks the kernel for a route, which it writes to the zeroed `parameters`. Returns a `BPF_FIB_LKUP_RET_*`.
+#[inline(always)]
+fn look_up(
+    ctx: &TcContext,
+    packet: &Packet,
+    source: &Address,
+    destination: &Address,
+    length: u32,
+    parameters: &mut FibLookup,
+) -> u32 {
     parameters.l4_protocol = packet.flow.protocol;
     parameters.ifindex = ctx.ifindex();
     parameters.__bindgen_anon_1.tot_len = length as u16;
@@ -116,24 +163,7 @@ fn route(
     }
     let size = mem::size_of::<FibLookup>() as i32;
     // SAFETY: `parameters` is `size` bytes long and outlives the call.
-    let found = unsafe { bpf_fib_lookup(ctx.skb.skb.cast(), &raw mut parameters, size, 0) } as u32;
-    // The kernel resolves an unknown neighbour when the packet is sent.
-    if found != BPF_FIB_LKUP_RET_SUCCESS && found != BPF_FIB_LKUP_RET_NO_NEIGH {
-        return None;
-    }
-    let uplink = lookup::uplink(&parameters.ifindex)?;
-    // An IPv4 route may have an IPv6 next hop.
-    let next_hop = if u32::from(parameters.family) == INET {
-        // SAFETY: the kernel has written an address of the family that it names.
-        Address::from_v4_word(unsafe { parameters.__bindgen_anon_4.ipv4_dst })
-    } else {
-        Address {
-            // SAFETY: as above.
-            words: unsafe { parameters.__bindgen_anon_4.ipv6_dst },
-        }
-    };
-    let ifindex = parameters.ifindex;
-    Some((Route { ifindex, next_hop }, uplink))
+    unsafe { bpf_fib_lookup(ctx.skb.skb.cast(), parameters, size, 0) as u32 }
 }
 
 /// Sends a packet through an interface to `next_hop`.

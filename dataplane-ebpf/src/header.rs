@@ -272,6 +272,17 @@ impl Fragment {
     pub const OFFSET_BE: u16 = 0xfff8_u16.to_be();
 }
 
+/// The hop-by-hop header that precedes an MLD message (RFC 2711, RFC 3810 §5).
+#[repr(C, packed(2))]
+#[derive(Clone, Copy)]
+pub struct RouterAlert {
+    pub next_header: u8,
+    /// The header's length beyond these eight bytes, in units of eight bytes.
+    pub further_length: u8,
+    pub options: [u8; 6],
+}
+header!(RouterAlert, 8);
+
 /// TCP without options (RFC 9293 §3.1).
 #[repr(C, packed(2))]
 #[derive(Clone, Copy)]
@@ -381,6 +392,12 @@ impl Icmp {
     pub const CHECKSUM: usize = 2;
     /// Offset of the identifier in the header.
     pub const IDENTIFIER: usize = 4;
+
+    /// Whether an ICMPv6 message belongs to MLD of either version (RFC 2710 §3.1, RFC 3810 §5).
+    #[inline(always)]
+    pub const fn is_about_listeners(&self) -> bool {
+        matches!(self.kind, 130..=132 | 143)
+    }
 }
 
 /// The fixed part of neighbour solicitations and advertisements (RFC 4861 §4.3, §4.4).

@@ -7,7 +7,8 @@ use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, CONFIG_ADDRESSES, CONFIG_PORTS, CONFIG_VIP_PREFIXES,
     CONFIG_VPCS, Config, DropReason, EndpointEntry, EndpointKey, FRONTEND_ADDRESS,
     FRONTEND_ANNOUNCED, FRONTEND_EXTERNAL, FRONTEND_HERE, FlowKey, FrontendKey, HOP_USED,
-    NODE_USED, NextHop, NodeEntry, PodEntry, RouteEntry, RouteKey, SourceRangeKey, UplinkEntry,
+    NODE_USED, NextHop, NodeEntry, PodEntry, ROUTE_NODE_HOST, RouteEntry, RouteKey, SourceRangeKey,
+    UplinkEntry,
 };
 
 use crate::frontend::Frontend;
@@ -174,6 +175,12 @@ pub fn named_backend(id: u32) -> Option<(u32, &'static BackendEntry)> {
 pub fn is_node(address: Address) -> bool {
     let key = address;
     NODE_ADDRESSES.get_ptr(&key).is_some()
+}
+
+/// [`is_node`] for a node's address of either family. It costs a lookup in a trie.
+#[inline(always)]
+pub fn is_other_node(address: Address) -> bool {
+    route(0, address).is_some_and(|route| route.kind == ROUTE_NODE_HOST)
 }
 
 /// Whether `id` is that of another node of the cluster.

@@ -12,8 +12,8 @@ use aya_ebpf::helpers::bpf_fib_lookup;
 use aya_ebpf::programs::TcContext;
 use core::mem;
 use fairlead_dataplane_common::{
-    Address, Config, DropReason, FRONTEND_EVERY_NODE, FRONTEND_NODE_PORT, FlowKey, FrontendKey,
-    ROUTE_NODE_HOST, SERVICE_EXTERNAL_LOCAL, ServiceEntry,
+    Config, DropReason, FRONTEND_EVERY_NODE, FRONTEND_NODE_PORT, FlowKey, FrontendKey,
+    SERVICE_EXTERNAL_LOCAL, ServiceEntry,
 };
 
 use crate::frame::Frame;
@@ -52,7 +52,7 @@ pub fn of_socket(config: &Config, key: &FrontendKey) -> Option<Frontend> {
     if key.address.is_this_host() {
         return Some(found);
     }
-    (is_other_node(key.address) && is_alike_everywhere(config, found)).then_some(found)
+    (lookup::is_other_node(key.address) && is_alike_everywhere(config, found)).then_some(found)
 }
 
 /// Whether this node can pick for another node's node port. With `externalTrafficPolicy: Local`,
@@ -133,9 +133,4 @@ fn key_of(flow: &FlowKey) -> FrontendKey {
         flow.protocol,
         flow.destination_port_be,
     )
-}
-
-#[inline(always)]
-fn is_other_node(address: Address) -> bool {
-    lookup::route(0, address).is_some_and(|route| route.kind == ROUTE_NODE_HOST)
 }

@@ -10,8 +10,10 @@
 //!
 //! [`recognize`] finds the flow and its entry, then [`evaluate`] looks for a rule. A pod without
 //! policies pays for one flag test. [`tiers`] decides for subjects with cluster rules, names or audit mode.
+//! [`node`] tells which packets are the node's own.
 
 mod memo;
+mod node;
 mod tiers;
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY, BPF_F_CURRENT_NETNS, BPF_NOEXIST, bpf_sock_tuple};
@@ -113,7 +115,9 @@ pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
 /// Runs [`Stage::AdmitNode`]: checks the node's policies for a packet to the host's stack.
 #[inline(always)]
 pub fn admit_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
-    check(ctx.skb.skb, SUBJECT_NODE, false)?;
+    if node::is_covered(ctx.skb.skb, false)? {
+        check(ctx.skb.skb, SUBJECT_NODE, false)?;
+    }
     Ok(Next::PASS)
 }
 
@@ -157,7 +161,10 @@ pub fn admit_or_defer_from_uplink(ctx: &TcContext, next: Next) -> Result<Next, D
 #[inline(always)]
 pub fn check_node_egress(skb: *mut __sk_buff) -> Result<(), DropReason> {
     // A forwarded packet has the node's address only by translation, as a pod's reply from a node port.
-    if lookup::config()?.has(CONFIG_NODE_SUBJECT) && !host::is_forwarded(skb) {
+    if lookup::config()?.has(CONFIG_NODE_SUBJECT)
+        && !host::is_forwarded(skb)
+        && node::is_covered(skb, true)?
+    {
         check(skb, SUBJECT_NODE, true)?;
     }
     Ok(())
@@ -239,16 +246,13 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     } else {
         (&packet.flow.destination, &packet.flow.source)
     };
-    let is_exempt = if subject_id == SUBJECT_NODE {
-        !config.is_own(own) || lookup::is_node(*peer)
-    } else {
+    if subject_id != SUBJECT_NODE {
         let checks_node = subject.is_some_and(|subject| subject.flags & SUBJECT_CHECKS_NODE != 0)
             && packet.shape != Shape::Error;
         // Only link-scoped messages lack an address. The spoofing check drops any others.
-        config.is_own(peer) && !checks_node || own == peer || own.is_unspecified()
-    };
-    if is_exempt {
-        return Ok(ALLOWED);
+        if config.is_own(peer) && !checks_node || own == peer || own.is_unspecified() {
+            return Ok(ALLOWED);
+        }
     }
     let Some(subject) = subject else {
         // A node fails open, because an isolated node could not receive its rules.
@@ -362,7 +366,9 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         )
     };
     let mut tag = 0;
-    if subject.flags & SUBJECT_TIERED != 0 {
+    if subject_id == SUBJECT_NODE && is_egress && lookup::is_other_node(*peer) {
+        // The node reaches other nodes from any of its addresses. The entry lets their replies in.
+    } else if subject.flags & SUBJECT_TIERED != 0 {
         let request = request & !BEGUN_BY_PEER | begun_by;
         tag = tiers::judge(&subject, peer, port_be, request).unpack()?;
         if tag == tiers::PICK {

@@ -32,6 +32,9 @@ pub struct Subject {
     pub isolates_ingress: bool,
     /// Whether outgoing connections need a rule that allows them.
     pub isolates_egress: bool,
+    /// The interfaces of a node whose traffic its policies do not see.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncovered_interfaces: Vec<String>,
     /// The sorted names of the policies that apply.
     pub policies: Vec<String>,
     /// Denied incoming connections, if a policy applies.

@@ -14,6 +14,9 @@ use crate::{
     table::{Column, cell, column, print_rows, sparse, wide},
 };
 
+/// The word for a node that is isolated only at some of its interfaces.
+const PARTIAL: &str = "partial";
+
 const PODS: &[Column<SubjectRow>] = &[
     column("NODE", |row| cell(&row.node)),
     column("POD", |row| cell(&row.subject.pod)),
@@ -21,6 +24,7 @@ const PODS: &[Column<SubjectRow>] = &[
     column("EGRESS", |row| cell(&row.egress)),
     column("POLICIES", |row| cell(&row.subject.policies)),
     column("DENIED", |row| cell(&row.denied)),
+    sparse("NOT COVERED", |row| cell(&row.subject.uncovered_interfaces)),
     sparse("IN AUDIT", |row| {
         cell(&row.subject.audit.as_ref().map(|audit| &audit.policies))
     }),
@@ -81,16 +85,10 @@ struct RuleRow {
 pub(crate) async fn list(source: &Source, output: Output) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     for OnNode { body, node } in merge::by_node(source.view(&query::Policies::default()).await?) {
-        let isolation = |direction, is_isolated| match (body.is_cut_off, is_isolated) {
-            (true, _) => "cut off",
-            (false, true) => "isolated",
-            (false, false) if body.cluster_rules.contains(&direction) => "filtered",
-            (false, false) => "open",
-        };
         rows.push(SubjectRow {
             node,
-            ingress: isolation(Direction::Ingress, body.isolates_ingress),
-            egress: isolation(Direction::Egress, body.isolates_egress),
+            ingress: isolation(&body, Direction::Ingress),
+            egress: isolation(&body, Direction::Egress),
             denied: [body.denied_ingress, body.denied_egress].into_iter().sum(),
             audited: body
                 .audit
@@ -101,6 +99,21 @@ pub(crate) async fn list(source: &Source, output: Output) -> anyhow::Result<()> 
     }
     rows.sort_by(|a, b| (&a.subject.pod, &a.node).cmp(&(&b.subject.pod, &b.node)));
     print_rows(output, PODS, &rows, "No pod is connected to any node.")
+}
+
+/// The word for a direction's treatment.
+fn isolation(subject: &Subject, direction: Direction) -> &'static str {
+    let is_isolated = match direction {
+        Direction::Ingress => subject.isolates_ingress,
+        Direction::Egress => subject.isolates_egress,
+    };
+    match (subject.is_cut_off, is_isolated) {
+        (true, _) => "cut off",
+        (false, true) if subject.uncovered_interfaces.is_empty() => "isolated",
+        (false, true) => PARTIAL,
+        (false, false) if subject.cluster_rules.contains(&direction) => "filtered",
+        (false, false) => "open",
+    }
 }
 
 /// Shows the rules of one pod, one node (`node/NAME`), or every node that has a policy (`node`).
@@ -156,6 +169,10 @@ fn rules(subject: &Subject) -> Vec<RuleRow> {
         if subject.is_cut_off {
             rows.push(rest(direction, "nobody but its node"));
             continue;
+        }
+        if isolation(subject, direction) == PARTIAL {
+            let interfaces = subject.uncovered_interfaces.join(",");
+            rows.push(rest(direction, &format!("anyone through {interfaces}")));
         }
         let mut add = |mode, rules: &Option<Vec<Rule>>, is_isolated, denied| {
             let rules = rules
@@ -292,6 +309,23 @@ mod tests {
                 r#""egress" null null"#
             ]
         );
+    }
+
+    #[test]
+    fn node_with_an_uncovered_interface_is_not_called_isolated() {
+        let node = |interfaces: &[&str]| {
+            let node = json!({
+                "isolatesIngress": true, "isolatesEgress": false, "rules": [],
+                "uncoveredInterfaces": interfaces,
+            });
+            reply::<query::Policies>(json!([node])).body.remove(0)
+        };
+        assert_eq!(isolation(&node(&[]), Direction::Ingress), "isolated");
+        let node = node(&["eth1", "tun0"]);
+        assert_eq!(isolation(&node, Direction::Ingress), "partial");
+        assert_eq!(isolation(&node, Direction::Egress), "open");
+        let peers = Vec::from_iter(rules(&node).into_iter().flat_map(|row| row.peers));
+        assert_eq!(peers, ["anyone through eth1,tun0", "all others", "anyone"]);
     }
 
     #[test]

@@ -534,6 +534,13 @@ impl Names {
     }
 }
 
+/// Whether the link `name` is a pod's veth or one of its queues.
+pub(crate) fn is_for_pod(name: &str) -> bool {
+    let suffixes = ["", queues::INGRESS_SUFFIX, queues::EGRESS_SUFFIX];
+    let mut veths = suffixes.iter().filter_map(|end| name.strip_suffix(end));
+    veths.any(is_host_link)
+}
+
 fn is_host_link(name: &str) -> bool {
     name.strip_prefix(HOST_LINK_PREFIX)
         .is_some_and(|rest| rest.len() == 11 && rest.bytes().all(|b| b.is_ascii_hexdigit()))

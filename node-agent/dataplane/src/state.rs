@@ -93,6 +93,8 @@ pub(crate) struct State {
     cut_off: watch::Sender<BTreeMap<(String, String), CutOff>>,
     /// The uplinks, as they are now.
     uplinks: BTreeMap<u32, UplinkEntry>,
+    /// See [`Uplinks::bypasses`](crate::host::uplinks::Uplinks::bypasses).
+    bypasses: BTreeMap<u32, String>,
     /// The host's port settings, as last read.
     local_ports: Option<LocalPorts>,
     /// The probe results: which nodes dr reaches.
@@ -145,6 +147,7 @@ impl State {
             host_ports: HostPorts::default(),
             cut_off: watch::Sender::default(),
             uplinks,
+            bypasses: BTreeMap::new(),
             local_ports: None,
             proofs: Proofs::default(),
             nonces: RandomState::new(),

@@ -1,6 +1,7 @@
 //! NetworkPolicies and NodePolicies: reachability between real pods for every kind of rule. The cases follow
 //! Kubernetes' own suite for network policies.
 
+mod node_addresses;
 mod node_ports;
 mod tiers;
 
@@ -35,6 +36,10 @@ pub(crate) const STEPS: &[Step] = &[
     Step::new(
         "node_port_is_closed_only_by_a_policy_that_covers_it",
         node_ports::covered,
+    ),
+    Step::new(
+        "node_is_closed_at_an_address_that_it_gets_later",
+        node_addresses::further,
     ),
     Step::new(
         "node_is_closed_to_strangers_and_stays_in_the_cluster",

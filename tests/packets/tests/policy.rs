@@ -2,6 +2,7 @@
 
 mod cluster_ips;
 mod model;
+mod node_addresses;
 mod node_ports;
 mod planned;
 mod sctp;

@@ -18,6 +18,7 @@ use super::{
     resolved::{addresses_of, single_address},
     rules::combine,
 };
+use crate::nodes::internal_addresses;
 
 /// The name of these rules, for users.
 const CONTROL_PLANE: &str = "the control plane's own";
@@ -41,6 +42,7 @@ pub(super) fn of_nodes(
         return BTreeMap::new();
     }
     let (members, to_proxy) = (members(input), to_proxy(input));
+    let are_nodes = are_nodes(&members, input);
     let nodes = input.cache.nodes.iter().filter_map(|node| {
         let labels = node.metadata.labels.clone().unwrap_or_default();
         let own = policies.iter().filter(|(nodes, ..)| nodes.selects(&labels));
@@ -53,7 +55,7 @@ pub(super) fn of_nodes(
         let name = node.object_name().name;
         let mut message = combine(None, &policies, &memory.groups);
         let keep_open = |message: &mut SubjectPolicy| {
-            protect(message, node, &members, input.node_port);
+            protect(message, node, &members, are_nodes, input.node_port);
             message.ingress.extend(to_proxy.clone());
         };
         keep_open(&mut message);
@@ -126,11 +128,21 @@ fn members(input: &Input<'_>) -> BTreeSet<(IpAddr, u16)> {
         .collect()
 }
 
+/// Whether each member has the address by which the agents know a node.
+fn are_nodes(members: &BTreeSet<(IpAddr, u16)>, input: &Input<'_>) -> bool {
+    members.iter().all(|(member, _)| {
+        let nodes = input.cache.nodes.iter();
+        let mut addresses = nodes.filter_map(|node| internal_addresses(node));
+        addresses.any(|(first, _)| first == *member)
+    })
+}
+
 /// Adds the rules that keep a node manageable, so that a mistaken policy can be reverted.
 fn protect(
     policy: &mut SubjectPolicy,
     node: &Node,
     members: &BTreeSet<(IpAddr, u16)>,
+    are_nodes: bool,
     node_port: u16,
 ) {
     if members.is_empty() {
@@ -142,7 +154,10 @@ fn protect(
         blocks: blocks.collect(),
         ..PolicyRule::default()
     };
-    policy.ingress.push(with_members.clone());
+    // The agent admits other nodes by itself. This rule would also admit their masqueraded pods at further addresses.
+    if !are_nodes {
+        policy.ingress.push(with_members.clone());
+    }
     policy.egress.push(with_members);
     let own = BTreeSet::from_iter(addresses_of(node));
     let api = members.iter().find(|(address, _)| own.contains(address));

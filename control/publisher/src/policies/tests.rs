@@ -451,7 +451,32 @@ fn node_has_rules_of_its_own_and_is_never_cut_off() {
     let ports = policy.ingress.iter().flat_map(|rule| &rule.ports);
     let ports: Vec<u32> = ports.map(|port| port.first).collect();
     assert_eq!(ports, [6443, 6444]);
-    assert_eq!(policy.ingress[1].blocks[0].cidr, "198.18.0.101/32");
+    assert_eq!(policy.egress[0].blocks[0].cidr, "198.18.0.101/32");
+}
+
+#[test]
+fn members_get_an_ingress_rule_unless_all_are_nodes() {
+    let policy = json!({
+        "kind": "NodePolicy", "metadata": { "name": "closed" }, "spec": { "policyTypes": ["Ingress"] },
+    });
+    let mut cache = cluster(&[policy]);
+    for (second, expected) in [
+        ("198.18.0.102", &[][..]),
+        ("198.18.0.11", &["198.18.0.11/32", "198.18.0.101/32"]),
+    ] {
+        set::<k8s_openapi::api::discovery::v1::EndpointSlice>(
+            &mut cache.endpoint_slices,
+            json!({
+                "metadata": { "name": "kubernetes", "namespace": "default" }, "addressType": "IPv4",
+                "ports": [{ "port": 6443 }],
+                "endpoints": [{ "addresses": ["198.18.0.101"] }, { "addresses": [second] }],
+            }),
+        );
+        let of_node = compiled(&cache, &mut Memory::default()).of_node("n1");
+        let blocks = of_node[&NODE].ingress.iter().flat_map(|rule| &rule.blocks);
+        let admitted = Vec::from_iter(blocks.map(|block| block.cidr.as_str()));
+        assert_eq!(admitted, expected, "{second}");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use fairlead_dataplane_common::UplinkEntry;
 use futures::StreamExt;
 
-use crate::kernel::netlink::{self, Netlink};
+use crate::kernel::netlink::{self, Link, Netlink};
 
 /// The uplinks of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub(crate) struct Uplinks {
     pub(crate) entries: BTreeMap<u32, UplinkEntry>,
     /// Maps each bond port's index to its bond's index. XDP runs on the ports, not on the bond.
     pub(crate) ports: BTreeMap<u32, u32>,
+    /// The names of the links by which packets reach the host without passing an uplink, by index.
+    pub(crate) bypasses: BTreeMap<u32, String>,
 }
 
 /// Reads the uplinks called `names`, skipping any that do not exist.
@@ -39,7 +41,22 @@ pub(crate) async fn read(netlink: &Netlink, names: &[String]) -> Result<Uplinks,
                 .extend(ports.map(|port| (port.index, bond.index)));
         }
     }
+    uplinks.bypasses = bypasses(&links, &uplinks.entries);
     Ok(uplinks)
+}
+
+/// See [`Uplinks::bypasses`]. A port's packets count as its bond's or its bridge's.
+fn bypasses(links: &[Link], uplinks: &BTreeMap<u32, UplinkEntry>) -> BTreeMap<u32, String> {
+    // The programs take a frame with another MAC address for a guest's.
+    let passes_uplink = |link: &Link| {
+        let uplink = uplinks.get(&link.vlan_of.unwrap_or(link.index));
+        uplink.is_some_and(|uplink| uplink.mac == link.mac)
+    };
+    links
+        .iter()
+        .filter(|link| link.can_receive && link.controller.is_none() && !passes_uplink(link))
+        .map(|link| (link.index, link.name.clone()))
+        .collect()
 }
 
 /// Calls `found` with the uplinks, now and after each link change. Returns when the socket fails.
@@ -60,6 +77,41 @@ pub(crate) async fn follow(
         }
         if changes.next().await.is_none() {
             return Err(std::io::Error::other("the link socket was closed"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn link_bypasses_the_uplinks_unless_its_frames_pass_one() {
+        const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
+        let uplink = UplinkEntry {
+            mac: MAC,
+            flags: 0,
+            mtu: 1500,
+        };
+        let uplinks = BTreeMap::from([(2, uplink)]);
+        for (what, index, vlan_of, controller, mac, expected) in [
+            ("the uplink", 2, None, None, MAC, false),
+            ("its port", 3, None, Some(2), MAC, false),
+            ("its VLAN", 3, Some(2), None, MAC, false),
+            ("a VLAN with its own MAC", 3, Some(2), None, [2; 6], true),
+            ("another card", 3, None, None, MAC, true),
+            ("that card's VLAN", 4, Some(3), None, MAC, true),
+        ] {
+            let link = Link {
+                index,
+                vlan_of,
+                controller,
+                mac,
+                can_receive: true,
+                ..Link::default()
+            };
+            let found = bypasses(&[link], &uplinks);
+            assert_eq!(found.contains_key(&index), expected, "{what}");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::kernel::token_bucket::TokenBucket;
 
 /// The ends are named after the pod's veth.
 pub(super) const INGRESS_SUFFIX: &str = "-i";
-const EGRESS_SUFFIX: &str = "-e";
+pub(super) const EGRESS_SUFFIX: &str = "-e";
 
 /// The largest MTU of a veth. A packet from outside may exceed the pod's MTU, and is delivered all the same.
 const MTU: u32 = 65_535;

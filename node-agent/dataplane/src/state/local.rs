@@ -18,6 +18,7 @@ use super::State;
 use crate::Error;
 use crate::host::uplinks::Uplinks;
 use crate::loader::local_ports;
+use crate::pod_network::is_for_pod;
 
 impl State {
     /// Records this node's pod ranges and writes them to the maps.
@@ -107,10 +108,22 @@ impl State {
     /// Writes the uplinks to the maps, and removes former ones.
     pub(crate) fn set_uplinks(&mut self, uplinks: &Uplinks) -> Result<(), Error> {
         self.uplinks.clone_from(&uplinks.entries);
+        self.bypasses.clone_from(&uplinks.bypasses);
         self.loaded.tables.set_uplinks(&uplinks.entries)?;
         self.loaded.tables.set_ports(&uplinks.ports)?;
         self.local.has_ports = !uplinks.ports.is_empty();
         self.refresh_local()
+    }
+
+    /// The sorted names of the interfaces whose traffic the node's policies do not see. Those that the agent
+    /// has made are left out.
+    pub(crate) fn uncovered_interfaces(&self) -> Vec<String> {
+        let mut uncovered = self.bypasses.clone();
+        for tunnel in self.local.tunnels.values() {
+            uncovered.remove(&tunnel.ifindex);
+        }
+        let names = uncovered.into_values().filter(|name| !is_for_pod(name));
+        Vec::from_iter(BTreeSet::from_iter(names))
     }
 
     /// Forgets the paths to all addresses outside `wanted`.

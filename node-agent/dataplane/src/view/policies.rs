@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::{RULE_DENIED, identity_of, identity_words, tiers};
+use fairlead_dataplane_common::{
+    RULE_DENIED, SUBJECT_NODE, SUBJECT_NODE_PORTS, identity_of, identity_words, tiers,
+};
 use fairlead_plan::desired::{
     Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Peers, PortRange, Rule, RuleAction, Subject, Tier,
 };
@@ -35,14 +37,18 @@ pub(crate) fn policies(
         let is_whole = !pod.entries.is_subject || held.subjects.contains_key(interface);
         (name_of(desired, pod), Some(pod), identity, is_whole)
     });
-    let node = [(NODE_IDENTITY, ""), (NODE_PORTS_IDENTITY, ":node-ports")].into_iter();
-    let node = node.filter(|(identity, _)| desired.subjects.contains_key(identity));
-    let node = node.map(|(identity, part)| {
+    let node = [
+        (NODE_IDENTITY, SUBJECT_NODE, ""),
+        (NODE_PORTS_IDENTITY, SUBJECT_NODE_PORTS, ":node-ports"),
+    ];
+    let node = node.into_iter();
+    let node = node.filter(|(identity, ..)| desired.subjects.contains_key(identity));
+    let node = node.map(|(identity, key, part)| {
         (
             format!("{NODE}/{node_name}{part}"),
             None,
             Some(identity),
-            true,
+            held.subjects.contains_key(&key),
         )
     });
     let rows = pods
@@ -55,14 +61,20 @@ pub(crate) fn policies(
             let subject = identity.and_then(|identity| desired.subjects.get(&identity));
             let addresses = pod.iter().flat_map(|pod| pod.entries.places());
             let addresses = addresses.map(|(_, address)| IpAddr::from(address));
+            // If its rules are not in the maps, a pod is cut off and a node is open.
+            let in_force = subject.filter(|_| is_whole || pod.is_some());
             let mut row = policies::Subject {
                 pod: name,
                 vpc: pod.map_or(0, |pod| pod.entries.vpc),
                 addresses: addresses.collect(),
                 identity: identity.map(|identity| format!("{identity:016x}")),
-                is_cut_off: !is_whole,
-                isolates_ingress: subject.is_some_and(|subject| subject.isolates_ingress),
-                isolates_egress: subject.is_some_and(|subject| subject.isolates_egress),
+                is_cut_off: !is_whole && pod.is_some(),
+                isolates_ingress: in_force.is_some_and(|subject| subject.isolates_ingress),
+                isolates_egress: in_force.is_some_and(|subject| subject.isolates_egress),
+                uncovered_interfaces: match identity {
+                    Some(NODE_IDENTITY) => state.uncovered_interfaces(),
+                    _ => Vec::new(),
+                },
                 policies: subject
                     .map(|subject| policy_names(subject))
                     .unwrap_or_default(),

@@ -143,13 +143,13 @@ fn audited_node_keeps_its_way_to_the_control_plane() {
     let mut cache = cluster(&[audited(policy)]);
     let members = json!({
         "metadata": { "name": "kubernetes", "namespace": "default" }, "addressType": "IPv4",
-        "ports": [{ "port": 6443 }], "endpoints": [{ "addresses": ["198.18.0.101"] }],
+        "ports": [{ "port": 6443 }], "endpoints": [{ "addresses": ["198.18.0.11"] }],
     });
     set(&mut cache.endpoint_slices, members);
     let message = compiled(&cache, &mut Memory::default()).of_node("n2")[&NODE].of(NODE);
     let audited = message.audited.unwrap();
     assert!(!message.isolates_ingress && audited.isolates_ingress);
-    assert_eq!(audited.ingress[1].blocks[0].cidr, "198.18.0.101/32");
+    assert_eq!(audited.ingress[1].blocks[0].cidr, "198.18.0.11/32");
 }
 
 #[test]

@@ -274,3 +274,33 @@ fn policy_of_the_node_itself_is_told_by_its_name() {
         }
     });
 }
+
+#[test]
+fn node_names_the_interfaces_that_its_policy_does_not_cover() {
+    let Some(fixture) = Fixture::new() else {
+        return;
+    };
+    fixture.open(async |dataplane| {
+        let subject = SubjectPolicy {
+            identity: NODE_IDENTITY,
+            isolates_ingress: true,
+            ..SubjectPolicy::default()
+        };
+        let range = "10.244.1.0/24".parse().unwrap();
+        dataplane.set_pod_cidrs(vec![range]).await.unwrap();
+        let pod = fixture.pod_netns();
+        dataplane.attach_pod("pod-1", &pod).await.unwrap();
+        let changes = Changes::whole(state()).with_policies(vec![subject]);
+        let applied = dataplane.apply(Arc::new(changes), Generation(5));
+        applied.await.unwrap();
+        let node = || dataplane.view("policies", &json!({"pod": "node"})).unwrap()[0].take();
+        assert_eq!(node()["isolatesIngress"], true);
+        let peer = fixture.peer.name();
+        let add = format!("link add eth1 up type veth peer name eth1 netns {peer}");
+        fixture.host.ip(&add).unwrap();
+        for (change, expected) in [("up", json!(["eth1"])), ("down", Value::Null)] {
+            fixture.peer.ip(&format!("link set eth1 {change}")).unwrap();
+            until(change, async || node()["uncoveredInterfaces"] == expected).await;
+        }
+    });
+}

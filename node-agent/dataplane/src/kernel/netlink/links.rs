@@ -29,6 +29,10 @@ pub struct Link {
     pub mac: Mac,
     /// Whether it is administratively up, with or without a carrier.
     pub is_up: bool,
+    /// Whether packets can arrive by it: it has a carrier, and is neither the loopback nor a dummy.
+    pub can_receive: bool,
+    /// The index of the link whose tagged frames it takes, if it is a VLAN's interface.
+    pub vlan_of: Option<u32>,
     /// Whether it is one end of a veth pair.
     pub is_veth: bool,
     /// The id (nsid) that this namespace uses for the peer's network namespace.
@@ -187,12 +191,16 @@ pub fn link_changes() -> Result<impl Stream<Item = ()> + Unpin, std::io::Error> 
 }
 
 fn link(message: LinkMessage) -> Link {
+    let flags = message.header.flags;
+    let (mut is_vlan, mut parent) = (false, None);
     let mut link = Link {
         index: message.header.index,
         name: String::new(),
         mtu: 0,
         mac: Mac::default(),
-        is_up: message.header.flags.contains(LinkFlags::Up),
+        is_up: flags.contains(LinkFlags::Up),
+        can_receive: flags.contains(LinkFlags::LowerUp) && !flags.contains(LinkFlags::Loopback),
+        vlan_of: None,
         is_veth: false,
         peer_namespace: None,
         is_bond: false,
@@ -207,6 +215,7 @@ fn link(message: LinkMessage) -> Link {
             }
             LinkAttribute::LinkNetNsId(number) => link.peer_namespace = number.try_into().ok(),
             LinkAttribute::Controller(index) => link.controller = Some(index),
+            LinkAttribute::Link(index) => parent = Some(index),
             LinkAttribute::LinkInfo(infos) => {
                 let mut kinds = infos.iter().filter_map(|info| match info {
                     LinkInfo::Kind(kind) => Some(kind),
@@ -215,10 +224,13 @@ fn link(message: LinkMessage) -> Link {
                 let kind = kinds.next();
                 link.is_veth = kind == Some(&InfoKind::Veth);
                 link.is_bond = kind == Some(&InfoKind::Bond);
+                link.can_receive &= kind != Some(&InfoKind::Dummy);
+                is_vlan = kind == Some(&InfoKind::Vlan);
             }
             // The other attributes are not needed.
             _ => {}
         }
     }
+    link.vlan_of = parent.filter(|_| is_vlan && link.peer_namespace.is_none());
     link
 }
