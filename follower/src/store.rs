@@ -5,6 +5,7 @@
 
 use std::{fs, io, path::Path};
 
+use fairlead_files::{Survives, write_atomically};
 use prost::Message;
 
 /// Ends with the format's version.
@@ -33,7 +34,7 @@ pub(crate) fn read<M: Message + Default>(path: &Path) -> io::Result<Vec<M>> {
 /// Replaces the file by one with a single entry, and returns its length. It does not wait for the disk.
 pub(crate) fn write(path: &Path, message: &impl Message) -> io::Result<usize> {
     let bytes = [&HEADER[..], &entry(message)].concat();
-    fairlead_files::write_atomically(path, &bytes).map(|()| bytes.len())
+    write_atomically(path, &bytes, Survives::ProcessCrash).map(|()| bytes.len())
 }
 
 pub(crate) fn entry(message: &impl Message) -> Vec<u8> {

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_files::remove_tree_if_any;
+use fairlead_files::{Survives, remove_tree_if_any, write_atomically};
 use fairlead_pods::Pods;
 use fairlead_proto_follower::PipelineStatus;
 use fairlead_proto_node as node;
@@ -199,7 +199,7 @@ impl LogPipelines {
     fn save(&self, state: &mut State) {
         let (path, json) = (&self.config.record, state.record.encode());
         if json != state.saved {
-            match fairlead_files::write_atomically(path, &json) {
+            match write_atomically(path, &json, Survives::ProcessCrash) {
                 Ok(()) => state.saved = json,
                 Err(error) => {
                     tracing::warn!(path = %path.display(), %error, "cannot save the sources of log pipelines: check the disk")

@@ -11,6 +11,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use fairlead_files::{AtomicFile, Survives};
 use fairlead_proto_proxy::Update;
 use nix::{
     dir::Dir,
@@ -26,7 +27,7 @@ const MAGIC: &[u8; 8] = b"FLPROXY\n";
 const VERSION: u32 = 1;
 const FILE: &str = "state";
 const SET_ASIDE: &str = "state.damaged";
-/// The start of the name of a file that is being written. The rest is the writer's process id.
+/// How the name of an unfinished file of a proxy before 0.3.0 begins.
 const UNFINISHED: &str = "state.new.";
 
 /// The state's folder. It is held open, because only root may be able to enter its parents.
@@ -93,9 +94,7 @@ impl Store {
         if let Err(error) = self.remove_unfinished() {
             tracing::warn!(%error, "cannot remove unfinished copies of the proxy's state");
         }
-        let mut bytes = Vec::new();
-        let read = (self.file(FILE, OFlag::O_RDONLY)).and_then(|mut f| f.read_to_end(&mut bytes));
-        match read.and_then(|_| decode(&bytes)) {
+        match self.read().and_then(|bytes| decode(&bytes)) {
             Ok(update) => Some(update),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
@@ -108,19 +107,19 @@ impl Store {
 
     /// Replaces the file by one with this encoded `Update`, and waits for the disk.
     fn save(&self, update: &[u8]) -> io::Result<()> {
-        let new = format!("{UNFINISHED}{}", std::process::id());
-        let mut file = self.file(&new, OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_TRUNC)?;
         let checksum = crc32fast::hash(update).to_be_bytes();
-        file.write_all(&[&MAGIC[..], &VERSION.to_be_bytes(), &checksum].concat())?;
-        file.write_all(update)?;
-        file.sync_all()?;
-        renameat(&self.0, &*new, &self.0, FILE)?;
-        self.0.sync_all()
+        let state = AtomicFile::new(Path::new(FILE), Survives::PowerLoss);
+        state.within(&self.0).private().write_with(|file| {
+            file.write_all(&[&MAGIC[..], &VERSION.to_be_bytes(), &checksum].concat())?;
+            file.write_all(update)
+        })
     }
 
-    fn file(&self, name: &str, flags: OFlag) -> io::Result<File> {
-        let (flags, mode) = (flags | OFlag::O_CLOEXEC, Mode::S_IRUSR | Mode::S_IWUSR);
-        Ok(openat(&self.0, name, flags, mode)?.into())
+    fn read(&self) -> io::Result<Vec<u8>> {
+        let file = openat(&self.0, FILE, OFlag::O_CLOEXEC, Mode::empty())?;
+        let mut bytes = Vec::new();
+        File::from(file).read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
     fn remove_unfinished(&self) -> nix::Result<()> {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use fairlead_files::{Survives, write_atomically};
 use testbed::{Progress, Workspace};
 
 use crate::cache::crates;
@@ -81,8 +82,6 @@ fn publish(built: &Path, object: &Path) -> Result<()> {
     if fs::read(object).is_ok_and(|present| present == bytes) {
         return Ok(());
     }
-    let new = object.with_extension("new");
-    fs::write(&new, bytes)
-        .and_then(|()| fs::rename(&new, object))
+    write_atomically(object, &bytes, Survives::ProcessCrash)
         .with_context(|| format!("write {}", object.display()))
 }

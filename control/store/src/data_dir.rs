@@ -1,9 +1,10 @@
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
+use fairlead_files::{Survives, write_atomically};
 use serde::{Deserialize, Serialize};
 
 use crate::{Config, MemberId, OpenError};
@@ -94,7 +95,7 @@ impl Identity {
     fn write(&self, dir: &Path) -> Result<(), OpenError> {
         let path = dir.join(IDENTITY_FILE);
         let bytes = serde_json::to_vec(self).expect("a string and a number have a JSON form");
-        replace(dir, &path, &bytes).map_err(failed(&path))
+        write_atomically(&path, &bytes, Survives::PowerLoss).map_err(failed(&path))
     }
 }
 
@@ -130,16 +131,6 @@ fn make(dir: &Path) -> io::Result<()> {
         _ => {}
     }
     File::open(above)?.sync_all()
-}
-
-/// Replaces a file atomically: a crash leaves the old file or the new one.
-fn replace(dir: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_extension("tmp");
-    let mut file = File::create(&beside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
-    File::open(dir)?.sync_all()
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> OpenError + use<> {

@@ -12,13 +12,11 @@ mod unseen;
 use std::{
     fs,
     io::{self, Write},
-    os::unix::{
-        fs::{OpenOptionsExt, PermissionsExt},
-        net::UnixListener,
-    },
+    os::unix::{fs::PermissionsExt, net::UnixListener},
     path::{Path, PathBuf},
 };
 
+use fairlead_files::{AtomicFile, Survives};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use resolv_conf::ResolvConf;
@@ -152,24 +150,9 @@ pub fn create_private(directories: &[PathBuf]) -> Result<(), Error> {
 /// # Errors
 /// When it cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
-    let mut new = path.as_os_str().to_owned();
-    new.push(".new");
-    fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&new)
-        .and_then(|mut file| {
-            file.write_all(text.as_bytes())
-                .and_then(|()| file.sync_all())
-        })
-        .and_then(|()| fs::rename(&new, path))
-        .and_then(|()| match path.parent() {
-            // The name is on disk only when its directory is.
-            Some(parent) if parent != Path::new("") => fs::File::open(parent)?.sync_all(),
-            Some(_) | None => Ok(()),
-        })
+    AtomicFile::new(path, Survives::PowerLoss)
+        .private()
+        .write_with(|file| file.write_all(text.as_bytes()))
         .map_err(|source| Error::Write {
             path: path.to_owned(),
             source,

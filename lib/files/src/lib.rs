@@ -1,22 +1,24 @@
-//! Files and mounts of a node, as the shim, the runtimes and the volumes need them: atomic writes, removals that may
-//! be repeated, file systems in memory, and mounts of a part of a volume.
+//! Files and mounts: atomic writes with a stated durability, removals that may be repeated, file systems in memory,
+//! and mounts of a part of a volume.
 //!
 //! It knows nothing of pods' specs, or of which file means what.
 
 #![forbid(unsafe_code)]
 
+mod atomic_file;
 mod glob;
 mod removal;
 mod sub_path;
 mod tmpfs;
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use nix::mount::{MntFlags, umount2};
 
+pub use atomic_file::{AtomicFile, Survives, write_atomically};
 pub use glob::glob;
 pub use removal::remove_tree_if_any;
 pub use sub_path::{bind_sub_path, open_beneath, open_without_links, unbind};
@@ -24,17 +26,6 @@ pub use tmpfs::{Tmpfs, can_map_tmpfs_owners, mount_tmpfs};
 
 /// Where the node's tools are, whatever environment the agent was started in.
 pub const TOOLS_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-
-/// Replaces `path` by a file that holds `bytes`. Survives a crash of the process at any point;
-/// whether it survives one of the machine is left to the caller, who mostly must not wait for it.
-pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(format!(".tmp-{}", std::process::id()));
-    let mut file = fs::File::create(&temporary)?;
-    file.write_all(bytes)?;
-    drop(file);
-    fs::rename(&temporary, path)
-}
 
 /// Removes a file that may not exist.
 pub fn remove_file_if_any(path: &Path) -> io::Result<()> {

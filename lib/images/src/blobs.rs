@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_oci::Digest;
 use http::StatusCode;
 use tokio::io::AsyncWriteExt;
@@ -77,7 +77,7 @@ impl Blobs {
 
     /// Keeps an index or a manifest. If that fails, the next pull fetches it again.
     pub(crate) fn keep(&self, digest: &Digest, document: &[u8]) {
-        if let Err(error) = write_atomically(&self.path(digest), document) {
+        if let Err(error) = write_atomically(&self.path(digest), document, Survives::ProcessCrash) {
             tracing::debug!(%digest, %error, "cannot keep a manifest");
         }
     }

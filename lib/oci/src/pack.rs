@@ -6,6 +6,7 @@ use std::io::{self, BufWriter, Read, Seek, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use fairlead_files::{AtomicFile, Survives};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
@@ -192,18 +193,17 @@ fn write_archive(
     documents: &[(String, String)],
     layers: Vec<Layer>,
 ) -> io::Result<()> {
-    let mut partial = path.as_os_str().to_owned();
-    partial.push(".partial");
-    let mut tar = Builder::new(BufWriter::new(File::create(&partial)?));
-    for (name, text) in documents {
-        tar.append_data(&mut header(0o644, text.len() as u64), name, text.as_bytes())?;
-    }
-    for layer in layers {
-        let name = blob_path(&layer.digest);
-        tar.append_data(&mut header(0o644, layer.bytes), name, layer.file)?;
-    }
-    tar.into_inner()?.flush()?;
-    fs::rename(partial, path)
+    AtomicFile::new(path, Survives::ProcessCrash).write_with(|file| {
+        let mut tar = Builder::new(BufWriter::new(file));
+        for (name, text) in documents {
+            tar.append_data(&mut header(0o644, text.len() as u64), name, text.as_bytes())?;
+        }
+        for layer in layers {
+            let name = blob_path(&layer.digest);
+            tar.append_data(&mut header(0o644, layer.bytes), name, layer.file)?;
+        }
+        tar.into_inner()?.flush()
+    })
 }
 
 fn header(mode: u32, bytes: u64) -> Header {

@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use fairlead_files::{Survives, write_atomically};
 use fairlead_proto_bgp::Settings;
 use prost::Message;
 
@@ -43,6 +44,6 @@ impl Files {
 
     pub(crate) fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         fairlead_config::create_private(std::slice::from_ref(&self.0)).map_err(io::Error::other)?;
-        fairlead_files::write_atomically(path, bytes)
+        write_atomically(path, bytes, Survives::ProcessCrash)
     }
 }

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, fs, io, net::IpAddr, path::Path};
 
 use bytes::Bytes;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_proto_node::{DnsKey, DnsName, DnsNamespace, Parameters};
 use prost::Message;
 
@@ -200,11 +201,7 @@ pub(crate) fn kept(path: &Path) -> io::Result<Option<Changes>> {
 /// It cannot be written.
 pub(crate) fn keep(path: &Path, changes: Changes) -> io::Result<()> {
     let bytes = Update::from(changes).encode_to_vec();
-    let beside = path.with_extension("new");
-    let file = fs::File::create(&beside)?;
-    io::Write::write_all(&mut &file, &bytes)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)
+    write_atomically(path, &bytes, Survives::PowerLossOldOrNew)
 }
 
 #[cfg(test)]

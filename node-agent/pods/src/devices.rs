@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fairlead_api::footprint::Side;
-use fairlead_files::{remove_file_if_any, write_atomically};
+use fairlead_files::{Survives, remove_file_if_any, write_atomically};
 use fairlead_podspec::{Role, roles};
 use fairlead_proto_device_plugin::{
     AllocateRequest, Allocation, DeviceChoice, DeviceIds, PreferredAllocationRequest,
@@ -176,7 +176,7 @@ impl Devices {
         }
         own.insert(container.to_owned(), share.clone());
         let bytes = serde_json::to_vec(&own).expect("shares are plain data");
-        write_atomically(&dir.join(SHARES_FILE), &bytes)
+        write_atomically(&dir.join(SHARES_FILE), &bytes, Survives::ProcessCrash)
             .map_err(|error| format!("cannot record the devices: {error}"))?;
         Ok(share)
     }

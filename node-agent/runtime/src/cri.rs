@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_files::{
-    is_mount_point, mount_tmpfs, remove_file_if_any, remove_tree_if_any, unmount_all,
+    Survives, is_mount_point, mount_tmpfs, remove_file_if_any, remove_tree_if_any, unmount_all,
     write_atomically,
 };
 use fairlead_images::{Image, Images, Progress, Request};
@@ -206,6 +206,7 @@ impl Runtime for CriRuntime {
         write_atomically(
             &self.config.pod_data_dir(uid).join(RUNTIME_FILE),
             self.name.as_bytes(),
+            Survives::ProcessCrash,
         )
         .map_err(on_disk)?;
         self.stop_all(uid).await?;
@@ -247,7 +248,8 @@ impl Runtime for CriRuntime {
     ) -> Result<(), RuntimeError> {
         let dir = self.config.pod_run_dir(&sandbox.uid);
         let bytes = serde_json::to_vec(sandbox).expect("a sandbox is plain data");
-        write_atomically(&dir.join(SANDBOX_FILE), &bytes).map_err(on_disk)?;
+        write_atomically(&dir.join(SANDBOX_FILE), &bytes, Survives::ProcessCrash)
+            .map_err(on_disk)?;
         // After the record, by which they are unmounted.
         for tmpfs in sandbox
             .tmpfs

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_files::{remove_tree_if_any, write_atomically};
+use fairlead_files::{Survives, remove_tree_if_any, write_atomically};
 use fairlead_images::{Image, Images, Progress};
 use fairlead_shim::protocol::{
     CONFINEMENT_FILE, CONTAINERS_DIR, ContainerRecord, ContainerState, EXIT_FILE, Executed, Exit,
@@ -224,7 +224,9 @@ impl Runtime for EmbeddedRuntime {
         // Before a new shim reads what the old one left.
         self.clean_up_dead_shim(&sandbox.uid).await.map_err(fail)?;
         fs::create_dir_all(&dir)
-            .and_then(|()| write_atomically(&dir.join(SANDBOX_FILE), &bytes))
+            .and_then(|()| {
+                write_atomically(&dir.join(SANDBOX_FILE), &bytes, Survives::ProcessCrash)
+            })
             .map_err(fail)?;
         self.spawn_shim(&dir).await.map_err(fail)
     }
@@ -323,12 +325,20 @@ impl Runtime for EmbeddedRuntime {
             for_steps(&mut spec, sandbox.steps, users).map_err(|error| fail(&error))?;
         let write = || -> io::Result<()> {
             fs::create_dir_all(&dir)?;
-            write_atomically(&dir.join(SPEC_FILE), &serde_json::to_vec(&spec)?)?;
+            write_atomically(
+                &dir.join(SPEC_FILE),
+                &serde_json::to_vec(&spec)?,
+                Survives::ProcessCrash,
+            )?;
             if let Some(confinement) = &confinement {
                 let bytes = serde_json::to_vec(confinement)?;
-                write_atomically(&dir.join(CONFINEMENT_FILE), &bytes)?;
+                write_atomically(&dir.join(CONFINEMENT_FILE), &bytes, Survives::ProcessCrash)?;
             }
-            write_atomically(&dir.join(RECORD_FILE), &serde_json::to_vec(record)?)
+            write_atomically(
+                &dir.join(RECORD_FILE),
+                &serde_json::to_vec(record)?,
+                Survives::ProcessCrash,
+            )
         };
         write().map_err(|error| RuntimeError::new(&operation, error))?;
         let request = Request::Start {
@@ -524,7 +534,11 @@ fn clean_up_dead_shim(dir: &Path) -> io::Result<Vec<ContainerState>> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let exit = lost(&record);
                 let bytes = serde_json::to_vec(&exit)?;
-                write_atomically(&container_dir.join(EXIT_FILE), &bytes)?;
+                write_atomically(
+                    &container_dir.join(EXIT_FILE),
+                    &bytes,
+                    Survives::ProcessCrash,
+                )?;
                 exit
             }
             Err(error) => return Err(error),

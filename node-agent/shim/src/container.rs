@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use jiff::Timestamp;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::pipe2;
@@ -420,6 +420,7 @@ impl Container {
         let _ = write_atomically(
             &self.dir.join(EXIT_FILE),
             &serde_json::to_vec(&exit).expect("an exit is plain data"),
+            Survives::ProcessCrash,
         );
         self.state.phase = Phase::Exited(exit);
         let id = &self.state.record.id;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use fairlead_files::{mount_tmpfs, remove_tree_if_any, write_atomically};
+use fairlead_files::{Survives, mount_tmpfs, remove_tree_if_any, write_atomically};
 use fairlead_stream::pod::StdioOptions;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -58,8 +58,12 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
     let listener = listen(pod_dir).map_err(|error| fail("listen", &error))?;
     let identity = Identity::of(std::process::id() as i32)
         .ok_or_else(|| "cannot read this process' start time".to_owned())?;
-    write_atomically(&pod_dir.join(IDENTITY_FILE), identity.0.as_bytes())
-        .map_err(|error| fail("write the shim's identity", &error))?;
+    write_atomically(
+        &pod_dir.join(IDENTITY_FILE),
+        identity.0.as_bytes(),
+        Survives::ProcessCrash,
+    )
+    .map_err(|error| fail("write the shim's identity", &error))?;
     announce().map_err(|error| fail("say that the shim is ready", &error))?;
     Shim {
         pod_dir: pod_dir.to_owned(),

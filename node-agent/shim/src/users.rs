@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
-use fairlead_files::{is_mount_point, remove_pin, write_atomically};
+use fairlead_files::{Survives, is_mount_point, remove_pin, write_atomically};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,11 @@ impl Users {
             .map(|range| FIRST_ID + range * IDS)
             .find(|id| !taken.contains(id));
         let first_id = free.ok_or_else(|| io::Error::other("no range of user ids is left"))?;
-        write_atomically(&data_dir.join(RANGE_FILE), first_id.to_string().as_bytes())?;
+        write_atomically(
+            &data_dir.join(RANGE_FILE),
+            first_id.to_string().as_bytes(),
+            Survives::ProcessCrash,
+        )?;
         Ok(Self { first_id, dir })
     }
 

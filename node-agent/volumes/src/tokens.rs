@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ impl Tokens {
         if fs::read(&path).is_ok_and(|present| present == record) {
             return Ok(());
         }
-        write_atomically(&path, &record)
+        write_atomically(&path, &record, Survives::ProcessCrash)
     }
 
     /// A missing or damaged record counts as empty: the tokens are fetched again.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
+use fairlead_files::{Survives, write_atomically};
 use fairlead_oci::{Digest, Reference};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -61,10 +62,8 @@ impl Index {
     }
 
     pub(super) fn save(&self, dir: &Path) -> io::Result<()> {
-        let partial = dir.join(FILE).with_added_extension("partial");
-        fs::write(&partial, serde_json::to_vec(self)?)?;
-        fs::File::open(&partial)?.sync_data()?;
-        fs::rename(partial, dir.join(FILE))
+        let json = serde_json::to_vec(self)?;
+        write_atomically(&dir.join(FILE), &json, Survives::PowerLossOldOrNew)
     }
 
     /// The imported image of this name. A digest matches under any name.

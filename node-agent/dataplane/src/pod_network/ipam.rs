@@ -5,12 +5,13 @@
 //! returned, so a crash never causes a double allocation. This module does not touch interfaces.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use fairlead_dataplane_common::ALIASES_MAX;
+use fairlead_files::{Survives, write_atomically};
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
@@ -401,7 +402,7 @@ impl Ipam {
         if changed == self.record {
             return Ok(());
         }
-        write_atomically(&self.path, &changed).map_err(|source| Error::Write {
+        save(&self.path, &changed).map_err(|source| Error::Write {
             path: self.path.clone(),
             source,
         })?;
@@ -476,17 +477,16 @@ fn number(address: IpAddr) -> u128 {
     }
 }
 
-fn write_atomically(path: &Path, record: &Record) -> io::Result<()> {
+fn save(path: &Path, record: &Record) -> io::Result<()> {
     let directory = path
         .parent()
         .expect("the record's path was joined to a directory");
     fs::create_dir_all(directory)?;
-    let fresh = path.with_extension("json.new");
-    let mut file = File::create(&fresh)?;
-    file.write_all(&serde_json::to_vec_pretty(record)?)?;
-    file.sync_all()?;
-    fs::rename(&fresh, path)?;
-    File::open(directory)?.sync_all()
+    write_atomically(
+        path,
+        &serde_json::to_vec_pretty(record)?,
+        Survives::PowerLoss,
+    )
 }
 
 #[cfg(test)]

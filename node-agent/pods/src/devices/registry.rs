@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::kinds::is_extended;
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_proto_device_plugin::device_plugin_client::DevicePluginClient;
 use fairlead_proto_device_plugin::registration_server::{Registration, RegistrationServer};
 use fairlead_proto_device_plugin::{Device, DevicePluginOptions, Empty, RegisterRequest};
@@ -218,7 +218,7 @@ impl Registration for Registrar {
             earlier.abort();
         }
         let known = Vec::from_iter(slots.keys().map(String::as_str)).join("\n");
-        write_atomically(&self.0.known_file, known.as_bytes())?;
+        write_atomically(&self.0.known_file, known.as_bytes(), Survives::ProcessCrash)?;
         Ok(Response::new(Empty {}))
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_shim::log_file;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -108,7 +108,11 @@ impl PodLogs {
 
     pub(super) fn save(&self) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
-        write_atomically(&self.dir.join(FILE), &serde_json::to_vec(self)?)
+        write_atomically(
+            &self.dir.join(FILE),
+            &serde_json::to_vec(self)?,
+            Survives::ProcessCrash,
+        )
     }
 
     /// Takes a pod's metadata. A pod that an earlier agent has left has no spec, and says nothing new.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::IpAddr;
 
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_podspec::PodContext;
 use fairlead_runtime::{NetworkError, cni};
 
@@ -63,6 +63,7 @@ impl Network {
         write_atomically(
             &cx.data_dir().join(ADDRESS_FILE),
             lines.join("\n").as_bytes(),
+            Survives::ProcessCrash,
         )
         .map_err(|error| NetworkError(error.to_string()))
     }

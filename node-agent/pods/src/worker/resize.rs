@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fairlead_api::footprint::Side;
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_podspec::{Role, roles};
 use fairlead_runtime::{Limit, Limits, PodState, limit_huge_pages};
 use jiff::{SignedDuration, Timestamp};
@@ -212,7 +212,7 @@ impl Resizing {
             return;
         }
         let bytes = serde_json::to_vec(sizes).expect("sizes are plain data");
-        match write_atomically(&path, &bytes) {
+        match write_atomically(&path, &bytes, Survives::ProcessCrash) {
             Ok(()) => *saved = Some(sizes.clone()),
             Err(error) => {
                 tracing::warn!(pod = cx.name, %error, "cannot record the pod's resources")

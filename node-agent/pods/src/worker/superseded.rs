@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use fairlead_files::write_atomically;
+use fairlead_files::{Survives, write_atomically};
 use fairlead_shim::protocol::ContainerState;
 
 use super::Context;
@@ -26,7 +26,9 @@ impl Superseded {
             *attempt = record.attempt.max(*attempt);
         }
         let json = serde_json::to_vec(&self.0).expect("names and numbers are JSON");
-        if let Err(error) = write_atomically(&cx.data_dir().join(FILE), &json) {
+        if let Err(error) =
+            write_atomically(&cx.data_dir().join(FILE), &json, Survives::ProcessCrash)
+        {
             tracing::warn!(pod = cx.name, %error, "cannot record the restart of all containers");
         }
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use fairlead_files::{remove_file_if_any, write_atomically};
+use fairlead_files::{Survives, remove_file_if_any, write_atomically};
 use fairlead_shim::protocol::Sandbox;
 use k8s_openapi::api::core::v1::Pod;
 use serde::{Deserialize, Serialize};
@@ -72,8 +72,12 @@ pub(crate) async fn add(
     };
     for plugin in chain.plugins() {
         let bytes = serde_json::to_vec(&chain).expect("a chain is plain data");
-        write_atomically(&config.pod_run_dir(uid).join(CHAIN_FILE), &bytes)
-            .map_err(|error| error.to_string())?;
+        write_atomically(
+            &config.pod_run_dir(uid).join(CHAIN_FILE),
+            &bytes,
+            Survives::ProcessCrash,
+        )
+        .map_err(|error| error.to_string())?;
         chain.previous = chain.call(config, "ADD", plugin).await?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::Path;
 use std::sync::Arc;
 
-use fairlead_files::{remove_file_if_any, write_atomically};
+use fairlead_files::{Survives, remove_file_if_any, write_atomically};
 use nix::mount::{MsFlags, mount};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -40,7 +40,11 @@ pub fn install(config: &Config) -> io::Result<UnixListener> {
     }
     if find_list(lists).map_err(io::Error::other)?.is_none() {
         fs::create_dir_all(lists)?;
-        write_atomically(&lists.join(LIST), own_list(config).as_bytes())?;
+        write_atomically(
+            &lists.join(LIST),
+            own_list(config).as_bytes(),
+            Survives::ProcessCrash,
+        )?;
     }
     Ok(listener)
 }

@@ -1,13 +1,13 @@
 //! What is mounted for which pod, on disk and in memory.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs;
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use fairlead_files::remove_file_if_any;
+use fairlead_files::{Survives, remove_file_if_any, write_atomically};
 use serde::{Deserialize, Serialize};
 
 use super::iscsi::Target;
@@ -95,19 +95,12 @@ impl Records {
 
     /// Returns when the record would survive a loss of power.
     pub(super) async fn put(&self, record: &Record) -> Result<(), String> {
-        let (dir, path) = (self.dir.clone(), self.file(record));
+        let path = self.file(record);
         let (file, json) = (
             path.clone(),
             serde_json::to_vec(record).map_err(|error| error.to_string())?,
         );
-        let written = blocking(move || {
-            let temporary = file.with_extension("new");
-            let mut new = File::create(&temporary)?;
-            new.write_all(&json)?;
-            new.sync_all()?;
-            fs::rename(temporary, file)?;
-            File::open(dir)?.sync_all()
-        });
+        let written = blocking(move || write_atomically(&file, &json, Survives::PowerLoss));
         written
             .await
             .map_err(|why| format!("cannot write {}: {why}", path.display()))?;

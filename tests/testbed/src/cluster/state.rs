@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use fairlead_files::{Survives, write_atomically};
 use serde::{Deserialize, Serialize};
 
 use super::spec::Spec;
@@ -47,9 +48,7 @@ impl State {
     /// The folder is missing or full.
     pub fn save(&self, path: &Path) -> Result<()> {
         let text = serde_json::to_vec_pretty(self).context("write the state as JSON")?;
-        let unfinished = path.with_extension("json.new");
-        fs::write(&unfinished, text)
-            .and_then(|()| fs::rename(&unfinished, path))
+        write_atomically(path, &text, Survives::ProcessCrash)
             .with_context(|| format!("write {}", path.display()))
     }
 }
