@@ -51,7 +51,7 @@ pub use fairlead_machinery::{
 };
 pub use fairlead_syntax::{names, quantity};
 pub use fairlead_types::{
-    BackendId, Generation, Index, NodeName, Pairs, Revision, RevisionedBytes, ServiceId, VpcId,
-    error_chain, floods,
+    BackOff, BackendId, Generation, Index, NodeName, Pairs, Revision, RevisionedBytes, ServiceId,
+    VpcId, error_chain, floods,
 };
 pub use k8s_openapi;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fairlead_types::BackOff;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
@@ -11,8 +12,7 @@ pub(crate) const HOUR: i64 = 3600;
 const ORDERS_PERIOD: i64 = 3 * HOUR;
 const CERTIFICATES_PERIOD: i64 = 7 * 24 * HOUR;
 /// Each further pause is four times as long. That makes 5 attempts in the first hour, which Let's Encrypt allows.
-const PAUSE_FIRST: i64 = 15;
-const PAUSE_MAX: i64 = 8 * HOUR;
+const PAUSE: BackOff = BackOff::from_secs(15, 8 * HOUR as u64).with_factor(4);
 /// The number of failures after which the pause exceeds an hour.
 const FAILURES_OF_RATE_LIMIT: u32 = 5;
 const SETBACKS_PERIOD: i64 = 24 * HOUR;
@@ -41,9 +41,8 @@ pub(crate) struct Setback {
 
 impl Setback {
     pub(crate) fn retry_at(&self) -> i64 {
-        let factor = 4_i64.saturating_pow(self.count.saturating_sub(1));
-        let pause = PAUSE_FIRST.saturating_mul(factor).min(PAUSE_MAX);
-        self.time.saturating_add(pause)
+        let pause_s = PAUSE.after(self.count).as_secs();
+        self.time.saturating_add_unsigned(pause_s)
     }
 }
 

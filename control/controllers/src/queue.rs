@@ -5,12 +5,12 @@ use std::{
     time::Duration,
 };
 
+use fairlead_api::BackOff;
 use tokio::{sync::Notify, time::Instant};
 
 use crate::queue_metrics::{Counts, QueueMetrics, Reading};
 
-const BACK_OFF_MIN: Duration = Duration::from_millis(10);
-const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+const BACK_OFF: BackOff = BackOff::from_millis(10, 60_000);
 /// Timers ignore changes of the wall clock, so a long wait is split into steps.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
@@ -93,8 +93,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
             *failures += 1;
             *failures
         };
-        let delay = BACK_OFF_MIN.saturating_mul(1 << failures.min(16).saturating_sub(1));
-        self.add_after(key, delay.min(BACK_OFF_MAX));
+        self.add_after(key, BACK_OFF.after(failures));
     }
 
     /// Forgets that a key ever failed.

@@ -6,9 +6,9 @@ use std::{
     collections::{BTreeMap, HashMap},
     ops::BitOr,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
+use fairlead_api::BackOff;
 use fairlead_objects::ObjectName;
 use tokio::{sync::Notify, time::Instant};
 
@@ -46,7 +46,7 @@ impl BitOr for Causes {
 /// See the [module](self).
 pub(crate) struct PodQueue {
     /// The first wait after a refusal, and the longest.
-    back_off: (Duration, Duration),
+    back_off: BackOff,
     state: Mutex<Waiting>,
     wake: Notify,
 }
@@ -81,7 +81,7 @@ enum Place {
 }
 
 impl PodQueue {
-    pub(crate) fn new(back_off: (Duration, Duration)) -> Self {
+    pub(crate) fn new(back_off: BackOff) -> Self {
         Self {
             back_off,
             state: Mutex::default(),
@@ -148,9 +148,8 @@ impl PodQueue {
             return;
         }
         let attempts = state.attempts.entry(name.clone()).or_default();
-        let (first, longest) = self.back_off;
-        let until = Instant::now() + first.saturating_mul(1 << (*attempts).min(16)).min(longest);
         *attempts += 1;
+        let until = Instant::now() + self.back_off.after(*attempts);
         if state
             .changes
             .iter()
@@ -236,10 +235,12 @@ impl Waiting {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn queue(pods: &[(&str, i32)]) -> PodQueue {
-        let queue = PodQueue::new((Duration::from_secs(1), Duration::from_secs(10)));
+        let queue = PodQueue::new(BackOff::from_secs(1, 10));
         for (name, priority) in pods {
             queue.add(ObjectName::new("shop", *name), *priority);
         }

@@ -1,8 +1,8 @@
 //! The scheduler's settings: the part of a `KubeSchedulerConfiguration` that it implements. Other fields are refused.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use fairlead_api::decode;
+use fairlead_api::{BackOff, decode};
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize;
 
@@ -19,7 +19,7 @@ const SAMPLE_MIN: usize = 100;
 pub struct Profiles {
     profiles: Vec<Profile>,
     /// The first wait of a pod that fits nowhere, and the longest.
-    pub(crate) back_off: (Duration, Duration),
+    pub(crate) back_off: BackOff,
 }
 
 /// How the pods of one `schedulerName` are placed.
@@ -84,7 +84,7 @@ impl Default for Profiles {
     fn default() -> Self {
         Self {
             profiles: vec![Profile::default()],
-            back_off: (Duration::from_secs(1), Duration::from_secs(10)),
+            back_off: BackOff::from_secs(1, 10),
         }
     }
 }
@@ -127,10 +127,9 @@ impl Profiles {
             }
             profiles.push(profile);
         }
-        let seconds = |seconds: u32| Duration::from_secs(seconds.into());
         Ok(Self {
             profiles,
-            back_off: (seconds(first_s), seconds(longest_s)),
+            back_off: BackOff::from_secs(first_s.into(), longest_s.into()),
         })
     }
 

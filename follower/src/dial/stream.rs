@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use fairlead_types::BackOff;
 use nix::{errno::Errno, libc};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
@@ -15,8 +16,7 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+const PAUSE: BackOff = BackOff::from_millis(1, 100);
 
 /// A connection to a receiver.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
@@ -71,7 +71,7 @@ pub(crate) async fn has_ended(stream: &mut dyn Stream, patience: Duration) -> Op
 
 /// Waits until the far end's kernel has acknowledged every byte that was flushed. The caller limits the time.
 pub(crate) async fn acknowledged(stream: &TcpStream) -> io::Result<()> {
-    let mut pause = PAUSE_MIN;
+    let mut pause = PAUSE.first;
     loop {
         if let Some(error) = stream.take_error()? {
             return Err(error);
@@ -84,6 +84,6 @@ pub(crate) async fn acknowledged(stream: &TcpStream) -> io::Result<()> {
             return Ok(());
         }
         sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = PAUSE.next(pause);
     }
 }

@@ -8,12 +8,12 @@ use std::{
 
 use fairlead_proto_follower as follower;
 use fairlead_proto_follower::NO_LOG_OUTPUT;
+use fairlead_types::BackOff;
 use futures::future::LocalBoxFuture;
 
 use crate::output::{self, Answer, Failure, Output};
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const PAUSE: BackOff = BackOff::from_millis(100, 10_000);
 /// The longest pause that a receiver can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
@@ -121,8 +121,7 @@ fn attempt(mut output: Box<dyn Output>, pause: Duration) -> Attempt {
 
 /// Doubles with each failure. Chance shortens it by up to a quarter, so that nodes do not return all at once.
 fn pause(failures: u32, asked: Option<Duration>) -> Duration {
-    let doubled = PAUSE_MIN * (1_u32 << failures.saturating_sub(1).min(16));
-    let own = doubled.min(PAUSE_MAX).mul_f64(1.0 - fastrand::f64() / 4.0);
+    let own = PAUSE.after(failures).mul_f64(1.0 - fastrand::f64() / 4.0);
     own.max(asked.unwrap_or_default().min(RETRY_AFTER_MAX))
 }
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use fairlead_types::BackOff;
 use tokio::{
     process::Command,
     time::{Instant, sleep},
@@ -190,7 +191,7 @@ fn next_pause(last: Duration, lived: Duration, max: Duration) -> Duration {
     if lived >= STEADY_MIN {
         return Duration::ZERO;
     }
-    (last * 2).max(FIRST_PAUSE).min(max)
+    BackOff::new(FIRST_PAUSE, max).next(last)
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! The types that the API shares with the store, the planner and the dataplane: ids, the form of a stored object,
-//! and the ways to balance a service.
+//! and the ways to balance a service. Also the pure helpers that all programs share, such as the [`BackOff`].
 //!
 //! Refuses to know: kinds, schemas and JSON. An edit of a kind therefore rebuilds none of those three.
 
 #![forbid(unsafe_code)]
 
+mod back_off;
 pub mod balancing;
 mod bandwidth;
 mod error_chain;
@@ -14,6 +15,7 @@ mod identity;
 mod index;
 mod stamp;
 
+pub use back_off::BackOff;
 pub use bandwidth::Bandwidth;
 pub use error_chain::error_chain;
 pub use identity::{BackendId, Generation, NodeName, Revision, ServiceId, VpcId};

@@ -16,6 +16,7 @@ use std::{
 
 use fairlead_proto::octets;
 use fairlead_proto_bgp::{BfdState, PeerStatus, State};
+use fairlead_types::BackOff;
 use nix::poll::{PollFd, PollFlags};
 
 use self::{bfd_link::BfdLink, refusal::Refusal, unnumbered::Discovery};
@@ -31,8 +32,7 @@ use crate::{
 const READS_MAX: usize = 32;
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 /// The pause between attempts doubles, until a session has lasted for `STEADY`.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const PAUSE: BackOff = BackOff::from_millis(250, 5_000);
 const STEADY: Duration = Duration::from_secs(10);
 /// While BFD blocks BGP, the peer checks this often whether it may connect.
 const BFD_PAUSE: Duration = Duration::from_millis(500);
@@ -92,14 +92,14 @@ impl Peer {
             discovered: None,
             is_restart: false,
             established_at: None,
-            pause: PAUSE_MIN,
+            pause: PAUSE.first,
             refusal: Refusal::default(),
         }
     }
 
     pub(crate) fn configure(&mut self, config: Config, now: Instant) {
         if config.terms != self.config.terms {
-            (self.pause, self.refusal) = (PAUSE_MIN, Refusal::default());
+            (self.pause, self.refusal) = (PAUSE.first, Refusal::default());
             self.leave(Cease::Reconfigured, now);
             (self.ends, self.discovery, self.discovered) = (None, None, None);
         }
@@ -301,11 +301,11 @@ impl Peer {
 
     fn fail(&mut self, reason: String, why: Option<Cease>, now: Instant) {
         if self.established_at.is_some_and(|at| now >= at + STEADY) {
-            self.pause = PAUSE_MIN;
+            self.pause = PAUSE.first;
         }
         self.note(reason);
         self.disconnect(why, now);
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.pause = PAUSE.next(self.pause);
     }
 
     fn disconnect(&mut self, why: Option<Cease>, now: Instant) {

@@ -9,7 +9,9 @@ mod sizes;
 mod status;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use fairlead_api::BackOff;
 use fairlead_podspec::{Role, roles};
 use fairlead_shim::protocol::{ContainerState, Phase};
 use jiff::Timestamp;
@@ -22,10 +24,8 @@ pub(crate) use restore::restore;
 pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
 pub(crate) use status::{StatusContext, status};
 
-/// The longest wait between two tries of anything: crash loops and images.
-pub(crate) const BACKOFF_S_MAX: u32 = 300;
-/// The first wait.
-pub(crate) const BACKOFF_S_MIN: u32 = 10;
+/// The wait between two tries of anything: crash loops and images.
+pub(crate) const BACK_OFF: BackOff = BackOff::from_secs(10, 300);
 
 /// The reason of a [`Wait`] for the first pull of an image.
 pub(crate) const PULLING: &str = "ContainerCreating";
@@ -198,5 +198,5 @@ pub(crate) fn latest<'a>(runs: &'a [ContainerState], name: &str) -> Option<&'a C
 
 /// The wait after one of `delay_s` seconds.
 pub(crate) fn next_backoff_s(delay_s: u32) -> u32 {
-    (delay_s * 2).clamp(BACKOFF_S_MIN, BACKOFF_S_MAX)
+    BACK_OFF.next(Duration::from_secs(delay_s.into())).as_secs() as u32
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fairlead_api::BackOff;
 use fairlead_files::{Survives, write_atomically};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
@@ -23,8 +24,8 @@ pub(crate) const RECORD_FILE: &str = "tokens.json";
 const RENEWAL_PERCENT: i64 = 80;
 /// It is renewed at this age at the latest.
 const AGE_S_MAX: i64 = 24 * 3600;
-/// The wait after a failure starts here and doubles.
-const RETRY_MIN: Duration = Duration::from_millis(250);
+/// The wait after a failure.
+const RETRY: BackOff = BackOff::new(Duration::from_millis(250), WAIT_MAX);
 /// The longest wait of any kind: clocks are set, and machines sleep.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a new pod waits for its first tokens before it reports `FailedMount`.
@@ -208,7 +209,7 @@ async fn keep(
     wanted: Vec<TokenRequest>,
     tokens: watch::Sender<Tokens>,
 ) {
-    let mut retry = RETRY_MIN;
+    let mut retry = RETRY.first;
     loop {
         let (mut wait, mut failure) = (WAIT_MAX, None);
         for request in &wanted {
@@ -228,8 +229,8 @@ async fn keep(
             wait = wait.min(tokens.borrow().renewal_in(request));
         }
         (wait, retry) = match failure {
-            Some(_) => (retry, (retry * 2).min(WAIT_MAX)),
-            None => (wait, RETRY_MIN),
+            Some(_) => (retry, RETRY.next(retry)),
+            None => (wait, RETRY.first),
         };
         tokens.send_if_modified(|tokens| {
             let is_first = tokens.failure.is_none() && failure.is_some();

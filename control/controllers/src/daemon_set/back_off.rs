@@ -1,12 +1,12 @@
 //! Slows down the replacement of pods that a node keeps rejecting.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;
 
 use crate::workload::{Alarm, after};
 
-const WAIT_S_MAX: i64 = 900;
+const WAIT: fairlead_api::BackOff = fairlead_api::BackOff::from_secs(1, 900);
 
 /// By node, the last failed pod that was replaced.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ struct Replacement {
     uid: String,
     time: Timestamp,
     /// How long the next one has to wait.
-    wait_s: i64,
+    wait: Duration,
 }
 
 impl BackOff {
@@ -29,14 +29,12 @@ impl BackOff {
         alarm: &mut Alarm,
         now: Timestamp,
     ) -> bool {
-        self.0
-            .retain(|_, last| after(last.time, 2 * WAIT_S_MAX) > now);
-        let wait_s = match self.0.get(node) {
-            None => 1,
+        let end = |last: &Replacement, wait: Duration| after(last.time, wait.as_secs() as i64);
+        self.0.retain(|_, last| end(last, 2 * WAIT.max) > now);
+        let wait = match self.0.get(node) {
+            None => WAIT.first,
             Some(last) if last.uid == uid => return true,
-            Some(last) if alarm.is_due(after(last.time, last.wait_s), now) => {
-                (2 * last.wait_s).min(WAIT_S_MAX)
-            }
+            Some(last) if alarm.is_due(end(last, last.wait), now) => WAIT.next(last.wait),
             Some(_) => return false,
         };
         self.0.insert(
@@ -44,7 +42,7 @@ impl BackOff {
             Replacement {
                 uid: uid.to_owned(),
                 time: now,
-                wait_s,
+                wait,
             },
         );
         true

@@ -1,5 +1,6 @@
 //! Builds a Job's pods, and reads their state.
 
+use fairlead_api::BackOff;
 use fairlead_objects::{Object, annotation, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::api::{
@@ -16,8 +17,7 @@ const IGNORED_FAILURES: &str = "batch.kubernetes.io/job-index-ignored-failure-co
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 /// Leaves room for the random suffix in a name of 63 bytes.
 const PREFIX_BYTES_MAX: usize = 58;
-const BACK_OFF_S_MIN: i64 = 10;
-const BACK_OFF_S_MAX: i64 = 600;
+const BACK_OFF: BackOff = BackOff::from_secs(10, 600);
 
 /// How often the earlier pods of an index have failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -133,10 +133,8 @@ fn is_running(container: &ContainerStatus) -> bool {
 
 /// When the next pod may start, after `failures` failures in a row that ended at `last`.
 pub(super) fn retry_at(last: Timestamp, failures: i32) -> Timestamp {
-    after(
-        last,
-        (BACK_OFF_S_MIN << (failures.clamp(1, 16) - 1)).min(BACK_OFF_S_MAX),
-    )
+    let pause = BACK_OFF.after(failures.try_into().unwrap_or(0));
+    after(last, pause.as_secs() as i64)
 }
 
 /// A pod of a Job without indexes.

@@ -1,6 +1,6 @@
 //! The waits between messages.
 
-use fairlead_api::notifier::NotifierSpec;
+use fairlead_api::{BackOff, notifier::NotifierSpec};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::format::Format;
@@ -9,6 +9,7 @@ use crate::format::Format;
 pub(super) const REFRESH: SignedDuration = SignedDuration::from_mins(1);
 /// A receiver's `Retry-After` counts up to this.
 const ASKED_WAIT_MAX: SignedDuration = SignedDuration::from_mins(15);
+const BACK_OFF: BackOff = BackOff::from_secs(2, 60);
 const BURST: i32 = 5;
 const GROUP_WAIT_S: i32 = 30;
 const MESSAGES_PER_HOUR: i32 = 30;
@@ -65,10 +66,9 @@ impl Pace {
 
 /// The wait after so many failures in a row: 2 s, doubling up to a minute, or longer if the receiver has `asked`.
 pub(super) fn back_off(failures: u32, asked: SignedDuration) -> SignedDuration {
-    let own = SignedDuration::from_secs(match failures {
-        0 => return SignedDuration::ZERO,
-        1..=5 => 1 << failures,
-        _ => 60,
-    });
+    if failures == 0 {
+        return SignedDuration::ZERO;
+    }
+    let own = SignedDuration::from_secs(BACK_OFF.after(failures).as_secs() as i64);
     asked.clamp(own, ASKED_WAIT_MAX)
 }

@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 use super::events::Events;
 use super::start::{StartFailure, Waits};
 use super::{Context, Desired};
-use crate::pod::{BACKOFF_S_MAX, PULLING, Wait, next_backoff_s};
+use crate::pod::{BACK_OFF, PULLING, Wait, next_backoff_s};
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -200,7 +200,7 @@ impl Pulls {
         });
         wait.retry_at = match attempt.pull {
             // The end of the pull wakes the worker earlier.
-            Some(_) => now + SignedDuration::from_secs(BACKOFF_S_MAX.into()),
+            Some(_) => now + BACK_OFF.max,
             None => attempt.retry_at,
         };
         self.attempts.insert(container.to_owned(), attempt);

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::fs;
 
-use fairlead_api::bandwidth;
+use fairlead_api::{BackOff, bandwidth};
 use fairlead_files::Tmpfs;
 use fairlead_shim::protocol::{STEPS, Sandbox};
 use jiff::{SignedDuration, Timestamp};
@@ -19,8 +19,8 @@ use crate::pod::Failure;
 
 /// Size of a pod's /dev/shm, as with other runtimes.
 const SHM_BYTES: u64 = 64 * 1024 * 1024;
-/// The longest wait between two tries to make a sandbox.
-const RETRY_S_MAX: i64 = 30;
+/// The wait between two tries to make a sandbox.
+const RETRY: BackOff = BackOff::from_secs(1, 30);
 /// The tries for a host port. They give its holder 3 s to leave, and pace a controller that pins its pods to the node.
 const HOST_PORT_TRIES: u32 = 3;
 /// A controller replaces a rejected pod at once, and its next pod may fare no better. This wait paces it.
@@ -96,9 +96,8 @@ impl SandboxSetup {
         let (pod, namespace) = (&cx.name, &cx.namespace);
         tracing::info!(pod, namespace, reason, message, "cannot start the pod");
         cx.events.warning(reason, message).await;
-        let delay_s = (1i64 << self.failures.min(5)).min(RETRY_S_MAX);
         self.failures = self.failures.saturating_add(1);
-        self.retry_at = Some(Timestamp::now() + SignedDuration::from_secs(delay_s));
+        self.retry_at = Some(Timestamp::now() + RETRY.after(self.failures));
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fairlead_api::BackOff;
 use fairlead_api::storage::{self, local};
 use fairlead_podspec::{Objects, StorageObjects};
 use k8s_openapi::api::core::v1::PersistentVolume;
@@ -17,9 +18,8 @@ use super::resolve::{self, Source};
 use super::{DriverInfo, Storage};
 
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
-/// The first and the longest wait before the same work is done again.
-const RETRY_MIN: Duration = Duration::from_secs(2);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The wait before the same work is done again.
+const RETRY: BackOff = BackOff::from_secs(2, 60);
 
 /// What the control plane must learn about the node's storage.
 #[derive(Clone, Debug, PartialEq)]
@@ -167,7 +167,7 @@ impl Storage {
                 Some(Ok((name, task, outcome))) = running.join_next() => {
                     let uid = task.0.clone();
                     busy.remove(&uid);
-                    let wait = waits.get(&task).map_or(RETRY_MIN, |(_, wait)| (*wait * 2).min(RETRY_MAX));
+                    let wait = waits.get(&task).map_or(RETRY.first, |(_, wait)| RETRY.next(*wait));
                     waits.insert(task, (Instant::now() + wait, wait));
                     if let Some(outcome) = outcome.transpose() {
                         let _ = reports.send(StorageReport::Volume { name, uid, outcome }.into()).await;
