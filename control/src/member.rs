@@ -7,6 +7,7 @@ use clap::{Subcommand, ValueEnum};
 use fairlead_apiserver::{HAND_OVER_PATH, MEMBERS_PATH, MemberList, MemberRow, REMOVAL_PATH};
 use fairlead_client::{Client, Error};
 use fairlead_store::{MemberId, Survivor};
+use fairlead_types::terminal;
 use serde_json::{Value, json};
 use tokio::{
     net::TcpStream,
@@ -171,8 +172,7 @@ fn table(members: &[MemberRow]) -> String {
         "NAME", "ROLE", "STATE", "LAG", "SIZE", "VERSION", "ENDPOINT", "ID",
     ];
     let known = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
-    let mut rows = vec![head.map(str::to_owned)];
-    rows.extend(members.iter().map(|member| {
+    let rows = members.iter().map(|member| {
         [
             member.name.clone(),
             member.role.clone(),
@@ -187,14 +187,6 @@ fn table(members: &[MemberRow]) -> String {
             member.endpoint.clone(),
             member.id.to_string(),
         ]
-    }));
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let mut text = String::new();
-    for row in &rows {
-        let cells = row.iter().enumerate();
-        let cells = cells.map(|(column, cell)| format!("{cell:0$}", width(column) + 2));
-        text.push_str(cells.collect::<String>().trim_end());
-        text.push('\n');
-    }
-    text
+    });
+    terminal::table(terminal::Layout::TEXT, head, rows)
 }

@@ -1,9 +1,16 @@
 //! Prints rows as a table with aligned columns.
 
+use fairlead_types::terminal::{self, Layout};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::output::{self, Output};
+
+/// Three spaces apart, as kubectl sets its columns.
+const LAYOUT: Layout = Layout {
+    gap: 3,
+    ..Layout::TEXT
+};
 
 /// One column of a table whose rows have the type `T`.
 pub(crate) struct Column<T> {
@@ -67,37 +74,9 @@ pub(crate) fn table<T>(columns: &[Column<T>], rows: &[T], is_wide: bool) -> Stri
         .filter(|column| is_wide || !column.wide)
         .filter(|column| !column.sparse || rows.iter().any(|row| (column.cell)(row) != "-"))
         .collect();
-    let mut lines = vec![
-        columns
-            .iter()
-            .map(|column| column.heading.to_owned())
-            .collect(),
-    ];
-    lines.extend(rows.iter().map(|row| {
-        columns
-            .iter()
-            .map(|column| (column.cell)(row))
-            .collect::<Vec<_>>()
-    }));
-    let widths: Vec<usize> = (0..columns.len())
-        .map(|index| {
-            lines
-                .iter()
-                .map(|line| line[index].chars().count())
-                .max()
-                .unwrap_or(0)
-        })
-        .collect();
-    let mut text = String::new();
-    for line in lines {
-        let mut row = String::new();
-        for (cell, width) in line.iter().zip(&widths) {
-            row.push_str(&format!("{cell:<width$}   "));
-        }
-        text.push_str(row.trim_end());
-        text.push('\n');
-    }
-    text
+    let headings = columns.iter().map(|column| column.heading);
+    let cells = |row| columns.iter().map(move |column| (column.cell)(row));
+    terminal::table(LAYOUT, headings, rows.iter().map(cells))
 }
 
 /// Formats a value as a cell: lists are joined with commas, and missing or empty values are `-`.
@@ -135,6 +114,15 @@ mod tests {
         assert_eq!(
             table(COLUMNS, &objects, true),
             "NAME          ID   NODES\na-long-name   1    x,y\nb             20   -\n"
+        );
+    }
+
+    #[test]
+    fn cell_cannot_command_the_terminal_or_forge_a_row() {
+        const COLUMNS: &[Column<&str>] = &[column("PATH", cell)];
+        assert_eq!(
+            table(COLUMNS, &["/\x1b[2J\n/admin"], false),
+            "PATH\n/\\u001b[2J\\u000a/admin\n"
         );
     }
 }

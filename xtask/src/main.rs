@@ -18,7 +18,6 @@ mod kernels;
 mod setup;
 mod skew;
 mod status;
-mod table;
 mod test;
 mod up;
 

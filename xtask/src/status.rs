@@ -3,10 +3,9 @@
 use std::io::{self, ErrorKind, Write};
 
 use anyhow::{Context, Result};
+use fairlead_types::terminal::{self, Layout};
 use testbed::Workspace;
 use testbed::cluster::{Cluster, Host, Remains, address};
-
-use crate::table;
 
 /// Prints every cluster.
 ///
@@ -59,7 +58,7 @@ fn describe(cluster: &Cluster) -> String {
     format!(
         "cluster {}\n{}\n{objects}\n",
         cluster.spec().name,
-        table::render(&["HOST", "ADDRESS", "PROGRAM"], &rows),
+        terminal::table(Layout::TEXT, ["HOST", "ADDRESS", "PROGRAM"], &rows),
     )
 }
 

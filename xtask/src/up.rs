@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use fairlead_types::terminal::{self, Layout};
 use serde_json::Value;
 use testbed::cluster::{
     Certificate, Cluster, DEFAULT_NAME, Host, Published, Remains, Spec, client_of,
@@ -12,7 +13,7 @@ use testbed::cluster::{
 use testbed::traffic::Report;
 use testbed::{Progress, RouterKind, Workspace};
 
-use crate::{build, setup, table};
+use crate::{build, setup};
 
 /// The name under which an Ingress serves the example.
 const HOST: &str = "hello.example";
@@ -179,7 +180,11 @@ fn who_answered(report: &Report) -> String {
     let total = report.ok + report.failed;
     format!(
         "{}{} of {total} answered by {} pods, {:.1} ms median, {:.1} ms at most",
-        table::render(&["POD", "NODE", "CLIENT IT SAW", "ANSWERS"], &rows),
+        terminal::table(
+            Layout::TEXT,
+            ["POD", "NODE", "CLIENT IT SAW", "ANSWERS"],
+            &rows
+        ),
         report.ok,
         report.pods().len(),
         report.latency_us_p50 as f64 / 1000.0,

@@ -1,6 +1,6 @@
 //! Figures of benchmarks for people: in a terminal, and as bench/results.md has them.
 
-use std::fmt::Write;
+use fairlead_types::terminal::{self, Layout};
 
 /// How a table is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,30 +51,12 @@ impl Table {
     }
 
     fn plain(&self) -> String {
-        let all = || std::iter::once(&self.columns).chain(&self.rows);
-        let widths: Vec<usize> = (0..self.columns.len())
-            .map(|column| all().map(|row| row[column].chars().count()).max())
-            .map(Option::unwrap_or_default)
-            .collect();
-        let mut text = format!("\n{}\n", self.title);
-        for row in all() {
-            let mut line = String::new();
-            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-                // Names on the left, figures below each other. Writing to a string does not fail.
-                let _ = if column == 0 {
-                    write!(line, "{cell:<width$}")
-                } else {
-                    write!(line, "  {cell:>width$}")
-                };
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
+        let table = terminal::table(Layout::FIGURES, &self.columns, &self.rows);
+        format!("\n{}\n{table}", self.title)
     }
 
     fn markdown(&self) -> String {
-        let line = |cells: &[String]| format!("| {} |\n", cells.join(" | "));
+        let line = |cells: &[String]| format!("| {} |\n", terminal::escape(&cells.join(" | ")));
         let mut text = format!("\n### {}\n\n{}", self.title, line(&self.columns));
         text.push_str(&"|---".repeat(self.columns.len()));
         text.push_str("|\n");

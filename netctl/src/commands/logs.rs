@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use fairlead_client::{Client, Error, Streamed};
+use fairlead_types::terminal;
 use fairlead_views::{
     logs::{Decoder, Item, Kind, Line},
     moment,
@@ -230,18 +231,9 @@ fn format(line: &Line, output: Output, is_terminal: bool) -> anyhow::Result<Stri
     Ok(shown + "\n")
 }
 
-/// Spells out the characters that would command a terminal or reorder its text. JSON stays JSON.
+/// Escapes a line for a terminal, but keeps its tabs. JSON stays JSON.
 fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        let reorders = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if reorders || (character.is_control() && character != '\t') {
-            escaped += &format!("\\u{:04x}", u32::from(character));
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
+    Vec::from_iter(text.split('\t').map(terminal::escape)).join("\t")
 }
 
 #[cfg(test)]

@@ -3,9 +3,8 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use fairlead_types::terminal::{self, Layout};
 use testbed::Progress;
-
-use crate::table;
 
 const TESTS_SHOWN: usize = 20;
 
@@ -57,12 +56,12 @@ impl<'a> Times<'a> {
         let row = |(name, seconds): &(String, f64)| vec![format!("{seconds:7.0}"), name.clone()];
         let total = ("total".to_owned(), self.phases.iter().map(|it| it.1).sum());
         let phases = Vec::from_iter(self.phases.iter().chain([&total]).map(row));
-        let phases = table::render(&["SECONDS", "PHASE"], &phases);
+        let phases = terminal::table(Layout::TEXT, ["SECONDS", "PHASE"], &phases);
         if self.tests.is_empty() {
             return phases;
         }
         let tests = Vec::from_iter(self.tests.iter().take(TESTS_SHOWN).map(row));
-        table::render(&["SECONDS", "SLOWEST TESTS"], &tests) + "\n" + &phases
+        terminal::table(Layout::TEXT, ["SECONDS", "SLOWEST TESTS"], &tests) + "\n" + &phases
     }
 }
 
