@@ -13,6 +13,7 @@ pub mod bgp;
 pub mod claims;
 pub mod cluster_dns;
 pub mod cluster_network_policy;
+pub mod conditions;
 pub mod cron;
 pub mod duration;
 pub mod encryption;

@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::{Annotations, Reader, field, seconds};
+use crate::conditions;
 use crate::status::FieldError;
 
 /// On a Service: the time without traffic after which its workloads are scaled to zero, such as `15m`.
@@ -85,24 +86,16 @@ pub fn condition(service: &Service) -> Option<&Condition> {
 /// Sets the Service's [`CONDITION`].
 pub fn show(service: &mut Service, holds: bool, reason: &str, message: &str, now: Time) {
     let status = if holds { "True" } else { "False" };
-    let unchanged = condition(service).filter(|shown| shown.status == status);
     let condition = Condition {
         type_: CONDITION.to_owned(),
         status: status.to_owned(),
         reason: reason.to_owned(),
         message: message.to_owned(),
-        last_transition_time: unchanged.map_or(now, |shown| shown.last_transition_time.clone()),
+        last_transition_time: now,
         observed_generation: None,
     };
-    let conditions = service
-        .status
-        .get_or_insert_default()
-        .conditions
-        .get_or_insert_default();
-    match conditions.iter_mut().find(|shown| shown.type_ == CONDITION) {
-        Some(shown) => *shown = condition,
-        None => conditions.push(condition),
-    }
+    let status = service.status.get_or_insert_default();
+    conditions::set(status.conditions.get_or_insert_default(), condition);
 }
 
 /// Removes the Service's [`CONDITION`].

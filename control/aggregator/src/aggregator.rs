@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use fairlead_api::kinds::API_SERVICE;
+use fairlead_api::{conditions, kinds::API_SERVICE};
 use fairlead_objects::{Derived, ObjectName, Writer};
 use fairlead_outbound::{Outbound, Target};
 use fairlead_store::{Key, Store, WatchError};
@@ -199,23 +199,23 @@ fn prefix() -> String {
 
 /// Keeps the other conditions, and the time while the status stays.
 fn set_condition(api: &mut APIService, verdict: &Verdict) {
-    let conditions = api.status.get_or_insert_default();
-    let conditions = conditions.conditions.get_or_insert_default();
-    let index = conditions.iter().position(|one| one.type_ == "Available");
-    let known = index.map(|index| conditions.remove(index));
     let status = if verdict.is_available {
         "True"
     } else {
         "False"
     };
-    let since = known.filter(|known| known.status == status);
-    let since = since.and_then(|known| known.last_transition_time);
     let condition = APIServiceCondition {
         type_: "Available".to_owned(),
         status: status.to_owned(),
         reason: Some(verdict.reason.clone()),
         message: Some(verdict.message.clone()),
-        last_transition_time: since.or_else(|| Some(Time(jiff::Timestamp::now()))),
+        last_transition_time: Some(Time(jiff::Timestamp::now())),
     };
-    conditions.insert(index.unwrap_or(0), condition);
+    let all = api.status.get_or_insert_default();
+    let all = all.conditions.get_or_insert_default();
+    if all.iter().any(|one| one.type_ == condition.type_) {
+        conditions::set(all, condition);
+    } else {
+        all.insert(0, condition);
+    }
 }

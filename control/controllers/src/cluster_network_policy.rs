@@ -3,7 +3,7 @@
 
 use fairlead_api::{
     cluster_network_policy::{CLUSTER_POLICY_FEATURE, ClusterNetworkPolicy, GROUP},
-    metadata,
+    conditions, metadata,
     traffic_policy::{Mode, Policy},
 };
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
@@ -101,25 +101,17 @@ fn plan(object: &ClusterNetworkPolicy, old_nodes: &[String], now: Timestamp) -> 
             named.join(", ")
         );
     }
-    let mut conditions = object.conditions.clone();
-    let known = conditions.iter().position(|one| one["type"] == "Accepted");
-    let since = known
-        .map(|index| &conditions[index])
-        .filter(|known| known["status"] == status)
-        .and_then(|known| known.get("lastTransitionTime").cloned());
     let accepted = json!({
         "type": "Accepted",
         "status": status,
         "reason": reason,
         "message": message,
         "observedGeneration": object.metadata.generation.unwrap_or_default(),
-        "lastTransitionTime": since.unwrap_or_else(|| json!(metadata::timestamp(now))),
+        "lastTransitionTime": metadata::timestamp(now),
     });
-    match known {
-        Some(index) => conditions[index] = accepted,
-        None => conditions.push(accepted),
-    }
-    conditions
+    let mut all = object.conditions.clone();
+    conditions::set(&mut all, accepted);
+    all
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use fairlead_api::{flow_control, kinds::FLOW_SCHEMA};
+use fairlead_api::{conditions, flow_control, kinds::FLOW_SCHEMA};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError, Writer};
 use fairlead_store::Key;
 use k8s_openapi::{
@@ -101,21 +101,17 @@ fn set_dangling(schema: &mut FlowSchema, exists: impl Fn(&str) -> bool) {
     let message = format!(
         "This FlowSchema references the PriorityLevelConfiguration object named {level:?} {finding}"
     );
-    let conditions = schema.status.get_or_insert_default();
-    let conditions = conditions.conditions.get_or_insert_default();
-    let is_dangling = |one: &FlowSchemaCondition| one.type_ == "Dangling";
-    let index = conditions.iter().position(is_dangling).unwrap_or_else(|| {
-        conditions.push(FlowSchemaCondition::default());
-        conditions.len() - 1
-    });
-    let condition = &mut conditions[index];
-    if condition.status.as_deref() != Some(status) {
-        condition.last_transition_time = Some(Time(jiff::Timestamp::now()));
-    }
-    condition.type_ = "Dangling".to_owned();
-    condition.status = Some(status.to_owned());
-    condition.reason = Some(reason.to_owned());
-    condition.message = Some(message);
+    let mut dangling = FlowSchemaCondition {
+        type_: "Dangling".to_owned(),
+        status: Some(status.to_owned()),
+        reason: Some(reason.to_owned()),
+        message: Some(message),
+        last_transition_time: Some(Time(jiff::Timestamp::now())),
+    };
+    let all = schema.status.get_or_insert_default();
+    let all = all.conditions.get_or_insert_default();
+    conditions::keep_time_or_none(&mut dangling, all.iter());
+    conditions::put(all, dangling);
 }
 
 #[cfg(test)]

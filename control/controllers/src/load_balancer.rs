@@ -13,7 +13,7 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_api::{Index, network};
+use fairlead_api::{Index, conditions, network};
 use fairlead_objects::{
     About, Cache, Change, Changed, EventType, Object, ObjectName, Recorder, WriteError, api_address,
 };
@@ -277,17 +277,17 @@ async fn write(context: &Context, op: Op, outcome: &mut Outcome) -> Result<(), W
 
 /// Writes the Service's shortfall into its status, or that it has none.
 fn tell(status: &mut ServiceStatus, shortfall: Option<&Shortfall>, generation: Option<i64>) {
-    if let Some(conditions) = &mut status.conditions {
-        conditions.retain(|condition| condition.type_ != CONDITION);
-    }
     if let Some(Shortfall { reason, message }) = shortfall {
-        status.conditions.get_or_insert_default().push(Condition {
+        let lacking = Condition {
             type_: CONDITION.to_owned(),
             status: "False".to_owned(),
             reason: (*reason).to_owned(),
             message: message.clone(),
             last_transition_time: Time(Timestamp::now()),
             observed_generation: generation,
-        });
+        };
+        conditions::put_last(status.conditions.get_or_insert_default(), lacking);
+    } else if let Some(all) = &mut status.conditions {
+        all.retain(|condition| condition.type_ != CONDITION);
     }
 }

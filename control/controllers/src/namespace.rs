@@ -7,6 +7,7 @@ use std::{
 };
 
 use fairlead_api::{
+    conditions,
     kinds::{self, namespace::FINALIZER},
     resource::Resource,
     status::Status,
@@ -197,13 +198,8 @@ fn set_conditions(namespace: &mut Namespace, left: &Remaining) {
     let status = namespace.status.get_or_insert_default();
     let present = status.conditions.get_or_insert_default();
     for mut condition in conditions(left) {
-        let old = present.iter().position(|old| old.type_ == condition.type_);
-        let since = old
-            .map(|at| present.remove(at))
-            .filter(|old| old.status == condition.status)
-            .and_then(|old| old.last_transition_time);
-        condition.last_transition_time = since.or(Some(now.clone()));
-        present.push(condition);
+        condition.last_transition_time = Some(now.clone());
+        conditions::set_last(present, condition);
     }
 }
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use fairlead_api::{
-    FamilyRanges,
+    FamilyRanges, conditions,
     kinds::service_cidr::{CONFIGURED, added_ranges},
     network::addresses,
 };
@@ -129,27 +129,16 @@ fn show(object: &mut ServiceCIDR, state: &State, now: Timestamp) {
             "No Service needs this range".to_owned(),
         ),
     };
-    let conditions = object
-        .status
-        .get_or_insert_default()
-        .conditions
-        .get_or_insert_default();
-    let position = conditions.iter().position(|one| one.type_ == "Ready");
-    let same = position
-        .map(|at| &conditions[at])
-        .filter(|old| old.status == status);
     let ready = Condition {
         type_: "Ready".to_owned(),
         status: status.to_owned(),
         reason: reason.to_owned(),
         message,
-        last_transition_time: same.map_or(Time(now), |old| old.last_transition_time.clone()),
+        last_transition_time: Time(now),
         observed_generation: None,
     };
-    match position {
-        Some(at) => conditions[at] = ready,
-        None => conditions.push(ready),
-    }
+    let status = object.status.get_or_insert_default();
+    conditions::set(status.conditions.get_or_insert_default(), ready);
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! A Notifier's status.
 
 use fairlead_api::{
+    conditions,
     network::READY,
     notifier::{Notifier, NotifierStatus},
 };
@@ -63,16 +64,15 @@ pub(crate) fn judge(
         }
         (None, None, None) => ("True", "NoFailure", String::new()),
     };
-    let before = status.conditions.iter().find(|it| it.type_ == READY);
-    let same = before.filter(|before| before.status == truth);
-    let ready = Condition {
+    let mut ready = Condition {
         type_: READY.to_owned(),
         status: truth.to_owned(),
         reason: reason.to_owned(),
         message,
         observed_generation: notifier.metadata.generation,
-        last_transition_time: same.map_or(Time(now), |it| it.last_transition_time.clone()),
+        last_transition_time: Time(now),
     };
+    conditions::keep_time(&mut ready, &status.conditions);
     status.conditions = vec![ready];
 }
 

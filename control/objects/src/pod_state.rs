@@ -1,6 +1,6 @@
 //! What a pod's status says, in the words controllers use.
 
-use fairlead_api::balancing::IN_LOAD_BALANCER;
+use fairlead_api::{balancing::IN_LOAD_BALANCER, conditions};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{Pod, PodCondition},
@@ -96,30 +96,16 @@ pub fn available_in(pod: &Pod, min_ready_seconds: i32, now: Timestamp) -> Option
 
 /// Sets a condition. Its transition time changes only with its status. Returns whether anything changed.
 pub fn set_condition(pod: &mut Pod, mut new: PodCondition, now: Timestamp) -> bool {
-    let conditions = pod
-        .status
-        .get_or_insert_default()
-        .conditions
-        .get_or_insert_default();
+    let old = condition(pod, &new.type_);
     new.last_transition_time = Some(Time(now));
-    match conditions
-        .iter_mut()
-        .find(|condition| condition.type_ == new.type_)
-    {
-        Some(old) => {
-            if old.status == new.status {
-                new.last_transition_time = old.last_transition_time.clone();
-            }
-            new.last_probe_time = old.last_probe_time.clone();
-            let changed = *old != new;
-            *old = new;
-            changed
-        }
-        None => {
-            conditions.push(new);
-            true
-        }
+    conditions::keep_time_or_none(&mut new, old);
+    if let Some(old) = old {
+        new.last_probe_time.clone_from(&old.last_probe_time);
     }
+    let is_changed = old != Some(&new);
+    let status = pod.status.get_or_insert_default();
+    conditions::put(status.conditions.get_or_insert_default(), new);
+    is_changed
 }
 
 /// Says why a pod is about to be deleted.

@@ -8,6 +8,7 @@ mod storage;
 
 use fairlead_access::node::is_reserved_label;
 use fairlead_api::{
+    conditions::keep_time_or_none,
     footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
     kinds,
 };
@@ -384,11 +385,9 @@ fn node_conditions(
     let (mut conditions, mut reported) = (Vec::new(), reported.unwrap_or_default());
     for old in old.into_iter().flatten() {
         match reported.iter_mut().find(|new| new.type_ == old.type_) {
-            Some(new) if new.status == old.status => {
-                new.last_transition_time = old.last_transition_time
-            }
+            Some(new) => keep_time_or_none(new, [&old]),
             None if !OPTIONAL.contains(&old.type_.as_str()) => conditions.push(old),
-            Some(_) | None => {}
+            None => {}
         }
     }
     conditions.append(&mut reported);
@@ -441,10 +440,7 @@ fn merged(old: PodStatus, mut new: PodStatus) -> PodStatus {
             .iter_mut()
             .find(|reported| reported.type_ == condition.type_)
         {
-            Some(reported) if reported.status == condition.status => {
-                reported.last_transition_time = condition.last_transition_time;
-            }
-            Some(_) => {}
+            Some(reported) => keep_time_or_none(reported, [&condition]),
             // These two are the node's own, and end when it no longer reports them.
             None if [RESIZE_PENDING, RESIZE_IN_PROGRESS].contains(&condition.type_.as_str()) => {}
             None => conditions.push(condition),

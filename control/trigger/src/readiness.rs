@@ -1,6 +1,6 @@
 //! A Trigger's condition `Ready`.
 
-use fairlead_api::{network::READY, trigger::Trigger};
+use fairlead_api::{conditions, network::READY, trigger::Trigger};
 use fairlead_objects::{Object, secret_text};
 use fairlead_store::{Key, Snapshot};
 use jiff::Timestamp;
@@ -50,17 +50,14 @@ pub(crate) fn missing_account(trigger: &Trigger, snapshot: &Snapshot) -> Option<
 pub(crate) fn condition(trigger: &Trigger, fault: Option<Fault>, now: Timestamp) -> Condition {
     let status = if fault.is_some() { "False" } else { "True" };
     let (reason, message) = fault.unwrap_or(("NoFailure", String::new()));
-    let same = trigger
-        .status
-        .conditions
-        .iter()
-        .find(|it| it.type_ == READY && it.status == status);
-    Condition {
+    let mut ready = Condition {
         type_: READY.to_owned(),
         status: status.to_owned(),
         reason: reason.to_owned(),
         message,
         observed_generation: trigger.metadata.generation,
-        last_transition_time: same.map_or(time(now), |it| it.last_transition_time.clone()),
-    }
+        last_transition_time: time(now),
+    };
+    conditions::keep_time(&mut ready, &trigger.status.conditions);
+    ready
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::is_established;
 use super::validation::{Approval, approval};
 use crate::catalog::Catalog;
+use crate::conditions;
 use crate::json::{list, text};
 use crate::metadata;
 use crate::structural::texts;
@@ -73,24 +74,16 @@ pub fn set_condition(
     (reason, message): (&str, &str),
     now: Timestamp,
 ) {
-    let mut conditions = list(status, "/conditions").to_vec();
-    let mut condition = json!({
+    let mut all = list(status, "/conditions").to_vec();
+    let condition = json!({
         "type": kind,
         "status": if holds { "True" } else { "False" },
         "lastTransitionTime": metadata::timestamp(now),
         "reason": reason,
         "message": message,
     });
-    match conditions.iter_mut().find(|old| old["type"] == kind) {
-        Some(old) => {
-            if old["status"] == condition["status"] && old["lastTransitionTime"].is_string() {
-                condition["lastTransitionTime"] = old["lastTransitionTime"].take();
-            }
-            *old = condition;
-        }
-        None => conditions.push(condition),
-    }
-    status["conditions"] = conditions.into();
+    conditions::set(&mut all, condition);
+    status["conditions"] = all.into();
 }
 
 /// Copies the free names into `accepted`. Returns the reason and the message of the last conflict.

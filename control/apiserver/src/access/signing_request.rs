@@ -5,6 +5,7 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use fairlead_access::{Action, Objects, Policy, User};
 use fairlead_api::{
+    conditions,
     kinds::{
         CERTIFICATE_SIGNING_REQUEST,
         certificate_signing_request::{CLIENT_SIGNER, NODE_SIGNER, condition},
@@ -134,15 +135,12 @@ fn complete_conditions(old: &Value, new: &mut Value, keeps_decision: bool, now: 
         {
             own.clone_from(before);
         }
-        let unchanged = before.filter(|before| before["status"] == own["status"]);
-        let since = unchanged.and_then(|before| before["lastTransitionTime"].as_str());
-        for (member, time) in [
-            ("lastUpdateTime", now),
-            ("lastTransitionTime", since.unwrap_or(now)),
-        ] {
-            if own[member].is_null() {
-                own[member] = time.into();
-            }
+        if own["lastUpdateTime"].is_null() {
+            own["lastUpdateTime"] = now.into();
+        }
+        if own["lastTransitionTime"].is_null() {
+            own["lastTransitionTime"] = now.into();
+            conditions::keep_time(own, before);
         }
     }
 }

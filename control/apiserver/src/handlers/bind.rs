@@ -1,4 +1,4 @@
-use fairlead_api::{metadata, status::Status};
+use fairlead_api::{conditions, metadata, status::Status};
 use fairlead_registry::{Part, Subject};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -67,12 +67,11 @@ fn assign(pod: &mut Value, node: &str, now: jiff::Timestamp) -> Result<(), Strin
         "lastProbeTime": null,
         "lastTransitionTime": metadata::timestamp(now),
     });
-    let conditions = metadata::member_mut(pod, "status")
+    let all = metadata::member_mut(pod, "status")
         .entry("conditions")
         .or_insert_with(|| json!([]));
-    if let Some(conditions) = conditions.as_array_mut() {
-        conditions.retain(|condition| condition["type"] != "PodScheduled");
-        conditions.push(condition);
+    if let Some(all) = all.as_array_mut() {
+        conditions::put_last(all, condition);
     }
     Ok(())
 }

@@ -2,7 +2,9 @@
 
 mod budget;
 
-use fairlead_api::{kinds::POD_DISRUPTION_BUDGET, metadata, ownership::Manager, status::Status};
+use fairlead_api::{
+    conditions, kinds::POD_DISRUPTION_BUDGET, metadata, ownership::Manager, status::Status,
+};
 use fairlead_registry::{Part, Subject};
 use fairlead_store::Key;
 use http::StatusCode;
@@ -105,10 +107,8 @@ fn proposal(value: Value) -> Proposal {
 
 /// The pod with the condition by which a Job's failure policy tells an eviction from a crash.
 fn disrupted(mut pod: Value, now: Timestamp) -> Value {
-    let old = pod["status"]["conditions"].as_array().into_iter().flatten();
-    let others = old
-        .filter(|condition| condition["type"] != "DisruptionTarget")
-        .cloned();
+    let old = pod["status"]["conditions"].as_array();
+    let mut all = old.cloned().unwrap_or_default();
     let mark = json!({
         "type": "DisruptionTarget",
         "status": "True",
@@ -116,6 +116,7 @@ fn disrupted(mut pod: Value, now: Timestamp) -> Value {
         "message": "Eviction API: evicting",
         "lastTransitionTime": metadata::timestamp(now),
     });
-    pod["status"]["conditions"] = others.chain([mark]).collect();
+    conditions::put_last(&mut all, mark);
+    pod["status"]["conditions"] = all.into();
     pod
 }

@@ -1,5 +1,6 @@
 //! One pass of an autoscaler: its new replicas, its status and its events, in upstream's words.
 
+use fairlead_api::conditions;
 use fairlead_objects::EventType;
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -331,24 +332,18 @@ impl Plan {
     }
 
     fn set(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
-        let conditions = self.status.conditions.get_or_insert_default();
-        let index = conditions
-            .iter()
-            .position(|one| one.type_ == kind)
-            .unwrap_or_else(|| {
-                conditions.push(Condition {
-                    type_: kind.to_owned(),
-                    ..Condition::default()
-                });
-                conditions.len() - 1
-            });
-        let (condition, status) = (&mut conditions[index], if holds { "True" } else { "False" });
-        if condition.status != status {
-            status.clone_into(&mut condition.status);
-            condition.last_transition_time = Some(Time(self.now));
-        }
-        condition.reason = Some(reason.to_owned());
-        condition.message = Some(message.to_owned());
+        let all = self.status.conditions.get_or_insert_default();
+        let old = all.iter().find(|one| one.type_ == kind);
+        let mut new = Condition {
+            type_: kind.to_owned(),
+            status: if holds { "True" } else { "False" }.to_owned(),
+            reason: Some(reason.to_owned()),
+            message: Some(message.to_owned()),
+            last_transition_time: Some(Time(self.now)),
+            observed_generation: old.and_then(|old| old.observed_generation),
+        };
+        conditions::keep_time_or_none(&mut new, old);
+        conditions::put(all, new);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fairlead_api::conditions;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::apps::v1::{Deployment, DeploymentCondition, DeploymentStatus},
@@ -312,23 +313,13 @@ fn put(
     message: &str,
     now: Timestamp,
 ) {
-    let since = condition(status, kind)
-        .filter(|old| old.status.as_deref() == Some(state))
-        .and_then(|old| old.last_transition_time.clone());
     let new = DeploymentCondition {
         type_: Some(kind.to_owned()),
         status: Some(state.to_owned()),
         reason: Some(reason.to_owned()),
         message: Some(message.to_owned()),
         last_update_time: Some(Time(now)),
-        last_transition_time: since.or(Some(Time(now))),
+        last_transition_time: Some(Time(now)),
     };
-    let conditions = status.conditions.get_or_insert_default();
-    match conditions
-        .iter_mut()
-        .find(|condition| condition.type_.as_deref() == Some(kind))
-    {
-        Some(old) => *old = new,
-        None => conditions.push(new),
-    }
+    conditions::set(status.conditions.get_or_insert_default(), new);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairlead_api::{metadata, proxy_settings::CONTROLLER};
+use fairlead_api::{conditions, metadata, proxy_settings::CONTROLLER};
 use fairlead_ingress::Source;
 use fairlead_objects::{EventType, Serialized, WriteError};
 use futures::future::BoxFuture;
@@ -94,8 +94,8 @@ fn timed(wanted: &Value, stored: &Value, now: &Value) -> Value {
             if field != "conditions" {
                 *entry = timed(entry, known, now);
             } else if entry.is_object() && entry[TIME].is_null() {
-                let is_same = known["status"] == entry["status"] && known[TIME].is_string();
-                entry[TIME] = if is_same { &known[TIME] } else { now }.clone();
+                entry[TIME] = now.clone();
+                conditions::keep_time(entry, [known]);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fairlead_api::conditions;
 use fairlead_objects::{EventType, Object, any_controller, pod_state};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -162,14 +163,7 @@ impl Planner<'_> {
     }
 
     fn set_condition(&mut self, condition: JobCondition) {
-        let conditions = self.status.conditions.get_or_insert_default();
-        match conditions
-            .iter_mut()
-            .find(|old| old.type_ == condition.type_)
-        {
-            Some(old) => *old = condition,
-            None => conditions.push(condition),
-        }
+        conditions::put(self.status.conditions.get_or_insert_default(), condition);
     }
 
     /// The condition that says how the Job will end, once that is certain.

@@ -33,7 +33,7 @@ impl Finding {
     }
 }
 
-/// Writes a condition. Its transition time changes only with its status.
+/// Writes a finding as a condition. Its transition time changes only with its status.
 pub(crate) fn set(
     conditions: &mut Vec<Condition>,
     kind: &str,
@@ -41,26 +41,15 @@ pub(crate) fn set(
     generation: Option<i64>,
 ) {
     let status = if finding.is_true { "True" } else { "False" };
-    let known = conditions
-        .iter_mut()
-        .find(|condition| condition.type_ == kind);
-    let since = known.as_ref().filter(|known| known.status == status);
-    let since = since.map_or_else(
-        || Time(Timestamp::now()),
-        |known| known.last_transition_time.clone(),
-    );
     let condition = Condition {
         type_: kind.to_owned(),
         status: status.to_owned(),
         reason: finding.reason.to_owned(),
         message: finding.message.clone(),
-        last_transition_time: since,
+        last_transition_time: Time(Timestamp::now()),
         observed_generation: generation,
     };
-    match known {
-        Some(known) => *known = condition,
-        None => conditions.push(condition),
-    }
+    fairlead_api::conditions::set(conditions, condition);
 }
 
 #[cfg(test)]

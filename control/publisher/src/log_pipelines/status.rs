@@ -3,6 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use fairlead_api::{
+    conditions,
     log_pipeline::{ClusterLogPipeline, LogPipeline, LogPipelineStatus},
     network::READY,
 };
@@ -243,22 +244,18 @@ pub(super) fn plan(shown: &LogPipelineStatus, facts: &Facts, now: Timestamp) -> 
 
 /// Replaces the condition `Ready`. Its time stays unless its state changes.
 pub(crate) fn set_ready(
-    conditions: &mut Vec<Condition>,
+    all: &mut Vec<Condition>,
     (state, reason, message): (&str, &str, String),
     observed_generation: Option<i64>,
     now: Timestamp,
 ) {
-    let same = conditions
-        .iter()
-        .find(|one| one.type_ == READY && one.status == state);
-    let last_transition_time = same.map_or(Time(now), |same| same.last_transition_time.clone());
-    conditions.retain(|one| one.type_ != READY);
-    conditions.push(Condition {
+    let ready = Condition {
         type_: READY.to_owned(),
         status: state.to_owned(),
         reason: reason.to_owned(),
         message,
-        last_transition_time,
+        last_transition_time: Time(now),
         observed_generation,
-    });
+    };
+    conditions::set_last(all, ready);
 }

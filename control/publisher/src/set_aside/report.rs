@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_api::Revision;
+use fairlead_api::{Revision, conditions};
 use fairlead_objects::{Cache, EventType, Object, ObjectName, Recorder, WriteError, Writer};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -92,17 +92,20 @@ fn shows(service: &Service, problem: Option<&Problem>) -> bool {
 }
 
 fn show(service: &mut Service, problem: Option<&Problem>) {
-    let since = condition(service).map(|shown| shown.last_transition_time.clone());
     let status = service.status.get_or_insert_default();
-    let mut conditions = status.conditions.take().unwrap_or_default();
-    conditions.retain(|condition| condition.type_ != CONDITION);
-    conditions.extend(problem.map(|problem| Condition {
-        type_: CONDITION.to_owned(),
-        status: "False".to_owned(),
-        reason: problem.reason.to_owned(),
-        message: problem.message.clone(),
-        last_transition_time: since.unwrap_or_else(|| Time(Timestamp::now())),
-        observed_generation: None,
-    }));
-    status.conditions = Some(conditions).filter(|conditions| !conditions.is_empty());
+    let mut all = status.conditions.take().unwrap_or_default();
+    if let Some(problem) = problem {
+        let unpublished = Condition {
+            type_: CONDITION.to_owned(),
+            status: "False".to_owned(),
+            reason: problem.reason.to_owned(),
+            message: problem.message.clone(),
+            last_transition_time: Time(Timestamp::now()),
+            observed_generation: None,
+        };
+        conditions::set_last(&mut all, unpublished);
+    } else {
+        all.retain(|condition| condition.type_ != CONDITION);
+    }
+    status.conditions = Some(all).filter(|all| !all.is_empty());
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use fairlead_api::conditions::keep_time;
 use fairlead_api::footprint::{Amounts, RESIZE_IN_PROGRESS, RESIZE_PENDING};
 use fairlead_api::qos::QosClass;
 use fairlead_podspec::{Role, ephemeral};
@@ -571,18 +572,16 @@ fn condition(
             Some(message).filter(|message| !message.is_empty()),
         ),
     };
-    let since = previous
-        .iter()
-        .find(|known| known.type_ == type_ && known.status == status)
-        .and_then(|known| known.last_transition_time.clone());
-    PodCondition {
+    let mut new = PodCondition {
         type_: type_.to_owned(),
         status: status.to_owned(),
         reason,
         message,
-        last_transition_time: Some(since.unwrap_or(Time(now))),
+        last_transition_time: Some(Time(now)),
         ..PodCondition::default()
-    }
+    };
+    keep_time(&mut new, previous);
+    new
 }
 
 #[cfg(test)]
