@@ -1,5 +1,15 @@
 //! From a seccomp profile of the OCI runtime specification to the program that the kernel runs at each system
 //! call (seccomp(2)): classic BPF over a `seccomp_data`.
+//!
+//! Neither of the usual crates can replace this compiler:
+//!
+//! - A filter of `seccompiler` 0.5 has one action for all of its rules, but a profile has one for each rule. The default
+//!   profile already needs two: it allows most calls, and answers `clone3` with ENOSYS. Such a filter also kills every
+//!   program of another architecture, and the crate does not know i386, whose programs run on x86-64 nodes.
+//! - `libseccomp` 0.4 binds the C library. The agent would need it on every node, and the build for each architecture.
+//!   The machine's version of it would then decide which calls a profile can name.
+//!
+//! Neither has a rule for a range of numbers, by which calls that are newer than the profile get ENOSYS.
 
 use libcontainer::oci_spec::runtime::{
     LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompOperator, LinuxSyscall,
