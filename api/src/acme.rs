@@ -14,26 +14,31 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Half of the certificates that Let's Encrypt issues for one registered domain in a week.
 const NAMESPACE_LIMIT: usize = 25;
 
-/// `spec.acme` of the ProxySettings. `schema/fairlead.txt` describes its fields.
+/// `spec.acme` of the ProxySettings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "AcmeIssuer", rename_all = "camelCase")]
 pub struct Issuer {
-    /// An `https` URL.
+    /// The https URL of the issuer's ACME directory. An order accepts the issuer's terms. After a change, all
+    /// certificates are ordered again. Defaults to that of Let's Encrypt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
-    /// The contact of the accounts.
+    /// The address to which the issuer may write. Defaults to none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
-    /// The authorities of the directory's server, in PEM.
+    /// The PEM certificates of the authorities that the directory's server is checked against. A value without a
+    /// certificate is refused. Defaults to those of the members' machines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_bundle: Option<ByteString>,
-    /// The name of the [`Challenge`] to try first.
+    /// The challenge to try first: `http-01` or `tls-alpn-01`. Defaults to `http-01`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub challenge: Option<String>,
-    /// The name of a [`Scope`].
+    /// The objects whose missing TLS Secrets are ordered. `Annotated` means those with the annotation
+    /// `net.fairlead.io/acme`. `All` means all but those with cert-manager's annotations. `None` stops all orders and
+    /// renewals. Defaults to `Annotated`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// For each namespace: the orders in 3 hours, and the different certificates in 7 days.
+    /// For each namespace, the limit on orders in 3 hours, and on different certificates in 7 days; at most 500.
+    /// Defaults to 25.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace_limit: Option<i32>,
 }

@@ -15,17 +15,18 @@ use crate::selector;
 type Labels = BTreeMap<String, String>;
 
 kind! {
-    /// Addresses for Services of type LoadBalancer.
+    /// Addresses for Services of type LoadBalancer. [topic: pools.md]
     AddressPool, "addresspools", AddressPoolSpec, AddressPoolStatus
 }
 
-/// The addresses of an [`AddressPool`], and the Services that may have them.
+/// The addresses, and the Services that may have them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AddressPoolSpec {
-    /// Each as [`parse_range`] reads it. Both families may be mixed.
+    /// Required. Up to 256 CIDRs, ranges and single addresses of both families, such as `203.0.113.0/28` or
+    /// `203.0.113.20-203.0.113.29`.
     pub addresses: Vec<String>,
-    /// Whether Services that name no pool get its addresses. Defaults to true.
+    /// Whether Services that name neither the pool nor one of its addresses get addresses from it. Defaults to true.
     #[serde(skip_serializing_if = "is_default")]
     pub auto_assign: Option<bool>,
     /// Whether IPv4 addresses that end in .0 or .255 stay unused.
@@ -34,7 +35,7 @@ pub struct AddressPoolSpec {
     /// Of the pools that fit a Service, the lowest number is used first. A pool without one comes last.
     #[serde(skip_serializing_if = "is_default")]
     pub priority: Option<i32>,
-    /// The namespaces that may use it, besides those of `namespace_selector`. With neither, all may.
+    /// The namespaces that may use it, besides those of namespaceSelector. With neither, all may.
     #[serde(skip_serializing_if = "is_default")]
     pub namespaces: Vec<String>,
     /// The labels of further namespaces that may use it.
@@ -45,7 +46,7 @@ pub struct AddressPoolSpec {
     pub service_selector: Option<LabelSelector>,
 }
 
-/// The use of an [`AddressPool`].
+/// The pool's use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AddressPoolStatus {
@@ -53,7 +54,7 @@ pub struct AddressPoolStatus {
     pub assigned: u64,
     /// The free addresses, counted up to 2^32.
     pub available: u64,
-    /// `Ready`.
+    /// Ready: whether Services can get its addresses.
     #[serde(skip_serializing_if = "is_default")]
     pub conditions: Vec<Condition>,
 }

@@ -29,78 +29,79 @@ pub const NAT_GATEWAYS: &str = "NatGateways";
 pub const FLOATING_IPS: &str = "FloatingIps";
 
 kind! {
-    /// A router that nodes announce routes to.
+    /// A router that nodes announce routes to. BGPAdvertisements choose the routes. [topic: bgp.md#bgppeer]
     BGPPeer, "bgppeers", BGPPeerSpec, BGPPeerStatus
 }
 kind! {
-    /// A choice of addresses that nodes announce to their peers.
+    /// A choice of addresses that nodes announce to their BGPPeers. [topic: bgp.md#bgpadvertisement]
     BGPAdvertisement, "bgpadvertisements", BGPAdvertisementSpec, BGPAdvertisementStatus
 }
 
-/// The router and the settings of its sessions. `schema/fairlead.txt` has the defaults.
+/// The router and the settings of its sessions. Set one of address, interface, defaultGateway and kernelTable.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPPeerSpec {
-    /// The nodes that have a session with it.
+    /// The labels of the nodes that have a session with it. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub node_selector: Option<LabelSelector>,
-    /// The router's address.
+    /// The router's address. A link-local one needs interface too.
     #[serde(skip_serializing_if = "is_default")]
     pub address: String,
-    /// The interface on which the router advertises itself, or which has its link-local address.
+    /// For an unnumbered session: the interface on which the router advertises itself.
     #[serde(skip_serializing_if = "is_default")]
     pub interface: String,
-    /// `IPv4` or `IPv6`: the router is the node's default gateway.
+    /// `IPv4` or `IPv6`: the router is each node's default gateway of that family, so one object serves all racks.
     #[serde(skip_serializing_if = "is_default")]
     pub default_gateway: String,
-    /// A routing table of the kernel that gets the routes, instead of a session.
+    /// A routing table of the kernel that gets the routes instead of a session, for nodes that run FRR or BIRD. With
+    /// it, only nodeSelector may be set.
     #[serde(skip_serializing_if = "is_default")]
     pub kernel_table: Option<i64>,
-    /// The router's port.
+    /// The router's port. Defaults to 179.
     #[serde(skip_serializing_if = "is_default")]
     pub port: Option<i32>,
-    /// The nodes' AS.
+    /// The nodes' AS. A session requires it.
     #[serde(rename = "localASN", skip_serializing_if = "is_default")]
     pub local_asn: Option<i64>,
-    /// The router's AS.
+    /// The router's AS. Defaults to any but the nodes' own.
     #[serde(rename = "peerASN", skip_serializing_if = "is_default")]
     pub peer_asn: Option<i64>,
-    /// The address that the node connects from.
+    /// The address that the node connects from. Defaults to the kernel's choice.
     #[serde(skip_serializing_if = "is_default")]
     pub source_address: String,
-    /// The node's BGP identifier, as an IPv4 address.
+    /// The node's BGP identifier. Defaults to its IPv4 address, or a hash of its IPv6 address.
     #[serde(rename = "routerID", skip_serializing_if = "is_default")]
     pub router_id: String,
-    /// The password for TCP-MD5.
+    /// The password for TCP-MD5, of 1 to 80 bytes. Trailing white space is dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub password: Option<SecretKey>,
-    /// How long a silent session lasts.
+    /// How long a silent session lasts. Defaults to 90.
     #[serde(skip_serializing_if = "is_default")]
     pub hold_time_seconds: Option<i32>,
-    /// How long the router keeps the routes of a speaker that restarts. 0 switches that off.
+    /// How long the router keeps the routes of a speaker that restarts. 0 switches that off. Defaults to 30.
     #[serde(skip_serializing_if = "is_default")]
     pub graceful_restart_seconds: Option<i32>,
     /// Whether a router of another AS may be more than one hop away.
     #[serde(skip_serializing_if = "is_default")]
     pub multihop: bool,
-    /// Switches BFD on.
+    /// Switches BFD on. With {}, the router notices a dead node after 0.9 s.
     #[serde(skip_serializing_if = "is_default")]
     pub bfd: Option<Bfd>,
 }
 
 /// The pace of BFD.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "BGPPeerBfd", rename_all = "camelCase")]
 pub struct Bfd {
-    /// The time between two packets, in both directions.
+    /// The time between two packets, in both directions. Defaults to 300.
     #[serde(skip_serializing_if = "is_default")]
     pub interval_milliseconds: Option<i32>,
-    /// How many packets may be missed.
+    /// How many packets may be missed. Defaults to 3.
     #[serde(skip_serializing_if = "is_default")]
     pub multiplier: Option<i32>,
 }
 
-/// The sessions of a [`BGPPeer`].
+/// The state of the sessions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPPeerStatus {
@@ -108,63 +109,64 @@ pub struct BGPPeerStatus {
     pub nodes: u64,
     /// Those of them whose session is established, or whose table is written.
     pub established: u64,
-    /// `Ready`.
+    /// Ready: whether all sessions are established.
     #[serde(skip_serializing_if = "is_default")]
     pub conditions: Vec<Condition>,
 }
 
-/// The routes, their nodes, their peers and their attributes. An absent selector or list selects all.
+/// The routes, their nodes, their peers and their attributes. An empty one announces all VIPs to all peers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPAdvertisementSpec {
-    /// Any of [`VIPS`], [`POD_RANGES`], [`NAT_GATEWAYS`] and [`FLOATING_IPS`]. Defaults to the first.
+    /// Any of `VIPs`, `PodRanges`, `NatGateways` and `FloatingIps`. Defaults to `VIPs`.
     #[serde(skip_serializing_if = "is_default")]
     pub announce: Vec<String>,
-    /// The nodes that announce.
+    /// The labels of the nodes that announce. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub node_selector: Option<LabelSelector>,
-    /// The names of the BGPPeers that get the routes.
+    /// The names of the BGPPeers that get the routes. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub peers: Vec<String>,
-    /// The Services whose VIPs are announced.
+    /// The labels of the Services whose VIPs are announced. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub service_selector: Option<LabelSelector>,
-    /// The namespaces of those Services.
+    /// The labels of those Services' namespaces. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub namespace_selector: Option<LabelSelector>,
-    /// The names of the AddressPools whose VIPs are announced.
+    /// The AddressPools whose VIPs are announced, besides those of poolSelector. With neither, all VIPs are, also those
+    /// of `--vip-pool`.
     #[serde(skip_serializing_if = "is_default")]
     pub pools: Vec<String>,
-    /// The labels of further pools.
+    /// The labels of further AddressPools.
     #[serde(skip_serializing_if = "is_default")]
     pub pool_selector: Option<LabelSelector>,
-    /// The prefixes that are announced in place of single VIPs.
+    /// The prefixes that are announced in place of single VIPs. A VIP with externalTrafficPolicy Local stays single.
     #[serde(skip_serializing_if = "is_default")]
     pub aggregation: Option<Aggregation>,
-    /// Each as [`Community`] reads it.
+    /// Up to 32 communities of the routes, such as `64512:100`, `4200000000:1:2` or `no-export`.
     #[serde(skip_serializing_if = "is_default")]
     pub communities: Vec<String>,
-    /// For routers of the nodes' own AS.
+    /// The local preference, for routers of the nodes' own AS. Defaults to 100.
     #[serde(skip_serializing_if = "is_default")]
     pub local_preference: Option<i64>,
-    /// The multi-exit discriminator.
+    /// The multi-exit discriminator. Defaults to none.
     #[serde(skip_serializing_if = "is_default")]
     pub med: Option<i64>,
 }
 
 /// A prefix length for each family.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename = "BGPAggregation")]
 pub struct Aggregation {
-    /// Defaults to 32.
+    /// The length of IPv4 prefixes. Defaults to 32.
     #[serde(skip_serializing_if = "is_default")]
     pub ipv4: Option<i32>,
-    /// Defaults to 128.
+    /// The length of IPv6 prefixes. Defaults to 128.
     #[serde(skip_serializing_if = "is_default")]
     pub ipv6: Option<i32>,
 }
 
-/// The reach of a [`BGPAdvertisement`].
+/// The nodes and VIPs that the advertisement selects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPAdvertisementStatus {
@@ -172,7 +174,7 @@ pub struct BGPAdvertisementStatus {
     pub nodes: u64,
     /// The selected VIPs.
     pub vips: u64,
-    /// `Ready`.
+    /// Ready: False if it names a missing peer or pool, or reaches no node.
     #[serde(skip_serializing_if = "is_default")]
     pub conditions: Vec<Condition>,
 }

@@ -20,12 +20,12 @@ pub const KEY_LIFETIME_SECONDS_MIN: i64 = 60;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct EncryptionSpec {
-    /// Whether nodes encrypt the packets of all VPCs.
+    /// Whether nodes encrypt. It can change under load.
     pub enabled: bool,
-    /// The age at which keys are replaced.
+    /// The age at which all nodes replace their keys; at least 60. Defaults to 604800, a week.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_lifetime_seconds: Option<i64>,
-    /// Any text. A change replaces the keys at once.
+    /// Any text, such as a date. A change makes all nodes replace their keys at once.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub rotation: String,
 }
@@ -34,25 +34,27 @@ pub struct EncryptionSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct EncryptionStatus {
-    /// The work that the nodes have been given.
+    /// `Plain` or `Encrypted`. While encryption starts: `MakingKeys`, `AddingPeers`, `Greeting`, `Switching` and
+    /// `Enforcing`. While it ends: `AcceptingPlain` and `SendingPlain`.
     pub phase: Phase,
-    /// Counts the phases that nodes must report.
+    /// Counts the phases. Each node reports the last one that it has finished, in its annotation
+    /// `net.fairlead.io/encryption-step`.
     pub step: u64,
     /// When the phase began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
     /// The number of the newest keys.
     pub key_generation: u64,
-    /// When they were ordered.
+    /// When the newest keys were ordered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_made_at: Option<Time>,
-    /// Whether the keys of the generation before are still in use.
+    /// Whether the previous keys are still in use.
     #[serde(skip_serializing_if = "crate::network::is_default")]
     pub rotating: bool,
-    /// The [`EncryptionSpec::rotation`] for which the newest keys were made.
+    /// The value of `spec.encryption.rotation` for which the newest keys were made.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub rotation: String,
-    /// The node that holds the phase up, and why.
+    /// The node that delays the phase, and the reason.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }

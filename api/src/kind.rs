@@ -1,4 +1,7 @@
 //! Declares the kinds that `k8s_openapi` lacks.
+//!
+//! A kind of `net.fairlead.io` has its Rust types as its only definition. Their doc comments are written for users:
+//! `tests/reference/src/kinds.rs` derives the served schema and `docs/fields.md` from them, and lists the rules.
 
 /// Takes a kind's name, plural, spec and status, and its scope unless that is the cluster. After the word `gateway`, it
 /// takes no status. Types and constants are those of the caller's module.
@@ -39,9 +42,9 @@ macro_rules! kind {
         pub struct $name {
             /// Its name, labels and annotations.
             pub metadata: ObjectMeta,
-            /// What is asked for.
+            /// The desired state.
             pub spec: $spec,
-            /// What there is.
+            /// The observed state.
             #[serde(skip_serializing_if = "is_default")]
             pub status: $status,
         }

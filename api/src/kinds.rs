@@ -3,8 +3,8 @@
 //! To add a kind, write `kinds/my_kind.rs` with a `pub static MY_KIND` and add `pub mod my_kind;` below.
 //! [`priority_class`] is a small example, and [`resource_quota`] has a status. The build script lists every
 //! public module, and routes, discovery, OpenAPI, garbage collection and namespace deletion follow that list.
-//! A kind of `net.fairlead.io` also describes its fields in the machinery's `schema/fairlead.txt`, and a Kubernetes
-//! kind has its name in `descriptions/src/generate.rs`.
+//! A kind of `net.fairlead.io` gets its schema from its Rust type, as `kind.rs` says. A Kubernetes kind has its name in
+//! `descriptions/src/generate.rs`.
 
 pub mod address_pool;
 pub mod api_service;

@@ -19,15 +19,16 @@ use crate::network::{GROUP, VERSION, is_default, kind};
 pub const LABEL: &str = "fairlead.io/log-pipeline";
 
 kind! {
-    /// Sends the logs of one namespace, to where its pods may connect.
+    /// Sends the logs of a namespace's pods to a receiver. It connects only where those pods may connect.
+    /// [topic: log-pipelines.md]
     LogPipeline, "logpipelines", LogPipelineSpec, LogPipelineStatus, NamespaceResourceScope
 }
 kind! {
-    /// Sends the logs of any namespaces, from the nodes' own network.
+    /// Sends the logs of any namespaces to a receiver, from the nodes' own network. [topic: log-pipelines.md]
     ClusterLogPipeline, "clusterlogpipelines", LogPipelineSpec, LogPipelineStatus
 }
 
-/// The sources and the output of a pipeline.
+/// The sources and the output.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LogPipelineSpec {
@@ -43,7 +44,7 @@ pub struct LogPipelineSpec {
     /// The names of the containers whose output is sent. Defaults to all, including init containers.
     #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<String>,
-    /// Files that those pods write in their volumes.
+    /// Files that those pods write in their volumes; at most 16 entries.
     #[serde(skip_serializing_if = "is_default")]
     pub files: Vec<VolumeFiles>,
     /// Whether the proxy's access log is sent, for the Ingresses and routes of the pipeline's namespaces.
@@ -58,7 +59,8 @@ pub struct LogPipelineSpec {
     /// Whether a pod's line that is a JSON object is sent as fields. Defaults to true.
     #[serde(skip_serializing_if = "is_default")]
     pub json: Option<bool>,
-    /// The receiver, and the credentials for it.
+    /// Required. The receiver, and the credentials for it. Set exactly one receiver, and at most one of basicAuth,
+    /// bearerToken and apiKey.
     #[serde(skip_serializing_if = "is_default")]
     pub output: Output,
 }
@@ -89,21 +91,23 @@ impl LogPipelineSpec {
 
 /// Files in one volume of a pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogVolumeFiles", rename_all = "camelCase")]
 pub struct VolumeFiles {
-    /// The name of an emptyDir, a claim, or a CSI or NFS volume. A pod without a volume of that name is skipped.
+    /// Required. The name of an emptyDir, a claim, or a CSI or NFS volume. A pod without a volume of that name is
+    /// skipped.
     #[serde(skip_serializing_if = "is_default")]
     pub volume: String,
-    /// A path within the volume. `*` and `?` match within one name: `app/*.log`.
+    /// Required. A path within the volume. `*` and `?` match within one name: `app/*.log`.
     #[serde(skip_serializing_if = "is_default")]
     pub path: String,
 }
 
 /// The rule that joins lines into records.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogMultiline", rename_all = "camelCase")]
 pub struct Multiline {
-    /// `StackTraces`, `None` or `Pattern`. Defaults to `Pattern` if there is a continuation, and to `StackTraces` otherwise.
+    /// `StackTraces`, `None` or `Pattern`. Defaults to `Pattern` if there is a continuation, and to `StackTraces`
+    /// otherwise.
     #[serde(skip_serializing_if = "is_default")]
     pub mode: String,
     /// A regular expression. A line that it matches continues the record before it.
@@ -111,7 +115,7 @@ pub struct Multiline {
     pub continuation: String,
 }
 
-/// The state of a pipeline, summed over its nodes.
+/// The state, summed over the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LogPipelineStatus {

@@ -53,27 +53,35 @@ pub const IN_USE: &str = "InUse";
 pub const IN_USE_FINALIZER: &str = "net.fairlead.io/in-use";
 
 kind! {
-    /// A network whose addresses have a meaning of their own.
+    /// A separate network for the pods of some namespaces. Two VPCs may use the same addresses and never see each
+    /// other. A namespace names its VPC in the label `net.fairlead.io/vpc`, and is in `default` without it.
+    /// [topic: vpc.md]
     Vpc, "vpcs", VpcSpec, VpcStatus
 }
 kind! {
-    /// A part of a VPC that pods get their addresses from.
+    /// A range of a Vpc that pods get their addresses from. Nodes get it in blocks, as they need them. A namespace
+    /// names its subnet in the label `net.fairlead.io/subnet`, and uses the VPC's oldest subnet without it.
+    /// [topic: vpc.md#addresses]
     Subnet, "subnets", SubnetSpec, SubnetStatus
 }
 kind! {
-    /// Where packets for some destinations go that a VPC's pods send.
+    /// A static route for the packets that the pods of a Vpc send. The longest prefix wins, and then the lowest metric.
+    /// [topic: vpc.md#routes]
     VpcRoute, "vpcroutes", VpcRouteSpec, VpcRouteStatus
 }
 kind! {
-    /// Two VPCs whose pods reach each other.
+    /// Lets the pods of two VPCs reach each other by their own addresses. The ranges of their subnets must not overlap.
+    /// [topic: vpc.md#peering]
     VpcPeering, "vpcpeerings", VpcPeeringSpec, VpcPeeringStatus
 }
 kind! {
-    /// Addresses by which pods of a VPC reach the outside, whichever node they run on.
+    /// An egress gateway: the pods of a Vpc reach the outside from fixed addresses, on whichever node they run. One
+    /// node hosts it at a time. If that node fails, another takes over. [topic: vpc.md#egress-gateways]
     NatGateway, "natgateways", NatGatewaySpec, NatGatewayStatus
 }
 kind! {
-    /// An address of the outside that stands for one pod.
+    /// Maps an external address to one pod, in both directions. The pod's node answers for the address.
+    /// [topic: vpc.md#floating-ips]
     FloatingIp, "floatingips", FloatingIpSpec, FloatingIpStatus
 }
 
@@ -81,51 +89,52 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// What is asked of a [`Vpc`].
+/// The VPC's ranges and settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcSpec {
-    /// The ranges that its subnets are in.
+    /// Required. The IPv4 and IPv6 ranges that contain its subnets, such as `10.0.0.0/16`.
     pub cidrs: Vec<String>,
-    /// Whether its pods reach the outside in their node's name; absent: they do.
+    /// Whether its pods reach the outside from their node's address. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub masquerade: Option<bool>,
-    /// Destinations that see the pods' own addresses nevertheless; `default` only.
+    /// Destinations outside the cluster that see the pods' own addresses. Only the VPC `default` may set it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmasqueraded_cidrs: Vec<String>,
-    /// Encryption between nodes, for the packets of all VPCs; `default` only.
+    /// Encrypts the packets of all VPCs between nodes, with the kernel's WireGuard. Only the VPC `default` may set it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<EncryptionSpec>,
 }
 
-/// What there is of a [`Vpc`].
+/// The VPC's number and its use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcStatus {
-    /// The number its packets carry; given when it is created, and kept.
+    /// The VXLAN id of its packets between nodes (RFC 7348). It is assigned when the VPC is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vni: Option<u32>,
     /// How many subnets it has.
     pub subnets: u32,
-    /// How many pods have addresses of it, or are to get one.
+    /// How many pods are in it.
     pub pods: u32,
-    /// Absent until encryption is first turned on.
+    /// The nodes' progress with `spec.encryption`. It is absent until encryption is first turned on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<EncryptionStatus>,
-    /// `Ready`.
+    /// Ready: whether pods can use it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
-/// What is asked of a [`Subnet`].
+/// The subnet's VPC and ranges. They cannot be changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubnetSpec {
-    /// The VPC it is a part of.
+    /// Required. The name of its Vpc.
     pub vpc: String,
-    /// One range, or one of each family.
+    /// Required. One range, or one of each family, inside the VPC's ranges, such as `10.0.1.0/24`. A pod gets an
+    /// address from each.
     pub cidrs: Vec<String>,
-    /// How large the parts are that nodes get.
+    /// The size of the blocks that nodes get.
     pub block_prefixes: BlockPrefixes,
 }
 
@@ -133,24 +142,26 @@ pub struct SubnetSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BlockPrefixes {
-    /// Of IPv4.
+    /// The prefix length of an IPv4 block. Defaults to 26, which is 62 addresses, or to a longer one if the subnet
+    /// would have fewer than four blocks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipv4: Option<i32>,
-    /// Of IPv6.
+    /// The prefix length of an IPv6 block. Defaults to 112, or to a longer one if the subnet would have fewer than four
+    /// blocks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<i32>,
 }
 
-/// What there is of a [`Subnet`].
+/// The subnet's blocks and its use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubnetStatus {
-    /// The parts that nodes have.
+    /// The blocks that nodes have. [key: cidr]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub blocks: Vec<Block>,
-    /// How many there are.
+    /// The number of pods, and their limit.
     pub addresses: SubnetAddresses,
-    /// `Ready` and `AddressesAvailable`.
+    /// Ready: whether pods can use it. AddressesAvailable: whether another pod would get an address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
@@ -159,11 +170,11 @@ pub struct SubnetStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Block {
-    /// `10.0.0.64/26`.
+    /// The block's range.
     pub cidr: String,
-    /// Whose it is.
+    /// The node that gives pods addresses from it.
     pub node: String,
-    /// Whether the node gives no addresses from it any more, so that another can have it.
+    /// Whether the node is giving it back, because another node needs it. New pods then get no address from it.
     #[serde(skip_serializing_if = "is_default")]
     pub releasing: bool,
 }
@@ -172,24 +183,25 @@ pub struct Block {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubnetAddresses {
-    /// Held by pods, or to be.
+    /// The pods that have an address, or wait for one.
     pub used: u64,
-    /// How many pods it has room for.
+    /// The pods that fit, in the family with fewer addresses.
     pub total: u64,
 }
 
-/// What is asked of a [`VpcRoute`].
+/// The route's destination and next hop.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcRouteSpec {
-    /// Whose pods follow it.
+    /// Required. The name of the Vpc whose pods follow it. It cannot be changed.
     pub vpc: String,
-    /// `192.168.0.0/16`.
+    /// Required. A range such as `192.168.0.0/16`. `0.0.0.0/0` is a default route.
     pub destination: String,
-    /// Of several routes to one destination the one with the lowest counts.
+    /// Among the routes to one destination, the lowest metric wins. Flows spread over routes with equal metrics.
+    /// Defaults to 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metric: Option<i32>,
-    /// Where to.
+    /// Required. The next hop. Set exactly one of its fields.
     pub via: Via,
 }
 
@@ -197,16 +209,16 @@ pub struct VpcRouteSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Via {
-    /// Addresses of the VPC; each flow goes by one of them.
+    /// Addresses of routers in the VPC. Each flow uses one of them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<String>,
-    /// Pods of the VPC, as long as they are ready.
+    /// Pods of the VPC that forward packets. Only ready pods are used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<PodSelection>,
-    /// A NatGateway of the VPC.
+    /// The name of a NatGateway of the VPC.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub nat_gateway: String,
-    /// Nowhere.
+    /// Whether the packets are dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub blackhole: bool,
 }
@@ -215,76 +227,77 @@ pub struct Via {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PodSelection {
-    /// Theirs.
+    /// Required. The namespace of the pods.
     pub namespace: String,
-    /// An empty one selects all.
+    /// The labels of the pods. An empty selector selects all pods of the namespace.
     pub selector: LabelSelector,
 }
 
-/// What there is of a [`VpcRoute`].
+/// The route's current next hops.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcRouteStatus {
-    /// The addresses that packets go by now.
+    /// The addresses that packets are sent to now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub next_hops: Vec<String>,
-    /// `Ready`.
+    /// Ready: whether the route is usable now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
-/// What is asked of a [`VpcPeering`].
+/// The two VPCs. They cannot be changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VpcPeeringSpec {
-    /// Two.
+    /// Required. The names of two VPCs.
     pub vpcs: Vec<String>,
 }
 
-/// What there is of a [`VpcPeering`].
+/// The peering's state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VpcPeeringStatus {
-    /// `Ready`.
+    /// Ready: whether both VPCs have subnets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
-/// What is asked of a [`NatGateway`].
+/// The gateway's addresses, nodes and destinations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NatGatewaySpec {
-    /// Whose pods use it.
+    /// Required. The name of the Vpc whose pods use it. It cannot be changed.
     pub vpc: String,
-    /// As whom they appear outside.
+    /// Required. The source addresses that the outside sees. The gateway's node answers for them, so nothing else may
+    /// have them.
     pub addresses: Vec<String>,
-    /// The nodes that may have it, by their labels; empty: any.
+    /// The labels of the nodes that may host it. Defaults to all nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
-    /// What is reached through it.
+    /// The ranges that pods reach through it. Defaults to everything outside, in the families of its addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub destinations: Vec<String>,
 }
 
-/// What there is of a [`NatGateway`].
+/// The gateway's current node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NatGatewayStatus {
-    /// Which node has it.
+    /// The node that hosts it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,
-    /// `Ready`.
+    /// Ready: whether a node hosts it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
-/// What is asked of a [`FloatingIp`].
+/// The address and its pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FloatingIpSpec {
-    /// `203.0.113.7`.
+    /// Required. The external address, such as `203.0.113.7`. Nothing else may have it. It cannot be changed.
     pub address: String,
-    /// Whom it stands for.
+    /// Required. The pod that gets the address. It can be changed at any time.
     pub pod: PodReference,
 }
 
@@ -292,26 +305,26 @@ pub struct FloatingIpSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PodReference {
-    /// Its namespace.
+    /// Required. The pod's namespace.
     pub namespace: String,
-    /// Its name.
+    /// Required. The pod's name. The pod need not exist yet.
     pub name: String,
 }
 
-/// What there is of a [`FloatingIp`].
+/// The pod that has the address now.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct FloatingIpStatus {
-    /// The pod's VPC.
+    /// The VPC of the pod.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub vpc: String,
-    /// The pod's address of the same family.
+    /// The pod's own address of the same family.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pod_address: String,
-    /// The pod's node.
+    /// The node of the pod.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,
-    /// `Ready`.
+    /// Ready: whether a pod has the address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }

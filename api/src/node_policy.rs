@@ -8,32 +8,35 @@ use serde::{Deserialize, Serialize};
 use crate::kind::kind;
 use crate::network::{GROUP, VERSION};
 
-/// What nodes themselves accept and send, beside what the cluster needs to work.
+/// Restricts the traffic to and from the nodes themselves. Nodes always reach each other and the control plane.
+/// [topic: policy.md#nodes-nodepolicy]
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 pub struct NodePolicy {
     /// Its name, labels and annotations.
     pub metadata: ObjectMeta,
-    /// What is asked for.
+    /// The nodes and their rules, in the form of a NetworkPolicy.
     #[serde(default)]
     pub spec: NodePolicySpec,
 }
 
-/// What is asked of a [`NodePolicy`]: as of a NetworkPolicy, for nodes in place of pods.
+/// The spec of [`NodePolicy`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NodePolicySpec {
-    /// Which nodes; an empty one selects all.
+    /// The labels of the nodes that it applies to. An empty selector selects all.
     pub node_selector: LabelSelector,
-    /// `Ingress`, `Egress`: in which directions only what is listed passes.
+    /// The directions in which only the listed traffic passes: `Ingress`, `Egress` or both. Defaults to `Ingress`, and
+    /// to both if there are egress rules.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policy_types: Vec<String>,
-    /// Whether `ingress` also decides who may use the nodes' node ports from outside the cluster.
+    /// Whether the ingress rules also decide who may use the node ports of Services from outside the cluster. A rule
+    /// then names the node port, not the port of a pod. Defaults to false, which leaves node ports open.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub covers_node_ports: bool,
-    /// Who may reach the nodes, and where.
+    /// The sources that may reach the nodes, and the ports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ingress: Vec<NetworkPolicyIngressRule>,
-    /// Whom the nodes may reach, and where.
+    /// The destinations that the nodes may reach, and the ports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub egress: Vec<NetworkPolicyEgressRule>,
 }

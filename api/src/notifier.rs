@@ -13,24 +13,24 @@ use crate::network::{GROUP, VERSION, is_default, kind};
 pub const TEST: &str = "net.fairlead.io/test";
 
 kind! {
-    /// Sends the changes of the doctor's findings, and chosen Events, to one receiver.
+    /// Sends the changes of the doctor's findings, and chosen Events, to a webhook or by e-mail. [topic: alerts.md]
     Notifier, "notifiers", NotifierSpec, NotifierStatus
 }
 
-/// The selection, the receiver and the pace of a Notifier.
+/// The selection, the receiver and the pace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NotifierSpec {
-    /// The doctor's findings to send. `{}` selects all warnings and critical ones. If it is absent, none is sent.
+    /// The doctor's findings to send. {} selects all warnings and critical ones. If it is absent, none is sent.
     #[serde(skip_serializing_if = "is_default")]
     pub findings: Option<Findings>,
-    /// The Events to send. `{}` selects all warnings. If it is absent, none is sent.
+    /// The Events to send. {} selects all warnings. If it is absent, none is sent.
     #[serde(skip_serializing_if = "is_default")]
     pub events: Option<Events>,
     /// A receiver of HTTP requests. Set this or email.
     #[serde(skip_serializing_if = "is_default")]
     pub webhook: Option<Webhook>,
-    /// A mail server and the recipients.
+    /// A mail server and the recipients. Set this or webhook.
     #[serde(skip_serializing_if = "is_default")]
     pub email: Option<Email>,
     /// A user and a password for the webhook or the mail server.
@@ -55,42 +55,43 @@ pub struct NotifierSpec {
 
 /// A filter for findings. An empty list allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "NotifierFindings", rename_all = "camelCase")]
 pub struct Findings {
-    /// `info`, `warning` or `critical`. Defaults to `warning`.
+    /// The lowest severity that is sent: `info`, `warning` or `critical`. Defaults to `warning`.
     #[serde(skip_serializing_if = "is_default")]
     pub min_severity: String,
-    /// The names of checks. Defaults to all.
+    /// The names of the doctor's checks, except those that only netctl finds. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: Vec<String>,
-    /// The namespaces of the subjects. Defaults to all, and to subjects without one.
+    /// The namespaces of the findings' subjects. Defaults to all, and to subjects without one, such as nodes and
+    /// members.
     #[serde(skip_serializing_if = "is_default")]
     pub namespaces: Vec<String>,
 }
 
 /// A filter for Events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "NotifierEvents", rename_all = "camelCase")]
 pub struct Events {
     /// `Normal`, `Warning` or both. Defaults to `Warning`.
     #[serde(skip_serializing_if = "is_default")]
     pub types: Vec<String>,
-    /// The reasons. Defaults to all.
+    /// The reasons of the Events. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub reasons: Vec<String>,
     /// The kinds of the objects that the Events are about. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub kinds: Vec<String>,
-    /// The namespaces of the Events. Defaults to all.
+    /// The namespaces of the Events. Those about nodes are in `default`. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub namespaces: Vec<String>,
 }
 
 /// A receiver of HTTP requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "NotifierWebhook", rename_all = "camelCase")]
 pub struct Webhook {
-    /// Its URL. The host `NAME.NAMESPACE.svc` is a Service.
+    /// Its URL. The host NAME.NAMESPACE.svc is a Service.
     #[serde(skip_serializing_if = "is_default")]
     pub url: String,
     /// Its URL, from a Secret.
@@ -103,18 +104,18 @@ pub struct Webhook {
 
 /// A mail server and the recipients.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "NotifierEmail", rename_all = "camelCase")]
 pub struct Email {
-    /// Its `host:port`. The host `NAME.NAMESPACE.svc` is a Service.
+    /// Required. Its `host:port`. The host NAME.NAMESPACE.svc is a Service.
     #[serde(skip_serializing_if = "is_default")]
     pub server: String,
     /// `StartTLS`, `TLS` or `None`. Defaults to `StartTLS`.
     #[serde(skip_serializing_if = "is_default")]
     pub security: String,
-    /// The sender's address.
+    /// Required. The sender's address.
     #[serde(skip_serializing_if = "is_default")]
     pub from: String,
-    /// The recipients' addresses.
+    /// Required. The recipients' addresses.
     #[serde(skip_serializing_if = "is_default")]
     pub to: Vec<String>,
 }

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::kind::kind;
 use crate::network::{GROUP, VERSION};
 
-/// Sources that Services and Nodes block, allow or exempt: a whole list, or a part of one.
+/// A list of source addresses. Services and Nodes name it in the annotations `net.fairlead.io/block-lists`,
+/// `allow-lists` and `exempt-lists`. All objects with the same label `net.fairlead.io/prefix-list` form one list of
+/// that name. Without the label, the list has the object's name. [topic: floods.md#lists]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PrefixList {
@@ -19,11 +21,12 @@ pub struct PrefixList {
 
 kind! { @resource PrefixList, "prefixlists", ClusterResourceScope, "net.fairlead.io/v1alpha1", VERSION }
 
-/// The content of a [`PrefixList`].
+/// The spec of [`PrefixList`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PrefixListSpec {
-    /// Addresses and prefixes of both families.
+    /// At most 10,000 addresses or prefixes of both families, such as `192.0.2.0/24` or `2001:db8::1`.
+    /// `netctl prefixes load` divides a longer list into several objects.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefixes: Vec<String>,
 }

@@ -2,65 +2,72 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
+use k8s_openapi::{ClusterResourceScope, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use serde::{Deserialize, Serialize};
 
 use crate::acme::Issuer;
+use crate::kind::kind;
+use crate::network::{GROUP, VERSION};
 
 /// The name of the only object.
 pub const NAME: &str = "default";
 /// The proxy's name in IngressClasses and GatewayClasses.
 pub const CONTROLLER: &str = "fairlead.io/proxy";
 
-/// The settings of all HTTP proxies. Without this object, the defaults apply.
+/// The settings of the HTTP proxies that serve Ingresses and Gateways. The only object is named `default`. Without it,
+/// the defaults apply. [topic: ingress.md#proxysettings]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxySettings {
     /// Its name, labels and annotations.
     pub metadata: ObjectMeta,
-    /// The settings.
+    /// The settings. A change needs no restart.
     pub spec: ProxySettingsSpec,
 }
 
-/// The fields of [`ProxySettings`]. `schema/fairlead.txt` has their defaults.
+kind! { @resource ProxySettings, "proxysettings", ClusterResourceScope, "net.fairlead.io/v1alpha1", VERSION }
+
+/// The spec of [`ProxySettings`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProxySettingsSpec {
-    /// The labels of the nodes that run a proxy. With none, all nodes do.
+    /// The labels of the nodes that run a proxy, and so get the TLS keys. With none, all nodes do.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
-    /// The TLS Secret for Ingresses' hosts that have no certificate of their own.
+    /// The TLS Secret for Ingresses' hosts that have no certificate of their own. Defaults to a self-signed
+    /// certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_certificate: Option<SecretReference>,
-    /// Where certificates are ordered, and for which objects.
+    /// Where certificates are ordered, and for which objects. Defaults to Let's Encrypt, for the objects with the
+    /// annotation net.fairlead.io/acme.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme: Option<Issuer>,
-    /// The hosts outside the cluster that Ingresses may send requests to: `login.example`, `*.example`, or an address.
+    /// The hosts outside the cluster that Ingresses of the default VPC may send requests to, by `auth-url` or an
+    /// ExternalName Service: `login.example`, `*.example`, or an address. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub external_hosts: Vec<String>,
-    /// The CIDRs of the peers whose `X-Forwarded-*` headers and PROXY protocol are believed.
+    /// The CIDRs of the peers whose `X-Forwarded-*` headers and PROXY protocol are trusted. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_networks: Vec<String>,
-    /// Whether those peers may begin a connection with the PROXY protocol.
+    /// Whether peers in trustedNetworks may begin a connection with the PROXY protocol. Defaults to false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_protocol: Option<bool>,
-    /// The size of all header fields of a request together.
+    /// The size of all header fields of a request together. Defaults to 65536.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_header_bytes: Option<i32>,
-    /// The time for a TLS handshake, and for a request's head.
+    /// The time for a TLS handshake, and for a request's head. Defaults to 10.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_timeout_seconds: Option<i32>,
-    /// The time for which a client's connection may have no request.
+    /// The time for which a client's connection may have no request. Defaults to 75.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_idle_seconds: Option<i32>,
-    /// The open connections of clients, on each proxy.
+    /// The open connections of clients, on each proxy. Defaults to 50000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<i32>,
-    /// Whether each request is logged.
+    /// Whether each request is logged. Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,
-    /// Whether answers with text are compressed.
+    /// Whether answers with text are compressed for clients that accept it. Defaults to false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compression: Option<bool>,
 }
@@ -69,9 +76,9 @@ pub struct ProxySettingsSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SecretReference {
-    /// Its namespace.
+    /// Required. The Secret's namespace.
     pub namespace: String,
-    /// Its name.
+    /// Required. The Secret's name.
     pub name: String,
 }
 
@@ -84,26 +91,5 @@ impl ProxySettingsSpec {
                 Some(suffix) => host.ends_with(suffix),
                 None => listed == host,
             })
-    }
-}
-
-impl Resource for ProxySettings {
-    const API_VERSION: &'static str = "net.fairlead.io/v1alpha1";
-    const GROUP: &'static str = "net.fairlead.io";
-    const KIND: &'static str = "ProxySettings";
-    const VERSION: &'static str = "v1alpha1";
-    const URL_PATH_SEGMENT: &'static str = "proxysettings";
-    type Scope = ClusterResourceScope;
-}
-
-impl Metadata for ProxySettings {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
     }
 }

@@ -13,15 +13,15 @@ pub use crate::log_pipeline::SecretKey;
 use crate::network::{GROUP, VERSION, is_default, kind};
 
 kind! {
-    /// Runs Jobs and rolls workloads out when a webhook, a registry or a user asks for it.
+    /// Runs Jobs and rolls workloads out when a webhook, a registry or a user asks for it. [topic: triggers.md]
     Trigger, "triggers", TriggerSpec, TriggerStatus, NamespaceResourceScope
 }
 
-/// The causes and the actions of a Trigger. A user can always start a run, too.
+/// The causes and the actions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TriggerSpec {
-    /// The account whose rights the actions have. The Trigger's writer must be allowed to impersonate it.
+    /// Required. The account whose rights the actions have. The Trigger's writer must be allowed to impersonate it.
     #[serde(skip_serializing_if = "is_default")]
     pub service_account_name: String,
     /// Whether new runs are refused. Queued runs wait.
@@ -30,28 +30,29 @@ pub struct TriggerSpec {
     /// Starts a run for a signed request to /hooks/NAMESPACE/NAME.
     #[serde(skip_serializing_if = "is_default")]
     pub webhook: Option<Webhook>,
-    /// Starts a run for a new tag or digest of the image.
+    /// Starts a run for a new tag or digest of the image. Without semver and pattern, it follows the image's own tag.
     #[serde(skip_serializing_if = "is_default")]
     pub poll: Option<Poll>,
     /// The image that is polled, that a registry reports, and that setImage sets.
     #[serde(skip_serializing_if = "is_default")]
     pub image: Option<Image>,
-    /// The actions of each run, in order. A run ends at the first one that fails.
+    /// Required. The actions of each run, in order. Each sets one of job, setImage and restart. A run ends at the first
+    /// one that fails.
     #[serde(skip_serializing_if = "is_default")]
     pub actions: Vec<Action>,
 }
 
 /// The sender of a Trigger's webhook, and the filters for its requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerWebhook", rename_all = "camelCase")]
 pub struct Webhook {
-    /// `GitHub`, `GitLab`, `Gitea`, `Registry` or `Plain`.
+    /// Required. `GitHub`, `GitLab`, `Gitea`, `Registry` or `Plain`.
     #[serde(skip_serializing_if = "is_default")]
     pub format: String,
-    /// The secret that the sender signs with.
+    /// Required. The secret that the sender signs with.
     #[serde(skip_serializing_if = "is_default")]
     pub secret: SecretKey,
-    /// Patterns of branches, with * and ?. If neither branches nor tags is set, everything passes.
+    /// Patterns of branches, with `*` and `?`. If neither branches nor tags is set, everything passes.
     #[serde(skip_serializing_if = "is_default")]
     pub branches: Vec<String>,
     /// Patterns of git's tags, or of the image's.
@@ -61,12 +62,12 @@ pub struct Webhook {
 
 /// The choice among an image's tags. Without semver and pattern, it follows the image's own tag.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerPoll", rename_all = "camelCase")]
 pub struct Poll {
     /// A range such as `^1.2` or `>=1.2, <2`. The highest version in it is chosen.
     #[serde(skip_serializing_if = "is_default")]
     pub semver: String,
-    /// A pattern with * and ?. The last match is chosen, with digits compared as numbers.
+    /// A pattern with `*` and `?`. The last match is chosen, with digits compared as numbers.
     #[serde(skip_serializing_if = "is_default")]
     pub pattern: String,
     /// The time between polls. Defaults to 60.
@@ -76,18 +77,19 @@ pub struct Poll {
 
 /// A repository of images, and the way to its registry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerImage", rename_all = "camelCase")]
 pub struct Image {
-    /// Its name as nodes pull it, without a tag.
+    /// Required. Its name as nodes pull it, without a tag.
     #[serde(skip_serializing_if = "is_default")]
     pub repository: String,
     /// The tag for a run that names no digest, tag or commit. Defaults to `latest`.
     #[serde(skip_serializing_if = "is_default")]
     pub tag: String,
-    /// The registry's URL for the control plane. The host NAME.NAMESPACE.svc is a Service. Defaults to HTTPS at the repository's host.
+    /// The registry's URL for the control plane. The host NAME.NAMESPACE.svc is a Service, as in
+    /// `http://registry.ci.svc:5000`. Defaults to HTTPS at the repository's host.
     #[serde(skip_serializing_if = "is_default")]
     pub server: String,
-    /// The name of a Secret of the type kubernetes.io/dockerconfigjson.
+    /// The name of a Secret of the type `kubernetes.io/dockerconfigjson`, with an entry for the repository.
     #[serde(skip_serializing_if = "is_default")]
     pub pull_secret: String,
     /// PEM authorities to trust, besides those of the leader's machine.
@@ -97,7 +99,7 @@ pub struct Image {
 
 /// One action. Set one of job, setImage and restart.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerAction", rename_all = "camelCase")]
 pub struct Action {
     /// Runs a Job, with the run's values in its environment.
     #[serde(skip_serializing_if = "is_default")]
@@ -115,12 +117,12 @@ pub struct Action {
 
 /// A workload in the Trigger's namespace.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerWorkload", rename_all = "camelCase")]
 pub struct Workload {
     /// `Deployment`, `StatefulSet` or `DaemonSet`. Defaults to `Deployment`.
     #[serde(skip_serializing_if = "is_default")]
     pub kind: String,
-    /// Its name.
+    /// Required. Its name.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
     /// The container whose image is set. It is needed if there are several.

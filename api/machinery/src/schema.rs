@@ -1,7 +1,7 @@
 //! What types the API's objects are made of: one compact table of facts (`types.txt`, written by
 //! `cargo xtask api-types` from the API's own Go sources) that serves decoding protobuf, finding unknown
 //! fields and wrong types, strategic merge patches and OpenAPI documents. Fairlead's own types are in
-//! `fairlead.txt`, in the same form.
+//! `fairlead.txt`, in the same form, which `tests/reference` generates from their Rust types.
 
 mod canonical;
 mod check;

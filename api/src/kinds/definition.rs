@@ -30,7 +30,7 @@ pub fn plain(group: &str, version: &str, kind: &str, plural: &str, schema: Schem
 pub(super) fn builtin<K: k8s_openapi::Resource + 'static>() -> Definition {
     let fields = schema::type_of(K::API_VERSION, K::KIND).unwrap_or_else(|| {
         panic!(
-            "{} is in neither schema/types.txt nor schema/fairlead.txt",
+            "{} has no schema: if it is our own, see tests/reference/src/kinds.rs",
             K::KIND
         )
     });

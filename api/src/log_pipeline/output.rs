@@ -11,7 +11,7 @@ pub const SASL_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512
 
 /// A receiver. Exactly one of the first six fields is set, and at most one kind of credentials.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogOutput", rename_all = "camelCase")]
 pub struct Output {
     /// Loki.
     #[serde(skip_serializing_if = "is_default")]
@@ -50,9 +50,9 @@ pub struct Output {
 
 /// A Loki server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogLoki", rename_all = "camelCase")]
 pub struct Loki {
-    /// Its base URL: `http://loki.monitoring:3100`.
+    /// Required. Its base URL: `http://loki.monitoring:3100`.
     #[serde(skip_serializing_if = "is_default")]
     pub url: String,
     /// The value of `X-Scope-OrgID`.
@@ -65,9 +65,9 @@ pub struct Loki {
 
 /// An Elasticsearch or OpenSearch cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogElasticsearch", rename_all = "camelCase")]
 pub struct Elasticsearch {
-    /// Its base URL: `https://search.example:9200`.
+    /// Required. Its base URL: `https://search.example:9200`.
     #[serde(skip_serializing_if = "is_default")]
     pub url: String,
     /// An index, alias or data stream. `{namespace}` and `{date}` are replaced. Defaults to `fairlead-{date}`.
@@ -77,12 +77,12 @@ pub struct Elasticsearch {
 
 /// A Kafka cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogKafka", rename_all = "camelCase")]
 pub struct Kafka {
-    /// The brokers to ask first, each as `host:port`.
+    /// Required. The brokers to ask first, each as `host:port`.
     #[serde(skip_serializing_if = "is_default")]
     pub brokers: Vec<String>,
-    /// The topic, which must exist.
+    /// Required. The topic, which must exist.
     #[serde(skip_serializing_if = "is_default")]
     pub topic: String,
     /// For basicAuth: `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`. Defaults to `PLAIN`.
@@ -92,18 +92,18 @@ pub struct Kafka {
 
 /// An HTTP server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogEndpoint", rename_all = "camelCase")]
 pub struct Endpoint {
-    /// Its URL.
+    /// Required. Its URL.
     #[serde(skip_serializing_if = "is_default")]
     pub url: String,
 }
 
 /// A syslog server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogSyslog", rename_all = "camelCase")]
 pub struct Syslog {
-    /// Its `host:port`.
+    /// Required. Its `host:port`.
     #[serde(skip_serializing_if = "is_default")]
     pub address: String,
     /// The facility's number, from 1 to 23. Defaults to 1, for user.
@@ -116,7 +116,7 @@ pub struct Syslog {
 
 /// The settings of TLS towards a receiver.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogTls", rename_all = "camelCase")]
 pub struct Tls {
     /// The PEM authorities that the server is checked against. Defaults to those of the node's machine.
     #[serde(skip_serializing_if = "is_default")]
@@ -139,19 +139,19 @@ pub struct Tls {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BasicAuth {
-    /// The user's name.
+    /// Required. The user's name.
     #[serde(skip_serializing_if = "is_default")]
     pub username: SecretKey,
-    /// The password.
+    /// Required. The password.
     #[serde(skip_serializing_if = "is_default")]
     pub password: SecretKey,
 }
 
 /// A header of HTTP requests.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "LogHeader", rename_all = "camelCase")]
 pub struct Header {
-    /// Its name.
+    /// Required. Its name.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
     /// Its value, unless valueFrom is set.
@@ -166,13 +166,13 @@ pub struct Header {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SecretKey {
-    /// The Secret's namespace. A LogPipeline must leave it out, and the other kinds need it.
+    /// The Secret's namespace. A LogPipeline or a Trigger must leave it out, and the other kinds need it.
     #[serde(skip_serializing_if = "is_default")]
     pub namespace: String,
-    /// The Secret's name.
+    /// Required. The Secret's name.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
-    /// The key within the Secret.
+    /// Required. The key within the Secret.
     #[serde(skip_serializing_if = "is_default")]
     pub key: String,
 }

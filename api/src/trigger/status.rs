@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::network::is_default;
 
-/// The runs of a Trigger.
+/// The last runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TriggerStatus {
@@ -28,7 +28,7 @@ pub struct TriggerStatus {
 
 /// One run of a Trigger's actions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerRun", rename_all = "camelCase")]
 pub struct Run {
     /// Its number, from 1.
     #[serde(skip_serializing_if = "is_default")]
@@ -43,7 +43,7 @@ pub struct Run {
     pub values: Values,
     /// `Queued`, `Running`, `Succeeded`, `Failed`, `RolledBack` or `Skipped`.
     pub result: RunResult,
-    /// The thing that it waits for, or the reason for its result.
+    /// The reason for its wait, or for its result.
     #[serde(skip_serializing_if = "is_default")]
     pub message: String,
     /// The time of its cause.
@@ -68,7 +68,7 @@ pub struct Run {
 
 /// The subject of a run. Each value may be absent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerValues", rename_all = "camelCase")]
 pub struct Values {
     /// A commit's hash.
     #[serde(skip_serializing_if = "is_default")]
@@ -86,7 +86,7 @@ pub struct Values {
 
 /// One action of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename = "TriggerStep", rename_all = "camelCase")]
 pub struct Step {
     /// `Job`, `SetImage` or `Restart`.
     pub action: StepAction,
@@ -113,7 +113,7 @@ pub struct Step {
     /// The image, or the time of the last restart, before the action.
     #[serde(skip_serializing_if = "is_default")]
     pub previous: String,
-    /// The same after the action.
+    /// The image, or the time of the restart, after the action.
     #[serde(skip_serializing_if = "is_default")]
     pub wanted: String,
 }

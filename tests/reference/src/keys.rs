@@ -1,14 +1,10 @@
 //! The keys of a settings file.
 
-use std::fs;
-
 use serde_json::Value;
-use syn::{
-    Attribute, Expr, ExprLit, Field, Fields, GenericArgument, Item, ItemEnum, ItemStruct, Lit,
-    Meta, PathArguments, Type, Variant, ext::IdentExt,
-};
+use syn::{Field, Fields, Item, ItemEnum, ItemStruct, Type, Variant, ext::IdentExt};
 
-use crate::{alternatives, check_section, in_repository, sentence, split_default, table};
+use crate::source::{documentation, has_word, items, parts, string, words};
+use crate::{alternatives, check_section, sentence, split_default, table};
 
 /// A file that serde reads into a struct.
 pub struct SettingsFile<'a> {
@@ -183,33 +179,12 @@ impl<'a> SettingsFile<'a> {
 
 /// The items of a file, also those that are the arguments of a macro.
 fn definitions(source: &str) -> Vec<Definition<'_>> {
-    let text = fs::read_to_string(in_repository(source))
-        .unwrap_or_else(|error| panic!("read {source}, one of this test's `sources`: {error}"));
-    let file = syn::parse_file(&text).expect("the file is Rust");
     let unwrap = |item| match item {
         Item::Macro(call) => call.mac.parse_body().ok(),
         item => Some(item),
     };
-    let items = file.items.into_iter().filter_map(unwrap);
+    let items = items(source).into_iter().filter_map(unwrap);
     items.map(|item| Definition { source, item }).collect()
-}
-
-/// Splits `a::B<C, D>` into `B`, `a` and `D`.
-fn parts(written: &Type) -> (String, Option<String>, Option<&Type>) {
-    let Type::Path(written) = written else {
-        panic!("a key's type must be a path");
-    };
-    let mut segments = written.path.segments.iter();
-    let last = segments.next_back().expect("a path has a segment");
-    let argument = match &last.arguments {
-        PathArguments::AngleBracketed(list) => match list.args.last() {
-            Some(GenericArgument::Type(argument)) => Some(argument),
-            _ => None,
-        },
-        PathArguments::None | PathArguments::Parenthesized(_) => None,
-    };
-    let qualifier = segments.next().map(|first| first.ident.to_string());
-    (last.ident.to_string(), qualifier, argument)
 }
 
 /// What serde does about a missing key, unless that depends on a function.
@@ -258,39 +233,4 @@ fn variant_name(variant: &Variant) -> String {
         name.push(letter.to_ascii_lowercase());
     }
     name
-}
-
-fn documentation(attributes: &[Attribute]) -> String {
-    let line = |attribute: &Attribute| match &attribute.meta {
-        Meta::NameValue(pair) if pair.path.is_ident("doc") => string(&pair.value),
-        _ => None,
-    };
-    attributes.iter().filter_map(line).collect()
-}
-
-fn string(expression: &Expr) -> Option<String> {
-    match expression {
-        Expr::Lit(ExprLit {
-            lit: Lit::Str(text),
-            ..
-        }) => Some(text.value()),
-        _ => None,
-    }
-}
-
-/// The arguments of all attributes `#[name(…)]`.
-fn words(attributes: &[Attribute], name: &str) -> impl Iterator<Item = String> {
-    let named = attributes
-        .iter()
-        .filter(move |one| one.path().is_ident(name));
-    let lists = named.filter_map(|attribute| attribute.meta.require_list().ok());
-    lists.flat_map(|list| {
-        let text = list.tokens.to_string();
-        let words = text.split(',').map(|word| word.trim().to_owned());
-        words.collect::<Vec<_>>()
-    })
-}
-
-fn has_word(attributes: &[Attribute], name: &str, word: &str) -> bool {
-    words(attributes, name).any(|found| found == word)
 }

@@ -1,14 +1,19 @@
-//! Generates the sections of `docs/reference.md`, and compares them with that page.
+//! Generates the reference pages from the code, and compares them with the committed files.
 //!
-//! Each program has a unit test that passes its own definitions, so this crate depends on no
-//! program. Flags come from clap. Keys of files come from the source text of their structs.
+//! For `docs/reference.md`, each program has a unit test that passes its own definitions, so this
+//! crate depends on no program. Flags come from clap. Keys of files come from the source text of
+//! their structs. A doc comment may end with `[default: …]`. Use that only if the default is no
+//! fixed value.
 //!
-//! A doc comment may end with `[default: …]`. Use that only if the default is no fixed value.
+//! This crate's own tests, in `kinds.rs`, generate `docs/fields.md` and the schema of our kinds.
 
 #![forbid(unsafe_code)]
 
 mod flags;
 mod keys;
+#[cfg(test)]
+mod kinds;
+mod source;
 
 use std::{
     env,
@@ -32,16 +37,26 @@ fn check_section(title: &str, generated: &str) {
         panic!("add the heading `## {title}` to docs/reference.md");
     };
     let (kept, after) = rest.split_at(rest.find("\n## ").unwrap_or(rest.len()));
-    if env::var_os("FAIRLEAD_BLESS").is_some() {
+    if is_blessed() {
         fs::write(&path, [before, &heading, generated, after].concat())
             .expect("docs/reference.md is writable");
         return;
     }
+    let section = format!("`{title}` in docs/reference.md");
+    assert_current(&section, kept, generated, REGENERATE);
+}
+
+fn is_blessed() -> bool {
+    env::var_os("FAIRLEAD_BLESS").is_some()
+}
+
+/// Fails with the first line that differs, and the command that rewrites `subject`.
+fn assert_current(subject: &str, kept: &str, generated: &str, command: &str) {
     let difference = (kept.lines().zip(generated.lines())).find(|(kept, new)| kept != new);
-    let (page_line, code_line) = difference.unwrap_or(("…", "another number of lines"));
+    let (file_line, code_line) = difference.unwrap_or(("…", "another number of lines"));
     assert!(
         kept == generated,
-        "docs/reference.md is stale in `{title}`\npage: {page_line}\ncode: {code_line}\nrun {REGENERATE}"
+        "{subject} is stale\nfile: {file_line}\ncode: {code_line}\nrun {command}"
     );
 }
 

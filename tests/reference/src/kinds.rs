@@ -1,0 +1,63 @@
+//! Generates the served schema and `docs/fields.md` from the Rust types of `net.fairlead.io`.
+//!
+//! | in the types | in the schema |
+//! |---|---|
+//! | the doc comment of a kind or a field | its description |
+//! | the doc comments of the two structs that `kind!` names | the descriptions of `spec` and `status` |
+//! | a field's comment that begins with `Required.` | a required field; its validation must refuse its absence |
+//! | a list's comment that ends with `[key: name]` | apply merges the items by that field |
+//! | a list of conditions | apply and patches merge them by type |
+//! | any other list, or a map | apply replaces it as a whole |
+//! | `#[serde(rename = "Name")]` on a struct | the type's name |
+//!
+//! A kind's comment ends with `[topic: page.md#heading]`, which `docs/fields.md` links to.
+
+mod model;
+mod page;
+mod schema;
+
+use std::fs;
+
+use crate::{assert_current, in_repository, is_blessed};
+
+/// The files in `api/src/` that define our kinds and the types of their fields, in the page's order.
+const SOURCES: &[&str] = &[
+    "network.rs",
+    "encryption.rs",
+    "node_policy.rs",
+    "prefix_list.rs",
+    "proxy_settings.rs",
+    "acme.rs",
+    "log_pipeline.rs",
+    "log_pipeline/output.rs",
+    "trigger.rs",
+    "trigger/status.rs",
+    "notifier.rs",
+    "address_pool.rs",
+    "bgp.rs",
+];
+
+const REGENERATE: &str = "FAIRLEAD_BLESS=1 cargo nextest run -p reference-page";
+
+#[test]
+fn served_schema_follows_the_types() {
+    let generated = schema::text(&model::read(SOURCES), REGENERATE);
+    check_file("api/machinery/src/schema/fairlead.txt", &generated);
+}
+
+#[test]
+fn field_reference_follows_the_types() {
+    let generated = page::text(&model::read(SOURCES), REGENERATE);
+    check_file("docs/fields.md", &generated);
+}
+
+fn check_file(name: &str, generated: &str) {
+    let path = in_repository(name);
+    let kept = fs::read_to_string(&path).unwrap_or_default();
+    if !is_blessed() {
+        assert_current(name, &kept, generated, REGENERATE);
+    } else if kept != generated {
+        // Rewriting an unchanged schema would rebuild every crate above it.
+        fs::write(&path, generated).unwrap_or_else(|error| panic!("write {name}: {error}"));
+    }
+}
