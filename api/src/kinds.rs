@@ -97,6 +97,7 @@ mod device;
 mod fixture;
 mod located;
 mod network;
+mod part;
 mod policy_binding;
 mod preinstalled;
 mod rbac;

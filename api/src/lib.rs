@@ -17,6 +17,7 @@ pub mod conditions;
 pub mod cron;
 pub mod duration;
 pub mod encryption;
+mod field;
 pub mod flow_control;
 pub mod footprint;
 pub mod gateway;

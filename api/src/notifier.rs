@@ -6,6 +6,7 @@ use k8s_openapi::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::field::path_of;
 pub use crate::log_pipeline::{BasicAuth, SecretKey};
 use crate::network::{GROUP, VERSION, is_default, kind};
 
@@ -155,13 +156,19 @@ impl NotifierSpec {
         let (webhook, basic) = (self.webhook.as_ref(), self.basic_auth.as_ref());
         let named = [
             (
-                "webhook.urlFrom",
+                path_of!(Self.webhook.url_from),
                 webhook.and_then(|it| it.url_from.as_ref()),
             ),
-            ("basicAuth.username", basic.map(|basic| &basic.username)),
-            ("basicAuth.password", basic.map(|basic| &basic.password)),
-            ("bearerToken", self.bearer_token.as_ref()),
-            ("ca", self.ca.as_ref()),
+            (
+                path_of!(Self.basic_auth.username),
+                basic.map(|basic| &basic.username),
+            ),
+            (
+                path_of!(Self.basic_auth.password),
+                basic.map(|basic| &basic.password),
+            ),
+            (path_of!(Self.bearer_token), self.bearer_token.as_ref()),
+            (path_of!(Self.ca), self.ca.as_ref()),
         ];
         named
             .into_iter()

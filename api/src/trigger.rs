@@ -9,6 +9,7 @@ use k8s_openapi::{
 use serde::{Deserialize, Serialize};
 
 pub use self::status::{Run, RunResult, Step, StepAction, StepState, TriggerStatus, Values};
+use crate::field::path_of;
 pub use crate::log_pipeline::SecretKey;
 use crate::network::{GROUP, VERSION, is_default, kind};
 
@@ -135,16 +136,19 @@ pub struct Workload {
 
 impl TriggerSpec {
     /// The name of every Secret that it uses, with the path of its field.
-    pub fn secrets(&self) -> Vec<(&'static str, &str)> {
+    pub fn secrets(&self) -> Vec<(String, &str)> {
         let image = self.image.as_ref();
         let ca = image.and_then(|it| it.ca.as_ref());
         let named = [
             (
-                "spec.webhook.secret",
+                path_of!(Trigger.spec.webhook.secret),
                 self.webhook.as_ref().map(|it| &it.secret.name),
             ),
-            ("spec.image.pullSecret", image.map(|it| &it.pull_secret)),
-            ("spec.image.ca", ca.map(|it| &it.name)),
+            (
+                path_of!(Trigger.spec.image.pull_secret),
+                image.map(|it| &it.pull_secret),
+            ),
+            (path_of!(Trigger.spec.image.ca), ca.map(|it| &it.name)),
         ];
         let named = named
             .into_iter()

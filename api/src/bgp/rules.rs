@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::{
     BGPAdvertisementSpec, BGPPeerSpec, Community, FLOATING_IPS, NAT_GATEWAYS, POD_RANGES, VIPS,
 };
+use crate::{field::path_of, network::is_default};
 
 const COMMUNITIES_MAX: usize = 32;
 const U32_MAX: i64 = u32::MAX as i64;
@@ -15,7 +16,7 @@ const AS_TRANS: i64 = 23_456;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The path within the spec, such as `bfd.multiplier`.
-    pub field: &'static str,
+    pub field: String,
     /// What is wrong. It names no other field, because a file spells them differently.
     pub rule: String,
 }
@@ -24,20 +25,20 @@ pub struct Broken {
 struct Rules(Vec<Broken>);
 
 impl Rules {
-    fn refuse_if(&mut self, is_broken: bool, field: &'static str, rule: &str) {
+    fn refuse_if(&mut self, is_broken: bool, field: String, rule: &str) {
         if is_broken {
             let rule = rule.to_owned();
             self.0.push(Broken { field, rule });
         }
     }
 
-    fn between(&mut self, field: &'static str, given: Option<impl Into<i64>>, min: i64, max: i64) {
+    fn between(&mut self, field: String, given: Option<impl Into<i64>>, min: i64, max: i64) {
         let is_outside = given.is_some_and(|given| !(min..=max).contains(&given.into()));
         let rule = format!("must be between {min} and {max}");
         self.refuse_if(is_outside, field, &rule);
     }
 
-    fn host(&mut self, field: &'static str, text: &str) -> Option<IpAddr> {
+    fn host(&mut self, field: String, text: &str) -> Option<IpAddr> {
         let is_host =
             |it: &IpAddr| !it.is_unspecified() && !it.is_multicast() && it.to_canonical() == *it;
         let address = text.parse().ok().filter(is_host);
@@ -45,6 +46,13 @@ impl Rules {
         self.refuse_if(is_wrong, field, "must be the IP address of one host");
         address
     }
+}
+
+/// The paths of those of these fields that are set.
+macro_rules! set_fields {
+    ($spec:ident: $($field:ident),+) => {
+        [$((!is_default(&$spec.$field)).then(|| path_of!(Self.$field))),+].into_iter().flatten()
+    };
 }
 
 impl BGPPeerSpec {
@@ -62,82 +70,77 @@ impl BGPPeerSpec {
     }
 
     fn check_table(&self, table: i64, rules: &mut Rules) {
-        rules.between("kernelTable", Some(table), 1, U32_MAX);
+        rules.between(path_of!(Self.kernel_table), Some(table), 1, U32_MAX);
         let rule = "is one of the kernel's own tables (253 to 255): choose another";
-        rules.refuse_if((253..=255).contains(&table), "kernelTable", rule);
-        for (field, is_set) in [
-            ("address", !self.address.is_empty()),
-            ("interface", !self.interface.is_empty()),
-            ("defaultGateway", !self.default_gateway.is_empty()),
-            ("port", self.port.is_some()),
-            ("localASN", self.local_asn.is_some()),
-            ("peerASN", self.peer_asn.is_some()),
-            ("sourceAddress", !self.source_address.is_empty()),
-            ("routerID", !self.router_id.is_empty()),
-            ("password", self.password.is_some()),
-            ("holdTimeSeconds", self.hold_time_seconds.is_some()),
-            (
-                "gracefulRestartSeconds",
-                self.graceful_restart_seconds.is_some(),
-            ),
-            ("multihop", self.multihop),
-            ("bfd", self.bfd.is_some()),
-        ] {
-            rules.refuse_if(is_set, field, "a kernel table has no session: leave it out");
+        let is_reserved = (253..=255).contains(&table);
+        rules.refuse_if(is_reserved, path_of!(Self.kernel_table), rule);
+        let session = set_fields!(self: address, interface, default_gateway, port, local_asn, peer_asn,
+            source_address, router_id, password, hold_time_seconds, graceful_restart_seconds, multihop, bfd);
+        for field in session {
+            rules.refuse_if(true, field, "a kernel table has no session: leave it out");
         }
     }
 
     fn check_router(&self, rules: &mut Rules) {
-        let address = rules.host("address", &self.address);
+        let address = rules.host(path_of!(Self.address), &self.address);
         let is_link_local = matches!(address, Some(IpAddr::V6(it)) if it.is_unicast_link_local());
         let (interface, gateway) = (self.interface.as_str(), self.default_gateway.as_str());
         match [self.address.as_str(), interface, gateway].map(|it| !it.is_empty()) {
             [false, false, false] => {
                 let rule = "name the router by an address, an interface or the default gateway, or name a kernel table";
-                rules.refuse_if(true, "address", rule);
+                rules.refuse_if(true, path_of!(Self.address), rule);
             }
             [true, _, true] | [_, true, true] => {
-                rules.refuse_if(true, "defaultGateway", "name the router in only one way");
+                let rule = "name the router in only one way";
+                rules.refuse_if(true, path_of!(Self.default_gateway), rule);
             }
             [true, has_interface, false] => {
                 let rule = "is needed with a link-local address, and allowed with no other";
-                rules.refuse_if(has_interface != is_link_local, "interface", rule);
+                let differs = has_interface != is_link_local;
+                rules.refuse_if(differs, path_of!(Self.interface), rule);
             }
             [false, true, false] | [false, false, true] => {}
         }
         let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
         let is_name = interface.len() < 16 && interface.bytes().all(is_plain);
-        rules.refuse_if(!is_name, "interface", "must be the name of an interface");
+        let rule = "must be the name of an interface";
+        rules.refuse_if(!is_name, path_of!(Self.interface), rule);
         let is_family = matches!(gateway, "" | "IPv4" | "IPv6");
-        rules.refuse_if(!is_family, "defaultGateway", "must be IPv4 or IPv6");
+        let rule = "must be IPv4 or IPv6";
+        rules.refuse_if(!is_family, path_of!(Self.default_gateway), rule);
         let is_neighbour = !interface.is_empty() || !gateway.is_empty();
         let rule = "needs a router that is named by a routed address";
-        rules.refuse_if(self.multihop && is_neighbour, "multihop", rule);
+        rules.refuse_if(self.multihop && is_neighbour, path_of!(Self.multihop), rule);
         let is_ipv4 = address.map_or(gateway == "IPv4", |it| it.is_ipv4());
-        let source = rules.host("sourceAddress", &self.source_address);
+        let source = rules.host(path_of!(Self.source_address), &self.source_address);
         let differs = source.is_some_and(|it| it.is_ipv4() != is_ipv4);
-        rules.refuse_if(differs, "sourceAddress", "must be of the router's family");
+        let rule = "must be of the router's family";
+        rules.refuse_if(differs, path_of!(Self.source_address), rule);
     }
 
     fn check_session(&self, rules: &mut Rules) {
         let rule = "is required: give the AS of this side";
-        rules.refuse_if(self.local_asn.is_none(), "localASN", rule);
-        for (field, number) in [("localASN", self.local_asn), ("peerASN", self.peer_asn)] {
-            rules.between(field, number, 1, U32_MAX - 1);
+        rules.refuse_if(self.local_asn.is_none(), path_of!(Self.local_asn), rule);
+        for (field, number) in [
+            (path_of!(Self.local_asn), self.local_asn),
+            (path_of!(Self.peer_asn), self.peer_asn),
+        ] {
+            rules.between(field.clone(), number, 1, U32_MAX - 1);
             rules.refuse_if(number == Some(AS_TRANS), field, "is reserved (RFC 6793)");
         }
         let id = self.router_id.parse::<Ipv4Addr>();
         let is_id = self.router_id.is_empty() || id.is_ok_and(|it| !it.is_unspecified());
         let rule = "must be written as an IPv4 address, and not be 0.0.0.0";
-        rules.refuse_if(!is_id, "routerID", rule);
-        rules.between("port", self.port, 1, 65_535);
-        rules.between("holdTimeSeconds", self.hold_time_seconds, 3, 65_535);
+        rules.refuse_if(!is_id, path_of!(Self.router_id), rule);
+        rules.between(path_of!(Self.port), self.port, 1, 65_535);
+        let field = path_of!(Self.hold_time_seconds);
+        rules.between(field, self.hold_time_seconds, 3, 65_535);
         let restart = self.graceful_restart_seconds;
-        rules.between("gracefulRestartSeconds", restart, 0, 4095);
+        rules.between(path_of!(Self.graceful_restart_seconds), restart, 0, 4095);
         let bfd = self.bfd.unwrap_or_default();
-        let interval = bfd.interval_milliseconds;
-        rules.between("bfd.intervalMilliseconds", interval, 10, 60_000);
-        rules.between("bfd.multiplier", bfd.multiplier, 1, 255);
+        let field = path_of!(Self.bfd.interval_milliseconds);
+        rules.between(field, bfd.interval_milliseconds, 10, 60_000);
+        rules.between(path_of!(Self.bfd.multiplier), bfd.multiplier, 1, 255);
     }
 }
 
@@ -148,30 +151,27 @@ impl BGPAdvertisementSpec {
         let kinds = [VIPS, POD_RANGES, NAT_GATEWAYS, FLOATING_IPS];
         let is_known = self.announce.iter().all(|it| kinds.contains(&it.as_str()));
         let rule = format!("may list {}", kinds.join(", "));
-        rules.refuse_if(!is_known, "announce", &rule);
-        for (field, is_set) in [
-            ("serviceSelector", self.service_selector.is_some()),
-            ("namespaceSelector", self.namespace_selector.is_some()),
-            ("pools", !self.pools.is_empty()),
-            ("poolSelector", self.pool_selector.is_some()),
-            ("aggregation", self.aggregation.is_some()),
-        ] {
+        rules.refuse_if(!is_known, path_of!(Self.announce), &rule);
+        let of_vips = set_fields!(self: service_selector, namespace_selector, pools, pool_selector, aggregation);
+        for field in of_vips {
             let rule = "applies only to VIPs, which this advertisement does not announce";
-            rules.refuse_if(is_set && !self.announces(VIPS), field, rule);
+            rules.refuse_if(!self.announces(VIPS), field, rule);
         }
         let aggregation = self.aggregation.unwrap_or_default();
-        rules.between("aggregation.ipv4", aggregation.ipv4, 8, 32);
-        rules.between("aggregation.ipv6", aggregation.ipv6, 16, 128);
+        rules.between(path_of!(Self.aggregation.ipv4), aggregation.ipv4, 8, 32);
+        rules.between(path_of!(Self.aggregation.ipv6), aggregation.ipv6, 16, 128);
         let rule = format!("may have at most {COMMUNITIES_MAX} items");
         let is_long = self.communities.len() > COMMUNITIES_MAX;
-        rules.refuse_if(is_long, "communities", &rule);
+        rules.refuse_if(is_long, path_of!(Self.communities), &rule);
         for text in self.communities.iter().take(COMMUNITIES_MAX) {
             if let Err(rule) = text.parse::<Community>() {
-                rules.refuse_if(true, "communities", &format!("{text:?} {rule}"));
+                let rule = format!("{text:?} {rule}");
+                rules.refuse_if(true, path_of!(Self.communities), &rule);
             }
         }
-        rules.between("localPreference", self.local_preference, 0, U32_MAX);
-        rules.between("med", self.med, 0, U32_MAX);
+        let field = path_of!(Self.local_preference);
+        rules.between(field, self.local_preference, 0, U32_MAX);
+        rules.between(path_of!(Self.med), self.med, 0, U32_MAX);
         rules.0
     }
 }
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     fn fields(broken: &[Broken]) -> String {
-        Vec::from_iter(broken.iter().map(|it| it.field)).join(" ")
+        Vec::from_iter(broken.iter().map(|it| it.field.as_str())).join(" ")
     }
 
     #[test]

@@ -4,11 +4,12 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
-use super::located::Located;
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, special_ranges, texts, through};
+use super::part::Part;
 use super::validation::metadata;
-use crate::address_pool::{AddressPool, overlap, parse_range, range_of};
+use crate::address_pool::{AddressPool, AddressPoolSpec, overlap, parse_range, range_of};
+use crate::field::{at, each};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -49,20 +50,20 @@ const COLUMNS: &[Column] = &[
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    let spec = Located::root(new).get("spec");
-    check_addresses(&spec.get("addresses"), &mut errors);
-    errors.extend(spec.get("priority").not_negative());
-    errors.extend(spec.get("namespaces").items_at_most(ITEMS_MAX));
-    for namespace in spec.get("namespaces").items() {
+    let spec = Part::<AddressPoolSpec>::spec(new);
+    check_addresses(&at!(spec.addresses), &mut errors);
+    errors.extend(at!(spec.priority).not_negative());
+    errors.extend(at!(spec.namespaces).items_at_most(ITEMS_MAX));
+    for namespace in at!(spec.namespaces).items() {
         errors.extend(namespace.required_name(names::dns_1123_label));
     }
-    for selector in ["namespaceSelector", "serviceSelector"] {
-        spec.get(selector).selector(&mut errors);
+    for selector in each!(spec: namespace_selector, service_selector) {
+        selector.selector(&mut errors);
     }
     errors
 }
 
-fn check_addresses(addresses: &Located<'_>, errors: &mut Vec<FieldError>) {
+fn check_addresses(addresses: &Part<'_, Vec<String>>, errors: &mut Vec<FieldError>) {
     errors.extend(addresses.not_empty("give a CIDR, an address or a range"));
     errors.extend(addresses.items_at_most(ITEMS_MAX));
     let mut taken = Vec::from_iter(

@@ -1,15 +1,15 @@
 //! A choice of addresses that nodes announce to their peers.
 
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::bgp_peer::refusal;
 use super::columns::{AGE, NAME, column, count, joined, number, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
-use super::located::Located;
 use super::network::{READY_COLUMN, texts, through};
+use super::part::Part;
 use super::validation::metadata;
 use crate::bgp::{BGPAdvertisement, BGPAdvertisementSpec, VIPS};
+use crate::field::each;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -51,17 +51,18 @@ fn listed_or(object: &Value, pointer: &str, default: &str) -> Value {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    let spec = Located::root(new).get("spec");
-    for kind in ["node", "service", "namespace", "pool"] {
-        spec.get(&format!("{kind}Selector")).selector(&mut errors);
+    let spec = Part::<BGPAdvertisementSpec>::spec(new);
+    let selectors = each!(spec: node_selector, service_selector, namespace_selector, pool_selector);
+    for selector in selectors {
+        selector.selector(&mut errors);
     }
-    for list in [spec.get("peers"), spec.get("pools")] {
+    for list in each!(spec: peers, pools) {
         errors.extend(list.items_at_most(ITEMS_MAX));
         for name in list.items() {
             errors.extend(name.required_name(names::dns_1123_subdomain));
         }
     }
-    let typed = BGPAdvertisementSpec::deserialize(&new["spec"]).unwrap_or_default();
+    let typed = spec.read().unwrap_or_default();
     errors.extend(typed.broken_rules().iter().map(|it| refusal(&spec, it)));
     errors
 }

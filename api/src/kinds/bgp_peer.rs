@@ -1,15 +1,16 @@
 //! A router that nodes announce routes to.
 
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, number, selector, shown_or, text, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
 use super::network::{READY_COLUMN, through};
+use super::part::Part;
 use super::receiver::check_secret_key;
 use super::validation::metadata;
 use crate::bgp::{BGPPeer, BGPPeerSpec, Broken};
+use crate::field::at;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -59,18 +60,18 @@ fn router(peer: &Value) -> String {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_label);
-    let spec = Located::root(new).get("spec");
-    spec.get("nodeSelector").selector(&mut errors);
-    if spec.get("password").is_set() {
-        check_secret_key(&spec.get("password"), false, &mut errors);
+    let spec = Part::<BGPPeerSpec>::spec(new);
+    at!(spec.node_selector).selector(&mut errors);
+    if at!(spec.password).is_set() {
+        check_secret_key(&at!(spec.password), false, &mut errors);
     }
-    let typed = BGPPeerSpec::deserialize(&new["spec"]).unwrap_or_default();
+    let typed = spec.read().unwrap_or_default();
     errors.extend(typed.broken_rules().iter().map(|it| refusal(&spec, it)));
     errors
 }
 
 pub(super) fn refusal(spec: &Located<'_>, broken: &Broken) -> FieldError {
-    let field = spec.get(broken.field);
+    let field = spec.get(&broken.field);
     if field.is_set() {
         field.invalid(&broken.rule)
     } else {

@@ -5,11 +5,13 @@ use serde_json::Value;
 use super::columns::{AGE, NAME, column, or_none, text, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
-use super::network::{READY_COLUMN, fixed, named, through};
+use super::network::{READY_COLUMN, fixed, through};
+use super::part::Part;
 use super::validation::{ip, metadata, special_ip};
+use crate::field::at;
 use crate::generation;
 use crate::names;
-use crate::network::FloatingIp;
+use crate::network::{FloatingIp, FloatingIpSpec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 
@@ -54,21 +56,17 @@ const COLUMNS: &[Column] = &[
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    let (address, field) = (text(new, "/spec/address"), "spec.address");
-    if address.is_empty() {
-        let hint = "give the address that is to stand for the pod";
-        errors.push(FieldError::required(field, hint));
-    } else {
-        errors.extend(ip(address, field).or_else(|| special_ip(address, field)));
-    }
-    for (name, hint) in [
-        ("namespace", "name the namespace of the pod"),
-        ("name", "name the pod"),
-    ] {
-        let (pointer, field) = (format!("/spec/pod/{name}"), format!("spec.pod.{name}"));
-        errors.extend(named(new, &pointer, &field, hint));
-    }
-    errors.extend(fixed(new, old, &["address"]));
+    let spec = Part::<FloatingIpSpec>::spec(new);
+    let address = at!(spec.address);
+    let missing = address.not_empty("give the address that is to stand for the pod");
+    errors.extend(
+        missing
+            .or_else(|| ip(address.text(), &address.path))
+            .or_else(|| special_ip(address.text(), &address.path)),
+    );
+    errors.extend(at!(spec.pod.namespace).not_empty("name the namespace of the pod"));
+    errors.extend(at!(spec.pod.name).not_empty("name the pod"));
+    errors.extend(fixed(new, old, &[address.place]));
     errors
 }
 

@@ -8,10 +8,11 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, or_none, selector, text, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
-use super::located::Located;
 use super::network::{READY_COLUMN, through};
+use super::part::{Part, given, name};
 use super::validation::metadata;
-use crate::log_pipeline::LogPipeline;
+use crate::field::{at, each};
+use crate::log_pipeline::{LogPipeline, LogPipelineSpec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -44,9 +45,9 @@ where
 const COLUMNS: &[Column] = &[
     NAME,
     column("Output", |pipeline, _| {
-        let output = Located::root(pipeline).get("spec.output");
-        let receiver = output.set_members(output::RECEIVERS).next();
-        or_none(receiver.map(|(name, _)| name).unwrap_or_default())
+        let spec = Part::<LogPipelineSpec>::spec(pipeline);
+        let receivers = given(output::receivers(&at!(spec.output)));
+        or_none(receivers.first().map(name).unwrap_or_default())
     }),
     READY_COLUMN,
     count("Nodes", |pipeline, _| {
@@ -79,8 +80,8 @@ const COLUMNS: &[Column] = &[
 fn validate(new: &Value, old: Option<&Value>, is_namespaced: bool) -> Vec<FieldError> {
     // The name becomes a label's value.
     let mut errors = metadata(new, old, names::dns_1123_label);
-    let spec = Located::root(new).get("spec");
-    let (namespaces, pods) = (spec.get("namespaceSelector"), spec.get("podSelector"));
+    let spec = Part::<LogPipelineSpec>::spec(new);
+    let (namespaces, pods) = (at!(spec.namespace_selector), at!(spec.pod_selector));
     if is_namespaced && namespaces.is_set() {
         errors.push(
             namespaces
@@ -91,22 +92,20 @@ fn validate(new: &Value, old: Option<&Value>, is_namespaced: bool) -> Vec<FieldE
     pods.selector(&mut errors);
     if pods.is_set() {
         check_pod_sources(&spec, &mut errors);
-    } else if spec.value["accessLogs"] == true || spec.value["flows"] == true {
-        let of_pods =
-            spec.set_members(&["containerLogs", "containers", "files", "multiline", "json"]);
-        errors.extend(
-            of_pods.map(|(_, field)| field.forbidden("applies to pods: set spec.podSelector")),
-        );
+    } else if at!(spec.access_logs).read() == Some(true) || at!(spec.flows).read() == Some(true) {
+        for field in given(each!(spec: container_logs, containers, files, multiline, json)) {
+            errors.push(field.forbidden("applies to pods: set spec.podSelector"));
+        }
     } else {
         errors.push(pods.required("select pods ({} selects all), or set accessLogs or flows"));
     }
-    output::check(&spec.get("output"), is_namespaced, &mut errors);
+    output::check(&at!(spec.output), is_namespaced, &mut errors);
     errors
 }
 
-fn check_pod_sources(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (containers, files) = (spec.get("containers"), spec.get("files"));
-    if spec.value["containerLogs"] == false {
+fn check_pod_sources(spec: &Part<'_, LogPipelineSpec>, errors: &mut Vec<FieldError>) {
+    let (containers, files) = (at!(spec.containers), at!(spec.files));
+    if at!(spec.container_logs).read() == Some(false) {
         errors.extend(files.not_empty("name files, or leave containerLogs on"));
         if containers.is_set() {
             errors.push(containers.forbidden("has no effect while containerLogs is false"));
@@ -119,19 +118,16 @@ fn check_pod_sources(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
     errors.extend(files.items_at_most(FILES_MAX));
     let files = files.items();
     for (index, file) in files.iter().enumerate() {
-        errors.extend(file.get("volume").required_name(names::dns_1123_label));
-        errors.extend(file.get("path").required_name(path_rule));
+        errors.extend(at!(file.volume).required_name(names::dns_1123_label));
+        errors.extend(at!(file.path).required_name(path_rule));
         if files[..index]
             .iter()
             .any(|earlier| earlier.value == file.value)
         {
-            errors.push(file.get("path").duplicate());
+            errors.push(at!(file.path).duplicate());
         }
     }
-    let (mode, continuation) = (
-        spec.get("multiline.mode"),
-        spec.get("multiline.continuation"),
-    );
+    let (mode, continuation) = (at!(spec.multiline.mode), at!(spec.multiline.continuation));
     errors.extend(mode.one_of(&["StackTraces", "None", "Pattern"]));
     match (mode.text(), continuation.is_set()) {
         ("Pattern", false) => errors.push(continuation.required("the mode Pattern needs it")),

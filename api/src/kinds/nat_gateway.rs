@@ -4,16 +4,18 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::columns::{AGE, NAME, column, labels as shown_labels, list, or_none, text, wide};
+use super::columns::{AGE, NAME, column, labels as shown_labels, or_none, text, wide};
 use super::defaults::object;
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
-use super::network::{READY_COLUMN, addresses, fixed, in_use, named, ranges, texts, through};
+use super::network::{READY_COLUMN, addresses, fixed, in_use, ranges, texts, through};
+use super::part::Part;
 use super::subnet::OF_VPC;
 use super::validation::{labels, metadata, special_ip};
+use crate::field::{at, each, path_of};
 use crate::generation;
 use crate::names;
-use crate::network::NatGateway;
+use crate::network::{self, NatGateway, NatGatewaySpec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 
@@ -57,11 +59,12 @@ const COLUMNS: &[Column] = &[
 
 /// Everything outside, as far as the gateway has addresses for it.
 fn default(gateway: &mut Value) {
-    if !list(gateway, "/spec/destinations").is_empty() {
+    let spec = Part::<NatGatewaySpec>::spec(gateway);
+    if !at!(spec.destinations).is_empty() {
         return;
     }
-    let given = list(gateway, "/spec/addresses").iter();
-    let given: Vec<IpAddr> = given.filter_map(|one| one.as_str()?.parse().ok()).collect();
+    let given = at!(spec.addresses).read().unwrap_or_default();
+    let given = Vec::from_iter(network::addresses(&given));
     let families = [
         (given.iter().any(IpAddr::is_ipv4), "0.0.0.0/0"),
         (given.iter().any(IpAddr::is_ipv6), "::/0"),
@@ -69,36 +72,28 @@ fn default(gateway: &mut Value) {
     let destinations = families.iter().filter(|(is_there, _)| *is_there);
     let destinations: Vec<&str> = destinations.map(|(_, range)| *range).collect();
     if let Some(spec) = object(gateway, "spec") {
-        spec["destinations"] = json!(destinations);
+        spec[path_of!(NatGatewaySpec.destinations)] = json!(destinations);
     }
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    errors.extend(named(
-        new,
-        "/spec/vpc",
-        "spec.vpc",
-        "name the Vpc whose pods use the gateway",
-    ));
-    let field = "spec.addresses";
-    if list(new, "/spec/addresses").is_empty() {
-        let hint = "give the addresses by which pods appear outside";
-        errors.push(FieldError::required(field, hint));
-    }
-    let own = addresses(new, "/spec/addresses", field, &mut errors);
+    let spec = Part::<NatGatewaySpec>::spec(new);
+    errors.extend(at!(spec.vpc).not_empty("name the Vpc whose pods use the gateway"));
+    let (list, nodes) = (at!(spec.addresses), at!(spec.node_selector));
+    errors.extend(list.not_empty("give the addresses by which pods appear outside"));
+    let own = addresses(&list, &mut errors);
     for address in &own {
-        errors.extend(special_ip(&address.to_string(), field));
+        errors.extend(special_ip(&address.to_string(), &list.path));
     }
-    let to = "spec.destinations";
-    for (at, range) in ranges(new, "/spec/destinations", to, &mut errors) {
+    for (at, range) in ranges(&at!(spec.destinations), &mut errors) {
         if !own.iter().any(|own| own.is_ipv4() == range.is_ipv4()) {
             let rule = "the gateway has no address of this family";
             errors.push(FieldError::invalid(at, range.to_string(), rule));
         }
     }
-    errors.extend(labels(new, "/spec/nodeSelector", "spec.nodeSelector"));
-    errors.extend(fixed(new, old, &["vpc"]));
+    errors.extend(labels(nodes.value, "", &nodes.path));
+    errors.extend(fixed(new, old, &each!(spec: vpc)));
     errors
 }
 

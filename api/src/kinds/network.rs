@@ -11,7 +11,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
 use super::columns::{column, joined, list, or_none, text};
-use super::validation::{cidr, immutable, ip};
+use super::located::Located;
+use super::part::Part;
+use super::validation::{cidr, immutable_fields, ip};
 use crate::network::{READY, overlap};
 use crate::resource::Column;
 use crate::status::FieldError;
@@ -82,43 +84,29 @@ pub(super) fn range(given: &str, field: &str) -> Result<IpNetwork, FieldError> {
     Err(FieldError::invalid(field, given, &rule))
 }
 
-/// Reads the ranges at a pointer, with where each is.
+/// Reads a list of ranges, each with its path.
 pub(super) fn ranges(
-    object: &Value,
-    pointer: &str,
-    field: &str,
+    list: &Part<'_, Vec<String>>,
     errors: &mut Vec<FieldError>,
 ) -> Vec<(String, IpNetwork)> {
     let mut found = Vec::new();
-    for (position, given) in list(object, pointer).iter().enumerate() {
-        let at = format!("{field}[{position}]");
-        match range(given.as_str().unwrap_or_default(), &at) {
-            Ok(range) => found.push((at, range)),
+    for item in list.items() {
+        match range(item.text(), &item.path) {
+            Ok(range) => found.push((item.place.path, range)),
             Err(error) => errors.push(error),
         }
     }
     found
 }
 
-/// Reads the addresses at a pointer, each given once.
-pub(super) fn addresses(
-    object: &Value,
-    pointer: &str,
-    field: &str,
-    errors: &mut Vec<FieldError>,
-) -> Vec<IpAddr> {
+/// Reads a list of addresses, each given once.
+pub(super) fn addresses(list: &Part<'_, Vec<String>>, errors: &mut Vec<FieldError>) -> Vec<IpAddr> {
     let mut found = Vec::new();
-    for (position, given) in list(object, pointer).iter().enumerate() {
-        let (given, at) = (
-            given.as_str().unwrap_or_default(),
-            format!("{field}[{position}]"),
-        );
-        match given.parse() {
-            Ok(address) if found.contains(&address) => {
-                errors.push(FieldError::duplicate(at, given));
-            }
+    for item in list.items() {
+        match item.text().parse() {
+            Ok(address) if found.contains(&address) => errors.push(item.duplicate()),
             Ok(address) => found.push(address),
-            Err(_) => errors.extend(ip(given, &at)),
+            Err(_) => errors.extend(ip(item.text(), &item.path)),
         }
     }
     found
@@ -158,18 +146,10 @@ pub(super) fn for_pods(ranges: &[(String, IpNetwork)]) -> Vec<FieldError> {
     errors
 }
 
-/// Refuses a name that is missing.
-pub(super) fn named(object: &Value, pointer: &str, field: &str, what: &str) -> Option<FieldError> {
-    let is_missing = text(object, pointer).is_empty();
-    is_missing.then(|| FieldError::required(field, what))
-}
-
-/// Refuses a change of fields of `spec`.
-pub(super) fn fixed(new: &Value, old: Option<&Value>, fields: &[&str]) -> Vec<FieldError> {
-    let Some(old) = old else { return Vec::new() };
-    let changed =
-        |name: &&str| immutable(new, old, &format!("/spec/{name}"), &format!("spec.{name}"));
-    fields.iter().filter_map(changed).collect()
+/// Refuses a change of these fields.
+pub(super) fn fixed(new: &Value, old: Option<&Value>, fields: &[Located<'_>]) -> Vec<FieldError> {
+    let paths = Vec::from_iter(fields.iter().map(|field| field.path.as_str()));
+    immutable_fields(new, old, &paths)
 }
 
 /// For tests of kinds: what is said of an object with this spec, after defaults.

@@ -2,14 +2,16 @@
 
 use serde_json::Value;
 
-use super::columns::{AGE, NAME, column, list, selector};
+use super::columns::{AGE, NAME, column, selector};
 use super::defaults::object;
 use super::definition::{Builtin, builtin, through};
 use super::network_policy::{default_rules, validate_annotations, validate_rules};
-use super::validation::{label_selector, metadata};
+use super::part::Part;
+use super::validation::metadata;
+use crate::field::{at, path_of};
 use crate::generation;
 use crate::names;
-use crate::node_policy::NodePolicy;
+use crate::node_policy::{NodePolicy, NodePolicySpec};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 
@@ -38,53 +40,47 @@ fn default(policy: &mut Value) {
     let Some(spec) = object(policy, "spec") else {
         return;
     };
-    object(spec, "nodeSelector");
+    object(spec, &path_of!(NodePolicySpec.node_selector));
     default_rules(spec);
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    let (pointer, field) = ("/spec/nodeSelector", "spec.nodeSelector");
-    label_selector(new, pointer, field, &mut errors);
+    let spec = Part::<NodePolicySpec>::spec(new);
+    at!(spec.node_selector).selector(&mut errors);
     errors.extend(validate_rules(new));
     let no_names = "a node's own processes may resolve names elsewhere: list an ipBlock instead";
     errors.extend(validate_annotations(new, Some(no_names)));
-    let isolates_ingress = list(new, "/spec/policyTypes")
-        .iter()
-        .any(|one| one == "Ingress");
-    if new["spec"]["coversNodePorts"] == true && !isolates_ingress {
+    let types = at!(spec.policy_types).read().unwrap_or_default();
+    let covers = at!(spec.covers_node_ports);
+    if covers.read() == Some(true) && !types.iter().any(|one| one == "Ingress") {
         let why = "only ingress rules cover node ports: add Ingress to spec.policyTypes";
-        errors.push(FieldError::forbidden("spec.coversNodePorts", why));
+        errors.push(covers.forbidden(why));
     }
-    for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
-        let rules = list(new, &format!("/spec/{direction}"));
-        for (position, rule) in rules.iter().enumerate() {
-            for (peer, given) in list(rule, &format!("/{peers}")).iter().enumerate() {
-                // Of which namespace the pods are goes without saying only where there is one.
-                if !given["podSelector"].is_null() && given["namespaceSelector"].is_null() {
-                    errors.push(FieldError::required(
-                        format!("spec.{direction}[{position}].{peers}[{peer}].namespaceSelector"),
-                        "a NodePolicy is in no namespace: say which ones podSelector is about, {} for all",
-                    ));
-                }
-            }
+    let (ingress, egress) = (at!(spec.ingress).items(), at!(spec.egress).items());
+    let sources = ingress.iter().flat_map(|rule| at!(rule.from).items());
+    for peer in sources.chain(egress.iter().flat_map(|rule| at!(rule.to).items())) {
+        // Of which namespace the pods are goes without saying only where there is one.
+        let namespaces = at!(peer.namespace_selector);
+        if at!(peer.pod_selector).is_set() && !namespaces.is_set() {
+            errors.push(namespaces.required(
+                "a NodePolicy is in no namespace: say which ones podSelector is about, {} for all",
+            ));
         }
     }
     errors
 }
 
 fn warnings(policy: &Value) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (position, rule) in list(policy, "/spec/ingress").iter().enumerate() {
-        for (index, port) in list(rule, "/ports").iter().enumerate() {
-            if port["port"].is_string() {
-                warnings.push(format!(
-                    "spec.ingress[{position}].ports[{index}].port allows nothing: a node's ports and node ports have no names, so write the number"
-                ));
-            }
-        }
-    }
-    warnings
+    let spec = Part::<NodePolicySpec>::spec(policy);
+    let rules = at!(spec.ingress).items();
+    let entries = rules.iter().flat_map(|rule| at!(rule.ports).items());
+    let ports = entries.map(|entry| at!(entry.port));
+    let why = "a node's ports and node ports have no names, so write the number";
+    ports
+        .filter(|port| port.value.is_string())
+        .map(|port| format!("{} allows nothing: {why}", port.path))
+        .collect()
 }
 
 #[cfg(test)]

@@ -7,9 +7,11 @@ use super::columns::{AGE, NAME, column, count, number, or_none, text, wide};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::located::Located;
 use super::network::{READY_COLUMN, through};
+use super::part::Part;
 use super::receiver::{address_rule, check_secret_key, unless, url_rule};
 use super::validation::metadata;
-use crate::notifier::Notifier;
+use crate::field::{at, each};
+use crate::notifier::{Notifier, NotifierSpec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::table::age;
@@ -30,7 +32,6 @@ pub static NOTIFIER: Builtin = Builtin::new(|| {
 
 /// For each list.
 const ITEMS_MAX: usize = 64;
-const CHECKS: &str = "/spec/findings/checks";
 
 const COLUMNS: &[Column] = &[
     NAME,
@@ -66,57 +67,64 @@ const COLUMNS: &[Column] = &[
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_label);
-    let spec = Located::root(new).get("spec");
+    let spec = Part::<NotifierSpec>::spec(new);
     check_filters(&spec, &mut errors);
     // A newer member may have admitted a check that this one does not know.
-    if old.is_none_or(|old| old.pointer(CHECKS) != new.pointer(CHECKS)) {
-        check_list(&spec.get("findings.checks"), check_rule, &mut errors);
+    let checks = at!(spec.findings.checks);
+    let stored = old.map(Part::<NotifierSpec>::spec);
+    if stored.is_none_or(|stored| at!(stored.findings.checks).value != checks.value) {
+        check_list(&checks, check_rule, &mut errors);
     }
-    let (webhook, email) = (spec.get("webhook"), spec.get("email"));
+    let (webhook, email) = (at!(spec.webhook), at!(spec.email));
     match (webhook.is_set(), email.is_set()) {
         (true, false) => check_webhook(&spec, &mut errors),
         (false, true) => check_email(&spec, &mut errors),
         (false, false) => errors.push(webhook.required("set webhook or email")),
         (true, true) => errors.push(email.forbidden("set webhook or email, not both")),
     }
-    let mut keys = Vec::from(["webhook.urlFrom", "bearerToken", "ca"].map(|path| spec.get(path)));
-    keys.retain(Located::is_set);
-    if spec.get("basicAuth").is_set() {
-        keys.extend(["basicAuth.username", "basicAuth.password"].map(|path| spec.get(path)));
+    let mut keys = vec![at!(webhook.url_from), at!(spec.bearer_token), at!(spec.ca)];
+    keys.retain(|key| key.is_set());
+    let basic_auth = at!(spec.basic_auth);
+    if basic_auth.is_set() {
+        keys.extend([at!(basic_auth.username), at!(basic_auth.password)]);
     }
     for key in keys {
         check_secret_key(&key, false, &mut errors);
     }
-    errors.extend(spec.get("clusterName").follows(names::dns_1123_subdomain));
-    errors.extend(spec.get("groupWaitSeconds").between(0, 3600));
-    errors.extend(spec.get("maxMessagesPerHour").between(1, 3600));
+    errors.extend(at!(spec.cluster_name).follows(names::dns_1123_subdomain));
+    errors.extend(at!(spec.group_wait_seconds).between(0, 3600));
+    errors.extend(at!(spec.max_messages_per_hour).between(1, 3600));
     errors
 }
 
-fn check_filters(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (findings, events) = (spec.get("findings"), spec.get("events"));
+fn check_filters(spec: &Part<'_, NotifierSpec>, errors: &mut Vec<FieldError>) {
+    let (findings, events) = (at!(spec.findings), at!(spec.events));
     if !findings.is_set() && !events.is_set() {
         errors.push(findings.required("set findings or events ({} selects all warnings)"));
     }
-    let severity = findings.get("minSeverity");
+    let severity = at!(findings.min_severity);
     errors.extend(severity.one_of(&["info", "warning", "critical"]));
-    check_list(&findings.get("namespaces"), names::dns_1123_label, errors);
-    check_list(&events.get("types"), type_rule, errors);
-    check_list(&events.get("reasons"), word_rule, errors);
-    check_list(&events.get("kinds"), word_rule, errors);
-    check_list(&events.get("namespaces"), names::dns_1123_label, errors);
+    check_list(&at!(findings.namespaces), names::dns_1123_label, errors);
+    check_list(&at!(events.types), type_rule, errors);
+    check_list(&at!(events.reasons), word_rule, errors);
+    check_list(&at!(events.kinds), word_rule, errors);
+    check_list(&at!(events.namespaces), names::dns_1123_label, errors);
 }
 
-fn check_list(list: &Located<'_>, rule: fn(&str) -> Option<String>, errors: &mut Vec<FieldError>) {
+fn check_list(
+    list: &Part<'_, Vec<String>>,
+    rule: fn(&str) -> Option<String>,
+    errors: &mut Vec<FieldError>,
+) {
     errors.extend(list.items_at_most(ITEMS_MAX));
     for item in list.items() {
         errors.extend(item.required_name(rule));
     }
 }
 
-fn check_webhook(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (url, format) = (spec.get("webhook.url"), spec.get("webhook.format"));
-    match (url.is_set(), spec.get("webhook.urlFrom").is_set()) {
+fn check_webhook(spec: &Part<'_, NotifierSpec>, errors: &mut Vec<FieldError>) {
+    let (url, format) = (at!(spec.webhook.url), at!(spec.webhook.format));
+    match (url.is_set(), at!(spec.webhook.url_from).is_set()) {
         (false, false) => errors.push(url.required("set url or urlFrom")),
         (true, true) => errors.push(url.forbidden("set url or urlFrom, not both")),
         _ => errors.extend(url.follows(url_rule)),
@@ -124,60 +132,37 @@ fn check_webhook(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
     errors.extend(format.one_of(&["JSON", "Slack", "Alertmanager"]));
     if format.text() == "Alertmanager" {
         let why = "Alertmanager groups and limits by itself";
-        forbid(
-            spec,
-            &["groupWaitSeconds", "maxMessagesPerHour"],
-            why,
-            errors,
-        );
+        let pace = each!(spec: group_wait_seconds, max_messages_per_hour);
+        forbid(&pace, why, errors);
     }
     if url.text().starts_with("http://") {
-        forbid(
-            spec,
-            &["ca"],
-            "has no effect with an http URL: use https",
-            errors,
-        );
+        let why = "has no effect with an http URL: use https";
+        forbid(&each!(spec: ca), why, errors);
     }
-    if spec.get("basicAuth").is_set() {
-        forbid(
-            spec,
-            &["bearerToken"],
-            "set basicAuth or bearerToken, not both",
-            errors,
-        );
+    if at!(spec.basic_auth).is_set() {
+        let why = "set basicAuth or bearerToken, not both";
+        forbid(&each!(spec: bearer_token), why, errors);
     }
 }
 
-fn check_email(spec: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (to, security) = (spec.get("email.to"), spec.get("email.security"));
-    errors.extend(spec.get("email.server").required_name(address_rule));
+fn check_email(spec: &Part<'_, NotifierSpec>, errors: &mut Vec<FieldError>) {
+    let (to, security) = (at!(spec.email.to), at!(spec.email.security));
+    errors.extend(at!(spec.email.server).required_name(address_rule));
     errors.extend(security.one_of(&["StartTLS", "TLS", "None"]));
-    errors.extend(spec.get("email.from").required_name(mailbox_rule));
+    errors.extend(at!(spec.email.from).required_name(mailbox_rule));
     errors.extend(to.not_empty("name a recipient"));
     check_list(&to, mailbox_rule, errors);
-    forbid(
-        spec,
-        &["bearerToken"],
-        "a mail server takes basicAuth",
-        errors,
-    );
+    let why = "a mail server takes basicAuth";
+    forbid(&each!(spec: bearer_token), why, errors);
     if security.text() == "None" {
         let why = "needs TLS: set spec.email.security to StartTLS or TLS";
-        forbid(spec, &["basicAuth", "ca"], why, errors);
+        forbid(&each!(spec: basic_auth, ca), why, errors);
     }
 }
 
-fn forbid(
-    spec: &Located<'_>,
-    fields: &'static [&'static str],
-    why: &str,
-    errors: &mut Vec<FieldError>,
-) {
-    errors.extend(
-        spec.set_members(fields)
-            .map(|(_, field)| field.forbidden(why)),
-    );
+fn forbid(fields: &[Located<'_>], why: &str, errors: &mut Vec<FieldError>) {
+    let given = fields.iter().filter(|field| field.is_set());
+    errors.extend(given.map(|field| field.forbidden(why)));
 }
 
 fn check_rule(name: &str) -> Option<String> {

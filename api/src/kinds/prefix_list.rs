@@ -5,9 +5,11 @@ use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, list};
 use super::definition::{Builtin, builtin, through};
+use super::part::Part;
 use super::validation::metadata;
 use crate::decode::REPORTED_FIELDS_MAX;
-use crate::prefix_list::PrefixList;
+use crate::field::at;
+use crate::prefix_list::{PrefixList, PrefixListSpec};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -52,24 +54,14 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
             names::dns_1123_label(name).map(|rule| FieldError::invalid(field, name, &rule)),
         );
     }
-    let prefixes = list(new, "/spec/prefixes");
-    if prefixes.len() > PART_PREFIXES_MAX {
-        let mut error = FieldError::too_many("spec.prefixes", prefixes.len(), PART_PREFIXES_MAX);
+    let spec = Part::<PrefixListSpec>::spec(new);
+    let prefixes = at!(spec.prefixes);
+    if let Some(mut error) = prefixes.items_at_most(PART_PREFIXES_MAX) {
         error.message += ": `netctl prefixes load` divides a longer list into several objects";
         errors.push(error);
     }
-    let invalid = prefixes
-        .iter()
-        .enumerate()
-        .filter_map(|(position, prefix)| {
-            let text = prefix.as_str().unwrap_or_default();
-            let rule = text.parse::<Prefix>().err()?;
-            Some(FieldError::invalid(
-                format!("spec.prefixes[{position}]"),
-                text,
-                &rule,
-            ))
-        });
+    let items = prefixes.items().into_iter();
+    let invalid = items.filter_map(|it| Some(it.invalid(&it.text().parse::<Prefix>().err()?)));
     errors.extend(invalid.take(REPORTED_FIELDS_MAX));
     errors
 }

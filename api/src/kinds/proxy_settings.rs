@@ -8,11 +8,12 @@ use serde_json::Value;
 use super::columns::{AGE, NAME, column, labels};
 use super::definition::{Builtin, builtin};
 use super::ingress::host_rule;
-use super::located::Located;
 use super::network::{ranges, texts, through};
+use super::part::Part;
 use super::validation::metadata;
 use crate::acme::Challenge;
-use crate::proxy_settings::{self, ProxySettings};
+use crate::field::at;
+use crate::proxy_settings::{self, ProxySettings, ProxySettingsSpec};
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
 use crate::{generation, names};
@@ -39,59 +40,50 @@ const COLUMNS: &[Column] = &[
     AGE,
 ];
 
-/// Each number's field, least value and greatest value.
-const BOUNDS: [(&str, i64, i64); 5] = [
-    ("acme.namespaceLimit", 1, 500),
-    ("maxHeaderBytes", 8 << 10, 1 << 20),
-    ("headerTimeoutSeconds", 1, 3600),
-    ("clientIdleSeconds", 1, 86_400),
-    ("maxConnections", 1, 10_000_000),
-];
-
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, only_name);
-    let spec = Located::root(new).get("spec");
-    for (key, value) in spec.get("nodeSelector").entries() {
+    let spec = Part::<ProxySettingsSpec>::spec(new);
+    let nodes = at!(spec.node_selector);
+    for (key, value) in nodes.entries() {
         let broken = names::qualified_name(key).into_iter();
-        errors.extend(broken.map(|rule| FieldError::invalid("spec.nodeSelector", key, &rule)));
+        errors.extend(broken.map(|rule| FieldError::invalid(&nodes.path, key, &rule)));
         errors.extend(value.follows(names::label_value));
     }
-    let certificate = spec.get("defaultCertificate");
+    let certificate = at!(spec.default_certificate);
     if certificate.is_set() {
-        let (namespace, name) = (certificate.get("namespace"), certificate.get("name"));
+        let (namespace, name) = (at!(certificate.namespace), at!(certificate.name));
         errors.extend(namespace.required_name(names::dns_1123_label));
         errors.extend(name.required_name(names::dns_1123_subdomain));
     }
-    let acme = spec.get("acme");
-    errors.extend(acme.get("directory").follows(directory_rule));
-    errors.extend(acme.get("email").follows(email_rule));
-    let bundle = acme.get("caBundle");
+    let acme = at!(spec.acme);
+    errors.extend(at!(acme.directory).follows(directory_rule));
+    errors.extend(at!(acme.email).follows(email_rule));
+    let bundle = at!(acme.ca_bundle);
     // A stored bundle must not block changes to other fields.
-    let is_kept = old.is_some_and(|old| old["spec"]["acme"]["caBundle"] == *bundle.value);
+    let stored = old.map(Part::<ProxySettingsSpec>::spec);
+    let is_kept = stored.is_some_and(|stored| at!(stored.acme.ca_bundle).value == bundle.value);
     if !bundle.is_empty() && !is_kept && !has_pem_certificate(bundle.text()) {
         // The error leaves the value out, because it may be a private key.
         let rule = "must be the base64 of one or more PEM certificates";
-        errors.push(FieldError::invalid_as_a_whole(bundle.path, rule));
+        errors.push(FieldError::invalid_as_a_whole(&bundle.path, rule));
     }
-    errors.extend(
-        acme.get("challenge")
-            .one_of(&Challenge::ALL.map(Challenge::name)),
-    );
-    errors.extend(acme.get("scope").one_of(&["Annotated", "All", "None"]));
-    for host in spec.get("externalHosts").items() {
+    errors.extend(at!(acme.challenge).one_of(&Challenge::ALL.map(Challenge::name)));
+    errors.extend(at!(acme.scope).one_of(&["Annotated", "All", "None"]));
+    for host in at!(spec.external_hosts).items() {
         if host.text().parse::<IpAddr>().is_err() {
             errors.extend(host.follows(host_rule));
         }
     }
-    let field = "spec.trustedNetworks";
-    ranges(new, "/spec/trustedNetworks", field, &mut errors);
-    if new["spec"]["proxyProtocol"] == true && spec.get("trustedNetworks").is_empty() {
-        let hint = "list the networks that may send the PROXY protocol";
-        errors.push(FieldError::required(field, hint));
+    let trusted = at!(spec.trusted_networks);
+    ranges(&trusted, &mut errors);
+    if at!(spec.proxy_protocol).read() == Some(true) {
+        errors.extend(trusted.not_empty("list the networks that may send the PROXY protocol"));
     }
-    for (field, least, greatest) in BOUNDS {
-        errors.extend(spec.get(field).between(least, greatest));
-    }
+    errors.extend(at!(acme.namespace_limit).between(1, 500));
+    errors.extend(at!(spec.max_header_bytes).between(8 << 10, 1 << 20));
+    errors.extend(at!(spec.header_timeout_seconds).between(1, 3600));
+    errors.extend(at!(spec.client_idle_seconds).between(1, 86_400));
+    errors.extend(at!(spec.max_connections).between(1, 10_000_000));
     errors
 }
 

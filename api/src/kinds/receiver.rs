@@ -1,18 +1,20 @@
 //! The rules for a receiver's address and Secrets, which log pipelines, notifiers and triggers share.
 
-use super::located::Located;
+use super::part::Part;
+use crate::field::at;
 use crate::ingress::authority;
+use crate::log_pipeline::SecretKey;
 use crate::names;
 use crate::status::FieldError;
 
 const URL_BYTES_MAX: usize = 2048;
 
 pub(super) fn check_secret_key(
-    key: &Located<'_>,
+    key: &Part<'_, SecretKey>,
     is_namespaced: bool,
     errors: &mut Vec<FieldError>,
 ) {
-    let namespace = key.get("namespace");
+    let namespace = at!(key.namespace);
     if !is_namespaced {
         errors.extend(namespace.required_name(names::dns_1123_label));
     } else if namespace.is_set() {
@@ -20,8 +22,8 @@ pub(super) fn check_secret_key(
             namespace.forbidden("leave it out: only Secrets of its own namespace can be used"),
         );
     }
-    errors.extend(key.get("name").required_name(names::dns_1123_subdomain));
-    errors.extend(key.get("key").required_name(names::config_key));
+    errors.extend(at!(key.name).required_name(names::dns_1123_subdomain));
+    errors.extend(at!(key.key).required_name(names::config_key));
 }
 
 pub(super) fn unless(is_valid: bool, rule: &str) -> Option<String> {

@@ -1,17 +1,19 @@
 //! A part of a VPC that pods get their addresses from.
 
 use ipnetwork::IpNetwork;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, list, number, text, wide};
 use super::defaults::{object, set};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
-use super::network::{READY_COLUMN, fixed, for_pods, in_use, named, ranges, texts, through};
+use super::network::{READY_COLUMN, fixed, for_pods, in_use, ranges, texts, through};
+use super::part::Part;
 use super::validation::metadata;
+use crate::field::{at, each, path_of};
 use crate::generation;
 use crate::names;
-use crate::network::{Subnet, default_block_prefix};
+use crate::network::{self, BlockPrefixes, Subnet, SubnetSpec, default_block_prefix};
 use crate::resource::{Column, Definition, Resource, SelectableField, Subresource};
 use crate::status::FieldError;
 
@@ -61,42 +63,29 @@ const COLUMNS: &[Column] = &[
     }),
 ];
 
-/// The field of a block's prefix, and how many bits it may have.
-fn block_field(range: IpNetwork) -> (&'static str, u8) {
-    match range {
-        IpNetwork::V4(_) => ("ipv4", 30),
-        IpNetwork::V6(_) => ("ipv6", 126),
-    }
-}
-
 fn default(subnet: &mut Value) {
-    let cidrs = list(subnet, "/spec/cidrs").iter().filter_map(Value::as_str);
-    let cidrs: Vec<IpNetwork> = cidrs.filter_map(|cidr| cidr.parse().ok()).collect();
-    let Some(prefixes) = object(subnet, "spec").and_then(|spec| object(spec, "blockPrefixes"))
-    else {
+    let given = Part::<SubnetSpec>::spec(subnet);
+    let cidrs = at!(given.cidrs).read().unwrap_or_default();
+    let field = path_of!(SubnetSpec.block_prefixes);
+    let Some(prefixes) = object(subnet, "spec").and_then(|spec| object(spec, &field)) else {
         return;
     };
-    for range in cidrs {
-        set(prefixes, block_field(range).0, default_block_prefix(range));
+    for range in network::ranges(&cidrs) {
+        let family = match range {
+            IpNetwork::V4(_) => path_of!(BlockPrefixes.ipv4),
+            IpNetwork::V6(_) => path_of!(BlockPrefixes.ipv6),
+        };
+        set(prefixes, &family, default_block_prefix(range));
     }
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     // Namespaces name it in a label.
     let mut errors = metadata(new, old, names::dns_1123_label);
-    errors.extend(named(
-        new,
-        "/spec/vpc",
-        "spec.vpc",
-        "name the Vpc it is a part of",
-    ));
-    let field = "spec.cidrs";
-    let before = errors.len();
-    let cidrs = ranges(new, "/spec/cidrs", field, &mut errors);
-    if cidrs.is_empty() && errors.len() == before {
-        let hint = "give one range, or one of each family";
-        errors.push(FieldError::required(field, hint));
-    }
+    let spec = Part::<SubnetSpec>::spec(new);
+    errors.extend(at!(spec.vpc).not_empty("name the Vpc it is a part of"));
+    errors.extend(at!(spec.cidrs).not_empty("give one range, or one of each family"));
+    let cidrs = ranges(&at!(spec.cidrs), &mut errors);
     for (position, (at, range)) in cidrs.iter().enumerate() {
         let is_same = |(_, other): &(String, IpNetwork)| other.is_ipv4() == range.is_ipv4();
         if cidrs[..position].iter().any(is_same) {
@@ -106,22 +95,24 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     }
     errors.extend(for_pods(&cidrs));
     for (_, range) in &cidrs {
-        let (name, bits_max) = block_field(*range);
-        let given = new.pointer(&format!("/spec/blockPrefixes/{name}"));
-        let given = given.and_then(Value::as_i64).unwrap_or_default();
-        let shortest = range.prefix();
-        if !(i64::from(shortest)..=i64::from(bits_max.max(shortest))).contains(&given) {
-            let field = format!("spec.blockPrefixes.{name}");
+        let (prefix, bits_max) = match range {
+            IpNetwork::V4(_) => (at!(spec.block_prefixes.ipv4), 30),
+            IpNetwork::V6(_) => (at!(spec.block_prefixes.ipv6), 126),
+        };
+        let (given, shortest) = (prefix.read().unwrap_or_default(), i32::from(range.prefix()));
+        if !(shortest..=shortest.max(bits_max)).contains(&given) {
             let rule = format!("must be between {shortest}, that of {range}, and {bits_max}");
-            errors.push(FieldError::invalid(field, json!(given), &rule));
+            errors.push(FieldError::invalid(&prefix.path, given, &rule));
         }
     }
-    errors.extend(fixed(new, old, &["vpc", "cidrs", "blockPrefixes"]));
+    errors.extend(fixed(new, old, &each!(spec: vpc, cidrs, block_prefixes)));
     errors
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::super::network::{check, errors_of};
     use super::*;
 

@@ -1,19 +1,22 @@
 //! A connection between causes, such as a push, and actions, such as a rollout.
 
+use k8s_openapi::api::batch::v1::JobSpec;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, or_none, text, wide};
+use super::defaults::items;
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::job::{default_failure_policy, validate_job_spec};
-use super::located::Located;
 use super::network::{READY_COLUMN, through};
+use super::part::{Part, given};
 use super::receiver::{check_secret_key, unless, url_rule};
 use super::validation::metadata;
 use super::workload::default_template;
+use crate::field::{at, each, path_of};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 use crate::table::age;
-use crate::trigger::Trigger;
+use crate::trigger::{Action, Image, Poll, Trigger, TriggerSpec, Webhook, Workload};
 use crate::{generation, names};
 
 /// The kind Trigger.
@@ -60,9 +63,12 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn default(trigger: &mut Value) {
-    let actions = trigger.pointer_mut("/spec/actions");
-    for action in actions.and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some(job) = action.pointer_mut("/job/spec") {
+    let Some(spec) = trigger.get_mut("spec") else {
+        return;
+    };
+    for action in items(spec, &path_of!(TriggerSpec.actions)) {
+        let template = action.get_mut(path_of!(Action.job));
+        if let Some(job) = template.and_then(|it| it.get_mut("spec")) {
             default_failure_policy(job);
             default_template(job);
         }
@@ -71,24 +77,21 @@ fn default(trigger: &mut Value) {
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_label);
-    let root = Located::root(new);
-    errors.extend(root.get("metadata.name").bytes_at_most(NAME_BYTES_MAX));
-    let spec = root.get("spec");
-    errors.extend(
-        spec.get("serviceAccountName")
-            .required_name(names::dns_1123_subdomain),
-    );
-    let (webhook, poll, image) = (spec.get("webhook"), spec.get("poll"), spec.get("image"));
+    let root = Part::<Trigger>::root(new);
+    errors.extend(at!(root.metadata.name).bytes_at_most(NAME_BYTES_MAX));
+    let spec = at!(root.spec);
+    errors.extend(at!(spec.service_account_name).required_name(names::dns_1123_subdomain));
+    let (webhook, poll, image) = (at!(spec.webhook), at!(spec.poll), at!(spec.image));
     if webhook.is_set() {
         check_webhook(&webhook, &mut errors);
     }
     check_poll(&poll, &mut errors);
-    let actions = spec.get("actions");
+    let actions = at!(spec.actions);
     errors.extend(actions.not_empty("name a job, a setImage or a restart"));
     errors.extend(actions.items_at_most(ACTIONS_MAX));
-    let mut needs_image = poll.is_set() || webhook.get("format").text() == "Registry";
+    let mut needs_image = poll.is_set() || at!(webhook.format).text() == "Registry";
     for action in actions.items() {
-        needs_image |= action.get("setImage").is_set();
+        needs_image |= at!(action.set_image).is_set();
         check_action(&action, &mut errors);
     }
     match (image.is_set(), needs_image) {
@@ -104,15 +107,15 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
-fn check_webhook(webhook: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (format, branches) = (webhook.get("format"), webhook.get("branches"));
+fn check_webhook(webhook: &Part<'_, Webhook>, errors: &mut Vec<FieldError>) {
+    let (format, branches) = (at!(webhook.format), at!(webhook.branches));
     errors.extend(format.not_empty("GitHub, GitLab, Gitea, Registry or Plain"));
     errors.extend(format.one_of(&["GitHub", "GitLab", "Gitea", "Registry", "Plain"]));
-    check_secret_key(&webhook.get("secret"), true, errors);
+    check_secret_key(&at!(webhook.secret), true, errors);
     if format.text() == "Registry" && branches.is_set() {
         errors.push(branches.forbidden("a registry has no branches: use tags"));
     }
-    for patterns in [branches, webhook.get("tags")] {
+    for patterns in [branches, at!(webhook.tags)] {
         errors.extend(patterns.items_at_most(PATTERNS_MAX));
         for pattern in patterns.items() {
             errors.extend(pattern.required_name(pattern_rule));
@@ -120,26 +123,22 @@ fn check_webhook(webhook: &Located<'_>, errors: &mut Vec<FieldError>) {
     }
 }
 
-fn check_poll(poll: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (semver, pattern) = (poll.get("semver"), poll.get("pattern"));
+fn check_poll(poll: &Part<'_, Poll>, errors: &mut Vec<FieldError>) {
+    let (semver, pattern) = (at!(poll.semver), at!(poll.pattern));
     if semver.is_set() && pattern.is_set() {
         errors.push(pattern.forbidden("set semver or pattern, not both"));
     }
     errors.extend(semver.optional_name(range_rule));
     errors.extend(pattern.optional_name(pattern_rule));
-    errors.extend(poll.get("intervalSeconds").between(5, 86_400));
+    errors.extend(at!(poll.interval_seconds).between(5, 86_400));
 }
 
-fn check_image(image: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let (server, ca) = (image.get("server"), image.get("ca"));
-    errors.extend(image.get("repository").required_name(repository_rule));
-    errors.extend(image.get("tag").optional_name(tag_rule));
+fn check_image(image: &Part<'_, Image>, errors: &mut Vec<FieldError>) {
+    let (server, ca) = (at!(image.server), at!(image.ca));
+    errors.extend(at!(image.repository).required_name(repository_rule));
+    errors.extend(at!(image.tag).optional_name(tag_rule));
     errors.extend(server.optional_name(server_rule));
-    errors.extend(
-        image
-            .get("pullSecret")
-            .optional_name(names::dns_1123_subdomain),
-    );
+    errors.extend(at!(image.pull_secret).optional_name(names::dns_1123_subdomain));
     if ca.is_set() && server.text().starts_with("http://") {
         errors.push(ca.forbidden("has no effect with an http URL: use https"));
     } else if ca.is_set() {
@@ -147,50 +146,49 @@ fn check_image(image: &Located<'_>, errors: &mut Vec<FieldError>) {
     }
 }
 
-fn check_action(action: &Located<'_>, errors: &mut Vec<FieldError>) {
-    errors.extend(action.get("timeoutSeconds").between(1, 86_400));
-    let given = Vec::from_iter(action.set_members(&["job", "setImage", "restart"]));
-    match given.as_slice() {
+fn check_action(action: &Part<'_, Action>, errors: &mut Vec<FieldError>) {
+    errors.extend(at!(action.timeout_seconds).between(1, 86_400));
+    let (job, restart) = (at!(action.job), at!(action.restart));
+    match &given(each!(action: job, set_image, restart))[..] {
         [] => errors.push(action.required("set job, setImage or restart")),
-        [("job", job)] => check_job(&job.get("spec"), errors),
-        [(name, workload)] => {
-            errors.extend(
-                workload
-                    .get("kind")
-                    .one_of(&["Deployment", "StatefulSet", "DaemonSet"]),
-            );
-            errors.extend(
-                workload
-                    .get("name")
-                    .required_name(names::dns_1123_subdomain),
-            );
-            let container = workload.get("container");
-            errors.extend(container.optional_name(names::dns_1123_label));
-            if *name == "restart" && container.is_set() {
+        [_] if job.is_set() => check_job(&at!(job.spec), errors),
+        [_] if restart.is_set() => {
+            check_workload(&restart, errors);
+            let container = at!(restart.container);
+            if container.is_set() {
                 errors.push(container.forbidden("a restart replaces whole pods"));
             }
         }
-        [_, (_, second), ..] => errors.push(second.forbidden("make it an action of its own")),
+        [_] => check_workload(&at!(action.set_image), errors),
+        [_, second, ..] => errors.push(second.forbidden("make it an action of its own")),
     }
 }
 
-fn check_job(job: &Located<'_>, errors: &mut Vec<FieldError>) {
+fn check_workload(workload: &Part<'_, Workload>, errors: &mut Vec<FieldError>) {
+    errors.extend(at!(workload.kind).one_of(&["Deployment", "StatefulSet", "DaemonSet"]));
+    errors.extend(at!(workload.name).required_name(names::dns_1123_subdomain));
+    errors.extend(at!(workload.container).optional_name(names::dns_1123_label));
+}
+
+fn check_job(job: &Part<'_, JobSpec>, errors: &mut Vec<FieldError>) {
     if !job.is_set() {
         errors.push(job.required("the Job's spec"));
         return;
     }
     errors.extend(validate_job_spec(job, None));
     for (field, why) in [
-        ("selector", "the selector is generated"),
-        ("manualSelector", "the selector is generated"),
-        ("suspend", "use spec.suspend of the Trigger"),
-        ("activeDeadlineSeconds", "use the action's timeoutSeconds"),
+        (at!(job.selector).place, "the selector is generated"),
+        (at!(job.manual_selector).place, "the selector is generated"),
+        (at!(job.suspend).place, "use spec.suspend of the Trigger"),
         (
-            "ttlSecondsAfterFinished",
+            at!(job.active_deadline_seconds).place,
+            "use the action's timeoutSeconds",
+        ),
+        (
+            at!(job.ttl_seconds_after_finished).place,
             "a Job is deleted when its run leaves the status",
         ),
     ] {
-        let field = job.get(field);
         if field.is_set() {
             errors.push(field.forbidden(why));
         }

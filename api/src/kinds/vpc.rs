@@ -8,12 +8,14 @@ use super::columns::{AGE, NAME, column, count, number, or_none, text};
 use super::defaults::{object, set};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
-use super::network::{READY_COLUMN, for_pods, in_use, ranges, texts, through};
-use super::validation::{immutable, metadata};
-use crate::encryption::{KEY_LIFETIME_SECONDS, KEY_LIFETIME_SECONDS_MIN};
+use super::network::{READY_COLUMN, fixed, for_pods, in_use, ranges, texts, through};
+use super::part::Part;
+use super::validation::metadata;
+use crate::encryption::{EncryptionSpec, KEY_LIFETIME_SECONDS, KEY_LIFETIME_SECONDS_MIN};
+use crate::field::{at, each, path_of};
 use crate::generation;
 use crate::names;
-use crate::network::{DEFAULT_VPC, Ledger, VNI_MAX, Vpc, overlap};
+use crate::network::{DEFAULT_VPC, Ledger, VNI_MAX, Vpc, VpcSpec, VpcStatus, overlap};
 use crate::resource::{Admission, Column, Definition, Resource, Subresource};
 use crate::state::{Record, State, list};
 use crate::status::{FieldError, Status};
@@ -50,21 +52,24 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn default(vpc: &mut Value) {
-    if let Some(spec) = object(vpc, "spec") {
-        set(spec, "masquerade", true);
-    }
-    if let Some(encryption) = vpc.pointer_mut("/spec/encryption") {
-        set(encryption, "keyLifetimeSeconds", KEY_LIFETIME_SECONDS);
+    let Some(spec) = object(vpc, "spec") else {
+        return;
+    };
+    set(spec, &path_of!(VpcSpec.masquerade), true);
+    if let Some(encryption) = spec.get_mut(path_of!(VpcSpec.encryption)) {
+        let lifetime = path_of!(EncryptionSpec.key_lifetime_seconds);
+        set(encryption, &lifetime, KEY_LIFETIME_SECONDS);
     }
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     // Namespaces name it in a label.
     let mut errors = metadata(new, old, names::dns_1123_label);
-    let cidrs = ranges(new, "/spec/cidrs", "spec.cidrs", &mut errors);
+    let vpc = Part::<Vpc>::root(new);
+    let cidrs = ranges(&at!(vpc.spec.cidrs), &mut errors);
     if cidrs.is_empty() && errors.is_empty() {
         let hint = "give the ranges that its subnets are to be in";
-        errors.push(FieldError::required("spec.cidrs", hint));
+        errors.push(at!(vpc.spec.cidrs).required(hint));
     }
     for (position, (field, range)) in cidrs.iter().enumerate() {
         if let Some((_, other)) = cidrs[..position]
@@ -75,35 +80,30 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
             errors.push(FieldError::invalid(field, range.to_string(), &rule));
         }
     }
-    if let Some(old) = old {
-        errors.extend(immutable(new, old, "/status/vni", "status.vni"));
-    }
-    let unmasqueraded = "spec.unmasqueradedCidrs";
-    let destinations = ranges(new, "/spec/unmasqueradedCidrs", unmasqueraded, &mut errors);
+    errors.extend(fixed(new, old, &each!(vpc: status.vni)));
+    let (unmasqueraded, encryption) = (at!(vpc.spec.unmasqueraded_cidrs), at!(vpc.spec.encryption));
+    let destinations = ranges(&unmasqueraded, &mut errors);
     if text(new, "/metadata/name") == DEFAULT_VPC {
-        if let Some(old) = old {
-            errors.extend(immutable(new, old, "/spec/cidrs", "spec.cidrs"));
-        }
-        let lifetime = new.pointer("/spec/encryption/keyLifetimeSeconds");
-        if let Some(seconds) = lifetime.and_then(Value::as_i64)
-            && seconds < KEY_LIFETIME_SECONDS_MIN
+        errors.extend(fixed(new, old, &each!(vpc: spec.cidrs)));
+        let lifetime = at!(encryption.key_lifetime_seconds);
+        if lifetime
+            .read()
+            .is_some_and(|it| it < KEY_LIFETIME_SECONDS_MIN)
         {
-            let rule = format!("must be at least {KEY_LIFETIME_SECONDS_MIN}");
-            let field = "spec.encryption.keyLifetimeSeconds";
-            errors.push(FieldError::invalid(field, seconds, &rule));
+            errors.push(lifetime.invalid(&format!("must be at least {KEY_LIFETIME_SECONDS_MIN}")));
         }
         return errors;
     }
     errors.extend(for_pods(&cidrs));
-    if !new["spec"]["encryption"].is_null() {
+    if encryption.is_set() {
         let why =
             format!("set it in the VPC {DEFAULT_VPC:?}: it then covers the packets of all VPCs");
-        errors.push(FieldError::forbidden("spec.encryption", &why));
+        errors.push(encryption.forbidden(&why));
     }
     if !destinations.is_empty() {
         let why =
             format!("only the VPC {DEFAULT_VPC:?} has pods whose addresses mean something outside");
-        errors.push(FieldError::forbidden(unmasqueraded, &why));
+        errors.push(unmasqueraded.forbidden(&why));
     }
     errors
 }
@@ -121,9 +121,9 @@ fn admit(write: &Admission<'_>, new: &mut Value) -> Result<Vec<Record>, Status> 
         .filter_map(|vpc| vpc.status.vni);
     ledger.vni = next_vni(ledger.vni, &taken.collect()).ok_or_else(|| {
         let why = format!("there are {VNI_MAX} VPCs already: delete one that nobody needs");
-        write.invalid(vec![FieldError::forbidden("status.vni", &why)])
+        write.invalid(vec![FieldError::forbidden(path_of!(Vpc.status.vni), &why)])
     })?;
-    new["status"]["vni"] = ledger.vni.into();
+    new["status"][path_of!(VpcStatus.vni)] = ledger.vni.into();
     Ok(vec![ledger.record()])
 }
 

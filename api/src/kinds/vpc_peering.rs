@@ -2,14 +2,16 @@
 
 use serde_json::Value;
 
-use super::columns::{AGE, NAME, column, list};
+use super::columns::{AGE, NAME, column};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
 use super::network::{READY_COLUMN, fixed, texts, through};
+use super::part::Part;
 use super::validation::metadata;
+use crate::field::at;
 use crate::generation;
 use crate::names;
-use crate::network::VpcPeering;
+use crate::network::{VpcPeering, VpcPeeringSpec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 
@@ -37,18 +39,18 @@ const COLUMNS: &[Column] = &[
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    match list(new, "/spec/vpcs") {
-        [one, other] if one == other => {
-            errors.push(FieldError::duplicate("spec.vpcs[1]", other.clone()));
-        }
+    let spec = Part::<VpcPeeringSpec>::spec(new);
+    let vpcs = at!(spec.vpcs);
+    match &vpcs.items()[..] {
+        [one, other] if one.text() == other.text() => errors.push(other.duplicate()),
         [_, _] => {}
-        [] => errors.push(FieldError::required("spec.vpcs", "name two VPCs")),
-        others => {
+        [] => errors.push(vpcs.required("name two VPCs")),
+        _ => {
             let rule = "must be the names of two VPCs: each pair has a peering of its own";
-            errors.push(FieldError::invalid("spec.vpcs", others.to_vec(), rule));
+            errors.push(vpcs.invalid(rule));
         }
     }
-    errors.extend(fixed(new, old, &["vpcs"]));
+    errors.extend(fixed(new, old, &[vpcs.place]));
     errors
 }
 

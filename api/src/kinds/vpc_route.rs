@@ -9,12 +9,14 @@ use super::columns::{AGE, NAME, column, count, number, selector, text, wide};
 use super::defaults::{object, set};
 use super::definition::{ALL_METADATA, Builtin, builtin};
 use super::network::world::{self, World};
-use super::network::{READY_COLUMN, addresses, fixed, named, range, texts, through};
+use super::network::{READY_COLUMN, addresses, fixed, range, texts, through};
+use super::part::{Part, given, listed};
 use super::subnet::OF_VPC;
-use super::validation::{label_selector, metadata, not_negative};
+use super::validation::metadata;
+use crate::field::{at, each, path_of};
 use crate::generation;
 use crate::names;
-use crate::network::VpcRoute;
+use crate::network::{Via, VpcRoute, VpcRouteSpec};
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 
@@ -36,7 +38,6 @@ pub static VPC_ROUTE: Builtin = Builtin::new(|| {
 });
 
 const METRIC: i64 = 100;
-const VIA: [&str; 4] = ["addresses", "pods", "natGateway", "blackhole"];
 
 const COLUMNS: &[Column] = &[
     NAME,
@@ -52,87 +53,75 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn via(route: &Value) -> Value {
-    match given(route).first() {
-        Some(&"addresses") => texts(route, "/spec/via/addresses"),
-        Some(&"pods") => {
-            let namespace = text(route, "/spec/via/pods/namespace");
-            let selector = selector(route, "/spec/via/pods/selector");
-            let selector = selector.as_str().unwrap_or_default();
-            format!("pods {namespace}/{selector}").into()
-        }
-        Some(&"natGateway") => format!("natgateway/{}", text(route, "/spec/via/natGateway")).into(),
-        Some(&"blackhole") => "blackhole".into(),
-        _ => "<none>".into(),
+    let spec = Part::<VpcRouteSpec>::spec(route);
+    let via = at!(spec.via).read().unwrap_or_default();
+    if !via.addresses.is_empty() {
+        texts(at!(spec.via.addresses).value, "")
+    } else if let Some(pods) = via.pods {
+        let selector = selector(at!(spec.via.pods.selector).value, "");
+        let selector = selector.as_str().unwrap_or_default();
+        format!("pods {}/{selector}", pods.namespace).into()
+    } else if !via.nat_gateway.is_empty() {
+        format!("natgateway/{}", via.nat_gateway).into()
+    } else if via.blackhole {
+        "blackhole".into()
+    } else {
+        "<none>".into()
     }
-}
-
-/// Which ways the route names.
-fn given(route: &Value) -> Vec<&'static str> {
-    let via = route.pointer("/spec/via");
-    let is_given = |name: &&str| via.is_some_and(|via| via.get(*name).is_some());
-    VIA.into_iter().filter(is_given).collect()
 }
 
 fn default(route: &mut Value) {
     if let Some(spec) = object(route, "spec") {
-        set(spec, "metric", METRIC);
+        set(spec, &path_of!(VpcRouteSpec.metric), METRIC);
     }
 }
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
-    errors.extend(named(
-        new,
-        "/spec/vpc",
-        "spec.vpc",
-        "name the Vpc whose pods follow the route",
-    ));
-    let (destination, field) = (text(new, "/spec/destination"), "spec.destination");
+    let spec = Part::<VpcRouteSpec>::spec(new);
+    errors.extend(at!(spec.vpc).not_empty("name the Vpc whose pods follow the route"));
+    let destination = at!(spec.destination);
     let destination = if destination.is_empty() {
         let hint = "give the range that the route leads to, as 192.168.0.0/16";
-        errors.push(FieldError::required(field, hint));
+        errors.push(destination.required(hint));
         None
     } else {
-        range(destination, field)
+        range(destination.text(), &destination.path)
             .map_err(|error| errors.push(error))
             .ok()
     };
-    errors.extend(not_negative(new, "/spec/metric", "spec.metric"));
-    match given(new)[..] {
-        [] => {
-            let hint = format!("say where to: one of {}", VIA.join(", "));
-            errors.push(FieldError::required("spec.via", &hint));
-        }
-        ["addresses"] => errors.extend(next_hops(new, destination)),
-        ["pods"] => {
-            errors.extend(named(
-                new,
-                "/spec/via/pods/namespace",
-                "spec.via.pods.namespace",
-                "name the namespace of the pods",
-            ));
-            let (pointer, field) = ("/spec/via/pods/selector", "spec.via.pods.selector");
-            label_selector(new, pointer, field, &mut errors);
-        }
-        [_] => {}
-        ref several => {
-            let why = format!("leads to one of {}, not to several", several.join(", "));
-            errors.push(FieldError::forbidden("spec.via", &why));
-        }
-    }
-    errors.extend(fixed(new, old, &["vpc"]));
+    errors.extend(at!(spec.metric).not_negative());
+    check_via(&at!(spec.via), destination, &mut errors);
+    errors.extend(fixed(new, old, &each!(spec: vpc)));
     errors
 }
 
+fn check_via(via: &Part<'_, Via>, destination: Option<IpNetwork>, errors: &mut Vec<FieldError>) {
+    let ways = each!(via: addresses, pods, nat_gateway, blackhole);
+    let (hops, pods) = (at!(via.addresses), at!(via.pods));
+    match &given(ways.clone())[..] {
+        [] => errors.push(via.required(&format!("say where to: one of {}", listed(&ways)))),
+        [_] if hops.is_set() => errors.extend(next_hops(&hops, destination)),
+        [_] if pods.is_set() => {
+            errors.extend(at!(pods.namespace).not_empty("name the namespace of the pods"));
+            at!(pods.selector).selector(errors);
+        }
+        [_] => {}
+        several => {
+            let why = format!("leads to one of {}, not to several", listed(several));
+            errors.push(via.forbidden(&why));
+        }
+    }
+}
+
 /// The addresses that packets go by, of the family of what they are for.
-fn next_hops(route: &Value, destination: Option<IpNetwork>) -> Vec<FieldError> {
-    let (pointer, field) = ("/spec/via/addresses", "spec.via.addresses");
+fn next_hops(list: &Part<'_, Vec<String>>, destination: Option<IpNetwork>) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    let hops = addresses(route, pointer, field, &mut errors);
+    let hops = addresses(list, &mut errors);
     let is_other = |hop: &&IpAddr| destination.is_some_and(|to| to.is_ipv4() != hop.is_ipv4());
     for hop in hops.iter().filter(is_other) {
         let rule = "is not of the destination's family";
-        errors.push(FieldError::invalid(field, hop.to_string(), rule));
+        errors.push(FieldError::invalid(&list.path, hop.to_string(), rule));
     }
     errors
 }

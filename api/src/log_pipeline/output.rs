@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::network::is_default;
+use crate::{field::path_of, network::is_default};
 
 /// The values of [`Kafka::sasl_mechanism`].
 pub const SASL_MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -182,29 +182,33 @@ impl Output {
     pub fn secrets(&self) -> Vec<(String, &SecretKey)> {
         let (tls, basic) = (self.tls.as_ref(), self.basic_auth.as_ref());
         let named = [
-            ("tls.ca", tls.and_then(|tls| tls.ca.as_ref())),
+            (path_of!(Self.tls.ca), tls.and_then(|tls| tls.ca.as_ref())),
             (
-                "tls.certificate",
+                path_of!(Self.tls.certificate),
                 tls.and_then(|tls| tls.certificate.as_ref()),
             ),
-            ("tls.key", tls.and_then(|tls| tls.key.as_ref())),
-            ("basicAuth.username", basic.map(|basic| &basic.username)),
-            ("basicAuth.password", basic.map(|basic| &basic.password)),
-            ("bearerToken", self.bearer_token.as_ref()),
-            ("apiKey", self.api_key.as_ref()),
+            (path_of!(Self.tls.key), tls.and_then(|tls| tls.key.as_ref())),
+            (
+                path_of!(Self.basic_auth.username),
+                basic.map(|basic| &basic.username),
+            ),
+            (
+                path_of!(Self.basic_auth.password),
+                basic.map(|basic| &basic.password),
+            ),
+            (path_of!(Self.bearer_token), self.bearer_token.as_ref()),
+            (path_of!(Self.api_key), self.api_key.as_ref()),
         ];
-        let named = named
-            .into_iter()
-            .filter_map(|(field, key)| Some((format!("spec.output.{field}"), key?)));
-        let headers = self
-            .headers
-            .iter()
-            .enumerate()
-            .filter_map(|(index, header)| {
-                let key = header.value_from.as_ref()?;
-                Some((format!("spec.output.headers[{index}].valueFrom"), key))
-            });
-        named.chain(headers).collect()
+        let headers = self.headers.iter().enumerate().map(|(index, header)| {
+            let (list, field) = (path_of!(Self.headers), path_of!(Header.value_from));
+            (
+                format!("{list}[{index}].{field}"),
+                header.value_from.as_ref(),
+            )
+        });
+        let all = named.into_iter().chain(headers);
+        all.filter_map(|(field, key)| Some((format!("spec.output.{field}"), key?)))
+            .collect()
     }
 }
 

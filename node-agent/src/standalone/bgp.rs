@@ -49,7 +49,7 @@ pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
             path: path.to_owned(),
             line: at.line(),
             column: at.column(),
-            field: format!("bgp.{item}.{}", key.map_or(field, |(_, key)| *key)),
+            field: format!("bgp.{item}.{}", key.map_or(&*field, |(_, key)| *key)),
             problem: rule,
         }
     };
@@ -86,8 +86,8 @@ pub(super) fn password_files(file: &File) -> Vec<PathBuf> {
     paths.filter(|path| path.is_file()).collect()
 }
 
-fn broken(field: &'static str, rule: impl Into<String>) -> Broken {
-    let rule = rule.into();
+fn broken(field: &str, rule: impl Into<String>) -> Broken {
+    let (field, rule) = (field.to_owned(), rule.into());
     Broken { field, rule }
 }
 

@@ -1,14 +1,14 @@
 //! The rules for a pipeline's `spec.output`.
 
+use crate::field::{at, each};
 use crate::ingress::is_token;
 use crate::kinds::located::Located;
+use crate::kinds::part::{Part, given, listed, name};
 use crate::kinds::receiver::{address_rule, check_secret_key, unless, url_rule};
-use crate::log_pipeline::SASL_MECHANISMS;
+use crate::log_pipeline::{Kafka, Loki, Output, SASL_MECHANISMS, SecretKey, Syslog};
 use crate::names;
 use crate::status::FieldError;
 
-pub(super) const RECEIVERS: &[&str] = &["loki", "elasticsearch", "kafka", "otlp", "syslog", "http"];
-const CREDENTIALS: &[&str] = &["basicAuth", "bearerToken", "apiKey"];
 /// The follower sets these itself.
 const OWN_HEADERS: [&str; 7] = [
     "connection",
@@ -25,69 +25,86 @@ const LABELS_MAX: usize = 10;
 const ITEMS_MAX: usize = 16;
 const TEXT_BYTES_MAX: usize = 2048;
 
-pub(super) fn check(output: &Located<'_>, is_namespaced: bool, errors: &mut Vec<FieldError>) {
-    let receivers = Vec::from_iter(output.set_members(RECEIVERS));
-    let [(kind, receiver)] = &receivers[..] else {
-        let hint = format!("set exactly one of {}", RECEIVERS.join(", "));
-        errors.push(match receivers.get(1) {
-            Some((_, second)) => second.forbidden(&hint),
+pub(super) fn receivers<'a>(output: &Part<'a, Output>) -> Vec<Located<'a>> {
+    each!(output: loki, elasticsearch, kafka, otlp, syslog, http).into()
+}
+
+/// The URL of the receiver, if that takes HTTP.
+fn url<'a>(output: &Part<'a, Output>) -> Option<Located<'a>> {
+    let pairs = [
+        each!(output: loki, loki.url),
+        each!(output: elasticsearch, elasticsearch.url),
+        each!(output: otlp, otlp.url),
+        each!(output: http, http.url),
+    ];
+    let mut pairs = pairs.into_iter();
+    pairs.find_map(|[receiver, url]| receiver.is_set().then_some(url))
+}
+
+fn credentials<'a>(output: &Part<'a, Output>) -> Vec<Located<'a>> {
+    each!(output: basic_auth, bearer_token, api_key).into()
+}
+
+pub(super) fn check(output: &Part<'_, Output>, is_namespaced: bool, errors: &mut Vec<FieldError>) {
+    let chosen = given(receivers(output));
+    let [receiver] = &chosen[..] else {
+        let hint = format!("set exactly one of {}", listed(&receivers(output)));
+        errors.push(match chosen.get(1) {
+            Some(second) => second.forbidden(&hint),
             None => output.required(&hint),
         });
         return;
     };
-    check_receiver(kind, receiver, errors);
-    let unusable: &'static [&'static str] = match *kind {
-        "syslog" => &["basicAuth", "bearerToken", "apiKey", "headers"],
-        "kafka" => &["bearerToken", "apiKey", "headers"],
-        _ => &[],
+    let (kafka, syslog) = (at!(output.kafka), at!(output.syslog));
+    let unusable = if kafka.is_set() {
+        check_kafka(&kafka, errors);
+        given(each!(output: bearer_token, api_key, headers))
+    } else if syslog.is_set() {
+        check_syslog(&syslog, errors);
+        given(each!(output: basic_auth, bearer_token, api_key, headers))
+    } else {
+        errors.extend(url(output).iter().flat_map(|it| it.required_name(url_rule)));
+        errors.extend(at!(output.elasticsearch.index).follows(index_rule));
+        check_loki(&at!(output.loki), errors);
+        Vec::new()
     };
-    let why = format!("{kind} does not take it");
-    errors.extend(
-        output
-            .set_members(unusable)
-            .map(|(_, field)| field.forbidden(&why)),
-    );
-    let further = output.set_members(CREDENTIALS).skip(1);
-    errors
-        .extend(further.map(|(_, field)| {
-            field.forbidden("set at most one of basicAuth, bearerToken, apiKey")
-        }));
-    if receiver.get("saslMechanism").is_set() && !output.get("basicAuth").is_set() {
-        errors.push(
-            output
-                .get("basicAuth")
-                .required("saslMechanism needs a user and a password"),
-        );
+    let why = format!("{} does not take it", name(receiver));
+    errors.extend(unusable.iter().map(|field| field.forbidden(&why)));
+    for further in given(credentials(output)).iter().skip(1) {
+        let why = format!("set at most one of {}", listed(&credentials(output)));
+        errors.push(further.forbidden(&why));
     }
-    check_tls(&output.get("tls"), receiver, errors);
+    let basic_auth = at!(output.basic_auth);
+    if at!(kafka.sasl_mechanism).is_set() && !basic_auth.is_set() {
+        errors.push(basic_auth.required("saslMechanism needs a user and a password"));
+    }
+    check_tls(output, errors);
     check_headers(output, errors);
     for key in secret_keys(output) {
         check_secret_key(&key, is_namespaced, errors);
     }
 }
 
-fn check_receiver(kind: &str, receiver: &Located<'_>, errors: &mut Vec<FieldError>) {
-    match kind {
-        "kafka" => {
-            let brokers = receiver.get("brokers");
-            errors.extend(brokers.not_empty("name a broker as host:port"));
-            errors.extend(brokers.items_at_most(ITEMS_MAX));
-            for broker in brokers.items() {
-                errors.extend(broker.required_name(address_rule));
-            }
-            errors.extend(receiver.get("topic").required_name(topic_rule));
-            errors.extend(receiver.get("saslMechanism").one_of(&SASL_MECHANISMS));
-        }
-        "syslog" => {
-            errors.extend(receiver.get("address").required_name(address_rule));
-            errors.extend(receiver.get("facility").between(1, 23));
-            errors.extend(receiver.get("maxMessageBytes").between(2048, 1 << 20));
-        }
-        _ => errors.extend(receiver.get("url").required_name(url_rule)),
+fn check_kafka(kafka: &Part<'_, Kafka>, errors: &mut Vec<FieldError>) {
+    let brokers = at!(kafka.brokers);
+    errors.extend(brokers.not_empty("name a broker as host:port"));
+    errors.extend(brokers.items_at_most(ITEMS_MAX));
+    for broker in brokers.items() {
+        errors.extend(broker.required_name(address_rule));
     }
-    errors.extend(receiver.get("index").follows(index_rule));
-    errors.extend(receiver.get("tenant").follows(header_value_rule));
-    let labels = receiver.get("labels");
+    errors.extend(at!(kafka.topic).required_name(topic_rule));
+    errors.extend(at!(kafka.sasl_mechanism).one_of(&SASL_MECHANISMS));
+}
+
+fn check_syslog(syslog: &Part<'_, Syslog>, errors: &mut Vec<FieldError>) {
+    errors.extend(at!(syslog.address).required_name(address_rule));
+    errors.extend(at!(syslog.facility).between(1, 23));
+    errors.extend(at!(syslog.max_message_bytes).between(2048, 1 << 20));
+}
+
+fn check_loki(loki: &Part<'_, Loki>, errors: &mut Vec<FieldError>) {
+    errors.extend(at!(loki.tenant).follows(header_value_rule));
+    let labels = at!(loki.labels);
     errors.extend(labels.items_at_most(LABELS_MAX));
     for (name, value) in labels.entries() {
         errors.extend(label_rule(name).map(|rule| FieldError::invalid(&labels.path, name, &rule)));
@@ -99,38 +116,33 @@ fn check_receiver(kind: &str, receiver: &Located<'_>, errors: &mut Vec<FieldErro
     }
 }
 
-fn check_tls(tls: &Located<'_>, receiver: &Located<'_>, errors: &mut Vec<FieldError>) {
-    if tls.is_set() && receiver.get("url").text().starts_with("http://") {
+fn check_tls(output: &Part<'_, Output>, errors: &mut Vec<FieldError>) {
+    let tls = at!(output.tls);
+    if tls.is_set() && url(output).is_some_and(|url| url.text().starts_with("http://")) {
         errors.push(tls.forbidden("has no effect with an http URL: use https"));
     }
-    for (given, needed) in [("certificate", "key"), ("key", "certificate")] {
-        if tls.get(given).is_set() && !tls.get(needed).is_set() {
-            errors.push(
-                tls.get(needed)
-                    .required("a client's certificate and its key go together"),
-            );
+    for [one, other] in [each!(tls: certificate, key), each!(tls: key, certificate)] {
+        if one.is_set() && !other.is_set() {
+            errors.push(other.required("a client's certificate and its key go together"));
         }
     }
-    if tls.value["insecureSkipVerify"] == true && tls.get("ca").is_set() {
-        errors.push(
-            tls.get("ca")
-                .forbidden("has no effect with insecureSkipVerify"),
-        );
+    if at!(tls.insecure_skip_verify).read() == Some(true) && at!(tls.ca).is_set() {
+        errors.push(at!(tls.ca).forbidden("has no effect with insecureSkipVerify"));
     }
-    errors.extend(tls.get("serverName").follows(names::dns_1123_subdomain));
+    errors.extend(at!(tls.server_name).follows(names::dns_1123_subdomain));
 }
 
-fn check_headers(output: &Located<'_>, errors: &mut Vec<FieldError>) {
-    let headers = output.get("headers");
-    let has_credentials = output.set_members(CREDENTIALS).next().is_some();
+fn check_headers(output: &Part<'_, Output>, errors: &mut Vec<FieldError>) {
+    let headers = at!(output.headers);
+    let has_credentials = credentials(output).iter().any(Located::is_set);
     errors.extend(headers.items_at_most(ITEMS_MAX));
     for header in headers.items() {
-        let (name, value) = (header.get("name"), header.get("value"));
+        let (name, value) = (at!(header.name), at!(header.value));
         errors.extend(name.required_name(header_name_rule));
         if has_credentials && name.text().eq_ignore_ascii_case("authorization") {
             errors.push(name.forbidden("the output's credentials set this header"));
         }
-        match (value.is_set(), header.get("valueFrom").is_set()) {
+        match (value.is_set(), at!(header.value_from).is_set()) {
             (false, false) => errors.push(value.required("set value or valueFrom")),
             (true, true) => errors.push(value.forbidden("set value or valueFrom, not both")),
             _ => errors.extend(value.follows(header_value_rule)),
@@ -139,27 +151,20 @@ fn check_headers(output: &Located<'_>, errors: &mut Vec<FieldError>) {
 }
 
 /// The references that are given, or that must be.
-fn secret_keys<'a>(output: &Located<'a>) -> Vec<Located<'a>> {
-    let mut keys = Vec::from(
-        [
-            "tls.ca",
-            "tls.certificate",
-            "tls.key",
-            "bearerToken",
-            "apiKey",
-        ]
-        .map(|path| output.get(path)),
-    );
-    keys.extend(
-        output
-            .get("headers")
-            .items()
-            .iter()
-            .map(|header| header.get("valueFrom")),
-    );
-    keys.retain(Located::is_set);
-    if output.get("basicAuth").is_set() {
-        keys.extend(["basicAuth.username", "basicAuth.password"].map(|path| output.get(path)));
+fn secret_keys<'a>(output: &Part<'a, Output>) -> Vec<Part<'a, SecretKey>> {
+    let mut keys = vec![
+        at!(output.tls.ca),
+        at!(output.tls.certificate),
+        at!(output.tls.key),
+        at!(output.bearer_token),
+        at!(output.api_key),
+    ];
+    let headers = at!(output.headers).items();
+    keys.extend(headers.iter().map(|header| at!(header.value_from)));
+    keys.retain(|key| key.is_set());
+    let basic_auth = at!(output.basic_auth);
+    if basic_auth.is_set() {
+        keys.extend([at!(basic_auth.username), at!(basic_auth.password)]);
     }
     keys
 }

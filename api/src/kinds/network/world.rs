@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::address_pool::{AddressPool, range_of};
+use crate::field::path_of;
 use crate::kinds::service_cidr::added_ranges;
 use crate::network::{
     DEFAULT_VPC, FloatingIp, Ledger, Member, NatGateway, Needs, SUBNET_LABEL, Subnet, VPC_LABEL,
@@ -156,27 +157,31 @@ impl World {
             .map(|(subnet, range)| {
                 let subnet = self::name(&subnet.metadata);
                 let rule = format!("must contain {range}, which Subnet {subnet} has");
-                FieldError::invalid("spec.cidrs", json!(vpc.spec.cidrs), &rule)
+                FieldError::invalid(path_of!(Vpc.spec.cidrs), json!(vpc.spec.cidrs), &rule)
             })
             .collect()
     }
 
     /// Checks a new subnet.
     pub(in crate::kinds) fn check_subnet(&self, subnet: &Subnet) -> Vec<FieldError> {
-        let vpc = match self.vpc(&subnet.spec.vpc, "spec.vpc") {
+        let vpc = match self.vpc(&subnet.spec.vpc, &path_of!(Subnet.spec.vpc)) {
             Ok(vpc) => vpc,
             Err(error) => return vec![error],
         };
         let vpc_name = name(&vpc.metadata);
         if vpc_name == DEFAULT_VPC {
             let rule = "its pods have addresses of their nodes' ranges: name a Vpc of your own";
-            return vec![FieldError::invalid("spec.vpc", vpc_name, rule)];
+            return vec![FieldError::invalid(
+                path_of!(Subnet.spec.vpc),
+                vpc_name,
+                rule,
+            )];
         }
         let whole: Vec<IpNetwork> = ranges(&vpc.spec.cidrs).collect();
         let mut errors = Vec::new();
         for (position, range) in ranges(&subnet.spec.cidrs).enumerate() {
             let mut refuse = |rule: String| {
-                let field = format!("spec.cidrs[{position}]");
+                let field = format!("{}[{position}]", path_of!(Subnet.spec.cidrs));
                 errors.push(FieldError::invalid(field, range.to_string(), &rule));
             };
             if !whole.iter().any(|whole| is_within(range, *whole)) {
@@ -220,7 +225,7 @@ impl World {
     pub(in crate::kinds) fn check_route(&self, route: &VpcRoute) -> Vec<FieldError> {
         let spec = &route.spec;
         let vpc = &spec.vpc;
-        if let Err(error) = self.vpc(vpc, "spec.vpc") {
+        if let Err(error) = self.vpc(vpc, &path_of!(VpcRoute.spec.vpc)) {
             return vec![error];
         }
         let mut errors = Vec::new();
@@ -232,7 +237,7 @@ impl World {
         if let Some((range, what)) = taken {
             let rule = format!("is in {range}, which {what} has: packets for it go to its pods");
             errors.push(FieldError::invalid(
-                "spec.destination",
+                path_of!(VpcRoute.spec.destination),
                 spec.destination.as_str(),
                 &rule,
             ));
@@ -252,7 +257,7 @@ impl World {
             } else {
                 continue;
             };
-            let field = format!("spec.via.addresses[{position}]");
+            let field = format!("{}[{position}]", path_of!(VpcRoute.spec.via.addresses));
             errors.push(FieldError::invalid(field, hop.to_string(), &rule));
         }
         if let Some(pods) = &spec.via.pods {
@@ -260,14 +265,14 @@ impl World {
             let home = home.map_or(DEFAULT_VPC, |member| &member.vpc);
             if home != vpc {
                 let rule = format!("is in Vpc {home}: name a namespace of Vpc {vpc}");
-                let field = "spec.via.pods.namespace";
+                let field = path_of!(VpcRoute.spec.via.pods.namespace);
                 errors.push(FieldError::invalid(field, pods.namespace.as_str(), &rule));
             }
         }
         let gateway = &spec.via.nat_gateway;
         if !gateway.is_empty() {
-            let field = "spec.via.natGateway";
-            match lasting(&self.gateways, gateway, field) {
+            let field = path_of!(VpcRoute.spec.via.nat_gateway);
+            match lasting(&self.gateways, gateway, &field) {
                 Ok(found) if found.spec.vpc == *vpc => {}
                 Ok(found) => {
                     let other = &found.spec.vpc;
@@ -283,8 +288,9 @@ impl World {
     /// Checks a new peering.
     pub(in crate::kinds) fn check_peering(&self, peering: &VpcPeering) -> Vec<FieldError> {
         let vpcs = &peering.spec.vpcs;
+        let field = path_of!(VpcPeering.spec.vpcs);
         let found = vpcs.iter().enumerate();
-        let found = found.map(|(position, vpc)| self.vpc(vpc, &format!("spec.vpcs[{position}]")));
+        let found = found.map(|(position, vpc)| self.vpc(vpc, &format!("{field}[{position}]")));
         let errors: Vec<FieldError> = found.filter_map(Result::err).collect();
         let [one, other] = &vpcs[..] else {
             return errors;
@@ -292,7 +298,7 @@ impl World {
         if !errors.is_empty() {
             return errors;
         }
-        let refuse = |rule: String| vec![FieldError::invalid("spec.vpcs", json!(vpcs), &rule)];
+        let refuse = |rule: String| vec![FieldError::invalid(&field, json!(vpcs), &rule)];
         if let Some((known, _)) = self.peers(one).find(|(_, peer)| peer == other) {
             return refuse(format!("are peered by VpcPeering {known} already"));
         }
@@ -312,10 +318,10 @@ impl World {
     /// Checks a gateway.
     pub(in crate::kinds) fn check_gateway(&self, gateway: &NatGateway) -> Vec<FieldError> {
         let (own, spec) = (name(&gateway.metadata), &gateway.spec);
-        let mut errors: Vec<FieldError> =
-            self.vpc(&spec.vpc, "spec.vpc").err().into_iter().collect();
+        let vpc = self.vpc(&spec.vpc, &path_of!(NatGateway.spec.vpc));
+        let mut errors = Vec::from_iter(vpc.err());
         for (position, address) in addresses(&spec.addresses).enumerate() {
-            let field = format!("spec.addresses[{position}]");
+            let field = format!("{}[{position}]", path_of!(NatGateway.spec.addresses));
             errors.extend(self.check_outside(address, &field, &format!("NatGateway {own}")));
         }
         let others = self
@@ -330,7 +336,7 @@ impl World {
                         "is reached through NatGateway {other} already: give that another address, or this \
                          one other destinations"
                     );
-                    let field = format!("spec.destinations[{position}]");
+                    let field = format!("{}[{position}]", path_of!(NatGateway.spec.destinations));
                     errors.push(FieldError::invalid(field, range.to_string(), &rule));
                 }
             }
@@ -346,7 +352,7 @@ impl World {
         };
         let what = format!("FloatingIp {own}");
         let mut errors: Vec<FieldError> = self
-            .check_outside(address, "spec.address", &what)
+            .check_outside(address, &path_of!(FloatingIp.spec.address), &what)
             .into_iter()
             .collect();
         let is_same = |other: &&FloatingIp| {
@@ -365,7 +371,8 @@ impl World {
                 "has FloatingIp {}: a pod has one of each family",
                 name(&other.metadata)
             );
-            errors.push(FieldError::invalid("spec.pod", pod, &rule));
+            let field = path_of!(FloatingIp.spec.pod);
+            errors.push(FieldError::invalid(field, pod, &rule));
         }
         errors
     }

@@ -100,7 +100,7 @@ pub(super) fn check_trigger(
     let mut needs = vec![("spec.serviceAccountName".to_owned(), "impersonate", account)];
     for (field, name) in spec.secrets() {
         needs.push((
-            field.to_owned(),
+            field,
             "get",
             Objects {
                 resource: "secrets",

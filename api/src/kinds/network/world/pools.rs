@@ -4,6 +4,7 @@ use std::{net::IpAddr, ops::RangeInclusive};
 
 use super::{World, is_terminating, name};
 use crate::address_pool::{AddressPool, overlap, parse_range, range_of};
+use crate::field::path_of;
 use crate::network::DEFAULT_VPC;
 use crate::status::FieldError;
 
@@ -20,7 +21,7 @@ impl World {
             let range = parse_range(text).ok()?;
             let rule = self.pool_in(&range, is_rival);
             let rule = rule.or_else(|| self.cluster_in(&range))? + ": give other addresses";
-            let field = format!("spec.addresses[{position}]");
+            let field = format!("{}[{position}]", path_of!(AddressPool.spec.addresses));
             Some(FieldError::invalid(field, text.as_str(), &rule))
         };
         let texts = pool.spec.addresses.iter();
