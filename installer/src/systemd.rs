@@ -63,8 +63,8 @@ impl Unit {
         format!("    {}", log.replace('\n', "\n    "))
     }
 
-    /// systemd refuses to start a unit that has failed too often. It also refuses this command for a unit that it has
-    /// not loaded, which has no failures either.
+    /// systemd lists a unit as failed even after it is disabled. It refuses this command for a unit that it has not
+    /// loaded, which has no failures either.
     fn forget_failures(self) {
         let _not_loaded = programs::run("systemctl", &["reset-failed", self.0]);
     }

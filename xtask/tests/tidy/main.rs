@@ -1,6 +1,7 @@
 //! Checks the rules for the source tree that the compiler does not check.
 
 mod links;
+mod units;
 
 use std::fs;
 use std::path::{Path, PathBuf};
