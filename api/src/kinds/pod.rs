@@ -70,6 +70,7 @@ pub static POD: Builtin = Builtin::new(|| {
         default: Box::new(defaults::pod),
         validate: Box::new(validation::pod),
         warnings: Box::new(|pod| pod_warnings(pod, "")),
+        admit: Box::new(mirror::admit),
         prepare: Box::new(lifecycle::prepare),
         grace_seconds: Box::new(lifecycle::grace_seconds),
         answers_delete_with_object: true,

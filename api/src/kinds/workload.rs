@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::columns::{containers, number, selector, text, wide};
 use super::defaults::{object, set};
 use super::located::Located;
-use super::pod::{default_pod_spec, pod_warnings, refused_pod_fields, validate_pod_spec};
+use super::pod::{default_pod_spec, mirror, pod_warnings, refused_pod_fields, validate_pod_spec};
 use super::status_rules;
 use super::validation::{annotations, immutable, label_map, labels, metadata, not_negative};
 use crate::names;
@@ -184,6 +184,7 @@ pub(super) fn long_running(template: &Value, old: Option<&Value>, kind: &str) ->
 pub(super) fn validate_template(new: &Value, old: Option<&Value>, at: &str) -> Vec<FieldError> {
     let mut errors = labels(new, "/metadata/labels", &format!("{at}.labels"));
     errors.extend(annotations(new, &format!("{at}.annotations")));
+    errors.extend(mirror::refusal(new, &format!("{at}.metadata")));
     errors.extend(crate::bandwidth::errors(
         new,
         old,

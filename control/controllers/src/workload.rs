@@ -5,6 +5,7 @@ pub(crate) mod history;
 mod memory;
 mod pass;
 
+use fairlead_api::kinds::pod::mirror::MIRROR_ANNOTATION;
 use fairlead_objects::{EventType, Object, ObjectName, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
@@ -97,7 +98,11 @@ pub(crate) fn unless_zero(count: i32) -> Option<i32> {
 /// A pod of `template` that `owner` controls, with a name that begins with the owner's.
 pub(crate) fn pod_of(owner: &impl Object, template: &PodTemplateSpec) -> Pod {
     let name = owner.object_name();
-    let metadata = template.metadata.clone().unwrap_or_default();
+    let mut metadata = template.metadata.clone().unwrap_or_default();
+    // Templates that were stored before they were checked may have it.
+    if let Some(annotations) = &mut metadata.annotations {
+        annotations.remove(MIRROR_ANNOTATION);
+    }
     Pod {
         metadata: ObjectMeta {
             generate_name: Some(format!("{}-", name.name)),
@@ -110,5 +115,21 @@ pub(crate) fn pod_of(owner: &impl Object, template: &PodTemplateSpec) -> Pod {
         },
         spec: template.spec.clone(),
         status: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::apps::v1::ReplicaSet;
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn stored_template_makes_no_mirror_pod() {
+        let annotations = json!({MIRROR_ANNOTATION: "a", "team": "b"});
+        let template = json!({"metadata": {"annotations": annotations}});
+        let pod = pod_of(&ReplicaSet::default(), &from_value(template).unwrap());
+        assert_eq!(json!(pod.metadata.annotations), json!({"team": "b"}));
     }
 }

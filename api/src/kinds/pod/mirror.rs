@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use crate::json::{list, text};
-use crate::status::FieldError;
+use crate::resource::Admission;
+use crate::state::Record;
+use crate::status::{FieldError, Status};
 
 /// On a mirror pod, the uid of its static pod. That uid is a hash of the file's content.
 pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
@@ -34,15 +36,38 @@ const REFERENCES: [&str; 15] = [
 /// The uid of the static pod that `pod` mirrors, if it is a mirror pod.
 pub fn static_uid(pod: &Value) -> Option<&str> {
     let owners = list(pod, "/metadata/ownerReferences");
-    let uid = pod["metadata"]["annotations"][MIRROR_ANNOTATION].as_str();
-    uid.filter(|_| owners.iter().any(|owner| text(owner, "/kind") == "Node"))
+    annotation(pod).filter(|_| owners.iter().any(|owner| text(owner, "/kind") == "Node"))
+}
+
+/// Whether `pod` is the mirror of `static_pod`. The uid alone proves nothing: anybody can compute it.
+pub fn shows(pod: &Value, static_pod: &Value) -> bool {
+    let is_equal = |field: &str| pod["metadata"][field] == static_pod["metadata"][field];
+    static_uid(pod).is_some_and(|uid| static_pod["metadata"]["uid"] == uid)
+        && is_equal("namespace")
+        && is_equal("name")
+}
+
+/// No client creates a mirror. The control plane's own writes do not pass this hook.
+pub(super) fn admit(admission: &Admission<'_>, pod: &mut Value) -> Result<Vec<Record>, Status> {
+    match refusal(pod, "metadata").filter(|_| admission.old.is_none()) {
+        Some(error) => Err(admission.invalid(vec![error])),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Refuses the annotation on a pod or a pod template, whose metadata has the path `at`.
+pub(in crate::kinds) fn refusal(object: &Value, at: &str) -> Option<FieldError> {
+    let why = "only the control plane creates mirror pods; remove this annotation";
+    annotation(object)
+        .map(|_| FieldError::forbidden(format!("{at}.annotations[{MIRROR_ANNOTATION}]"), why))
 }
 
 /// A pod can neither become a mirror nor stop being one: its node would remove it, or run it twice.
 pub(super) fn update(new: &Value, old: &Value) -> Option<FieldError> {
     let field = format!("metadata.annotations[{MIRROR_ANNOTATION}]");
     let why = "may not add, change or remove mirror pod annotation";
-    (static_uid(new) != static_uid(old)).then(|| FieldError::forbidden(field, why))
+    let is_added = annotation(new).is_some() && annotation(new) != annotation(old);
+    (is_added || static_uid(new) != static_uid(old)).then(|| FieldError::forbidden(field, why))
 }
 
 /// Checks that a static pod refers to no object. Otherwise a node could read any Secret by naming it.
@@ -56,6 +81,10 @@ pub fn check_references(pod: &Value) -> Result<(), String> {
         )),
         None => Ok(()),
     }
+}
+
+fn annotation(object: &Value) -> Option<&str> {
+    object["metadata"]["annotations"][MIRROR_ANNOTATION].as_str()
 }
 
 fn reference(value: &Value) -> Option<String> {

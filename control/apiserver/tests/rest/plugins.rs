@@ -411,3 +411,32 @@ async fn resize_obeys_range_node_and_quota() {
         client.post(PODS, &pod("q")).await.expect(code);
     }
 }
+
+#[tokio::test]
+async fn no_client_makes_a_mirror_pod() {
+    const MIRROR: &str = "kubernetes.io/config.mirror";
+    let server = Server::start().await;
+    let client = server.admin();
+    let refused = |answer: Answer| {
+        let message = answer.expect(422)["message"].to_string();
+        assert!(message.contains(MIRROR), "{message}");
+    };
+    let node = json!({"apiVersion": "v1", "kind": "Node", "name": "node-1", "uid": "n"});
+    for owners in [json!([node]), json!([])] {
+        let mut mirror = pod("a");
+        mirror["metadata"]["annotations"] = json!({MIRROR: "another"});
+        mirror["metadata"]["ownerReferences"] = owners;
+        refused(client.post(PODS, &mirror).await);
+    }
+
+    let mut stored = client.post(PODS, &pod("a")).await.expect(201);
+    stored["metadata"]["annotations"] = json!({MIRROR: "another"});
+    for path in ["a", "a/status"] {
+        refused(client.put(&format!("{PODS}/{path}"), &stored).await);
+    }
+
+    let mut workload = deployment("a");
+    workload["spec"]["template"]["metadata"]["annotations"] = json!({MIRROR: "another"});
+    let deployments = "/apis/apps/v1/namespaces/default/deployments";
+    refused(client.post(deployments, &workload).await);
+}
