@@ -180,6 +180,8 @@ impl Workload {
     }
 
     /// Puts the static pods in the place of their mirrors. Also returns the static pods' uids by those of all mirrors.
+    ///
+    /// A mirror that shows none of `pods`, or is being deleted, stands only for itself, and so gets removed.
     pub(crate) fn with_static(&self, pods: &[Value]) -> (Self, BTreeMap<String, String>) {
         let (mut workload, mut pods, mut mirrors) = (self.clone(), pods.to_vec(), BTreeMap::new());
         let mut namespace_uids = HashMap::new();
@@ -188,16 +190,16 @@ impl Workload {
             let Some(uid) = mirror::static_uid(&object) else {
                 return true;
             };
-            namespace_uids.insert(uid.to_owned(), pod.namespace_uid.clone());
-            // A mirror that is being deleted stands for nothing, and so gets replaced.
-            let is_shown = object["metadata"]["deletionTimestamp"].is_null();
             let own = object["metadata"]["uid"].as_str().unwrap_or_default();
+            let shown = pods.iter_mut().find(|one| mirror::shows(&object, one));
+            let is_shown = shown.is_some() && object["metadata"]["deletionTimestamp"].is_null();
             mirrors.insert(own.to_owned(), if is_shown { uid } else { own }.to_owned());
-            // The status tells a restarted agent what was ready. A static pod that has failed runs again.
-            if let Some(pod) = pods.iter_mut().find(|pod| pod["metadata"]["uid"] == uid)
-                && object["status"]["phase"] == "Running"
-            {
-                pod["status"] = object["status"].clone();
+            if let Some(shown) = shown {
+                namespace_uids.insert(uid.to_owned(), pod.namespace_uid.clone());
+                // The status tells a restarted agent what was ready. A static pod that has failed runs again.
+                if object["status"]["phase"] == "Running" {
+                    shown["status"] = object["status"].clone();
+                }
             }
             false
         });
@@ -420,5 +422,39 @@ mod tests {
         assert!(!advanced.changes.is_whole);
         assert_eq!(advanced.changes.services.len(), 2);
         assert!(Arc::ptr_eq(&advanced.workload, &before));
+    }
+
+    #[test]
+    fn mirror_stands_only_for_the_static_pod_of_its_name() {
+        let own =
+            json!({"metadata": {"namespace": "kube-system", "name": "web-n1", "uid": "hash"}});
+        for (namespace, name, claimed, is_true) in [
+            ("kube-system", "web-n1", "hash", true),
+            ("shop", "web-n1", "hash", false),
+            ("kube-system", "other", "hash", false),
+            ("kube-system", "web-n1", "ordinary", false),
+        ] {
+            let metadata = json!({
+                "namespace": namespace, "name": name, "uid": "mirror",
+                "annotations": {mirror::MIRROR_ANNOTATION: claimed},
+                "ownerReferences": [{"kind": "Node"}],
+            });
+            let object = json!({"metadata": metadata, "status": {"phase": "Running"}});
+            let stored = Pod {
+                pod_json: object.to_string().into(),
+                namespace_uid: "of-the-mirror".to_owned(),
+                ..Pod::default()
+            };
+            let mut sent = Workload::default();
+            sent.upsert_pods(vec![pod("db", "ordinary"), stored]);
+            let (workload, mirrors) = sent.with_static(std::slice::from_ref(&own));
+            assert_eq!(mirrors["mirror"], if is_true { "hash" } else { "mirror" });
+            let [static_pod, _ordinary] = Vec::from_iter(workload.pods.values())[..] else {
+                panic!("a mirror must not run");
+            };
+            let runs: Value = serde_json::from_slice(&static_pod.pod_json).unwrap();
+            assert_eq!(runs["status"]["phase"] == "Running", is_true);
+            assert_eq!(static_pod.namespace_uid == "of-the-mirror", is_true);
+        }
     }
 }

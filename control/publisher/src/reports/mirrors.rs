@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{Error, Reports};
 
 impl Reports {
-    /// Removes the node's mirror pods that are outdated or were deleted, and creates the missing ones.
+    /// Removes the node's mirror pods that show none of its static pods or were deleted, and creates the missing ones.
     pub(crate) async fn static_pods(&self, report: &StaticPods) -> Result<(), Error> {
         let pods = report.pods_json.iter();
         let mut wanted: Vec<Value> = pods
@@ -21,10 +21,7 @@ impl Reports {
             .collect::<Result<_, _>>()?;
         for pod in self.mirrors() {
             let metadata = &pod["metadata"];
-            let shown = wanted.iter().position(|one| {
-                one["metadata"]["uid"].as_str() == mirror::static_uid(&pod)
-                    && one["metadata"]["name"] == metadata["name"]
-            });
+            let shown = wanted.iter().position(|one| mirror::shows(&pod, one));
             match shown.filter(|_| metadata["deletionTimestamp"].is_null()) {
                 Some(index) => drop(wanted.swap_remove(index)),
                 None => {

@@ -5,6 +5,7 @@ mod departures;
 mod fixture;
 mod members;
 mod metrics;
+mod mirrors;
 mod resumption;
 mod service_cidrs;
 mod set_aside;
