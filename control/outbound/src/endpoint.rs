@@ -35,6 +35,9 @@ pub struct PodPort {
     pub node: String,
     /// The pod's namespace.
     pub namespace: String,
+    /// The pod's name. Empty from a member that is older than this field.
+    #[serde(default)]
+    pub name: String,
     /// The pod's uid.
     pub uid: String,
     /// One of the pod's addresses, and the port.
@@ -62,6 +65,7 @@ impl PodPort {
         Some(Self {
             node: node.filter(|node| !node.is_empty())?.to_owned(),
             namespace: metadata::text(pod, "namespace")?.to_owned(),
+            name: metadata::name(pod).to_owned(),
             uid: metadata::text(pod, "uid")?.to_owned(),
             address,
         })
@@ -262,5 +266,12 @@ mod tests {
             let port = PodPort::of(&pod, address.parse().unwrap());
             assert_eq!(port.is_some(), expected, "{address}");
         }
+    }
+
+    #[test]
+    fn port_of_an_older_member_needs_no_name() {
+        let old = json!({"node": "a", "namespace": "n", "uid": "u", "address": "10.0.0.1:80"});
+        let port: PodPort = serde_json::from_value(old).unwrap();
+        assert_eq!((&*port.name, &*port.uid), ("", "u"));
     }
 }

@@ -8,7 +8,7 @@ use fairlead_pki::Leaf;
 use fairlead_store::Store;
 use fairlead_stream::{
     Stream,
-    pod::{PORT_FORWARD, PortRequest},
+    pod::{PORT_FORWARD, PodId, PortRequest},
 };
 use fairlead_types::{NodeName, error_chain};
 use futures::future::BoxFuture;
@@ -168,7 +168,11 @@ impl Outbound {
         let nodes = self.config.nodes.as_ref();
         let nodes = nodes.ok_or_else(|| io::Error::other("no node is connected"))?;
         let request = json!(PortRequest {
-            uid: port.uid.clone(),
+            pod: PodId {
+                uid: port.uid.clone(),
+                namespace: port.namespace.clone(),
+                name: port.name.clone(),
+            },
             port: port.address.port(),
             address: Some(port.address.ip()),
         });

@@ -24,11 +24,25 @@ const EXIT: u32 = 3;
 const RESIZE: u32 = 4;
 const CLOSE_STDIN: u32 = 5;
 
+/// Names a pod. The agent finds it by its uid, and serves it only if the names agree too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodId {
+    /// The pod's uid.
+    pub uid: String,
+    /// Its namespace. Empty from a member that is older than this field.
+    #[serde(default)]
+    pub namespace: String,
+    /// Its name, under the same key as in a request for a log. Empty from such a member too.
+    #[serde(default, rename = "pod")]
+    pub name: String,
+}
+
 /// Names a process in a container.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ProcessRequest {
-    /// The pod's uid.
-    pub uid: String,
+    /// The pod.
+    #[serde(flatten)]
+    pub pod: PodId,
     /// The container's name.
     pub container: String,
     /// The program and its arguments; empty for [`ATTACH`].
@@ -53,8 +67,9 @@ pub struct StdioOptions {
 /// Names a TCP port in a pod's network namespace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PortRequest {
-    /// The pod's uid.
-    pub uid: String,
+    /// The pod.
+    #[serde(flatten)]
+    pub pod: PodId,
     /// The port.
     pub port: u16,
     /// The pod's address to connect to. Without it, and on agents that are older than this field,
@@ -88,6 +103,14 @@ pub enum Output {
     Stderr(Bytes),
     /// The last message: the exit code, or 128 + n after signal n.
     Exit(u8),
+}
+
+impl PodId {
+    /// Whether the pod that has this uid, and these names, is the one that was asked for.
+    pub fn agrees_with(&self, namespace: Option<&str>, name: Option<&str>) -> bool {
+        let agrees = |asked: &str, own: Option<&str>| asked.is_empty() || own == Some(asked);
+        agrees(&self.namespace, namespace) && agrees(&self.name, name)
+    }
 }
 
 impl Input {

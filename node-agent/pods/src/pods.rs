@@ -24,6 +24,7 @@ use fairlead_runtime::{
 };
 use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
+use fairlead_stream::pod::PodId;
 use fairlead_usage::{KeptFiles, MountTable, PodPlace, Recorder};
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use futures::future::BoxFuture;
@@ -153,6 +154,12 @@ struct Entry {
 }
 
 impl Entry {
+    /// Whether it has the names of a request for its uid. The asker's rights were checked for those names.
+    fn is(&self, asked: &PodId) -> bool {
+        let metadata = &self.desired.borrow().pod.metadata;
+        asked.agrees_with(metadata.namespace.as_deref(), metadata.name.as_deref())
+    }
+
     /// The pod with its latest status, which the control plane may not have yet.
     fn pod(&self) -> Pod {
         let mut pod = Pod::clone(&self.desired.borrow().pod);
@@ -456,10 +463,16 @@ impl Pods {
         &self,
         request: LogRequest,
     ) -> Result<mpsc::Receiver<Result<Bytes, String>>, String> {
+        let asked = PodId {
+            uid: request.uid.clone(),
+            namespace: request.namespace.clone(),
+            name: request.pod.clone(),
+        };
         let roster = self.roster.lock().await;
         let entry = roster
             .workers
-            .get(&request.uid)
+            .get(&asked.uid)
+            .filter(|entry| entry.is(&asked))
             .ok_or_else(|| format!("pod {:?} is not on this node", request.pod))?;
         let pod = entry.pod();
         let names: Vec<String> = fairlead_podspec::roles(&pod)

@@ -11,7 +11,7 @@ use fairlead_outbound::{PodPort, relay};
 use fairlead_registry::Subject;
 use fairlead_stream::{
     Stream,
-    pod::{ATTACH, EXEC, PORT_FORWARD, PortRequest, ProcessRequest, StdioOptions},
+    pod::{ATTACH, EXEC, PORT_FORWARD, PodId, PortRequest, ProcessRequest, StdioOptions},
 };
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -74,7 +74,7 @@ pub(crate) async fn forward_ports(
         .await?
         .ports;
     let pod = pod::read(api, &subject).await?;
-    let (node, uid) = (pod::node(&pod)?, uid(&pod)?);
+    let (node, id) = (pod::node(&pod)?, id(&pod)?);
     let handshake = port_forward::negotiate(&request.headers).map_err(refuse)?;
     let protocol = handshake.protocol;
     if protocol == port_forward::Protocol::Channels && !(1..=PORTS_MAX).contains(&ports.len()) {
@@ -85,7 +85,7 @@ pub(crate) async fn forward_ports(
     let nodes = Arc::clone(&api.nodes);
     let open = move |port| {
         let wanted = PortRequest {
-            uid: uid.clone(),
+            pod: id.clone(),
             port,
             address: None,
         };
@@ -138,11 +138,11 @@ async fn process(
 ) -> Result<Response, Status> {
     let pod = pod::read(api, &subject).await?;
     let container = pod::container(&pod, options.container.as_deref())?.to_owned();
-    let (node, uid) = (pod::node(&pod)?, uid(&pod)?);
+    let (node, id) = (pod::node(&pod)?, id(&pod)?);
     let stdio = stdio(&options)?;
     let handshake = command::negotiate(&request.headers).map_err(refuse)?;
     let wanted = ProcessRequest {
-        uid,
+        pod: id,
         container,
         command: options.command,
         stdio,
@@ -210,9 +210,16 @@ pub(crate) fn refuse(error: HandshakeError) -> Status {
     Status::bad_request(error.to_string())
 }
 
-fn uid(pod: &Value) -> Result<String, Status> {
-    let uid = metadata::text(pod, "uid").map(str::to_owned);
-    uid.ok_or_else(|| Status::internal("the stored pod has no uid"))
+fn id(pod: &Value) -> Result<PodId, Status> {
+    let text = |field: &str| {
+        let text = metadata::text(pod, field).map(str::to_owned);
+        text.ok_or_else(|| Status::internal(format!("the stored pod has no {field}")))
+    };
+    Ok(PodId {
+        uid: text("uid")?,
+        namespace: text("namespace")?,
+        name: text("name")?,
+    })
 }
 
 async fn admit(

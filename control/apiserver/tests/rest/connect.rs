@@ -77,6 +77,9 @@ async fn exec_through_a_follower_reaches_the_node() {
 
     let (name, kind, request) = leader.nodes.asked.lock().unwrap().remove(0);
     assert_eq!((name.as_str(), kind.as_str()), ("node-1", "exec"));
+    assert_eq!([&request["namespace"], &request["pod"]], ["default", "p"]);
+    // An agent of 0.2.0 reads only this.
+    assert!(request["uid"].is_string());
     assert_eq!(request["command"], json!(["a b", ""]));
     assert_eq!(
         request["stdio"],

@@ -71,6 +71,8 @@ async fn every_member_reaches_a_service_and_reuses_connections() {
     // A request may begin before its predecessor's connection is back in the pool.
     assert!((2..=4).contains(&asked.len()), "{}", asked.len());
     assert_eq!(asked[0].2["address"], crate::backend::POD_IP);
+    assert_eq!(asked[0].2["namespace"], "default");
+    assert_eq!(asked[0].2["pod"], "hook");
     assert!(follower.nodes.asked.lock().unwrap().is_empty());
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairlead_runtime::{PodState, Runtime, port, read_sandbox};
 use fairlead_shim::protocol::Phase;
 use fairlead_stream::Stream;
-use fairlead_stream::pod::{PortRequest, ProcessRequest};
+use fairlead_stream::pod::{PodId, PortRequest, ProcessRequest};
 
 use super::Pods;
 
@@ -27,10 +27,10 @@ impl Pods {
 
     /// Connects `stream` to a TCP port in a pod. Failures go to `stream`.
     pub async fn forward_port(&self, request: PortRequest, stream: Stream) {
-        let PortRequest { uid, port, address } = request;
+        let PortRequest { pod, port, address } = request;
         let connected = async {
-            self.running_pod(&uid).await?;
-            let sandbox = read_sandbox(&self.shared.config.pod_run_dir(&uid));
+            self.running_pod(&pod).await?;
+            let sandbox = read_sandbox(&self.shared.config.pod_run_dir(&pod.uid));
             let netns = sandbox.map_err(|error| error.to_string())?.netns;
             let socket = port::connect(netns, address, port).await;
             let host = address.map_or("localhost".to_owned(), |address| address.to_string());
@@ -43,7 +43,7 @@ impl Pods {
     }
 
     async fn serve(&self, request: ProcessRequest, stream: Stream) {
-        let (runtime, state) = match self.running_pod(&request.uid).await {
+        let (runtime, state) = match self.running_pod(&request.pod).await {
             Ok(found) => found,
             Err(reason) => return stream.sender.fail(reason),
         };
@@ -57,7 +57,7 @@ impl Pods {
                 .fail(format!("container {} is not running", request.container));
         };
         let served = runtime.serve(
-            &request.uid,
+            &request.pod.uid,
             &run.record,
             &request.command,
             request.stdio,
@@ -66,9 +66,9 @@ impl Pods {
         served.await;
     }
 
-    async fn running_pod(&self, uid: &str) -> Result<(Arc<dyn Runtime>, PodState), String> {
+    async fn running_pod(&self, pod: &PodId) -> Result<(Arc<dyn Runtime>, PodState), String> {
         let roster = self.roster.lock().await;
-        let entry = roster.workers.get(uid);
+        let entry = roster.workers.get(&pod.uid).filter(|entry| entry.is(pod));
         let found = entry.map(|entry| (Arc::clone(&entry.runtime), entry.state.borrow().clone()));
         found
             .filter(|(_, state)| state.alive)

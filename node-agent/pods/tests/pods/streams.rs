@@ -3,8 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
+use fairlead_pods::LogRequest;
 use fairlead_stream::Stream;
-use fairlead_stream::pod::{Input, Output, PortRequest, ProcessRequest, StdioOptions};
+use fairlead_stream::pod::{Input, Output, PodId, PortRequest, ProcessRequest, StdioOptions};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -12,6 +13,15 @@ use crate::node::{Node, on_node};
 use crate::pod_fields::{run, status_line};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The uid of the pod `p`, with any names.
+fn id(namespace: &str, name: &str) -> PodId {
+    PodId {
+        uid: "p-uid".to_owned(),
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    }
+}
 
 /// Runs `command` in the container `a` of the pod `p`, or attaches if it is empty. Closes the input,
 /// and returns all output and the exit code.
@@ -26,7 +36,7 @@ pub(crate) async fn converse_with(
     tty: bool,
 ) -> Result<(String, u8), String> {
     let request = ProcessRequest {
-        uid: "p-uid".to_owned(),
+        pod: id("default", "p"),
         container: container.to_owned(),
         command: command.split_whitespace().map(str::to_owned).collect(),
         stdio: StdioOptions {
@@ -114,6 +124,45 @@ fn end_of_input_reaches_a_container_only_with_stdin_once() {
 }
 
 #[test]
+fn uid_with_other_names_reaches_no_pod() {
+    on_node(|mut node| async move {
+        let spec = json!({"containers": [{"name": "a", "args": ["serve", "8080"]}]});
+        let pod = run(&mut node, "p", spec).await;
+        node.wait_for_log(&pod, "serving\n").await;
+        let pods = node.pods.as_ref().unwrap();
+        let forward = async |request: Value| {
+            let (mut near, far) = Stream::pair();
+            near.sender.finish();
+            let forwarding = pods.forward_port(serde_json::from_value(request).unwrap(), far);
+            timeout(TIMEOUT, forwarding).await.unwrap();
+            format!("{:?}", near.receiver.recv().await)
+        };
+        // A member of 0.2.0 sends no names.
+        let reply = forward(json!({"uid": "p-uid", "port": 8080})).await;
+        assert!(reply.contains("HTTP/1.1"), "{reply}");
+
+        for (namespace, name) in [("shop", "p"), ("default", "q")] {
+            let request = json!({
+                "uid": "p-uid", "namespace": namespace, "pod": name, "port": 8080,
+                "container": "a", "command": ["/program"], "stdio": StdioOptions::default(),
+            });
+            let reply = forward(request.clone()).await;
+            assert!(reply.contains("the pod is not running"), "{reply}");
+
+            let (mut near, far) = Stream::pair();
+            let running = pods.exec(serde_json::from_value(request.clone()).unwrap(), far);
+            timeout(TIMEOUT, running).await.unwrap();
+            let reply = format!("{:?}", near.receiver.recv().await);
+            assert!(reply.contains("the pod is not running"), "{reply}");
+
+            let log: LogRequest = serde_json::from_value(request).unwrap();
+            let error = pods.logs(log).await.unwrap_err();
+            assert!(error.contains("is not on this node"), "{error}");
+        }
+    });
+}
+
+#[test]
 fn pod_of_an_older_agent_serves_only_ports() {
     on_node(|mut node| async move {
         let spec = json!({"containers": [{"name": "a", "args": ["serve", "8080"]}]});
@@ -136,11 +185,11 @@ fn pod_of_an_older_agent_serves_only_ports() {
         ] {
             let (mut near, far) = Stream::pair();
             near.sender.finish();
-            let uid = "p-uid".to_owned();
+            let pod = id("default", "p");
             let pods = node.pods.as_ref().unwrap();
             timeout(
                 TIMEOUT,
-                pods.forward_port(PortRequest { uid, port, address }, far),
+                pods.forward_port(PortRequest { pod, port, address }, far),
             )
             .await
             .unwrap();
