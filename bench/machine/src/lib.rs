@@ -20,11 +20,11 @@ pub use process::{cpu_time, memory_kib};
 
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
-/// One CPU for the benchmark itself, and one for the programs that it measures.
+/// The first allowed CPU for the benchmark itself, and the last ones for the programs that it measures.
 #[derive(Clone, Copy)]
 pub struct Cpus {
-    load: usize,
-    measured: usize,
+    allowed: CpuSet,
+    measured_count: usize,
 }
 
 /// Runs `measure` on this thread, which stays on one CPU and in a new network from then on.
@@ -61,29 +61,43 @@ fn prepare() -> Result<Cpus> {
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
 
     let allowed = sched_getaffinity(THIS_THREAD)?;
-    let mut allowed = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu) == Ok(true));
-    let (Some(load), Some(measured)) = (allowed.next(), allowed.next_back()) else {
-        bail!("the benchmark needs two CPUs");
+    let cpus = Cpus {
+        allowed,
+        measured_count: 1,
     };
-    pin(load)?;
-    Ok(Cpus { load, measured })
+    ensure!(cpus.all().count() >= 2, "the benchmark needs two CPUs");
+    pin(cpus.all().take(1))?;
+    Ok(cpus)
 }
 
 impl Cpus {
-    /// The processes that `start` starts stay on the measured programs' CPU.
+    /// Gives the measured programs `count` CPUs instead of one. If the machine has no more, the benchmark shares its own.
+    #[must_use]
+    pub fn measuring_on(self, count: usize) -> Self {
+        Self {
+            measured_count: count,
+            ..self
+        }
+    }
+
+    /// The processes that `start` starts stay on the measured programs' CPUs.
     ///
     /// # Errors
-    /// This thread may not use that CPU any more.
+    /// This thread may not use those CPUs any more.
     pub async fn for_measured<T>(self, start: impl Future<Output = T>) -> Result<T> {
-        pin(self.measured)?;
+        pin(self.all().rev().take(self.measured_count))?;
         let started = start.await;
-        pin(self.load)?;
+        pin(self.all().take(1))?;
         Ok(started)
+    }
+
+    fn all(self) -> impl DoubleEndedIterator<Item = usize> {
+        (0..CpuSet::count()).filter(move |&cpu| self.allowed.is_set(cpu) == Ok(true))
     }
 }
 
-fn pin(cpu: usize) -> Result<()> {
-    let mut only = CpuSet::new();
-    only.set(cpu)?;
-    sched_setaffinity(THIS_THREAD, &only).with_context(|| format!("move to CPU {cpu}"))
+fn pin(cpus: impl Iterator<Item = usize>) -> Result<()> {
+    let (cpus, mut only) = (Vec::from_iter(cpus), CpuSet::new());
+    cpus.iter().try_for_each(|&cpu| only.set(cpu))?;
+    sched_setaffinity(THIS_THREAD, &only).with_context(|| format!("move to the CPUs {cpus:?}"))
 }

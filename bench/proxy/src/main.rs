@@ -18,7 +18,7 @@ mod tls;
 
 use std::{path::PathBuf, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bench_figures::{Output, chosen};
 use bench_machine::Cpus;
 use clap::{Parser, ValueEnum};
@@ -42,6 +42,9 @@ struct Options {
     /// Measure these proxies only.
     #[arg(long, value_enum, value_delimiter = ',')]
     proxy: Vec<Kind>,
+    /// Fairlead's worker threads, each with a CPU. If no CPU is left, the client and the backend share one of them.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64))]
+    workers: u8,
     /// How long each proxy is measured in a round.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     milliseconds: u64,
@@ -82,15 +85,21 @@ fn main() -> Result<()> {
 }
 
 async fn measure(options: &Options, cpus: Cpus) -> Result<()> {
-    backend::start()?;
-    let bench = Bench::new(cpus, options.fairlead.clone(), options.peers.clone())?;
     let kinds = chosen(&options.proxy);
+    ensure!(
+        options.workers == 1 || kinds == [Kind::Fairlead],
+        "the peers have one worker: --workers needs --proxy fairlead"
+    );
+    backend::start()?;
+    let (fairlead, peers) = (options.fairlead.clone(), options.peers.clone());
+    let bench = Bench::new(cpus, options.workers.into(), fairlead, peers)?;
     let pace = Pace {
         time: Duration::from_millis(options.milliseconds),
         rounds: options.rounds,
     };
     let (mut results, mut tables) = (Map::new(), Vec::new());
     results.insert("versions".to_owned(), json!(bench.versions(&kinds)?));
+    results.insert("workers".to_owned(), json!(options.workers));
     for part in chosen(&options.part) {
         let (name, figures) = match part {
             Part::Rates => {

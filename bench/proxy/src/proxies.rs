@@ -63,6 +63,8 @@ pub(crate) enum Protocol {
 /// The setting that all proxies of a run share.
 pub(crate) struct Bench {
     pub(crate) cpus: Cpus,
+    /// The threads of Fairlead's proxy.
+    workers: usize,
     fairlead: PathBuf,
     peers: Option<PathBuf>,
     pub(crate) certificate: Certificate,
@@ -104,12 +106,14 @@ impl Kind {
 impl Bench {
     pub(crate) fn new(
         cpus: Cpus,
+        workers: usize,
         fairlead: Option<PathBuf>,
         peers: Option<PathBuf>,
     ) -> Result<Self> {
         let beside = std::env::current_exe()?.with_file_name("fairlead-proxy");
         Ok(Self {
-            cpus,
+            cpus: cpus.measuring_on(workers),
+            workers,
             fairlead: std::path::absolute(fairlead.unwrap_or(beside))?,
             peers: peers.map(std::path::absolute).transpose()?,
             certificate: Certificate::new()?,
@@ -150,6 +154,7 @@ impl Bench {
         let mut command = Command::new(self.program(kind));
         command
             .args(kind.arguments().0.split(' '))
+            .args((kind == Kind::Fairlead).then(|| format!("--threads={}", self.workers)))
             .current_dir(&folder)
             // A group's leader cannot start a session, which would get its own share of a busy CPU.
             .process_group(0)

@@ -12,8 +12,7 @@ use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use super::{Bench, Proxy};
 use crate::{backend, tls::HOST};
 
-pub(super) const ARGUMENTS: &str =
-    "--socket proxy.sock --state state --address 127.0.0.1 --threads 1";
+pub(super) const ARGUMENTS: &str = "--socket proxy.sock --state state --address 127.0.0.1";
 const LISTENERS: [&str; 2] = ["listener/http", "listener/https"];
 const CERTIFICATE: &str = "certificate/Secret/bench/tls";
 const UPSTREAM: &str = "upstream/bench/web/80";
