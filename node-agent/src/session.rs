@@ -374,6 +374,7 @@ impl Session {
             follows_members: true,
             runs_proxy: true,
             follows_logs: true,
+            checks_revocations: true,
             authorities: fairlead_pki::subjects(
                 &read(&self.layout.authority()).unwrap_or_default(),
             ),

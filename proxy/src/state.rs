@@ -108,7 +108,11 @@ impl Compiler {
             key: key.clone(),
             reason: reason.clone(),
         });
-        own.chain(self.state.table.faults())
+        let lists = self.state.keys.faults().map(|(key, reason)| Fault {
+            key: key.to_owned(),
+            reason,
+        });
+        own.chain(lists).chain(self.state.table.faults())
     }
 
     /// Returns whether any item has changed.

@@ -2,6 +2,7 @@
 
 mod authority;
 mod hello;
+mod revocations;
 mod upstream;
 mod version1;
 mod x25519;
@@ -135,6 +136,11 @@ impl Keys {
             Some(_) => self.authorities.get(&site.key).map(Some).ok_or(Closed),
             None => Ok(None),
         }
+    }
+
+    /// The sites whose revocation lists keep valid clients out, each with the reason. Lists expire without an update.
+    pub(crate) fn faults(&self) -> impl Iterator<Item = (&str, String)> {
+        (self.authorities.iter()).filter_map(|(key, authority)| Some((&**key, authority.fault()?)))
     }
 
     /// The handshake for a certificate authority that checks a pending TLS-ALPN-01 challenge.

@@ -196,6 +196,7 @@ impl Node {
             follows_members: false,
             runs_proxy: false,
             follows_logs: false,
+            checks_revocations: false,
             authorities: Vec::new(),
         };
         let (sender, receiver) = mpsc::channel(64);

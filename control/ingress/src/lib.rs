@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod authorities;
 mod challenges;
 mod changes;
 mod compiler;

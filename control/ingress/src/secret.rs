@@ -7,13 +7,15 @@ use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::{Certificate, Item, item::Value};
 use k8s_openapi::ByteString;
 use rustls::{
-    RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
 use serde::Deserialize;
 
-use crate::keys;
+use crate::{
+    authorities::{Authorities, Unusable},
+    keys,
+};
 
 /// The entries of a Secret that are text.
 pub(crate) fn texts(
@@ -71,22 +73,14 @@ pub(crate) fn certificate(cache: &Cache, secret: &ObjectName) -> Result<Arc<Item
     }))
 }
 
-/// The text of `ca.crt`, if it holds authorities.
-pub(crate) fn authorities(cache: &Cache, secret: &ObjectName) -> Result<String, String> {
+/// The authorities of `ca.crt`, with the lists of `ca.crl`.
+pub(crate) fn authorities(cache: &Cache, secret: &ObjectName) -> Result<Authorities, Unusable> {
     let pem = text(cache, secret, "ca.crt")?;
-    if are_authorities(&pem) {
-        return Ok(pem);
-    }
-    Err(format!("Secret {secret}: ca.crt must be PEM certificates"))
+    let lists = entries(cache, secret)?.remove("ca.crl");
+    Authorities::read(&format!("Secret {secret}"), pem, lists.map(|bytes| bytes.0))
 }
 
-/// Whether a text has certificates, and all of them can be trust anchors.
-pub(crate) fn are_authorities(pem: &str) -> bool {
-    let mut store = RootCertStore::empty();
-    certificates(pem).is_some_and(|all| all.into_iter().all(|one| store.add(one).is_ok()))
-}
-
-fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
+pub(crate) fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     all.ok().filter(|all| !all.is_empty())
 }

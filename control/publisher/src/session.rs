@@ -70,7 +70,7 @@ impl Session {
         ));
         let reason = {
             let sender = Sender::new(shared, &self.hello, &self.outgoing);
-            let mut taking = pin!(take(node, reported, reports, shared, refused));
+            let mut taking = pin!(take(&self.hello, reported, reports, shared, refused));
             tokio::select! {
                 reason = sender.run(self.tunnels, refusals) => reason,
                 reason = tell(node, &self.outgoing, &shared.loads) => reason,
@@ -179,12 +179,14 @@ async fn name_members(shared: &Shared, outgoing: &Outgoing) -> End {
 
 /// Writes the agent's reports in order. Ends when the reports end, or with `true` when a write fails.
 async fn take(
-    node: &str,
+    hello: &Hello,
     mut reported: mpsc::Receiver<Box<agent_message::Message>>,
     mut reports: Reports,
     shared: &Shared,
     refused: mpsc::Sender<()>,
 ) -> bool {
+    let node = hello.node_name.as_str();
+    let mut may_need_warning = hello.runs_proxy && !hello.checks_revocations;
     // All nodes repeat their reports to a new leader, which must give them sessions and a state first.
     let mut states = shared.states.subscribe();
     let compiled = async { states.wait_for(Option::is_some).await.is_ok() };
@@ -225,6 +227,9 @@ async fn take(
                 }
                 let generation = Generation(ack.generation);
                 shared.progress.acknowledged(node, generation, ack.error);
+                if may_need_warning {
+                    may_need_warning = !Box::pin(reports.warn_of_revocations(shared)).await;
+                }
                 Ok(())
             }
             // A write's future is large, and an idle session must not hold room for it.

@@ -14,23 +14,29 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
+use webpki::KeyUsage;
 use x509_parser::{
     objects::{oid_registry, oid2abbrev},
     x509::{AttributeTypeAndValue, X509Name},
 };
 
-use super::{PROVIDER, roots, server_config, version1};
+use super::{
+    PROVIDER, certificates,
+    revocations::{Revocations, Unknown},
+    roots, server_config, version1,
+};
 use crate::client::ClientCertificate;
 
 pub(crate) struct ClientAuthority {
     verifier: Arc<Verifier>,
-    /// It resumes no session: a ticket would outlast a change of the authorities.
+    /// It resumes no session: a ticket would outlast a change of the authorities or their lists.
     config: ServerConfig,
 }
 
 #[derive(Debug)]
 struct Verifier {
     strict: Arc<dyn ClientCertVerifier>,
+    revocations: Option<Revocations>,
     is_optional: bool,
     accepts_invalid: bool,
 }
@@ -38,8 +44,10 @@ struct Verifier {
 impl ClientAuthority {
     pub(super) fn new(spec: &ClientAuthentication) -> Result<Self> {
         let (roots, provider) = (roots(&spec.authorities_pem)?, Arc::clone(&PROVIDER));
+        let trusted = certificates(&spec.authorities_pem)?;
         let verifier = Arc::new(Verifier {
             strict: WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?,
+            revocations: (spec.revocations.as_ref()).map(|lists| Revocations::new(lists, &trusted)),
             // Any client could make itself an invalid certificate.
             is_optional: spec.optional || spec.accepts_invalid,
             accepts_invalid: spec.accepts_invalid,
@@ -50,6 +58,12 @@ impl ClientAuthority {
 
     pub(super) fn config(&self) -> &ServerConfig {
         &self.config
+    }
+
+    /// Why its revocation lists keep valid clients out.
+    pub(super) fn fault(&self) -> Option<String> {
+        let revocations = self.verifier.revocations.as_ref()?;
+        Some(revocations.fault(UnixTime::now())?.to_string())
     }
 
     /// Describes the chain that a client presented in a handshake with this authority.
@@ -75,9 +89,10 @@ impl ClientAuthority {
             return self.verifier.is_optional;
         };
         let leaf = CertificateDer::from(&certificate.der[..]);
-        let is_invalid = self.problem(&leaf, &certificate.intermediates).is_some();
-        is_invalid == certificate.problem.is_some()
-            && (!is_invalid || self.verifier.accepts_invalid)
+        match (self.verifier).verify(&leaf, &certificate.intermediates, UnixTime::now()) {
+            Ok(_) => certificate.problem.is_none(),
+            Err(error) => certificate.problem.is_some() && self.verifier.tolerates(&error),
+        }
     }
 
     fn problem(&self, leaf: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Option<String> {
@@ -99,7 +114,7 @@ pub(crate) fn refusal(error: &io::Error) -> Option<String> {
 fn reason(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(CertificateError::Other(OtherError(cause)))
-            if cause.is::<version1::Unsupported>() =>
+            if cause.is::<version1::Unsupported>() || cause.is::<Unknown>() =>
         {
             cause.to_string()
         }
@@ -118,7 +133,16 @@ impl Verifier {
             let cause = OtherError(Arc::new(version1::Unsupported));
             return Err(CertificateError::Other(cause).into());
         }
-        self.strict.verify_client_cert(leaf, intermediates, now)
+        let verified = self.strict.verify_client_cert(leaf, intermediates, now)?;
+        if let Some(revocations) = &self.revocations {
+            revocations.check(leaf, intermediates, KeyUsage::client_auth(), now)?;
+        }
+        Ok(verified)
+    }
+
+    /// A revoked certificate never passes, as in nginx: a pod that checks chains itself would not know of the list.
+    fn tolerates(&self, error: &Error) -> bool {
+        self.accepts_invalid && *error != Error::InvalidCertificate(CertificateError::Revoked)
     }
 }
 
@@ -141,9 +165,9 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.accepts_invalid {
-            true => Ok(ClientCertVerified::assertion()),
-            false => self.verify(leaf, intermediates, now),
+        match self.verify(leaf, intermediates, now) {
+            Err(error) if self.tolerates(&error) => Ok(ClientCertVerified::assertion()),
+            verified => verified,
         }
     }
 

@@ -18,9 +18,10 @@ use rustls::{
     sign::SingleCertAndKey,
 };
 use tokio_rustls::TlsConnector;
+use webpki::KeyUsage;
 use x509_parser::extensions::GeneralName;
 
-use super::{Keys, PROVIDER, roots};
+use super::{Keys, PROVIDER, certificates, revocations::Revocations, roots};
 use crate::stream::Stream;
 
 /// How an upstream's connections are secured.
@@ -35,6 +36,7 @@ pub(crate) struct Connector {
 #[derive(Debug)]
 struct Verifier {
     roots: RootCertStore,
+    revocations: Option<Revocations>,
     /// DNS names and URIs. With none, the server name counts.
     subject_names: Vec<String>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -97,8 +99,16 @@ impl Verifier {
             !roots.is_empty(),
             "the node has no certificate authorities; install ca-certificates"
         );
+        let revocations = spec.revocations.as_ref().map(|lists| {
+            let mut trusted = certificates(&spec.authorities_pem)?;
+            if spec.system_authorities {
+                trusted.extend(system_roots().iter().cloned());
+            }
+            anyhow::Ok(Revocations::new(lists, &trusted))
+        });
         Ok(Self {
             roots,
+            revocations: revocations.transpose()?,
             subject_names: spec.subject_names.clone(),
             algorithms: PROVIDER.signature_verification_algorithms,
         })
@@ -116,6 +126,9 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let (parsed, all) = (ParsedCertificate::try_from(leaf)?, self.algorithms.all);
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, all)?;
+        if let Some(revocations) = &self.revocations {
+            revocations.check(leaf, intermediates, KeyUsage::server_auth(), now)?;
+        }
         let has = |name: &String| match ServerName::try_from(name.as_str()) {
             Ok(name) => verify_server_name(&parsed, &name).is_ok(),
             Err(_) => lists(leaf, name),

@@ -1,5 +1,7 @@
 //! TLS towards clients and pods, and sites that are not HTTP.
 
+mod revocations;
+
 use std::{io, sync::Arc};
 
 use fairlead_http::tls::AnyServer;
@@ -64,7 +66,10 @@ fn connector(protocol: &str, own: Option<&Certificate>) -> TlsConnector {
     let builder =
         (ClientConfig::builder().dangerous()).with_custom_certificate_verifier(Arc::new(AnyServer));
     let mut config = match own {
-        Some(own) => (builder.with_client_auth_cert(vec![leaf(own)], key(own))).unwrap(),
+        Some(own) => {
+            let chain = CertificateDer::pem_slice_iter(own.chain_pem.as_bytes()).flatten();
+            (builder.with_client_auth_cert(chain.collect(), key(own))).unwrap()
+        }
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![protocol.into()];
@@ -293,7 +298,7 @@ async fn client_certificates_are_checked_also_after_a_change() {
             authorities_pem,
             optional,
             accepts_invalid,
-            passes_certificate: false,
+            ..ClientAuthentication::default()
         }),
         ..secure_site("", &[])
     };
@@ -490,6 +495,7 @@ async fn pods_certificate_must_meet_the_upstreams_demands() {
             system_authorities: false,
             subject_names: subject_name.map(str::to_owned).into_iter().collect(),
             client_certificate: client_certificate.to_owned(),
+            revocations: None,
         };
         let web = Upstream {
             tls: Some(tls.clone()),

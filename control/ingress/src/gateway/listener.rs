@@ -231,20 +231,21 @@ impl Listener {
             name: self.slot.name.gateway.clone(),
         };
         let references = &validation.ca_certificate_refs;
-        let (authorities_pem, problem) =
+        let (authorities, problem) =
             reference::authorities(reader, &gateway, references, "InvalidCACertificateKind");
         if let Some(problem) = problem {
             self.note(problem);
         }
-        if authorities_pem.is_empty() {
+        if authorities.pem.is_empty() {
             let message = "no authority in the Gateway's tls.frontend is usable for this port";
             self.refusal = Some(Problem::new("NoValidCACertificate", message));
         }
         self.client_authentication = Some(ClientAuthentication {
-            authorities_pem,
+            authorities_pem: authorities.pem,
             optional: is_insecure(validation),
             accepts_invalid: is_insecure(validation),
             passes_certificate: false,
+            revocations: authorities.revocations,
         });
     }
 

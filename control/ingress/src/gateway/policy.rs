@@ -171,7 +171,7 @@ impl Policies {
 impl Policy {
     fn compile(source: &Source, object: &Arc<BackendTLSPolicy>, reader: &mut Reader<'_>) -> Self {
         let (spec, validation) = (&object.spec, &object.spec.validation);
-        let (authorities_pem, unresolved) = reference::authorities(
+        let (authorities, unresolved) = reference::authorities(
             reader,
             source,
             &validation.ca_certificate_refs,
@@ -191,7 +191,7 @@ impl Policy {
                 "Invalid",
                 "wellKnownCACertificates must be System",
             ))
-        } else if well_known.is_none() && authorities_pem.is_empty() {
+        } else if well_known.is_none() && authorities.pem.is_empty() {
             Err(Problem::new(
                 "NoValidCACertificate",
                 "no authority in caCertificateRefs is usable",
@@ -204,7 +204,8 @@ impl Policy {
             });
             Ok(UpstreamTls {
                 server_name: validation.hostname.clone(),
-                authorities_pem,
+                authorities_pem: authorities.pem,
+                revocations: authorities.revocations,
                 system_authorities: well_known.is_some(),
                 subject_names: names.collect(),
                 ..UpstreamTls::default()

@@ -8,6 +8,7 @@ use fairlead_api::{
 };
 use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::Item;
+use k8s_openapi::ByteString;
 use serde::Deserialize;
 
 use super::{
@@ -15,7 +16,11 @@ use super::{
     condition::Problem,
     input::{Input, Reader},
 };
-use crate::{Source, secret};
+use crate::{
+    Source,
+    authorities::{Authorities, Unusable},
+    secret,
+};
 
 pub(super) const NOT_PERMITTED: &str = "RefNotPermitted";
 
@@ -98,14 +103,14 @@ pub(super) fn certificate(
     secret::certificate(cache, &name).map_err(|why| Problem::new(invalid, why))
 }
 
-/// The PEM text of all usable authorities, and the problem of the first other one.
+/// All usable authorities, and the problem of the first other one.
 pub(super) fn authorities(
     reader: &mut Reader<'_>,
     from: &Source,
     references: &[Reference],
     wrong_kind: &'static str,
-) -> (String, Option<Problem>) {
-    let (mut texts, mut problem) = (Vec::new(), None);
+) -> (Authorities, Option<Problem>) {
+    let (mut all, mut problem) = (Authorities::default(), None);
     for reference in references {
         let found = follow(
             reader,
@@ -114,19 +119,19 @@ pub(super) fn authorities(
             &["ConfigMap", "Secret"],
             wrong_kind,
         );
-        let text = found.and_then(|(name, kind)| {
-            let text = match kind {
+        let read = found.and_then(|(name, kind)| {
+            let read = match kind {
                 "Secret" => secret::authorities(reader.read(Input::Secret(name.clone())), &name),
                 _ => in_config_map(reader.read(Input::ConfigMap(name.clone())), &name),
             };
-            text.map_err(|why| Problem::new("InvalidCACertificateRef", why))
+            read.map_err(|unusable| Problem::new("InvalidCACertificateRef", unusable.why))
         });
-        match text {
-            Ok(text) => texts.push(text),
+        match read {
+            Ok(authorities) => all.add(authorities),
             Err(found) => problem = problem.or(Some(found)),
         }
     }
-    (texts.join("\n"), problem)
+    (all, problem)
 }
 
 fn target(reference: &Reference, from: &Source) -> ObjectName {
@@ -134,15 +139,20 @@ fn target(reference: &Reference, from: &Source) -> ObjectName {
     ObjectName::new(namespace, &reference.name)
 }
 
-fn in_config_map(cache: &Cache, name: &ObjectName) -> Result<String, String> {
+fn in_config_map(cache: &Cache, name: &ObjectName) -> Result<Authorities, Unusable> {
     #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
     struct Partial {
         data: Option<BTreeMap<String, String>>,
+        binary_data: Option<BTreeMap<String, ByteString>>,
     }
+    let object = format!("ConfigMap {name}");
     let json = (cache.others.get(&name.key(&kinds::CONFIG_MAP)))
-        .ok_or_else(|| format!("ConfigMap {name} does not exist"))?;
-    let partial = serde_json::from_slice::<Partial>(json).ok();
-    let pem = partial.and_then(|partial| partial.data?.remove("ca.crt"));
-    pem.filter(|pem| secret::are_authorities(pem))
-        .ok_or_else(|| format!("ConfigMap {name}: ca.crt must be PEM certificates"))
+        .ok_or_else(|| format!("{object} does not exist"))?;
+    let partial: Partial =
+        serde_json::from_slice(json).map_err(|_| format!("{object} cannot be decoded"))?;
+    let mut texts = partial.data.unwrap_or_default();
+    let der = partial.binary_data.and_then(|mut all| all.remove("ca.crl"));
+    let lists = (texts.remove("ca.crl").map(String::into_bytes)).or(der.map(|bytes| bytes.0));
+    Authorities::read(&object, texts.remove("ca.crt").unwrap_or_default(), lists)
 }

@@ -12,7 +12,10 @@ use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Compiler, Plan};
+use crate::{
+    Compiler, Plan,
+    authorities::tests::{ROOT, VERSION_1},
+};
 
 const ROUTE: &str = "route/HTTPRoute/shop/r/0";
 
@@ -445,6 +448,37 @@ fn listener_serves_only_if_it_is_valid() {
             is_served
         );
     }
+}
+
+#[test]
+fn revocation_list_binds_only_the_authorities_beside_it() {
+    let mut world = World::http();
+    world.certify("tls");
+    let validation = "{caCertificateRefs: [{name: tls}, {name: ca}]}";
+    world.gateway(
+        "[{name: a, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: tls}]}}]",
+        &json!({"tls": {"frontend": {"default": {"validation": yaml(validation)}}}}).to_string(),
+    );
+    let asked = |world: &World| world.site("443/").unwrap().client_authentication.clone();
+    for object in [
+        json!({"data": {"ca.crt": ROOT, "ca.crl": VERSION_1}}),
+        json!({"data": {"ca.crt": ROOT}, "binaryData": {"ca.crl": ByteString(VERSION_1.into())}}),
+    ] {
+        world.put("ConfigMap", "ca", object);
+        assert_eq!(remarks(&world.listener(0)), "");
+        let revocations = asked(&world).unwrap().revocations.unwrap();
+        assert_eq!(
+            revocations.authorities,
+            [revocations.lists[0].issuer.clone()]
+        );
+    }
+    let broken = json!({"data": {"ca.crt": ROOT, "ca.crl": "<html>"}});
+    world.put("ConfigMap", "ca", broken);
+    assert_eq!(
+        remarks(&world.listener(0)),
+        "ResolvedRefs!InvalidCACertificateRef"
+    );
+    assert!(!asked(&world).unwrap().authorities_pem.contains(ROOT));
 }
 
 #[test]

@@ -374,9 +374,19 @@ impl Reading {
     fn read_annotations(&mut self, lookup: &mut Lookup<'_>) -> Result<(), Finding> {
         let (name, options) = (&self.age.1, &self.options);
         // First, because the host's other Ingresses may rely on it even if this one is refused.
-        let clients = template::clients(options, lookup)?;
-        check_copies(self.hosts.len() * bytes_of(clients.as_ref()))?;
+        let (mut clients, mut finding) = template::clients(options, lookup);
+        if let Err(too_large) = check_copies(self.hosts.len() * bytes_of(clients.as_ref())) {
+            // Lists grow with time, and must not open the hosts. Without them, no certificate is valid.
+            if let Some(revocations) = clients.as_mut().and_then(|c| c.revocations.as_mut()) {
+                revocations.lists.clear();
+            }
+            check_copies(self.hosts.len() * bytes_of(clients.as_ref()))?;
+            finding = Some(too_large);
+        }
         self.clients = clients;
+        if let Some(finding) = finding {
+            return Err(finding);
+        }
         self.template = template::route(options, lookup)?;
         self.speech = template::speech(name, options, lookup, &mut self.part)?;
         let rewrite = options.text(Key::RewriteTarget).map_or(0, str::len);

@@ -110,22 +110,29 @@ pub(super) fn forward(
     }))
 }
 
+/// The demands on clients' certificates, and what stops the Ingress. An unusable `ca.crl` gives both, because the host's
+/// other Ingresses must not be opened by it.
 pub(super) fn clients(
     options: &Options,
     lookup: &mut Lookup<'_>,
-) -> Result<Option<ClientAuthentication>, Finding> {
+) -> (Option<ClientAuthentication>, Option<Finding>) {
     if !options.asks_for_certificates() {
-        return Ok(None);
+        return (None, None);
     }
     let secret = lookup.secret(&text(options, Key::AuthTlsSecret));
-    let authorities = secret::authorities(lookup.cache, &secret);
+    let (authorities, why) = match secret::authorities(lookup.cache, &secret) {
+        Ok(authorities) => (Some(authorities), None),
+        Err(unusable) => (unusable.closed, Some(unusable.why)),
+    };
     let mode = options.text(Key::AuthTlsVerify).unwrap_or("on");
-    Ok(Some(ClientAuthentication {
-        authorities_pem: authorities.map_err(stop(Key::AuthTlsSecret))?,
+    let clients = authorities.map(|authorities| ClientAuthentication {
+        authorities_pem: authorities.pem,
         optional: mode != "on",
         accepts_invalid: mode == "optional_no_ca",
         passes_certificate: options.is_on(Key::AuthTlsPass),
-    }))
+        revocations: authorities.revocations,
+    });
+    (clients, why.map(stop(Key::AuthTlsSecret)))
 }
 
 pub(super) fn number(options: &Options, key: Key) -> Option<u32> {
@@ -173,7 +180,8 @@ fn upstream_tls(
             tls.client_certificate = part.add_item(secret::certificate(cache, &secret)?);
         }
         if options.is_on(Key::ProxySslVerify) {
-            tls.authorities_pem = secret::authorities(cache, &secret)?;
+            let found = secret::authorities(cache, &secret).map_err(|unusable| unusable.why)?;
+            (tls.authorities_pem, tls.revocations) = (found.pem, found.revocations);
         }
     }
     Ok(tls)

@@ -13,7 +13,10 @@ use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
 use super::source;
-use crate::{Compiler, EntranceName, Plan};
+use crate::{
+    Compiler, EntranceName, Plan,
+    authorities::tests::{ROOT, VERSION_1},
+};
 
 const HOST: &str = "shop.example";
 
@@ -431,6 +434,50 @@ fn another_namespace_cannot_change_a_hosts_tls() {
     assert_eq!(site.client_authentication, None);
     assert_eq!(world.reasons("bank/b"), ["Conflict", "Conflict"]);
     assert!(!world.plan().items.contains_key("certificate/bank/tls"));
+}
+
+#[test]
+fn unreadable_revocation_list_closes_the_whole_host() {
+    let mut world = World::new();
+    let annotations = json!({"auth-tls-secret": "ca"});
+    world.ingress("shop/a", annotations, prefix("/a", "web"));
+    world.ingress("shop/b", json!({}), prefix("/b", "api"));
+    let revocations = |world: &mut World| {
+        let asked = world.secure_site(HOST).client_authentication.unwrap();
+        let revocations = asked.revocations?;
+        Some((revocations.authorities.len(), revocations.lists.len()))
+    };
+    world.secret("shop/ca", &[("ca.crt", ROOT)]);
+    assert_eq!(revocations(&mut world), None);
+    world.secret("shop/ca", &[("ca.crt", ROOT), ("ca.crl", VERSION_1)]);
+    assert_eq!(revocations(&mut world), Some((1, 1)));
+    world.expect(&[("https://shop.example/a", "shop/web 1 /a")]);
+
+    world.secret("shop/ca", &[("ca.crt", ROOT), ("ca.crl", "<html>")]);
+    assert_eq!(revocations(&mut world), Some((1, 0)));
+    world.expect(&[
+        ("https://shop.example/a", "503"),
+        ("http://shop.example/b", "308"),
+    ]);
+    assert_eq!(world.reasons("shop/a"), ["NotServed"]);
+    let message = world.message("shop/a");
+    assert!(message.contains("Secret shop/ca: ca.crl must"), "{message}");
+}
+
+#[test]
+fn revocation_list_applies_to_verified_pods() {
+    let mut world = World::new();
+    let annotations =
+        json!({"backend-protocol": "HTTPS", "proxy-ssl-secret": "ca", "proxy-ssl-verify": "on"});
+    world.ingress("shop/a", annotations, prefix("/", "web"));
+    world.secret("shop/ca", &[("ca.crt", ROOT), ("ca.crl", VERSION_1)]);
+    let key = world.route("shop/a").targets.remove(0).upstream;
+    let item::Value::Upstream(upstream) = world.item(&key) else {
+        panic!("{key} is no upstream");
+    };
+    assert_eq!(upstream.tls.unwrap().revocations.unwrap().lists.len(), 1);
+    world.secret("shop/ca", &[("ca.crt", ROOT), ("ca.crl", "")]);
+    world.expect(&[("http://shop.example/", "503")]);
 }
 
 #[test]

@@ -124,6 +124,9 @@ pub struct Hello {
     /// Whether the agent can run log pipelines. If not, it gets none, nor their Secrets.
     #[prost(bool, tag = "20")]
     pub follows_logs: bool,
+    /// Whether the agent passes revocation lists on to its proxy. If not, its Node gets an event while it is sent any.
+    #[prost(bool, tag = "21")]
+    pub checks_revocations: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.

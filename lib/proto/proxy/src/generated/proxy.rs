@@ -101,7 +101,7 @@ pub struct Listener {
 /// A host name of a listener. A connection or a request belongs to the one site that matches best: the exact name,
 /// then the longest wildcard, then the site without a name.
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Site {
     /// The listener's key.
     #[prost(string, tag = "1")]
@@ -119,7 +119,7 @@ pub struct Site {
     pub client_authentication: ::core::option::Option<ClientAuthentication>,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClientAuthentication {
     #[prost(string, tag = "1")]
     pub authorities_pem: ::prost::alloc::string::String,
@@ -132,6 +132,33 @@ pub struct ClientAuthentication {
     /// Whether pods get the whole certificate in `ssl-client-cert`, besides `ssl-client-verify`, `-subject-dn` and `-issuer-dn`.
     #[prost(bool, tag = "4")]
     pub passes_certificate: bool,
+    /// A revoked client is refused even with `accepts_invalid`.
+    #[prost(message, optional, tag = "5")]
+    pub revocations: ::core::option::Option<Revocations>,
+}
+/// The certificates that authorities have revoked. No certificate of a chain may be on its issuer's list.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Revocations {
+    #[prost(message, repeated, tag = "1")]
+    pub lists: ::prost::alloc::vec::Vec<RevocationList>,
+    /// Names in DER. If a chain has one of these authorities, each issuer in it needs a list that has not expired.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// What counts of a CRL (RFC 5280 §5).
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevocationList {
+    /// A name in DER.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub issuer: ::prost::bytes::Bytes,
+    /// Big-endian, without leading zeros.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub serials: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Its `nextUpdate`, in seconds since 1970. Without one it never expires.
+    #[prost(int64, optional, tag = "3")]
+    pub expires: ::core::option::Option<i64>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -569,7 +596,7 @@ pub struct Endpoint {
     pub slow_start_percent: u32,
 }
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpstreamTls {
     #[prost(string, tag = "1")]
     pub server_name: ::prost::alloc::string::String,
@@ -584,6 +611,8 @@ pub struct UpstreamTls {
     /// The key of the proxy's own certificate.
     #[prost(string, tag = "5")]
     pub client_certificate: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub revocations: ::core::option::Option<Revocations>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,0 +1,165 @@
+//! Checks a certificate's chain against revocation lists.
+//!
+//! webpki's own check reads no list of version 1, and misses a revoked intermediate that is itself a trust anchor.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use fairlead_proto_proxy as proto;
+use jiff::Timestamp;
+use rustls::{
+    CertificateError, Error, OtherError,
+    pki_types::{CertificateDer, TrustAnchor, UnixTime},
+};
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use x509_parser::{asn1_rs::FromDer as _, parse_x509_certificate, x509::X509Name};
+
+use super::PROVIDER;
+
+#[derive(Debug)]
+pub(super) struct Revocations {
+    /// By the issuer's name. Several lists of one issuer are merged.
+    lists: HashMap<Bytes, List>,
+    /// The names of the authorities whose chains need lists.
+    strict: HashSet<Bytes>,
+    anchors: Vec<TrustAnchor<'static>>,
+    /// One for each of `anchors`.
+    authorities: Vec<Link>,
+}
+
+#[derive(Debug, Default)]
+struct List {
+    serials: HashSet<Bytes>,
+    /// In seconds since 1970.
+    expires: i64,
+}
+
+/// One certificate of a chain. The names are in DER.
+#[derive(Clone, Debug, PartialEq)]
+struct Link {
+    subject: Vec<u8>,
+    issuer: Vec<u8>,
+    serial: Vec<u8>,
+}
+
+/// Why nobody can tell whether a certificate is revoked.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unknown {
+    #[error("ca.crl has no usable list of {0}; add one")]
+    Missing(String),
+    #[error("the list of {0} in ca.crl expired at {1}; replace it")]
+    Expired(String, Timestamp),
+}
+
+impl Revocations {
+    /// `trusted` are all certificates that a chain may end at.
+    pub(super) fn new(spec: &proto::Revocations, trusted: &[CertificateDer<'_>]) -> Self {
+        let mut lists = HashMap::<Bytes, List>::new();
+        for given in &spec.lists {
+            let list = lists.entry(given.issuer.clone()).or_default();
+            list.serials.extend(given.serials.iter().cloned());
+            list.expires = list.expires.max(given.expires.unwrap_or(i64::MAX));
+        }
+        let usable = trusted.iter().filter_map(|certificate| {
+            let anchor = anchor_from_trusted_cert(certificate).ok()?;
+            Some((anchor.to_owned(), Link::of(certificate)?))
+        });
+        let (anchors, authorities) = usable.unzip();
+        Self {
+            lists,
+            strict: spec.authorities.iter().cloned().collect(),
+            anchors,
+            authorities,
+        }
+    }
+
+    /// For a certificate that is otherwise valid for `usage`.
+    pub(super) fn check(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let chain = self.chain(leaf, intermediates, usage, now);
+        let chain = chain.ok_or(CertificateError::UnknownRevocationStatus)?;
+        let is_revoked = |link: &Link| {
+            let list = self.lists.get(&link.issuer[..]);
+            list.is_some_and(|list| list.serials.contains(&link.serial[..]))
+        };
+        if chain.iter().any(is_revoked) {
+            return Err(CertificateError::Revoked.into());
+        }
+        let mut issuers = chain[1..].iter().map(|link| &link.subject[..]);
+        if issuers.clone().any(|name| self.strict.contains(name))
+            && let Some(unknown) = issuers.find_map(|name| self.unknown(name, now))
+        {
+            return Err(CertificateError::Other(OtherError(Arc::new(unknown))).into());
+        }
+        Ok(())
+    }
+
+    /// What keeps some valid certificates out: an expired list, or an authority without one.
+    pub(super) fn fault(&self, now: UnixTime) -> Option<Unknown> {
+        let names = self.strict.iter().chain(self.lists.keys());
+        names
+            .filter_map(|name| Some((name, self.unknown(name, now)?)))
+            .min_by_key(|(name, _)| *name)
+            .map(|(_, unknown)| unknown)
+    }
+
+    fn unknown(&self, issuer: &[u8], now: UnixTime) -> Option<Unknown> {
+        let name =
+            || X509Name::from_der(issuer).map_or(String::new(), |(_, name)| name.to_string());
+        let Some(list) = self.lists.get(issuer) else {
+            return Some(Unknown::Missing(name()));
+        };
+        let expired = u64::try_from(list.expires).is_ok_and(|end| end < now.as_secs());
+        let time = Timestamp::from_second(list.expires).unwrap_or(Timestamp::MAX);
+        expired.then(|| Unknown::Expired(name(), time))
+    }
+
+    /// The leaf first. It goes on above the trust anchor, because a `ca.crt` often has intermediates beside their root.
+    fn chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: KeyUsage,
+        now: UnixTime,
+    ) -> Option<Vec<Link>> {
+        let (end, all) = (
+            EndEntityCert::try_from(leaf).ok()?,
+            PROVIDER.signature_verification_algorithms.all,
+        );
+        let path = end.verify_for_usage(all, &self.anchors, intermediates, now, usage, None, None);
+        let path = path.ok()?;
+        let mut chain = vec![Link::of(leaf)?];
+        for certificate in path.intermediate_certificates() {
+            chain.push(Link::of(&certificate.der())?);
+        }
+        let anchor = self.anchors.iter().position(|one| one == path.anchor())?;
+        let mut top = &self.authorities[anchor];
+        loop {
+            chain.push(top.clone());
+            let mut issuers = (self.authorities.iter()).filter(|one| one.subject == top.issuer);
+            match issuers.find(|one| !chain.contains(one)) {
+                Some(issuer) if top.subject != top.issuer => top = issuer,
+                Some(_) | None => return Some(chain),
+            }
+        }
+    }
+}
+
+impl Link {
+    fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+        Some(Self {
+            subject: parsed.subject().as_raw().to_vec(),
+            issuer: parsed.issuer().as_raw().to_vec(),
+            serial: parsed.serial.to_bytes_be(),
+        })
+    }
+}

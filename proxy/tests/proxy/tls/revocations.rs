@@ -1,0 +1,187 @@
+//! Revoked certificates of clients and of pods.
+
+use bytes::Bytes;
+use fairlead_proto_proxy::{RevocationList, Revocations};
+
+use super::*;
+
+/// With its top bit set, its DER has a leading zero.
+const LOST: u8 = 0x80;
+const GOOD: u8 = 1;
+
+impl Authority {
+    fn intermediate(&self, name: &str, serial: u8) -> Self {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.serial_number = Some(u64::from(serial).into());
+        (params.distinguished_name).push(DnType::CommonName, name);
+        Self(CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &self.0).unwrap())
+    }
+
+    fn numbered(&self, serial: u8) -> Certificate {
+        self.issue_with("web.shop", |params| {
+            params.serial_number = Some(u64::from(serial).into());
+        })
+    }
+
+    fn name(&self) -> Bytes {
+        let (_, parsed) = x509_parser::parse_x509_certificate(self.0.der()).unwrap();
+        parsed.subject().as_raw().to_vec().into()
+    }
+
+    fn list(&self, serials: &[u8]) -> RevocationList {
+        RevocationList {
+            issuer: self.name(),
+            serials: serials.iter().map(|&one| vec![one].into()).collect(),
+            expires: None,
+        }
+    }
+}
+
+/// The authorities of a `ca.crt`, which has these lists beside it.
+fn asking(trusted: &[&Authority], lists: &[RevocationList]) -> ClientAuthentication {
+    ClientAuthentication {
+        authorities_pem: trusted.iter().map(|one| one.0.pem()).collect(),
+        revocations: Some(Revocations {
+            lists: lists.to_vec(),
+            authorities: trusted.iter().map(|one| one.name()).collect(),
+        }),
+        ..ClientAuthentication::default()
+    }
+}
+
+async fn start(pod: &Pod) -> Proxy {
+    Proxy::with(secure_door(secure_site("", &[]), upstream(&[pod]))).await
+}
+
+/// Returns the reasons of the proxy's faults.
+async fn ask(proxy: &mut Proxy, asked: ClientAuthentication) -> String {
+    let secure = Site {
+        client_authentication: Some(asked),
+        ..secure_site("", &[])
+    };
+    let update = Update {
+        items: vec![item("secure", secure)],
+        ..Update::default()
+    };
+    let faults = proxy.update(update).await.faults;
+    faults.into_iter().map(|fault| fault.reason).collect()
+}
+
+/// A client that has got in, and what the pod was told of it.
+async fn enter(proxy: &Proxy, by: &TlsConnector) -> Option<(Client, String)> {
+    let mut client = Client::http1(shake(proxy, by, "shop.example").await.ok()?).await;
+    let answer = client.begin(request("GET", "/", &[], full(""))).await;
+    let answer = Answer::read(answer.ok()?).await;
+    assert_eq!(answer.status, 200);
+    Some((client, answer.header("got-ssl-client-verify").to_owned()))
+}
+
+async fn verdict(proxy: &Proxy, own: &Certificate) -> String {
+    let entered = enter(proxy, &connector("http/1.1", Some(own))).await;
+    entered.map_or("refused".to_owned(), |(_, verdict)| verdict)
+}
+
+#[tokio::test]
+async fn new_list_shuts_out_new_resumed_and_kept_connections() {
+    let (pod, ours) = (Pod::start("a").await, Authority::new());
+    let mut proxy = start(&pod).await;
+    // They keep any ticket that they get, first of all from a site that asks for no certificate.
+    let [lost, good] = [LOST, GOOD].map(|one| connector("http/1.1", Some(&ours.numbered(one))));
+    let stream = shake(&proxy, &lost, "shop.example").await.unwrap();
+    assert_eq!(Client::http1(stream).await.get("/").await.status, 200);
+    for (optional, accepts_invalid) in [(false, false), (true, false), (true, true)] {
+        let revoking = |serials: &[u8]| ClientAuthentication {
+            optional,
+            accepts_invalid,
+            ..asking(&[&ours], &[ours.list(serials)])
+        };
+        assert_eq!(ask(&mut proxy, revoking(&[])).await, "");
+        let (mut kept_lost, verdict) = enter(&proxy, &lost).await.unwrap();
+        assert_eq!(verdict, "SUCCESS");
+        let (mut kept_good, _) = enter(&proxy, &good).await.unwrap();
+
+        ask(&mut proxy, revoking(&[LOST])).await;
+        assert!(enter(&proxy, &lost).await.is_none());
+        assert_eq!(kept_lost.get("/").await.status, 421);
+        assert_eq!(enter(&proxy, &good).await.unwrap().1, "SUCCESS");
+        assert_eq!(kept_good.get("/").await.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn each_certificate_of_a_chain_is_checked() {
+    let (pod, root) = (Pod::start("a").await, Authority::new());
+    let middle = root.intermediate("middle", 5);
+    let mut own = middle.numbered(GOOD);
+    own.chain_pem += &middle.0.pem();
+    let mut proxy = start(&pod).await;
+    for trusted in [&[&root][..], &[&middle, &root]] {
+        for (lists, expected) in [
+            // A serial number counts only on its own issuer's list.
+            (vec![root.list(&[GOOD]), middle.list(&[5])], "SUCCESS"),
+            (vec![root.list(&[]), middle.list(&[GOOD])], "refused"),
+            (vec![root.list(&[5]), middle.list(&[])], "refused"),
+            (vec![root.list(&[])], "refused"),
+            (vec![middle.list(&[])], "refused"),
+        ] {
+            ask(&mut proxy, asking(trusted, &lists)).await;
+            assert_eq!(verdict(&proxy, &own).await, expected, "{lists:?}");
+        }
+    }
+    ask(&mut proxy, asking(&[&middle], &[middle.list(&[])])).await;
+    assert_eq!(verdict(&proxy, &own).await, "SUCCESS");
+}
+
+#[tokio::test]
+async fn expired_or_missing_list_is_a_fault_and_refuses() {
+    let (pod, ours) = (Pod::start("a").await, Authority::new());
+    let other = (ours.intermediate("untrusted", 4)).intermediate("other", 5);
+    let mut proxy = start(&pod).await;
+    let expired = RevocationList {
+        expires: Some(86_400),
+        ..ours.list(&[LOST])
+    };
+    for (lists, why) in [
+        (vec![], "no usable list of CN=authority"),
+        (vec![expired.clone()], "expired at 1970-01-02"),
+    ] {
+        // The other authority comes from an object without a `ca.crl`.
+        let mut asked = asking(&[&ours], &lists);
+        asked.authorities_pem += &other.0.pem();
+        let fault = ask(&mut proxy, asked.clone()).await;
+        assert!(fault.contains(why), "{fault}");
+        assert_eq!(verdict(&proxy, &ours.numbered(GOOD)).await, "refused");
+        assert_eq!(verdict(&proxy, &other.numbered(LOST)).await, "SUCCESS");
+
+        asked.accepts_invalid = true;
+        ask(&mut proxy, asked).await;
+        let told = verdict(&proxy, &ours.numbered(GOOD)).await;
+        assert_eq!(told, format!("FAILED:{fault}"));
+    }
+    let both = asking(&[&ours], &[ours.list(&[]), expired]);
+    assert_eq!(ask(&mut proxy, both).await, "");
+    assert_eq!(verdict(&proxy, &ours.numbered(GOOD)).await, "SUCCESS");
+    assert_eq!(verdict(&proxy, &ours.numbered(LOST)).await, "refused");
+}
+
+#[tokio::test]
+async fn revoked_pod_gets_no_further_request() {
+    let ours = Authority::new();
+    let pod = tls_pod(&ours.numbered(LOST), None).await;
+    let mut proxy = Proxy::with([item("route", route("web"))]).await;
+    for (serial, status) in [(GOOD, 200), (LOST, 502)] {
+        let tls = UpstreamTls {
+            server_name: "web.shop".to_owned(),
+            authorities_pem: ours.0.pem(),
+            revocations: asking(&[&ours], &[ours.list(&[serial])]).revocations,
+            ..UpstreamTls::default()
+        };
+        let web = Upstream {
+            tls: Some(tls),
+            ..upstream(&[&pod])
+        };
+        proxy.put([item("web", web)]).await;
+        assert_eq!(proxy.get("/").await.status, status);
+    }
+}
