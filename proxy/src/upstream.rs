@@ -8,7 +8,6 @@ mod http1;
 mod http2;
 mod pool;
 mod retries;
-mod spin;
 mod upload;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -24,7 +23,6 @@ pub(crate) use self::{
     answer::Answer,
     endpoint::{Endpoint, Upstream},
     pool::Pool,
-    spin::Spinner,
 };
 use self::{
     attempt::Attempt,

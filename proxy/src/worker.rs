@@ -30,7 +30,7 @@ use crate::{
     state::State,
     stream::Outbox,
     sys,
-    upstream::{Pool, Spinner},
+    upstream::Pool,
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -54,7 +54,6 @@ pub(crate) struct Worker {
     pub(crate) common: Arc<Common>,
     pub(crate) serving: serve::Local,
     pub(crate) pool: Rc<Pool>,
-    pub(crate) spinner: Spinner,
     pub(crate) outbox: Outbox,
     state: RefCell<Rc<State>>,
     connections: Cell<usize>,
@@ -138,14 +137,12 @@ async fn work(
         serving: serve::Local::new(&common.serving),
         common,
         pool: Rc::default(),
-        spinner: Spinner::default(),
         outbox: Outbox::default(),
         state: RefCell::new(Rc::new(state)),
         connections: Cell::new(0),
     });
     spawn_local(Rc::clone(&worker).tick());
-    let [spinning, sending] = [&worker; 2].map(Rc::clone);
-    spawn_local(async move { spinning.spinner.run().await });
+    let sending = Rc::clone(&worker);
     spawn_local(async move { sending.outbox.run().await });
     let mut acceptors = BTreeMap::new();
     while let Some((order, done)) = orders.recv().await {

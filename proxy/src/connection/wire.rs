@@ -63,7 +63,7 @@ impl Wire {
     /// The stream, for a write. The end of the last answer waits for the end of the connection, and shares its packet.
     fn writer(&mut self, cx: &Context<'_>) -> Pin<&mut Stream> {
         let worker = &self.session.client.worker;
-        if self.framing.is_some() && worker.spinner.waits() > 0 {
+        if self.framing.is_some() && worker.outbox.is_busy() {
             worker.outbox.defer(cx, self.stream.socket());
         }
         if self.session.is_last.get() && self.session.requests_open.get() == 0 {

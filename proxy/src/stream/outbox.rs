@@ -4,7 +4,7 @@
 //! finds its code in the CPU's caches, and a local receiver is woken once for many writes.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     task::{Context, Waker},
 };
 
@@ -17,9 +17,23 @@ use super::{Socket, socket::Deferred};
 pub(crate) struct Outbox {
     sockets: RefCell<Vec<(Deferred, Waker)>>,
     has_first: Notify,
+    waits: Cell<usize>,
 }
 
+/// One request's wait for the head of its HTTP/1.1 answer.
+pub(crate) struct Wait<'a>(&'a Outbox);
+
 impl Outbox {
+    /// Whether a request waits for its answer. If none does, a write has no others to share a turn with.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.waits.get() > 0
+    }
+
+    pub(crate) fn begin_wait(&self) -> Wait<'_> {
+        self.waits.update(|waits| waits + 1);
+        Wait(self)
+    }
+
     /// Makes `socket` hold its short writes until the tasks that are ready now have run.
     pub(crate) fn defer(&self, cx: &Context<'_>, socket: &mut Socket) {
         let mut sockets = self.sockets.borrow_mut();
@@ -40,6 +54,12 @@ impl Outbox {
             };
             unconstrained(send_all).await;
         }
+    }
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        self.0.waits.update(|waits| waits - 1);
     }
 }
 

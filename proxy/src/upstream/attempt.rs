@@ -8,7 +8,7 @@ use http::{
     request::Parts,
     uri::{Authority, PathAndQuery, Scheme},
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 
 use super::{
     Endpoint, Failure, Tunnel, Upstream,
@@ -84,17 +84,13 @@ impl Attempt<'_> {
         let mut clock = Clock::new(&self.limits, source, mem::take(&mut connection.alarm));
         connection.begin(head, source);
         let worker = &self.client.worker;
-        let mut should_defer = worker.spinner.waits() > 0;
-        let mut wait = worker.spinner.begin();
+        let mut should_defer = worker.outbox.is_busy();
+        let _wait = worker.outbox.begin_wait();
         let answered = poll_fn(|cx| {
             if mem::take(&mut should_defer) {
                 worker.outbox.defer(cx, connection.socket());
             }
-            let polled = clock.limit(cx, |cx| connection.poll_head(cx));
-            if polled.is_pending() {
-                wait.note_pending(Instant::now);
-            }
-            polled
+            clock.limit(cx, |cx| connection.poll_head(cx))
         })
         .await;
         let answer = answered
