@@ -7,7 +7,6 @@ use std::{
     mem::{self, MaybeUninit},
     net::TcpListener,
     os::fd::{AsRawFd, BorrowedFd},
-    ptr,
     time::Duration,
 };
 
@@ -43,23 +42,6 @@ pub(crate) fn since_delivery(socket: BorrowedFd<'_>) -> Option<Duration> {
     // Take the older time: the kernel retransmits to a dead peer, and a peer with a closed window acknowledges probes.
     let ms = info.tcpi_last_data_sent.max(info.tcpi_last_ack_recv);
     (results == [0, 0] && unsent > 0).then(|| Duration::from_millis(ms.into()))
-}
-
-/// Begins to load the first two cache lines of `value`, without waiting for them.
-pub(crate) fn prefetch<T: ?Sized>(value: &T) {
-    let start = ptr::from_ref(value).cast::<i8>();
-    for line in [start, start.wrapping_add(64)] {
-        #[cfg(target_arch = "x86_64")]
-        // SAFETY: every such CPU has the instruction, and it faults at no address.
-        unsafe {
-            std::arch::x86_64::_mm_prefetch(line, std::arch::x86_64::_MM_HINT_T0);
-        }
-        #[cfg(target_arch = "aarch64")]
-        // SAFETY: as above.
-        unsafe {
-            std::arch::asm!("prfm pldl1keep, [{}]", in(reg) line, options(nostack, readonly));
-        }
-    }
 }
 
 /// [`release`] for the unfilled part of `buffer`.

@@ -20,7 +20,6 @@ use super::{
 use crate::{
     body::Body,
     client::Client,
-    sys,
     upstream::{Failure, Forward, Outcome},
 };
 
@@ -229,11 +228,6 @@ impl<'a> Exchange<'a> {
                 }
             })?;
         let route = found.route;
-        // Among thousands of routes, these are in no cache.
-        sys::prefetch(&*route.counters);
-        if let Some(target) = route.targets.first() {
-            sys::prefetch(&*target.upstream);
-        }
         self.found = Some(found);
         if route.filters.is_some() || route.targets.iter().any(|t| t.filters.is_some()) {
             self.origin = request.headers.get(header::ORIGIN).cloned();
