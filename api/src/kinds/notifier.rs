@@ -1,6 +1,5 @@
 //! A sender of the doctor's findings and of Events.
 
-use fairlead_views::doctor::Check;
 use serde_json::Value;
 
 use super::columns::{AGE, NAME, column, count, number, or_none, text, wide};
@@ -10,6 +9,7 @@ use super::network::{READY_COLUMN, through};
 use super::part::Part;
 use super::receiver::{address_rule, check_secret_key, unless, url_rule};
 use super::validation::metadata;
+use crate::doctor::Check;
 use crate::field::{at, each};
 use crate::notifier::{Notifier, NotifierSpec};
 use crate::resource::{Column, Definition, Resource, Subresource};

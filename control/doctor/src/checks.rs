@@ -13,7 +13,7 @@ mod services;
 mod tests;
 mod versions;
 
-use fairlead_views::doctor::Check;
+use fairlead_api::doctor::Check;
 use jiff::SignedDuration;
 
 use crate::{facts::Facts, symptom::Symptom};

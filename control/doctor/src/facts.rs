@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use fairlead_api::doctor::Check;
 use fairlead_objects::Cache;
 use fairlead_store::Answer;
 use fairlead_views::{
-    doctor::{Check, Subject},
+    doctor::Subject,
     status::NodeProgress,
     vitals::{Certificate, Reading},
 };

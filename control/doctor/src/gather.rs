@@ -5,12 +5,12 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use fairlead_api::Revision;
+use fairlead_api::{Revision, doctor::Check};
 use fairlead_objects::{Cache, Informer, ObjectName};
 use fairlead_pki::Validity;
 use fairlead_store::{Answer, Key, NamedMember, Snapshot, Store};
 use fairlead_views::{
-    doctor::{Check, Subject},
+    doctor::Subject,
     vitals::{Certificate, Reading},
 };
 use futures::future::join_all;

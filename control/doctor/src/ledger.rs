@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use fairlead_views::doctor::{Check, Finding, OTHERS, Severity, Subject};
+use fairlead_api::doctor::Check;
+use fairlead_views::doctor::{Finding, OTHERS, Severity, Subject};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{checks::linger, report::Report, symptom::Symptom};

@@ -2,8 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use fairlead_api::doctor::Check;
 use fairlead_metrics::{Page, Type};
-use fairlead_views::doctor::{Check, Finding, OTHERS, PER_CHECK_MAX, Severity};
+use fairlead_views::doctor::{Finding, OTHERS, PER_CHECK_MAX, Severity};
 
 /// Both lists have the most urgent first, and then the oldest.
 #[derive(Debug)]

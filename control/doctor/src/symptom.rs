@@ -1,8 +1,8 @@
 //! The output of the checks.
 
-use fairlead_api::table::human_duration;
+use fairlead_api::{doctor::Check, table::human_duration};
 use fairlead_objects::Object;
-use fairlead_views::doctor::{Check, Severity, Subject};
+use fairlead_views::doctor::{Severity, Subject};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::checks::grace;

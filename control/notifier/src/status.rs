@@ -2,10 +2,10 @@
 
 use fairlead_api::{
     conditions,
+    doctor::Check,
     network::READY,
     notifier::{Notifier, NotifierStatus},
 };
-use fairlead_views::doctor::Check;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 

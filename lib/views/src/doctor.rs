@@ -21,72 +21,6 @@ pub fn findings_path(namespace: &str) -> String {
 }
 
 named_enum! {
-    /// The checks of this version. Each name is a heading of `docs/troubleshooting.md`.
-    pub enum Check {
-        /// No member answers. Only netctl finds this.
-        ControlPlaneUnreachable = "ControlPlaneUnreachable",
-        /// The control plane has no leader. Only netctl finds this.
-        NoQuorum = "NoQuorum",
-        /// The leader gives no findings. Only netctl finds this.
-        NotExamined = "NotExamined",
-        /// A member is silent, or cut off.
-        MemberDown = "MemberDown",
-        /// A member does not keep up with the log.
-        MemberBehind = "MemberBehind",
-        /// The number of voters is even.
-        EvenMembers = "EvenMembers",
-        /// The store nears its quota.
-        StoreFilling = "StoreFilling",
-        /// The disk of a member or a node is nearly full.
-        DiskFilling = "DiskFilling",
-        /// A certificate is about to expire.
-        CertificateExpiring = "CertificateExpiring",
-        /// A member's scheduled backup fails, or is overdue.
-        BackupFailing = "BackupFailing",
-        /// No member has a schedule of backups.
-        BackupsOff = "BackupsOff",
-        /// Members and agents run different versions.
-        VersionsDiffer = "VersionsDiffer",
-        /// A machine's clock differs from the others'.
-        ClockSkewed = "ClockSkewed",
-        /// A node is not ready.
-        NodeNotReady = "NodeNotReady",
-        /// A node is short of memory, disk or process ids.
-        NodePressure = "NodePressure",
-        /// A node does not apply its desired state.
-        NodeBehind = "NodeBehind",
-        /// One of a node's tables is nearly full.
-        TableFilling = "TableFilling",
-        /// A node exceeds its limits on tracking.
-        FlowsUntracked = "FlowsUntracked",
-        /// A node keeps dropping packets.
-        PacketsDropped = "PacketsDropped",
-        /// A node's MTU differs from that of the others.
-        MtuDiffers = "MtuDiffers",
-        /// A node cannot encrypt, or a phase of encryption does not end.
-        EncryptionFailing = "EncryptionFailing",
-        /// A BGP session is down, or an advertisement has no effect.
-        BgpFailing = "BgpFailing",
-        /// A Service has no ready pod.
-        ServiceWithoutPods = "ServiceWithoutPods",
-        /// A Service of type LoadBalancer has no VIP.
-        ServiceWithoutAddress = "ServiceWithoutAddress",
-        /// A part of a Service is not published.
-        ServiceSetAside = "ServiceSetAside",
-        /// A container keeps ending.
-        CrashLoop = "CrashLoop",
-        /// A pod does not become ready, or does not end.
-        PodStuck = "PodStuck",
-        /// A rollout makes no progress.
-        RolloutStuck = "RolloutStuck",
-        /// A log pipeline does not deliver.
-        LogPipelineFailing = "LogPipelineFailing",
-        /// A notifier does not deliver.
-        NotifierFailing = "NotifierFailing",
-    }
-}
-
-named_enum! {
     /// How urgent a finding is.
     #[derive(PartialOrd, Ord)]
     pub enum Severity {
@@ -141,7 +75,7 @@ impl std::fmt::Display for Subject {
 /// One fault. Its check and its subject identify it; the other fields may change while it lasts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The name of a [`Check`]. A newer leader may name others.
+    /// The name of a `fairlead_api::doctor::Check`. A newer leader may name others.
     pub check: String,
     /// How urgent it is.
     pub severity: Severity,
@@ -169,20 +103,5 @@ impl Finding {
     /// Whether somebody must act.
     pub fn needs_person(&self) -> bool {
         self.severity > Severity::Info
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_check_has_its_section_in_the_manual() {
-        let manual = include_str!("../../../docs/troubleshooting.md");
-        let (_, checks) = manual.split_once("\n## The checks").unwrap();
-        let lines = checks.lines().take_while(|line| !line.starts_with("## "));
-        let sections = lines.filter_map(|line| line.strip_prefix("### "));
-        let checks = Check::ALL.iter().map(|check| check.name());
-        assert_eq!(Vec::from_iter(sections), Vec::from_iter(checks));
     }
 }

@@ -1,6 +1,7 @@
 //! BGPPeers whose sessions are down, and BGPAdvertisements that have no effect.
 
-use fairlead_views::doctor::{Check, Subject};
+use fairlead_api::doctor::Check;
+use fairlead_views::doctor::Subject;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::{

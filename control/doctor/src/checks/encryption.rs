@@ -1,7 +1,9 @@
 //! Nodes that cannot encrypt or lack a key, and phases of encryption that do not end.
 
-use fairlead_api::encryption::{PUBLIC_KEYS, Phase, UNAVAILABLE, keys_of};
-use fairlead_views::doctor::Check;
+use fairlead_api::{
+    doctor::Check,
+    encryption::{PUBLIC_KEYS, Phase, UNAVAILABLE, keys_of},
+};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Node;
 

@@ -1,7 +1,8 @@
 //! Disks, certificates and clocks, of members and nodes alike.
 
+use fairlead_api::doctor::Check;
 use fairlead_views::{
-    doctor::{Check, Subject},
+    doctor::Subject,
     vitals::{Certificate, Disk},
 };
 use jiff::Timestamp;

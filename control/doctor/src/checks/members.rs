@@ -1,7 +1,8 @@
 //! The quorum, the members' lag, the store's size, and backups.
 
+use fairlead_api::doctor::Check;
 use fairlead_store::Answer;
-use fairlead_views::doctor::{Check, Subject};
+use fairlead_views::doctor::Subject;
 
 use crate::{
     facts::{Facts, MemberFacts},

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use fairlead_api::doctor::Check;
 use fairlead_views::{
-    doctor::{Check, Subject},
+    doctor::Subject,
     status::NodeProgress,
     vitals::{Rate, Table},
 };

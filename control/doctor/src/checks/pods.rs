@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_api::balancing::IN_LOAD_BALANCER;
+use fairlead_api::{balancing::IN_LOAD_BALANCER, doctor::Check};
 use fairlead_objects::{Cache, Object, ObjectName, pod_state};
-use fairlead_views::doctor::{Check, Subject};
+use fairlead_views::doctor::Subject;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{ContainerStatus, Pod},

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use fairlead_api::doctor::Check;
 use fairlead_objects::Object;
-use fairlead_views::doctor::{Check, Subject};
+use fairlead_views::doctor::Subject;
 use jiff::Timestamp;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 

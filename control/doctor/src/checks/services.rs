@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use fairlead_api::balancing::{LOAD_BALANCER_CLASS, sleep::Phase};
+use fairlead_api::{
+    balancing::{LOAD_BALANCER_CLASS, sleep::Phase},
+    doctor::Check,
+};
 use fairlead_objects::{Cache, Object};
-use fairlead_views::doctor::Check;
 use k8s_openapi::{
     api::core::v1::{PodTemplateSpec, Service, ServiceSpec},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use control_fixtures::{ago, now, patched, pod, workload};
+use fairlead_api::doctor::Check;
 use fairlead_objects::{Object, Table};
 use fairlead_store::{Answer, Description};
 use fairlead_views::{
-    doctor::{Check, Subject},
+    doctor::Subject,
     vitals::{Certificate, Reading},
 };
 use jiff::SignedDuration;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use fairlead_api::doctor::Check;
 use fairlead_store::Answer;
-use fairlead_views::doctor::{Check, Subject};
+use fairlead_views::doctor::Subject;
 
 use crate::{facts::Facts, symptom::Symptom};
 

@@ -3,12 +3,9 @@
 use std::{fs::File, io, os::unix::fs::OpenOptionsExt, path::Path, time::Duration};
 
 use anyhow::anyhow;
+use fairlead_api::doctor::Check;
 use fairlead_client::{Client, Error};
-use fairlead_views::{
-    View,
-    doctor::{Check, Finding},
-    status::NodeProgress,
-};
+use fairlead_views::{View, doctor::Finding, status::NodeProgress};
 use flate2::{Compression, write::GzEncoder};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
+use fairlead_api::doctor::Check;
 use fairlead_client::{Client, Error};
-use fairlead_views::doctor::{Check, FINDINGS_PATH, Finding, Severity, Subject, findings_path};
+use fairlead_views::doctor::{FINDINGS_PATH, Finding, Severity, Subject, findings_path};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;

@@ -1,0 +1,109 @@
+//! The names of the doctor's checks, by which a Notifier selects findings.
+
+use std::fmt;
+
+macro_rules! checks {
+    ($($(#[$doc:meta])* $name:ident,)+) => {
+        /// The checks of this version. Each name is a heading of `docs/troubleshooting.md`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Check {
+            $($(#[$doc])* $name,)+
+        }
+
+        impl Check {
+            /// Every check, in the order of the manual.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            /// Its name in a finding and in a Notifier.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)+
+                }
+            }
+        }
+    };
+}
+
+checks! {
+    /// No member answers. Only netctl finds this.
+    ControlPlaneUnreachable,
+    /// The control plane has no leader. Only netctl finds this.
+    NoQuorum,
+    /// The leader gives no findings. Only netctl finds this.
+    NotExamined,
+    /// A member is silent, or cut off.
+    MemberDown,
+    /// A member does not keep up with the log.
+    MemberBehind,
+    /// The number of voters is even.
+    EvenMembers,
+    /// The store nears its quota.
+    StoreFilling,
+    /// The disk of a member or a node is nearly full.
+    DiskFilling,
+    /// A certificate is about to expire.
+    CertificateExpiring,
+    /// A member's scheduled backup fails, or is overdue.
+    BackupFailing,
+    /// No member has a schedule of backups.
+    BackupsOff,
+    /// Members and agents run different versions.
+    VersionsDiffer,
+    /// A machine's clock differs from the others'.
+    ClockSkewed,
+    /// A node is not ready.
+    NodeNotReady,
+    /// A node is short of memory, disk or process ids.
+    NodePressure,
+    /// A node does not apply its desired state.
+    NodeBehind,
+    /// One of a node's tables is nearly full.
+    TableFilling,
+    /// A node exceeds its limits on tracking.
+    FlowsUntracked,
+    /// A node keeps dropping packets.
+    PacketsDropped,
+    /// A node's MTU differs from that of the others.
+    MtuDiffers,
+    /// A node cannot encrypt, or a phase of encryption does not end.
+    EncryptionFailing,
+    /// A BGP session is down, or an advertisement has no effect.
+    BgpFailing,
+    /// A Service has no ready pod.
+    ServiceWithoutPods,
+    /// A Service of type LoadBalancer has no VIP.
+    ServiceWithoutAddress,
+    /// A part of a Service is not published.
+    ServiceSetAside,
+    /// A container keeps ending.
+    CrashLoop,
+    /// A pod does not become ready, or does not end.
+    PodStuck,
+    /// A rollout makes no progress.
+    RolloutStuck,
+    /// A log pipeline does not deliver.
+    LogPipelineFailing,
+    /// A notifier does not deliver.
+    NotifierFailing,
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_check_has_its_section_in_the_manual() {
+        let manual = include_str!("../../docs/troubleshooting.md");
+        let (_, checks) = manual.split_once("\n## The checks").unwrap();
+        let lines = checks.lines().take_while(|line| !line.starts_with("## "));
+        let sections = lines.filter_map(|line| line.strip_prefix("### "));
+        let checks = Check::ALL.iter().map(|check| check.name());
+        assert_eq!(Vec::from_iter(sections), Vec::from_iter(checks));
+    }
+}
