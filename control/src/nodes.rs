@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::{Generation, NodeName, resource::Resource, status::Status};
-use fairlead_apiserver::{Forecaster, Nodes, Permissions};
+use fairlead_apiserver::{Agents, Forecaster, Nodes, Permissions};
 use fairlead_objects::DryRun;
 use fairlead_publisher::{Publisher, has_forecast};
 use fairlead_stream::Stream;
@@ -23,15 +23,18 @@ impl Nodes for ConnectedNodes {
             .map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    async fn status(&self) -> Vec<NodeProgress> {
-        self.0.status()
-    }
-
     async fn applied(&self, generation: Generation, wait: Duration) -> Result<(), String> {
         self.0
             .applied(generation, wait)
             .await
             .map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl Agents for ConnectedNodes {
+    async fn status(&self) -> Vec<NodeProgress> {
+        self.0.status()
     }
 }
 

@@ -11,7 +11,6 @@ use std::{
 
 use anyhow::Context;
 use fairlead_api::cluster_dns;
-use fairlead_apiserver::Nodes;
 use fairlead_controllers::QueueMetrics;
 use fairlead_credentials::{Caller, Trust};
 use fairlead_doctor::{Doctor, NodeFacts};
@@ -139,11 +138,11 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         progress: sessions.status(),
         readings: sessions.vitals(),
     });
-    let connected: Arc<dyn Nodes> = Arc::new(ConnectedNodes(publisher.clone()));
+    let connected = Arc::new(ConnectedNodes(publisher.clone()));
     let outbound = Outbound::new(
         store.clone(),
         fairlead_outbound::Config {
-            nodes: Some(Arc::clone(&connected)),
+            nodes: Some(connected.clone()),
             front_proxy: Some(credentials.front_proxy()),
             aggregator: Some(credentials.aggregator()),
         },

@@ -9,7 +9,7 @@ use std::{fs, path::PathBuf, sync::Arc};
 use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_api::{NodeName, status::Status};
-use fairlead_apiserver::{Config, Nodes, serve};
+use fairlead_apiserver::{Agents, Config, Nodes, serve};
 use fairlead_credentials::Gate;
 use fairlead_outbound::Outbound;
 use fairlead_pki::{Authority, Subject, Usage};
@@ -34,7 +34,10 @@ impl Nodes for NoNodes {
     ) -> Result<(), String> {
         Ok(())
     }
+}
 
+#[async_trait]
+impl Agents for NoNodes {
     async fn status(&self) -> Vec<NodeProgress> {
         Vec::new()
     }

@@ -10,7 +10,7 @@ use fairlead_store::{CommitError, Member, Snapshot, Store};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Nodes,
+    Agents,
     access::Oidc,
     aggregation::Aggregation,
     discovery::Discovery,
@@ -35,7 +35,7 @@ pub(crate) struct Api {
     pub(crate) oidc: Option<Arc<Oidc>>,
     pub(crate) join: Option<crate::JoinTarget>,
     pub(crate) audit: Option<Arc<AuditLog>>,
-    pub(crate) nodes: Arc<dyn Nodes>,
+    pub(crate) nodes: Arc<dyn Agents>,
     /// Where ClusterIPs come from.
     pub(crate) service_cidr: FamilyRanges,
     /// See [`Config::kind_in_list_items`](crate::Config::kind_in_list_items).

@@ -1,13 +1,14 @@
 //! The Kubernetes REST API over the replicated store: TLS, identity, authorisation, content
 //! negotiation, and one generic set of handlers driven by the registry of kinds.
 //!
-//! Refuses to know: raft, nodes' connections (behind [`Nodes`]), controllers, the dataplane.
+//! Refuses to know: raft, nodes' connections (behind [`Agents`]), controllers, the dataplane.
 
 #![forbid(unsafe_code)]
 
 mod accept;
 mod access;
 mod admission;
+mod agents;
 mod aggregation;
 mod api;
 mod audit;
@@ -37,6 +38,7 @@ mod server;
 mod versions;
 mod write;
 
+pub use agents::Agents;
 pub use config::{Config, Findings};
 pub use fairlead_outbound::Nodes;
 pub use forecast::{Forecaster, Permissions};

@@ -24,7 +24,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::farewell::{Farewell, LINGER};
 use crate::{
-    Config, Nodes,
+    Agents, Config,
     access::Oidc,
     aggregation::Aggregation,
     api::Api,
@@ -68,7 +68,7 @@ pub enum Error {
 pub fn serve(
     config: Config,
     store: Store,
-    nodes: Arc<dyn Nodes>,
+    nodes: Arc<dyn Agents>,
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(run(config, store, nodes, shutdown))
@@ -77,7 +77,7 @@ pub fn serve(
 async fn run(
     config: Config,
     store: Store,
-    nodes: Arc<dyn Nodes>,
+    nodes: Arc<dyn Agents>,
     shutdown: BoxFuture<'static, ()>,
 ) -> Result<(), Error> {
     let stopping = CancellationToken::new();

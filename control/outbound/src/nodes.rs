@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use fairlead_machinery::status::Status;
 use fairlead_stream::Stream;
 use fairlead_types::{Generation, NodeName};
-use fairlead_views::status::NodeProgress;
 use futures::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -27,9 +26,6 @@ pub trait Nodes: Send + Sync {
     /// # Errors
     /// When the node is not connected to this member.
     async fn open(&self, node: &NodeName, kind: &str, request: Value) -> Result<Stream, Status>;
-
-    /// Every node's desired and acknowledged generation, connection and lag.
-    async fn status(&self) -> Vec<NodeProgress>;
 
     /// Waits until every live node has this generation in its maps.
     ///

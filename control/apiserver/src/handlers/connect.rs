@@ -20,7 +20,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Nodes, admission, api::Api, console::OpenSession, pod, query::Query, request::Request,
+    Agents, admission, api::Api, console::OpenSession, pod, query::Query, request::Request,
     response::Response,
 };
 
@@ -197,7 +197,7 @@ pub(crate) fn switch<F: Future<Output = io::Result<()>> + Send>(
 }
 
 async fn open(
-    nodes: Arc<dyn Nodes>,
+    nodes: Arc<dyn Agents>,
     node: NodeName,
     kind: &'static str,
     request: Value,

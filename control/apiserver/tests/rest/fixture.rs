@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use fairlead_access::{audit::AuditLog, oidc::Provider};
 use fairlead_api::{NodeName, status::Status};
-use fairlead_apiserver::{Config, FRONT_PROXY_USER, Nodes, serve};
+use fairlead_apiserver::{Agents, Config, FRONT_PROXY_USER, Nodes, serve};
 use fairlead_credentials::{Gate, Trust};
 use fairlead_outbound::{FrontProxy, Outbound};
 use fairlead_pki::{Authority, CONTROL_SERVER_NAME, Clients, Leaf, Subject, Usage};
@@ -79,7 +79,10 @@ impl Nodes for ScriptedNodes {
     ) -> Result<(), String> {
         Ok(())
     }
+}
 
+#[async_trait]
+impl Agents for ScriptedNodes {
     async fn status(&self) -> Vec<NodeProgress> {
         vec![NodeProgress {
             node: "node-1".to_owned(),
@@ -270,7 +273,7 @@ impl Server {
         };
         let (stop, stopped) = oneshot::channel();
         let serving = tokio::spawn({
-            let nodes: Arc<dyn Nodes> = nodes.clone();
+            let nodes: Arc<dyn Agents> = nodes.clone();
             let store = store.clone();
             async move {
                 let shutdown = async {

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::Nodes;
+use crate::Agents;
 
 /// A node that searches sends something every 2 s.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) type Feed = BoxStream<'static, Item>;
 
 struct Asking {
-    nodes: Arc<dyn Nodes>,
+    nodes: Arc<dyn Agents>,
     node: String,
     search: Search,
     reply: Option<(Receiver, Decoder)>,
@@ -41,7 +41,7 @@ struct Asking {
 }
 
 /// Asks a node when the feed is first polled. The search has `begun` at that time of this member's clock.
-pub(super) fn open(nodes: Arc<dyn Nodes>, node: String, search: Search, begun: Timestamp) -> Feed {
+pub(super) fn open(nodes: Arc<dyn Agents>, node: String, search: Search, begun: Timestamp) -> Feed {
     let asking = Asking {
         nodes,
         node,
@@ -59,7 +59,7 @@ pub(super) fn open(nodes: Arc<dyn Nodes>, node: String, search: Search, begun: T
 }
 
 /// The names of the nodes that have a session.
-pub(super) async fn connected(nodes: &dyn Nodes) -> BTreeSet<String> {
+pub(super) async fn connected(nodes: &dyn Agents) -> BTreeSet<String> {
     let all = nodes.status().await.into_iter();
     all.filter(|one| one.connected)
         .map(|one| one.node)

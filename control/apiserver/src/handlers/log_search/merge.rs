@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::feed::{self, Feed};
-use crate::Nodes;
+use crate::Agents;
 
 /// A new line waits this long for earlier ones of other nodes. So neither a slow node nor its clock holds it up.
 const HOLD: Duration = Duration::from_millis(300);
@@ -23,7 +23,7 @@ const HOLD_TICK: Duration = Duration::from_millis(100);
 const HELD_BYTES_MAX: usize = 4 << 20;
 
 pub(super) struct Merge {
-    pub(super) nodes: Arc<dyn Nodes>,
+    pub(super) nodes: Arc<dyn Agents>,
     /// The nodes that have a feed. `None` if the search is for one node.
     pub(super) asked: Option<BTreeSet<String>>,
     pub(super) search: Search,
