@@ -20,7 +20,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
 use bench_figures::{Output, chosen};
-use bench_machine::Cpus;
+use bench_proxy::machine::Cpus;
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
@@ -81,7 +81,7 @@ enum Part {
 
 fn main() -> Result<()> {
     let options = Options::parse();
-    bench_machine::run(async |cpus| measure(&options, cpus).await)
+    bench_proxy::machine::run(async |cpus| measure(&options, cpus).await)
 }
 
 async fn measure(options: &Options, cpus: Cpus) -> Result<()> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bench_figures::table::Table;
-use bench_machine::memory_kib;
+use bench_proxy::machine::memory_kib;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 

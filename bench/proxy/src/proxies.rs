@@ -14,7 +14,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bench_machine::Cpus;
+use bench_proxy::machine::Cpus;
 use clap::ValueEnum;
 use rustls::ClientConfig;
 use serde::Serialize;

@@ -7,7 +7,7 @@ use bench_figures::{
     percentile,
     table::{Table, grouped},
 };
-use bench_machine::memory_kib;
+use bench_proxy::machine::memory_kib;
 use serde::Serialize;
 
 use crate::{

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use bench_figures::percentile;
-use bench_machine::cpu_time;
+use bench_proxy::machine::cpu_time;
 use serde::Serialize;
 use tokio::{
     task::JoinSet,

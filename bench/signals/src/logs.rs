@@ -36,7 +36,7 @@ pub(crate) struct Logs {
 }
 
 pub(crate) fn measure(workspace: &Workspace, follower: &Path, effort: &Effort) -> Result<Logs> {
-    bench_machine::run(async |cpus| {
+    bench_proxy::machine::run(async |cpus| {
         let bench = Bench::new(cpus, workspace, follower)?;
         let kinds = chosen(&effort.sender);
         Ok(Logs {

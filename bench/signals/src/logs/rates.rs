@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use bench_figures::percentile;
 use bench_figures::table::{Table, grouped};
-use bench_machine::cpu_time;
+use bench_proxy::machine::cpu_time;
 use serde::Serialize;
 
 use super::Effort;

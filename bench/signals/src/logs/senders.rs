@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use bench_machine::{Cpus, memory_kib};
+use bench_proxy::machine::{Cpus, memory_kib};
 use clap::ValueEnum;
 use fairlead_proto_follower::log_output::{
     Elasticsearch, Http, Kafka, Loki, Otlp, Output, Syslog, output::Receiver as Target,

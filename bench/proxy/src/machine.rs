@@ -2,8 +2,6 @@
 //!
 //! Refuses to know: what is measured.
 
-#![forbid(unsafe_code)]
-
 mod process;
 
 use std::{fs, process::Command};
