@@ -5,15 +5,13 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Context, bail};
 use fairlead_api::NodeName;
 use fairlead_config::write_private;
+use fairlead_dataplane::settings::{Flows, default_xdp};
 use fairlead_pki::JoinToken;
 use fairlead_proto_node::JoinResponse;
 
 use crate::{
     Join, Rejoin,
-    config::{
-        Config, Flows, Layout, default_flow_history, default_kubelet_port, default_node_logs_dir,
-        default_xdp,
-    },
+    config::{Config, Layout, default_flow_history, default_kubelet_port, default_node_logs_dir},
     members::Members,
 };
 

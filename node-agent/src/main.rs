@@ -54,6 +54,7 @@ use std::{
 };
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use fairlead_dataplane::settings::default_cgroup;
 use tracing_subscriber::EnvFilter;
 
 /// The agent of a Fairlead node.
@@ -183,7 +184,7 @@ struct Join {
     bpffs: PathBuf,
     /// The cgroup (version 2) whose sockets reach Services. The default is the root cgroup, which is
     /// /sys/fs/cgroup/unified if that exists.
-    #[arg(long, default_value_os_t = config::default_cgroup())]
+    #[arg(long, default_value_os_t = default_cgroup())]
     cgroup: PathBuf,
     /// The name of the cgroup that contains the pods' cgroups.
     #[arg(long, default_value = "fairlead")]

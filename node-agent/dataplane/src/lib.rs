@@ -13,7 +13,7 @@
 //! | [`trace`], [`decode`] | run a test packet through the programs, and describe it |
 //! | [`loader`] | loads, pins and upgrades programs and maps |
 //! | [`maps`], [`hooks`], [`pod_network`], `host` | map access, attachment, pods' links, the host's network |
-//! | [`kernel`], [`object`] | system calls and netlink; the compiled programs |
+//! | [`kernel`], [`object`], [`settings`] | system calls and netlink; the compiled programs; keys of the agent's files |
 //!
 //! This crate knows nothing of Kubernetes, pod processes, or how the state reaches the node.
 
@@ -33,6 +33,7 @@ mod maps_only;
 mod memory;
 pub mod object;
 pub mod pod_network;
+pub mod settings;
 mod state;
 mod tasks;
 pub mod telemetry;

@@ -13,6 +13,7 @@ use std::{
 };
 
 use fairlead_api::balancing::{Forwarding, Scheduler, Tracking, Tunnel};
+use fairlead_dataplane::settings::{Flows, default_cgroup, default_xdp};
 use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_saphyr::{Location, Spanned};
@@ -25,7 +26,6 @@ use super::{
     field::{Milliseconds, Ports, Seconds, Word},
     problem::Problem,
 };
-use crate::config::{Flows, default_cgroup, default_xdp};
 
 /// The default timeout of a health check.
 const TIMEOUT_MILLISECONDS: u32 = 1_000;
@@ -429,7 +429,7 @@ mod tests {
                 "node-agent/src/standalone/file/failover.rs",
                 "node-agent/src/standalone/file/floods.rs",
                 "node-agent/src/standalone/file/health.rs",
-                "node-agent/src/config.rs",
+                "node-agent/dataplane/src/settings.rs",
                 "lib/types/src/balancing.rs",
             ],
             defaults: serde_json::json!({
