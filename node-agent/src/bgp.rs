@@ -27,7 +27,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-pub(crate) use self::wanted::{Advertisement, Peer, Wanted};
+pub(crate) use self::wanted::Wanted;
 use self::{
     held::Held,
     plan::{Plan, Standing, plan},

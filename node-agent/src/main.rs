@@ -55,6 +55,7 @@ use std::{
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use fairlead_dataplane::settings::default_cgroup;
+use fairlead_standalone::import;
 use tracing_subscriber::EnvFilter;
 
 /// The agent of a Fairlead node.
@@ -126,7 +127,7 @@ struct Standalone {
 enum StandaloneVerb {
     /// Print a standalone file for a configuration of keepalived or ipvsadm, and name each line that
     /// is not carried over.
-    Import(standalone::import::Import),
+    Import(import::Import),
 }
 
 #[derive(Args)]
@@ -287,7 +288,7 @@ async fn serve(command: Command) -> anyhow::Result<()> {
             images::serve_registry(&data_dir.data_dir, listen).await
         }
         Command::Standalone(Standalone { file, check, verb }) => match (verb, file) {
-            (Some(StandaloneVerb::Import(import)), _) => standalone::import::run(&import),
+            (Some(StandaloneVerb::Import(import)), _) => import::run(&import),
             (None, Some(file)) if check => standalone::try_out(&file),
             (None, Some(file)) => standalone::run(&file).await,
             (None, None) => unreachable!("clap requires a file or a verb"),

@@ -23,7 +23,7 @@ use std::{
 
 pub use self::{flags::check_flags, keys::SettingsFile};
 
-const REGENERATE: &str = "FAIRLEAD_BLESS=1 cargo nextest run -p fairlead -p fairlead-control -p fairlead-agent -p fairlead-proxy -p fairlead-follower -p netctl --bins reference_";
+const REGENERATE: &str = "FAIRLEAD_BLESS=1 cargo nextest run -p fairlead -p fairlead-control -p fairlead-agent -p fairlead-standalone -p fairlead-proxy -p fairlead-follower -p netctl --lib --bins reference_";
 
 /// Compares the section `## title` with `generated`, or replaces it if `FAIRLEAD_BLESS` is set.
 fn check_section(title: &str, generated: &str) {

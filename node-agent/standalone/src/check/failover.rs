@@ -9,7 +9,7 @@ use fairlead_plan::desired::single;
 use serde_saphyr::{Location, Spanned};
 
 use super::{Checker, is_host, is_translated};
-use crate::standalone::file::{
+use crate::file::{
     Invalid, Service,
     failover::{FlowSync, VirtualRouter},
 };
@@ -224,7 +224,7 @@ fn problem_of_router(router: &VirtualRouter) -> Option<(&'static str, Location, 
 mod tests {
     use std::path::Path;
 
-    use crate::standalone::{check::check, file::File};
+    use crate::{check::check, file::File};
 
     const FILE: &str = r#"
 node: {address: 192.0.2.11, uplinks: [eth0], shared_addresses: [192.0.2.9], hash_seed: aa112233445566778899aabbccddeeff}

@@ -1,4 +1,4 @@
-//! Reads the file's `bgp` section into the specs that a control plane would send, and checks them by the API's rules.
+//! Reads the file's `bgp` section into the message that a control plane would send, and checks them by the API's rules.
 
 use std::{
     fs,
@@ -11,17 +11,18 @@ use fairlead_api::{
     address_pool::range_of,
     bgp::{self as api, BGPAdvertisementSpec, BGPPeerSpec, Broken, PASSWORD_BYTES_MAX, SecretKey},
 };
+use fairlead_proto::octets;
+use fairlead_proto_node as proto;
+use serde::Serialize;
 use serde_saphyr::Location;
 
-use super::{
-    failover,
+use crate::{
     field::Word,
     file::{
         File, Invalid,
         bgp::{Bgp, BgpAdvertisement, BgpPeer, GatewayFamily},
     },
 };
-use crate::bgp::{Advertisement, Peer, Wanted};
 
 /// The file's names for the fields that the API spells differently.
 const KEYS: [(&str, &str); 11] = [
@@ -39,9 +40,9 @@ const KEYS: [(&str, &str); 11] = [
 ];
 
 /// Also reads the passwords' files.
-pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
+pub(crate) fn compile(path: &Path, file: &File) -> Result<proto::Bgp, Invalid> {
     let Some(bgp) = &file.bgp else {
-        return Ok(Wanted::default());
+        return Ok(proto::Bgp::default());
     };
     let invalid = |item: String, at: Location, Broken { field, rule }| {
         let key = KEYS.iter().find(|(name, _)| *name == field);
@@ -53,11 +54,9 @@ pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
             problem: rule,
         }
     };
-    let routers = failover::routers(file);
-    let mut wanted = Wanted {
-        is_drained: bgp.drain,
-        failover_vips: routers.iter().flat_map(|it| it.addresses()).collect(),
-        ..Wanted::default()
+    let mut wanted = proto::Bgp {
+        cordoned: bgp.drain,
+        ..proto::Bgp::default()
     };
     for (index, given) in bgp.peers.iter().enumerate() {
         let read = peer(&given.value, &wanted.peers);
@@ -79,8 +78,8 @@ pub(super) fn wanted(path: &Path, file: &File) -> Result<Wanted, Invalid> {
     Ok(wanted)
 }
 
-/// The passwords' files that exist. [`wanted`] refuses the others.
-pub(super) fn password_files(file: &File) -> Vec<PathBuf> {
+/// The passwords' files that exist. [`compile`] refuses the others.
+pub(crate) fn password_files(file: &File) -> Vec<PathBuf> {
     let peers = file.bgp.iter().flat_map(|bgp| &bgp.peers);
     let paths = peers.filter_map(|peer| peer.value.password_file.clone());
     paths.filter(|path| path.is_file()).collect()
@@ -91,7 +90,7 @@ fn broken(field: &str, rule: impl Into<String>) -> Broken {
     Broken { field, rule }
 }
 
-fn peer(given: &BgpPeer, earlier: &[Peer]) -> Result<Peer, Broken> {
+fn peer(given: &BgpPeer, earlier: &[proto::BgpPeer]) -> Result<proto::BgpPeer, Broken> {
     if let Some(rule) = fairlead_api::names::dns_1123_label(&given.name) {
         return Err(broken("name", rule));
     }
@@ -111,9 +110,9 @@ fn peer(given: &BgpPeer, earlier: &[Peer]) -> Result<Peer, Broken> {
         return Err(first);
     }
     let password = given.password_file.as_deref().map(password).transpose()?;
-    Ok(Peer {
+    Ok(proto::BgpPeer {
         name: given.name.clone(),
-        spec,
+        spec_json: json(&spec),
         password: password.unwrap_or_default(),
     })
 }
@@ -177,15 +176,21 @@ fn check_advertisement(given: &BgpAdvertisement, bgp: &Bgp, file: &File) -> Resu
     broken.into_iter().next().map_or(Ok(()), Err)
 }
 
-fn advertisement(given: &BgpAdvertisement, file: &File) -> Advertisement {
+fn advertisement(given: &BgpAdvertisement, file: &File) -> proto::BgpAdvertisement {
     let services = file.services.iter();
     let services =
         services.filter(|it| given.services.is_empty() || given.services.contains(&it.name.value));
     let vips = services.flat_map(|service| &service.vips.value);
-    Advertisement {
-        spec: advertisement_spec(given),
-        vips: vips.map(|vip| range_of(vip.value)).collect(),
-        is_last_resort: false,
+    let ranges = vips
+        .map(|vip| range_of(vip.value))
+        .map(|range| proto::AddressRange {
+            first: octets(*range.start()),
+            last: octets(*range.end()),
+        });
+    proto::BgpAdvertisement {
+        spec_json: json(&advertisement_spec(given)),
+        vips: ranges.collect(),
+        ..proto::BgpAdvertisement::default()
     }
 }
 
@@ -203,13 +208,21 @@ fn advertisement_spec(given: &BgpAdvertisement) -> BGPAdvertisementSpec {
     }
 }
 
+fn json(spec: &impl Serialize) -> Bytes {
+    serde_json::to_vec(spec)
+        .expect("a spec has only strings as keys")
+        .into()
+}
+
 #[cfg(test)]
 mod tests {
+    use fairlead_proto::from_octets;
+
     use super::*;
 
     const TOR: &str = "name: tor, address: 192.0.2.1, local_asn: 64513";
 
-    fn read(peer: &str, advertisements: &str) -> Result<Wanted, Invalid> {
+    fn read(peer: &str, advertisements: &str) -> Result<proto::Bgp, Invalid> {
         let text = format!(
             "node: {{name: lb, address: 192.0.2.11, uplinks: [eth0]}}\n\
              services:\n\
@@ -218,12 +231,18 @@ mod tests {
              bgp:\n  peers:\n  - {{{peer}}}\n  advertisements: [{advertisements}]\n"
         );
         let path = Path::new("services.yaml");
-        wanted(path, &File::parse(path, &text)?)
+        compile(path, &File::parse(path, &text)?)
     }
 
     #[test]
     fn peers_get_all_vips_unless_an_advertisement_chooses() {
-        let vips = |given| format!("{:?}", read(TOR, given).unwrap().advertisements[0].vips);
+        let vips = |given| {
+            let sent = read(TOR, given).unwrap();
+            let address = |bytes: &Bytes| from_octets(bytes).unwrap();
+            let ranges = sent.advertisements[0].vips.iter();
+            let ranges = ranges.map(|it| address(&it.first)..=address(&it.last));
+            format!("{:?}", Vec::from_iter(ranges))
+        };
         assert_eq!(
             vips(""),
             "[203.0.113.1..=203.0.113.1, 203.0.113.16..=203.0.113.31]"
@@ -240,21 +259,11 @@ mod tests {
     }
 
     #[test]
-    fn new_password_counts_as_a_change_of_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let [path, password] = ["services.yaml", "password"].map(|name| folder.path().join(name));
-        let text = format!(
-            "node: {{name: lb, address: 192.0.2.11, uplinks: [eth0]}}\n\
-             bgp: {{peers: [{{{TOR}, password_file: {}}}]}}\n",
-            password.display()
-        );
-        fs::write(&path, text).unwrap();
-        let read_with = |word: &str| {
-            fs::write(&password, word).unwrap();
-            crate::standalone::read(&path).unwrap().0
-        };
-        assert_eq!(read_with("old"), read_with("old"));
-        assert_ne!(read_with("old"), read_with("new"));
+    fn settings_that_are_zero_or_empty_reach_the_agent() {
+        let sent = read(&format!("{TOR}, graceful_restart: false, bfd: {{}}"), "").unwrap();
+        let spec: BGPPeerSpec = serde_json::from_slice(&sent.peers[0].spec_json).unwrap();
+        assert_eq!(spec.graceful_restart_seconds, Some(0));
+        assert_eq!(spec.bfd, Some(api::Bfd::default()));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Checks a service's affinity prefix, quorum and limits of connections.
 
 use super::Checker;
-use crate::standalone::file::{Invalid, Service};
+use crate::file::{Invalid, Service};
 
 impl Checker<'_> {
     pub(super) fn check_affinity(&self, at: &str, service: &Service) -> Result<(), Invalid> {

@@ -37,10 +37,11 @@ use self::{
     frontends::Mark,
     statement::{Note, Statement},
 };
-use super::{field::Seed, file::host_name};
+use crate::{field::Seed, file::host_name};
 
+/// The arguments of `fairlead-agent standalone import`.
 #[derive(Args)]
-pub(crate) struct Import {
+pub struct Import {
     /// A keepalived.conf, or the output of `ipvsadm-save -n`; `-` is standard input.
     file: PathBuf,
     /// This machine's own address. For dual stack, add an address of the other family.
@@ -75,7 +76,10 @@ struct Imported {
 }
 
 /// Prints the standalone file on stdout, and the notes on stderr.
-pub(crate) fn run(options: &Import) -> anyhow::Result<()> {
+///
+/// # Errors
+/// The input cannot be read, or has no service that can be carried over.
+pub fn run(options: &Import) -> anyhow::Result<()> {
     let imported = import(options, Seed(rand::random()))?;
     for note in &imported.notes {
         eprintln!("{note}");

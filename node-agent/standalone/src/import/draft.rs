@@ -6,7 +6,7 @@ use std::{fmt::Display, net::IpAddr, path::Path};
 use anyhow::bail;
 
 use super::statement::Statement;
-use crate::standalone::{check::check, file::File, try_plan};
+use crate::{check::check, compile::try_plan, file::File};
 
 const ADD_FAMILY: &str = "add one to --address";
 

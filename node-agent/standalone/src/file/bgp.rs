@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_saphyr::Spanned;
 
 use super::or;
-use crate::standalone::field::{Milliseconds, Seconds, Word};
+use crate::field::{Milliseconds, Seconds, Word};
 
 /// Announces VIPs to routers.
 #[derive(Clone, Debug, PartialEq, Deserialize)]

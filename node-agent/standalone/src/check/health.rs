@@ -8,7 +8,7 @@ use nix::unistd::{AccessFlags, User, access};
 use serde_saphyr::{Location, Spanned};
 
 use super::Checker;
-use crate::standalone::file::{Health, Invalid, Service};
+use crate::file::{Health, Invalid, Service};
 
 /// The longest datagram that fits every IPv6 path unfragmented.
 const DATAGRAM_BYTES_MAX: usize = 1232;

@@ -8,7 +8,7 @@ use std::{
 use ipnetwork::IpNetwork;
 
 use super::statement::Statement;
-use crate::standalone::field::Interval;
+use crate::field::Interval;
 
 /// The most addresses that one line of a group may stand for.
 const RANGE_MAX: u128 = 1024;

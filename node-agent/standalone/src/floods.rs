@@ -10,10 +10,10 @@ use fairlead_api::floods::{LISTS_MAX, Prefix, RATE_MAX};
 use fairlead_proto_node as proto;
 use serde_saphyr::{Location, Spanned};
 
-use super::file::{File, Invalid, floods::Floods};
+use crate::file::{File, Invalid, floods::Floods};
 
 /// Reads the lists of the file at `path`, and checks its guards. Returns the texts of the lists' own files.
-pub(super) fn load(path: &Path, file: &mut File) -> Result<String, Invalid> {
+pub(crate) fn load(path: &Path, file: &mut File) -> Result<String, Invalid> {
     let (mut names, mut texts) = (HashSet::new(), String::new());
     for (index, list) in file.prefix_lists.iter_mut().enumerate() {
         let refuse = |key: &str, place, problem| {
@@ -56,7 +56,7 @@ pub(super) fn load(path: &Path, file: &mut File) -> Result<String, Invalid> {
 }
 
 /// The paths of the lists' own files.
-pub(super) fn paths(path: &Path, file: &File) -> Vec<PathBuf> {
+pub(crate) fn paths(path: &Path, file: &File) -> Vec<PathBuf> {
     let given = file
         .prefix_lists
         .iter()
@@ -117,7 +117,7 @@ fn invalid(path: &Path, field: String, place: Location, problem: String) -> Inva
 }
 
 /// The message for a `floods` section.
-pub(super) fn guard(floods: &Floods) -> proto::Guard {
+pub(crate) fn guard(floods: &Floods) -> proto::Guard {
     let names = |names: &[Spanned<String>]| names.iter().map(|name| name.value.clone()).collect();
     let number = |rate: &Option<Spanned<u32>>| rate.as_ref().map_or(0, |rate| rate.value);
     proto::Guard {
@@ -132,7 +132,7 @@ pub(super) fn guard(floods: &Floods) -> proto::Guard {
 }
 
 /// The messages for the [loaded](load) lists.
-pub(super) fn lists(file: &File) -> Vec<proto::PrefixList> {
+pub(crate) fn lists(file: &File) -> Vec<proto::PrefixList> {
     let lists = file.prefix_lists.iter().map(|list| proto::PrefixList {
         part: list.name.value.clone(),
         list: list.name.value.clone(),

@@ -1,9 +1,9 @@
 //! The structure of a standalone balancer's file. A value keeps its line and column if a later
 //! check may refuse it.
 
-pub(super) mod bgp;
-pub(super) mod failover;
-pub(super) mod floods;
+pub(crate) mod bgp;
+pub(crate) mod failover;
+pub(crate) mod floods;
 mod health;
 
 use std::{
@@ -22,7 +22,7 @@ use self::bgp::Bgp;
 use self::failover::Failover;
 use self::floods::{Floods, PrefixList};
 pub(crate) use self::health::Health;
-use super::{
+use crate::{
     field::{Milliseconds, Ports, Seconds, Word},
     problem::Problem,
 };
@@ -32,7 +32,7 @@ const TIMEOUT_MILLISECONDS: u32 = 1_000;
 
 /// Why a file is refused: where it is wrong, and how.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) struct Invalid {
+pub struct Invalid {
     /// The file.
     pub(crate) path: PathBuf,
     /// Counted from 1; 0 where no line is to blame.
@@ -85,15 +85,15 @@ pub(crate) struct File {
 /// This machine.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Node {
+pub struct Node {
     /// The machine's name in logs [default: the host name].
     #[serde(default = "host_name", deserialize_with = "or::host_name")]
-    pub(crate) name: String,
+    pub name: String,
     /// The machine's address on the first uplink: the source of encapsulated and translated packets.
-    pub(crate) address: IpAddr,
+    pub address: IpAddr,
     /// Its address of the other family, if it has one.
     #[serde(default)]
-    pub(crate) other_address: Option<IpAddr>,
+    pub other_address: Option<IpAddr>,
     /// At most one address per family that replaces this machine's own as the source of translated
     /// and encapsulated packets. A virtual router moves it, so that nat flows survive a takeover.
     #[serde(default)]
@@ -104,7 +104,7 @@ pub(crate) struct Node {
     /// The key of the flow hash: 32 hexadecimal digits. Use the same one on balancers that share
     /// VIPs, and keep it secret from clients [default: generated once, and kept in `state_dir`].
     #[serde(default)]
-    pub(crate) hash_seed: Option<super::field::Seed>,
+    pub(crate) hash_seed: Option<crate::field::Seed>,
     /// Where programs, maps and links are pinned.
     #[serde(default = "default_bpffs", deserialize_with = "or::default_bpffs")]
     pub(crate) bpffs: PathBuf,
@@ -116,7 +116,7 @@ pub(crate) struct Node {
         default = "default_state_dir",
         deserialize_with = "or::default_state_dir"
     )]
-    pub(crate) state_dir: PathBuf,
+    pub state_dir: PathBuf,
     /// Limits on tracked flows.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) flows: Flows,
@@ -291,7 +291,7 @@ pub(crate) struct Backend {
 }
 
 impl File {
-    /// Reads the structure. [`super::compile`] checks its meaning.
+    /// Reads the structure. [`crate::check`] checks its meaning.
     ///
     /// # Errors
     /// The text is no YAML, or something in it is unknown, missing or of another type.
@@ -372,7 +372,7 @@ mod or {
     }
 }
 
-pub(super) fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     nix::unistd::gethostname()
         .map(|name| name.to_string_lossy().into_owned())
         .unwrap_or_else(|_| "balancer".to_owned())
@@ -424,11 +424,11 @@ mod tests {
             title: "The standalone file",
             root: "File",
             sources: &[
-                "node-agent/src/standalone/file.rs",
-                "node-agent/src/standalone/file/bgp.rs",
-                "node-agent/src/standalone/file/failover.rs",
-                "node-agent/src/standalone/file/floods.rs",
-                "node-agent/src/standalone/file/health.rs",
+                "node-agent/standalone/src/file.rs",
+                "node-agent/standalone/src/file/bgp.rs",
+                "node-agent/standalone/src/file/failover.rs",
+                "node-agent/standalone/src/file/floods.rs",
+                "node-agent/standalone/src/file/health.rs",
                 "node-agent/dataplane/src/settings.rs",
                 "lib/types/src/balancing.rs",
             ],

@@ -37,7 +37,7 @@ pub(crate) enum Ports {
 
 /// Keys the flow hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Seed(pub(crate) [u8; 16]);
+pub struct Seed(pub(crate) [u8; 16]);
 
 /// One of a few words, in whatever case: `MAGLEV` and `Maglev` are `maglev`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_saphyr::Spanned;
 
 use super::Node;
-use crate::standalone::field::{Milliseconds, Seed};
+use crate::field::{Milliseconds, Seed};
 
 /// Shares VIPs with other machines by VRRP. It needs `node.hash_seed`.
 #[derive(Clone, Debug, PartialEq, Deserialize)]

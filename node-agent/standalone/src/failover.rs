@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use fairlead_vrrp::{RouterSettings, SyncSettings, Version};
 use serde_saphyr::Spanned;
 
-use super::{
+use crate::{
     field::{Milliseconds, Seed},
     file::{File, Node, failover::VirtualRouter},
 };
@@ -16,12 +16,12 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const INTERVAL_OF_VERSION_2: Duration = Duration::from_secs(1);
 const SYNC_PORT: u16 = 9647;
 
-pub(super) fn routers(file: &File) -> Vec<RouterSettings> {
+pub(crate) fn routers(file: &File) -> Vec<RouterSettings> {
     let routers = file.failover.iter().flat_map(|one| &one.value.routers);
     routers.map(|one| router(&file.node.value, one)).collect()
 }
 
-pub(super) fn sync(file: &File, seed: Seed) -> Option<SyncSettings> {
+pub(crate) fn sync(file: &File, seed: Seed) -> Option<SyncSettings> {
     let sync = &file.failover.as_ref()?.value.sync.as_ref()?.value;
     Some(SyncSettings {
         peers: values(&sync.peers),

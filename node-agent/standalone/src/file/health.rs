@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_saphyr::Spanned;
 
 use super::{TIMEOUT_MILLISECONDS, default_fall, default_interval, default_rise, or};
-use crate::standalone::field::{Interval, Milliseconds, Word};
+use crate::field::{Interval, Milliseconds, Word};
 
 /// A health check of real servers.
 #[derive(Clone, Debug, PartialEq, Deserialize)]

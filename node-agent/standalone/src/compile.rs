@@ -1,18 +1,20 @@
 //! From the file to the state of the dataplane, the same message that a control plane would send.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
-use fairlead_api::balancing::CheckKind;
-use fairlead_plan::desired::single;
+use anyhow::Context;
+use fairlead_api::{NodeName, balancing::CheckKind};
+use fairlead_plan::desired::{Changes, Desired, single};
 use fairlead_proto::octets;
 use fairlead_proto_node as proto;
 use ipnetwork::IpNetwork;
 use serde_saphyr::Spanned;
 
-use super::{
+use crate::{
+    bgp,
     field::{Interval, Ports, Seconds, Seed},
     file::{Backend, File, Health, Protocol, Service, Sorry},
-    ids,
+    floods, ids,
 };
 
 /// What the services of a file are called in, as those of a cluster are in their namespaces.
@@ -56,13 +58,25 @@ pub(crate) fn compile(file: &File, seed: Seed) -> proto::DataplaneState {
             id: ids::assign([&*node.name])[&*node.name],
             address: octets(node.address),
             other_address: node.other_address.map(octets).unwrap_or_default(),
-            guard: file.floods.as_ref().map(super::floods::guard),
+            guard: file.floods.as_ref().map(floods::guard),
             ..proto::NodeAddress::default()
         }],
         announcements: announcements(file),
-        prefix_lists: super::floods::lists(file),
+        prefix_lists: floods::lists(file),
         ..proto::DataplaneState::default()
     }
+}
+
+/// Applies the rules of the plan, which come after those of the file.
+pub(crate) fn try_plan(path: &Path, file: &File) -> anyhow::Result<()> {
+    bgp::compile(path, file)?;
+    let seed = Seed([0; 16]);
+    let changes = Changes::whole(compile(file, seed));
+    let own = NodeName::new(&file.node.value.name);
+    Desired::default()
+        .advance(&changes, &own)
+        .with_context(|| format!("{}", path.display()))?;
+    Ok(())
 }
 
 /// One port of a service of the file, or all its ports if they are grouped. The dataplane calls this
@@ -197,7 +211,7 @@ impl<'a> Port<'a> {
                 .health
                 .as_ref()
                 .map(|health| health_check(&health.value)),
-            guard: service.floods.as_ref().map(super::floods::guard),
+            guard: service.floods.as_ref().map(floods::guard),
             drain_seconds: seconds(service.drain),
             ..proto::Service::default()
         }
@@ -330,13 +344,8 @@ fn seconds(duration: Option<Seconds>) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
-    use fairlead_api::NodeName;
-    use fairlead_plan::desired::{Changes, Desired};
-
     use super::*;
-    use crate::standalone::check::check;
+    use crate::check::check;
 
     fn state(text: &str) -> proto::DataplaneState {
         let path = Path::new("services.yaml");

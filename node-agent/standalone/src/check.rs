@@ -17,8 +17,8 @@ use fairlead_plan::desired::{DEFAULT_NETWORK, DEPTH_MAX, depth, range_text, sing
 use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use serde_saphyr::{Location, Spanned};
 
-use super::field::{Interval, Ports};
-use super::file::{File, Invalid, Node, Protocol, Service};
+use crate::field::{Interval, Ports};
+use crate::file::{File, Invalid, Node, Protocol, Service};
 
 /// What no prefix may have addresses of: those that are nobody's, the machine's own ones, those that are
 /// good on one segment only, groups, and IPv4 addresses that are written as IPv6 ones.

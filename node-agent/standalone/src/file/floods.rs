@@ -19,7 +19,7 @@ pub(crate) struct PrefixList {
     /// A file with more of them, one a line. It is read again when it changes. A relative path starts at this file's folder.
     #[serde(default)]
     pub(crate) file: Option<Spanned<PathBuf>>,
-    /// The prefixes of both keys, once they are [loaded](crate::standalone::floods::load).
+    /// The prefixes of both keys, once they are [loaded](crate::floods::load).
     #[serde(skip)]
     pub(crate) all: Vec<Prefix>,
 }

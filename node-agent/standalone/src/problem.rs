@@ -5,19 +5,19 @@ use serde_saphyr::Error;
 
 /// Where a file is wrong, and how.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Problem {
+pub(crate) struct Problem {
     /// Counted from 1; 0 where no line is to blame.
-    pub(super) line: u64,
+    pub(crate) line: u64,
     /// Counted from 1, in characters.
-    pub(super) column: u64,
+    pub(crate) column: u64,
     /// Whether it is a field that is wrong, and not the text as such.
-    pub(super) is_of_field: bool,
-    pub(super) text: String,
+    pub(crate) is_of_field: bool,
+    pub(crate) text: String,
 }
 
 impl Problem {
     /// Tells what is wrong with `text`.
-    pub(super) fn of(error: &Error, text: &str) -> Self {
+    pub(crate) fn of(error: &Error, text: &str) -> Self {
         let place = error.location();
         let (line, column) = place.map_or((0, 0), |place| (place.line(), place.column()));
         // The parser stumbles where the next word begins, or on the line after, or only misses a field.
@@ -125,7 +125,7 @@ mod tests {
     use fairlead_api::balancing::Scheduler;
     use fairlead_proto_node::DataplaneState;
 
-    use crate::standalone::{compile::compile, field::Seed, file::File};
+    use crate::{compile::compile, field::Seed, file::File};
 
     const FILE: &str = "\
 node:

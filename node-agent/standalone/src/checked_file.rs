@@ -1,0 +1,156 @@
+//! A file that has passed its checks, and what it asks of the balancer.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+use fairlead_proto_node as proto;
+use fairlead_vrrp::{RouterSettings, SyncSettings};
+use serde_saphyr::Location;
+
+use crate::{
+    bgp,
+    check::check,
+    compile::{compile, try_plan},
+    failover,
+    field::Seed,
+    file::{File, Invalid, Node},
+    floods,
+};
+
+/// A standalone balancer's file, with the lists of sources that it names.
+pub struct CheckedFile {
+    path: PathBuf,
+    /// Changes whenever the file, a list or a password does.
+    text: String,
+    file: File,
+}
+
+impl CheckedFile {
+    /// Reads and checks the file at `path`.
+    ///
+    /// # Errors
+    /// It cannot be read, or is [`Invalid`].
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        let text =
+            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let mut file = File::parse(path, &text)?;
+        check(path, &file)?;
+        let lists = floods::load(path, &mut file)?;
+        let passwords = bgp::password_files(&file).into_iter();
+        let passwords = Vec::from_iter(passwords.map(|path| fs::read(path).ok()));
+        Ok(Self {
+            path: path.to_owned(),
+            text: format!("{text}{lists}{passwords:?}"),
+            file,
+        })
+    }
+
+    /// Applies the remaining rules, which a running balancer applies when it puts the file in force.
+    ///
+    /// # Errors
+    /// The rules of BGP or of the plan refuse the file.
+    pub fn try_plan(&self) -> anyhow::Result<()> {
+        try_plan(&self.path, &self.file)
+    }
+
+    /// Whether the file, its lists and its passwords are the same in both readings.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+
+    /// The files of its lists and its passwords.
+    pub fn named_files(&self) -> Vec<PathBuf> {
+        [
+            floods::paths(&self.path, &self.file),
+            bgp::password_files(&self.file),
+        ]
+        .concat()
+    }
+
+    /// The machine's own settings.
+    pub fn node(&self) -> &Node {
+        &self.file.node.value
+    }
+
+    /// Where `/metrics` is served, if anywhere.
+    pub fn metrics(&self) -> Option<SocketAddr> {
+        self.file.metrics.as_ref().map(|metrics| metrics.value)
+    }
+
+    /// The number of entries in `services`.
+    pub fn service_count(&self) -> usize {
+        self.file.services.len()
+    }
+
+    /// The dataplane's state, without the addresses that virtual routers announce.
+    pub fn state(&self, seed: Seed) -> proto::DataplaneState {
+        compile(&self.file, seed)
+    }
+
+    /// The peers of BGP, and the routes that they get.
+    ///
+    /// # Errors
+    /// The section `bgp` breaks a rule, or a password cannot be read.
+    pub fn bgp(&self) -> Result<proto::Bgp, Invalid> {
+        bgp::compile(&self.path, &self.file)
+    }
+
+    /// The virtual routers of VRRP.
+    pub fn routers(&self) -> Vec<RouterSettings> {
+        failover::routers(&self.file)
+    }
+
+    /// The sync of flows with the other balancers, if the file asks for it.
+    pub fn sync(&self, seed: Seed) -> Option<SyncSettings> {
+        failover::sync(&self.file, seed)
+    }
+
+    /// An error that points at the key `node`.
+    pub fn invalid_node(&self, problem: String) -> Invalid {
+        self.invalid("node", self.file.node.referenced, problem)
+    }
+
+    /// An error that points at the key `metrics`.
+    pub fn invalid_metrics(&self, problem: String) -> Invalid {
+        let metrics = self.file.metrics.as_ref();
+        let at = metrics.map_or(Location::UNKNOWN, |metrics| metrics.referenced);
+        self.invalid("metrics", at, problem)
+    }
+
+    fn invalid(&self, field: &str, at: Location, problem: String) -> Invalid {
+        Invalid {
+            path: self.path.clone(),
+            line: at.line(),
+            column: at.column(),
+            field: field.to_owned(),
+            problem,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_password_counts_as_a_change_of_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, password] = ["services.yaml", "password"].map(|name| folder.path().join(name));
+        let text = format!(
+            "node: {{name: lb, address: 192.0.2.11, uplinks: [eth0]}}\n\
+             bgp: {{peers: [{{name: tor, address: 192.0.2.1, local_asn: 64513, password_file: {}}}]}}\n",
+            password.display()
+        );
+        fs::write(&path, text).unwrap();
+        let read_with = |word: &str| {
+            fs::write(&password, word).unwrap();
+            CheckedFile::read(&path).unwrap()
+        };
+        assert!(read_with("old").is_same(&read_with("old")));
+        assert!(!read_with("old").is_same(&read_with("new")));
+    }
+}
