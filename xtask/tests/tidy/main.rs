@@ -1,12 +1,13 @@
 //! Checks the rules for the source tree that the compiler does not check.
 
+mod layers;
 mod links;
 mod units;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use toml::Table;
+use toml::{Table, Value};
 
 const MANIFEST: &str = "Cargo.toml";
 
@@ -145,11 +146,18 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
 }
 
 fn dependencies(folder: &Path) -> Vec<String> {
+    let sections = ["dependencies", "dev-dependencies", "build-dependencies"];
+    let all = dependencies_in(folder, &sections);
+    all.into_iter().map(|(name, _)| name).collect()
+}
+
+/// The entries of these sections of a crate's manifest.
+fn dependencies_in(folder: &Path, sections: &[&str]) -> Vec<(String, Value)> {
     let manifest = manifest(folder);
-    ["dependencies", "dev-dependencies", "build-dependencies"]
-        .into_iter()
-        .filter_map(|section| manifest.get(section)?.as_table())
-        .flat_map(|section| section.keys().cloned())
+    sections
+        .iter()
+        .filter_map(|section| manifest.get(*section)?.as_table())
+        .flat_map(Table::clone)
         .collect()
 }
 
