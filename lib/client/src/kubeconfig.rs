@@ -1,12 +1,9 @@
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::Path;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use fairlead_pki::Leaf;
 
-use crate::Profile;
+use crate::{Profile, profile::KubeconfigError};
 
 /// A kubeconfig as the cluster itself writes them: with its authority and a client certificate. For any other, see
 /// [`Profile`].
@@ -18,43 +15,6 @@ pub struct Kubeconfig {
     pub authority_pem: String,
     /// The user's client certificate.
     pub user: Leaf,
-}
-
-/// Why a kubeconfig cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum KubeconfigError {
-    /// The file cannot be read.
-    #[error("cannot read {path}")]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: io::Error,
-    },
-    /// It is not a kubeconfig.
-    #[error("{path} is not a kubeconfig")]
-    Parse {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: Box<serde_saphyr::Error>,
-    },
-    /// None of the files in the list exists.
-    #[error("none of the kubeconfigs {list} exists")]
-    NoneExists {
-        /// The files, as in `KUBECONFIG`.
-        list: String,
-    },
-    /// Something in it is missing or not supported.
-    #[error("{path}: {message}")]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// What.
-        message: String,
-    },
 }
 
 impl Kubeconfig {
@@ -117,8 +77,22 @@ users:
     }
 }
 
+impl From<&Kubeconfig> for Profile {
+    fn from(kubeconfig: &Kubeconfig) -> Self {
+        let mut profile = Self {
+            authority_pem: Some(kubeconfig.authority_pem.clone()),
+            leaf: Some(kubeconfig.user.clone()),
+            ..Self::default()
+        };
+        profile.cluster.server.clone_from(&kubeconfig.server);
+        profile
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use super::*;
 
     fn example() -> Kubeconfig {

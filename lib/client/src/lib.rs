@@ -31,9 +31,9 @@ use tokio::{
 
 pub use heartbeat::heartbeat_pause;
 pub use join::{JoinError, join};
-pub use kubeconfig::{Kubeconfig, KubeconfigError};
+pub use kubeconfig::Kubeconfig;
 pub use line::Line;
-pub use profile::Profile;
+pub use profile::{KubeconfigError, Profile};
 pub use streamed::Streamed;
 
 use self::api::Api;

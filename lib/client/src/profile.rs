@@ -12,8 +12,6 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 
-use crate::{Kubeconfig, KubeconfigError};
-
 /// One context of any kubeconfig: its cluster and its user, with the certificates that they name.
 #[derive(Default)]
 pub struct Profile {
@@ -22,6 +20,43 @@ pub struct Profile {
     pub(crate) authority_pem: Option<String>,
     pub(crate) leaf: Option<Leaf>,
     pub(crate) namespace: String,
+}
+
+/// Why a kubeconfig cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KubeconfigError {
+    /// The file cannot be read.
+    #[error("cannot read {path}")]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        #[source]
+        source: io::Error,
+    },
+    /// It is not a kubeconfig.
+    #[error("{path} is not a kubeconfig")]
+    Parse {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        #[source]
+        source: Box<serde_saphyr::Error>,
+    },
+    /// None of the files in the list exists.
+    #[error("none of the kubeconfigs {list} exists")]
+    NoneExists {
+        /// The files, as in `KUBECONFIG`.
+        list: String,
+    },
+    /// Something in it is missing or not supported.
+    #[error("{path}: {message}")]
+    Content {
+        /// The file.
+        path: PathBuf,
+        /// What.
+        message: String,
+    },
 }
 
 /// One file, or several merged.
@@ -190,21 +225,6 @@ impl Profile {
     /// The context's namespace, if it has one.
     pub fn namespace(&self) -> Option<&str> {
         Some(self.namespace.as_str()).filter(|namespace| !namespace.is_empty())
-    }
-}
-
-impl From<&Kubeconfig> for Profile {
-    fn from(kubeconfig: &Kubeconfig) -> Self {
-        Self {
-            cluster: Cluster {
-                server: kubeconfig.server.clone(),
-                ..Cluster::default()
-            },
-            user: User::default(),
-            authority_pem: Some(kubeconfig.authority_pem.clone()),
-            leaf: Some(kubeconfig.user.clone()),
-            namespace: String::new(),
-        }
     }
 }
 

@@ -1,5 +1,5 @@
 use crate::hash;
-use crate::maps::FRONTEND_BUCKETS;
+use crate::maps::{FRONTEND_BUCKETS, FRONTENDS_MAX};
 use crate::{Address, RouteKey};
 
 /// The entry is in use. Set in every entry, so that an all-zero one is free.
@@ -30,6 +30,8 @@ pub const FRONTEND_HERE: u32 = 256;
 
 /// Entries of a bucket: two of 32 bytes, one cache line.
 pub const BUCKET_ENTRIES: usize = 2;
+
+const _: () = assert!(FRONTENDS_MAX < FRONTEND_BUCKETS * BUCKET_ENTRIES as u32 * 89 / 100);
 
 /// The destination of a packet or a socket.
 #[repr(C)]

@@ -336,5 +336,3 @@ pub const NAT_PORT_MIN: u16 = 10_000;
 pub const NAT_PORT_MAX: u16 = 29_999;
 
 const _: () = assert!(FRONTEND_BUCKETS.is_power_of_two());
-const _: () = assert!(FRONTENDS_MAX < FRONTEND_BUCKETS * crate::BUCKET_ENTRIES as u32 * 89 / 100);
-const _: () = assert!(BACKENDS_MAX <= crate::LUT_SLOT_MASK);

@@ -1,9 +1,11 @@
-use crate::maps::SERVICES_MAX;
+use crate::maps::{BACKENDS_MAX, SERVICES_MAX};
 use crate::{Address, hash};
 
 /// The bits of a `lut` element that are the backend slot. The others are the state of the table
 /// slot: [`LUT_STABLE`], [`LUT_MOVING`] or [`LUT_SETTLING`].
 pub const LUT_SLOT_MASK: u32 = 0x00ff_ffff;
+
+const _: () = assert!(BACKENDS_MAX <= LUT_SLOT_MASK);
 /// The backend slot that never holds a backend. An unwritten table slot points at it. A service
 /// without backends has a table of length 0 instead.
 pub const LUT_EMPTY: u32 = 0;

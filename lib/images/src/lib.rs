@@ -31,8 +31,8 @@ pub use fairlead_oci::ImageConfig;
 pub use node_registry::NodeRegistry;
 pub use overlay::mount_layers;
 pub use push::push;
-pub use registry::{Dial, NodeCertificate, Proxies, Remote, Stream};
-pub use settings::{CredentialProvider, RegistrySettings, Settings};
+pub use registry::{Dial, Proxies, Remote, Stream};
+pub use settings::{CredentialProvider, NodeCertificate, RegistrySettings, Settings};
 pub use store::{
     COLLECT_INTERVAL, FullDisk, Images, LayersInUse, Listed, Policy, Request, is_fuller_than,
 };

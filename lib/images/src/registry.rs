@@ -27,7 +27,6 @@ use self::challenge::Challenge;
 use self::login::Logins;
 pub use self::proxy::Proxies;
 pub use self::remote::Remote;
-pub use self::tls::NodeCertificate;
 pub(crate) use self::transport::{Body, Payload};
 use self::transport::{Call, Transport, shown};
 pub use self::transport::{Dial, Stream};

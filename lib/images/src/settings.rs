@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use crate::{Error, NodeCertificate, Proxies};
+use crate::{Error, Proxies};
 
 /// How a node pulls and collects images.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -74,6 +74,17 @@ pub struct CredentialProvider {
     /// How long to keep an answer that has no `cacheDuration`.
     #[serde(default)]
     pub default_cache_seconds: u32,
+}
+
+/// The PEM files that identify a node. They are read for each use, because the agent renews them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NodeCertificate {
+    /// The node's certificate.
+    pub certificate: PathBuf,
+    /// Its key.
+    pub key: PathBuf,
+    /// The cluster's authority.
+    pub authority: PathBuf,
 }
 
 impl Default for Settings {

@@ -28,8 +28,9 @@ mod shown;
 
 pub use histogram::Histogram;
 pub use number::Number;
-pub use page::{Family, Label, Page, Type};
+pub use page::{Family, Page};
 pub use process::write_process;
 pub use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
+pub use samples::{Label, Type};
 pub use section::Section;
 pub use shown::Shown;

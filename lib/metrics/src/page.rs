@@ -4,7 +4,7 @@ use std::{fmt, mem};
 
 use crate::{
     Histogram, Number, Section,
-    samples::{HEADER_LINES, Samples},
+    samples::{HEADER_LINES, Label, Samples, Type},
     section::Outline,
 };
 
@@ -12,9 +12,6 @@ use crate::{
 const BATCH_SAMPLES: usize = 256;
 /// A streamed page passes its text on when it has this much.
 const PART_BYTES: usize = 64 * 1024;
-
-/// A label's name and value. The value may be any text.
-pub type Label<'a> = (&'static str, &'a str);
 
 type Sink = Box<dyn FnMut(Option<String>) + Send>;
 
@@ -27,19 +24,6 @@ pub struct Page {
     sink: Option<Sink>,
     /// Only a page that becomes a [`Section`] has it. Such a page has no headers.
     outline: Option<Outline>,
-}
-
-/// The type of a metric.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Type {
-    /// It only grows. Its name must end in `_total`.
-    Counter,
-    /// It goes up and down. It may have any name.
-    Gauge,
-    /// A [`Histogram`].
-    Histogram,
-    /// For a counter whose established name lacks `_total`, such as `node_vmstat_pgmajfault`.
-    Untyped,
 }
 
 /// Takes the samples of one metric, which the format wants together. No two may have the same labels.

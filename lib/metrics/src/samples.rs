@@ -12,13 +12,27 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{Label, Type};
-
 const COUNTER_SUFFIX: &str = "_total";
 /// The encoder begins each batch with `# HELP` and `# TYPE`, which a page may have only once for a metric.
 pub(crate) const HEADER_LINES: usize = 2;
 /// The encoder's spelling of the scheduler's smallest bound, and the published one. To Prometheus 2 they are two series.
 const RESPELLED: (&str, &str) = (r#"{le="5e-05"}"#, r#"{le="0.00005"}"#);
+
+/// A label's name and value. The value may be any text.
+pub type Label<'a> = (&'static str, &'a str);
+
+/// The type of a metric.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Type {
+    /// It only grows. Its name must end in `_total`.
+    Counter,
+    /// It goes up and down. It may have any name.
+    Gauge,
+    /// A [`Histogram`](crate::Histogram).
+    Histogram,
+    /// For a counter whose established name lacks `_total`, such as `node_vmstat_pgmajfault`.
+    Untyped,
+}
 
 /// All samples share four buffers, so neither a sample nor a label allocates.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use rustls::{
 
 use crate::{
     Identity, identity,
-    tls::{TlsError, roots},
+    material::{TlsError, roots},
 };
 
 /// Tells clients by the certificates of one authority.

@@ -2,9 +2,9 @@
 
 use std::{borrow::Cow, net::Ipv6Addr};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 
-use crate::path;
+use crate::{path, refusal::Refusal};
 
 /// A request's head, normalised.
 #[derive(Clone, Copy)]
@@ -29,29 +29,6 @@ pub struct Location<'a> {
     host: Cow<'a, str>,
     path: Cow<'a, str>,
     query: Option<&'a str>,
-}
-
-/// Why a request gets no route. Its text is for the client.
-#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Refusal {
-    /// The host is malformed.
-    #[error("the host is not a valid name or address")]
-    BadHost,
-    /// The path is malformed.
-    #[error("the path must begin with a slash, and have no backslash, NUL or broken escape")]
-    BadPath,
-    /// A pod might read the path as one that the client may not ask for.
-    #[error("the path can be read in two ways")]
-    AmbiguousPath,
-    /// The path is too long to be matched.
-    #[error("the path is longer than 8 KiB")]
-    LongPath,
-    /// The host belongs to another site than the connection.
-    #[error("this host needs a connection of its own")]
-    Misdirected,
-    /// Nothing matches.
-    #[error("no route matches this host and path")]
-    NoRoute,
 }
 
 impl<'a> Location<'a> {
@@ -110,18 +87,6 @@ impl<'a> Request<'a> {
             let rest = pair.trim_ascii().strip_prefix(name.as_bytes())?;
             rest.strip_prefix(b"=")
         })
-    }
-}
-
-impl Refusal {
-    /// The status of the answer.
-    pub fn status(self) -> StatusCode {
-        match self {
-            Self::BadHost | Self::BadPath | Self::AmbiguousPath => StatusCode::BAD_REQUEST,
-            Self::LongPath => StatusCode::URI_TOO_LONG,
-            Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
-            Self::NoRoute => StatusCode::NOT_FOUND,
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use fairlead_dataplane_common::protocol::SCTP;
 
-use crate::{frame, frame_v6};
+use crate::{frame, frame_v6, transport::crc};
 
 /// The type of a packet's first chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,9 +53,4 @@ pub fn carrying(
 /// notices if a program takes it for a segment.
 pub fn packet(from: impl Into<SocketAddr>, to: impl Into<SocketAddr>, chunk: Chunk) -> Vec<u8> {
     carrying(from, to, chunk, &[0, 0, 0, 0, 2, 4, 0xff, 0xff, 1, 1, 1, 1])
-}
-
-/// The checksum of an SCTP packet, as on the wire. It ignores the packet's own field.
-pub(crate) fn crc(packet: &[u8]) -> [u8; 4] {
-    crc32c::crc32c(&[&packet[..8], &[0; 4], &packet[12..]].concat()).to_le_bytes()
 }

@@ -58,7 +58,7 @@ pub(crate) fn assert_checksum(ends: [IpAddr; 2], protocol: u8, segment: &[u8]) {
         return;
     }
     if protocol == protocol::SCTP {
-        return assert_eq!(segment[8..12], crate::sctp::crc(segment), "CRC of SCTP");
+        return assert_eq!(segment[8..12], crc(segment), "CRC of SCTP");
     }
     let sum = checksum::sum(&covered(ends, protocol, segment));
     assert_eq!(sum, 0xffff, "checksum of protocol {protocol}");
@@ -80,4 +80,9 @@ fn covered(ends: [IpAddr; 2], protocol: u8, segment: &[u8]) -> Vec<u8> {
     }
     bytes.extend(segment);
     bytes
+}
+
+/// The checksum of an SCTP packet, as on the wire. It ignores the packet's own field.
+pub(crate) fn crc(packet: &[u8]) -> [u8; 4] {
+    crc32c::crc32c(&[&packet[..8], &[0; 4], &packet[12..]].concat()).to_le_bytes()
 }

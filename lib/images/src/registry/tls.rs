@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use fairlead_http::tls::system_roots;
@@ -15,20 +15,10 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme,
 };
 
+use crate::settings::NodeCertificate;
 use crate::{Error, RegistrySettings, cannot};
 
 static SYSTEM: LazyLock<Trusted> = LazyLock::new(|| Trusted::new(system_roots().to_vec()));
-
-/// The PEM files that identify a node. They are read for each use, because the agent renews them.
-#[derive(Clone, Debug, PartialEq)]
-pub struct NodeCertificate {
-    /// The node's certificate.
-    pub certificate: PathBuf,
-    /// Its key.
-    pub key: PathBuf,
-    /// The cluster's authority.
-    pub authority: PathBuf,
-}
 
 /// Accepts any node of the cluster, and nobody else.
 ///

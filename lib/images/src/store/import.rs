@@ -2,29 +2,18 @@
 
 use std::fs::{self, Metadata};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_files::remove_tree_if_any;
 use fairlead_oci::{Archive, Digest};
-use serde::{Deserialize, Serialize};
 
 use super::Images;
-use super::index::ArchiveRecord;
+use super::index::{ArchiveRecord, Fingerprint};
 use crate::{Error, Image, blocking, cannot};
 
 /// How often the directory is listed.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Tells a file that was replaced or is still growing from the one that was imported.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Fingerprint {
-    inode: u64,
-    bytes: u64,
-    modified_s: i64,
-    modified_ns: i64,
-}
 
 impl Images {
     /// Copies an archive into the node's directory, imports it, and returns its images' names.
@@ -126,17 +115,6 @@ impl Images {
         });
         self.announce();
         names
-    }
-}
-
-impl Fingerprint {
-    fn of(metadata: &Metadata) -> Self {
-        Self {
-            inode: metadata.ino(),
-            bytes: metadata.len(),
-            modified_s: metadata.mtime(),
-            modified_ns: metadata.mtime_nsec(),
-        }
     }
 }
 

@@ -4,6 +4,8 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 
@@ -12,7 +14,6 @@ use fairlead_oci::{Digest, Reference};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::import::Fingerprint;
 use super::{Listed, Policy, Request};
 use crate::{Error, Image, cannot};
 
@@ -30,6 +31,26 @@ pub(crate) struct Index {
     /// By complete name.
     #[serde(default)]
     pulled: BTreeMap<String, Pulled>,
+}
+
+/// Tells a file that was replaced or is still growing from the one that was imported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Fingerprint {
+    inode: u64,
+    bytes: u64,
+    modified_s: i64,
+    modified_ns: i64,
+}
+
+impl Fingerprint {
+    pub(super) fn of(metadata: &Metadata) -> Self {
+        Self {
+            inode: metadata.ino(),
+            bytes: metadata.len(),
+            modified_s: metadata.mtime(),
+            modified_ns: metadata.mtime_nsec(),
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,0 +1,38 @@
+//! Why a request gets no route.
+
+use http::StatusCode;
+
+/// Why a request gets no route. Its text is for the client.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum Refusal {
+    /// The host is malformed.
+    #[error("the host is not a valid name or address")]
+    BadHost,
+    /// The path is malformed.
+    #[error("the path must begin with a slash, and have no backslash, NUL or broken escape")]
+    BadPath,
+    /// A pod might read the path as one that the client may not ask for.
+    #[error("the path can be read in two ways")]
+    AmbiguousPath,
+    /// The path is too long to be matched.
+    #[error("the path is longer than 8 KiB")]
+    LongPath,
+    /// The host belongs to another site than the connection.
+    #[error("this host needs a connection of its own")]
+    Misdirected,
+    /// Nothing matches.
+    #[error("no route matches this host and path")]
+    NoRoute,
+}
+
+impl Refusal {
+    /// The status of the answer.
+    pub fn status(self) -> StatusCode {
+        match self {
+            Self::BadHost | Self::BadPath | Self::AmbiguousPath => StatusCode::BAD_REQUEST,
+            Self::LongPath => StatusCode::URI_TOO_LONG,
+            Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
+            Self::NoRoute => StatusCode::NOT_FOUND,
+        }
+    }
+}
