@@ -9,6 +9,7 @@ mod cli;
 mod commands;
 #[cfg(test)]
 mod examples;
+mod global;
 mod hex;
 mod manual;
 mod names;
@@ -23,13 +24,14 @@ use clap::Parser;
 
 use crate::{
     cli::{
-        BackendCommand, Cli, Command, DnsCommand, DropCommand, FlowCommand, Global, HttpCommand,
+        BackendCommand, Cli, Command, DnsCommand, DropCommand, FlowCommand, HttpCommand,
         NodeCommand, PolicyCommand, RouteCommand, ServiceCommand, ViewCommand,
     },
     commands::{
         backends, bgp, console, dns, doctor, drops, flows, http, images, import, logs, lvs,
         networks, nodes, observe, policies, services, suggest, trace, triggers, upgrade,
     },
+    global::Global,
     source::Source,
 };
 

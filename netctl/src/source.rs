@@ -8,7 +8,7 @@ use fairlead_views::{Query, merge::OnNode, query, status::NodeProgress};
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
-use crate::{cli::Global, objects::List};
+use crate::{global::Global, objects::List};
 
 /// The time for a request that only checks a name.
 const CHECK_WAIT: Duration = Duration::from_secs(4);

@@ -11,7 +11,7 @@ use clap::Args;
 use fairlead_client::Client;
 use serde_json::json;
 
-use crate::{cli::Global, output, source};
+use crate::{global::Global, output, source};
 
 #[derive(Args)]
 pub(crate) struct Options {

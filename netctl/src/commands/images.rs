@@ -15,7 +15,7 @@ use fairlead_views::{
 use serde_json::json;
 
 use crate::{
-    cli::Global,
+    global::Global,
     output,
     source::Source,
     table::{Column, cell, column, print_rows, wide},

@@ -2,6 +2,7 @@
 
 mod fields;
 mod metallb;
+mod objects;
 mod peer;
 #[cfg(test)]
 mod tests;

@@ -22,7 +22,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use self::printed::Printed;
 use crate::{
-    cli::Global,
+    global::Global,
     output::{self, Output},
     source::Source,
 };

@@ -13,7 +13,7 @@ use fairlead_types::floods::{LIST_LABEL, PART_PREFIXES_MAX, Prefix};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{cli::Global, source::Source};
+use crate::{global::Global, source::Source};
 
 const PATH: &str = "/apis/net.fairlead.io/v1alpha1/prefixlists";
 /// The most prefixes of an average part. Its old and its new prefixes then fit one object together.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    cli::Global,
+    global::Global,
     output::Output,
     source::Source,
     table::{Column, cell, column, print_rows, wide},

@@ -7,14 +7,16 @@ use std::collections::BTreeSet;
 use anyhow::{anyhow, bail};
 use fairlead_api::{
     address_pool::{AddressPoolSpec, parse_range},
-    bgp::{Aggregation, BGPAdvertisementSpec, Broken},
-    network::{GROUP, VERSION},
+    bgp::{Aggregation, BGPAdvertisementSpec},
 };
 use ipnetwork::IpNetwork;
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{fields::Fields, peer};
+use super::{
+    fields::Fields,
+    objects::{check, of_kind, ours, text},
+    peer,
+};
 
 /// The outcome of an import.
 #[derive(Default)]
@@ -183,48 +185,6 @@ fn community(given: &str, all: &[Value]) -> String {
     let alias = lists.flatten().find(|it| it["name"] == given);
     let value = alias.map_or(given, |it| text(&it["value"]));
     value.strip_prefix("large:").unwrap_or(value).to_owned()
-}
-
-/// Fails if the API would refuse the new object. All known fields of `spec` must have been read.
-pub(super) fn check(spec: &Fields, broken: &[Broken]) -> anyhow::Result<()> {
-    match broken.first() {
-        Some(Broken { field, rule }) => Err(spec.refusal(&format!("the new spec.{field} {rule}"))),
-        None => Ok(()),
-    }
-}
-
-/// One object of `kind` for each spec, with the name and the labels of `source`.
-pub(super) fn ours(kind: &str, source: &Value, specs: &[impl Serialize]) -> Vec<Value> {
-    let names = numbered(text(&source["metadata"]["name"]), specs.len());
-    let objects = names.into_iter().zip(specs).map(|(name, spec)| {
-        let mut metadata = json!({"name": name});
-        if let labels @ Value::Object(_) = &source["metadata"]["labels"] {
-            metadata["labels"] = labels.clone();
-        }
-        let version = format!("{GROUP}/{VERSION}");
-        json!({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec})
-    });
-    objects.collect()
-}
-
-/// The names of the `count` objects that replace one.
-pub(super) fn numbered(name: &str, count: usize) -> Vec<String> {
-    match count {
-        1 => vec![name.to_owned()],
-        _ => (1..=count).map(|it| format!("{name}-{it}")).collect(),
-    }
-}
-
-pub(super) fn find<'a>(all: &'a [Value], kind: &'a str, name: &str) -> Option<&'a Value> {
-    of_kind(all, kind).find(|it| it["metadata"]["name"] == name)
-}
-
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-fn of_kind<'a>(all: &'a [Value], kind: &'a str) -> impl Iterator<Item = &'a Value> {
-    all.iter().filter(move |it| it["kind"] == kind)
 }
 
 fn subject_of(object: &Value) -> String {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     fields::Fields,
-    metallb::{check, find, numbered, ours, text},
+    objects::{check, find, numbered, ours, text},
 };
 
 /// MetalLB's own namespace does not outlast MetalLB.

@@ -23,7 +23,7 @@ fn label(key: &str, value: &str) -> Value {
 fn import(objects: &[Value]) -> Imported {
     let imported = metallb::import(objects);
     for object in &imported.objects {
-        let resource: &Resource = match metallb::text(&object["kind"]) {
+        let resource: &Resource = match objects::text(&object["kind"]) {
             "AddressPool" => &kinds::ADDRESS_POOL,
             "BGPPeer" => &kinds::BGP_PEER,
             "BGPAdvertisement" => &kinds::BGP_ADVERTISEMENT,
@@ -103,7 +103,7 @@ fn advertisement_follows_aliases_and_split_peers() {
     let names = imported
         .objects
         .iter()
-        .map(|it| metallb::text(&it["metadata"]["name"]));
+        .map(|it| objects::text(&it["metadata"]["name"]));
     assert_eq!(Vec::from_iter(names), ["all-1", "all-2", "tor-1", "tor-2"]);
     let expected = json!({
         "peers": ["tor-1", "tor-2"], "pools": ["public"], "aggregation": {"ipv4": 24},

@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde::Serialize;
 use testbed::table::{Table, grouped};
 
-use crate::requests::{Pace, Rate, Sample, Verb};
+use crate::requests::{Pace, Rate, Sample, Servers, Verb};
 use crate::setting::Setting;
 
 const VERBS: [Verb; 3] = [Verb::Get, Verb::Update, Verb::Create];
@@ -37,7 +37,7 @@ pub(crate) fn measure(chosen: &[Verb], pace: Pace) -> Result<Vec<Cost>> {
         for _ in 0..turns {
             for ((member, cost), sample) in members.iter().zip(&mut samples) {
                 if applies(cost.setting, verb) {
-                    sample.add(member.servers().round(verb, turn)?);
+                    sample.add(Servers::of(member).round(verb, turn)?);
                 }
             }
         }

@@ -12,7 +12,7 @@ use testbed::NetNs;
 use testbed::table::{Table, grouped};
 use tokio::task::JoinSet;
 
-use crate::setting::{CLIENTS, LIMITED, MAPS, Setting, config_map, fill};
+use crate::setting::{CLIENTS, LIMITED, MAPS, Member, Setting, config_map, fill};
 use crate::watchers::percentile_ms;
 
 /// The collection that is listed, and the number of its objects.
@@ -141,7 +141,16 @@ impl Verb {
     }
 }
 
-impl Servers<'_> {
+impl<'a> Servers<'a> {
+    pub(crate) fn of(member: &'a Member) -> Self {
+        Self {
+            host: member.control.host(),
+            logins: vec![member.login.clone()],
+            process_ids: member.control.process_ids(),
+            may_conflict: false,
+        }
+    }
+
     /// Sends requests of one kind for a time. All clients share one thread, so none needs a wake-up from another.
     pub(crate) fn round(&self, verb: Verb, time: Duration) -> Result<Sample> {
         self.host.run(|| {
@@ -201,7 +210,7 @@ pub(crate) fn measure(chosen: &[Verb], pace: Pace) -> Result<Vec<Rate>> {
         fill(login, MAPS, CLIENTS).await?;
         fill(login, LISTED.0, LISTED.1).await
     })?;
-    let (servers, mut rates) = (member.servers(), Vec::new());
+    let (servers, mut rates) = (Servers::of(&member), Vec::new());
     for verb in Verb::among(&Verb::ALL, chosen) {
         eprintln!("measure: {}", verb.title());
         let rounds = (0..pace.rounds).map(|_| servers.round(verb, pace.time));

@@ -7,8 +7,6 @@ use bench_api::{Call, Connection, Control, Login, send_all};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::requests::Servers;
-
 /// The collection that requests go to.
 pub(crate) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -36,21 +34,12 @@ pub(crate) enum Setting {
 
 /// A running member, and the credentials of its clients.
 pub(crate) struct Member {
-    control: Control,
-    login: Login,
+    pub(crate) control: Control,
+    pub(crate) login: Login,
     _audit_files: tempfile::TempDir,
 }
 
 impl Member {
-    pub(crate) fn servers(&self) -> Servers<'_> {
-        Servers {
-            host: self.control.host(),
-            logins: vec![self.login.clone()],
-            process_ids: self.control.process_ids(),
-            may_conflict: false,
-        }
-    }
-
     pub(crate) fn run<T: Send>(
         &self,
         work: impl AsyncFnOnce(&Control, &Login) -> Result<T> + Send,
