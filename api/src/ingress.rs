@@ -2,6 +2,7 @@
 
 mod options;
 mod path;
+mod pattern;
 mod syntax;
 mod table;
 #[cfg(test)]
@@ -13,7 +14,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub use options::{Finding, Options};
-pub use path::{Path, anywhere, at_start, check_pattern};
+pub use path::Path;
+pub use pattern::{anywhere, at_start, check_pattern};
 pub use syntax::is_token;
 pub use table::Key;
 pub use url::Url;

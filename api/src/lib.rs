@@ -38,6 +38,8 @@ pub mod policy;
 pub mod prefix_list;
 pub mod proxy_settings;
 pub mod qos;
+pub mod runtime_class;
+pub mod service_cidr;
 pub mod storage;
 mod stored;
 #[cfg(test)]

@@ -6,10 +6,12 @@ mod schedule;
 mod service;
 mod settings;
 mod socket;
+mod successes;
 
 use std::{
     fs::File,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use anyhow::{Context, anyhow};
@@ -17,6 +19,7 @@ use clap::{Args, Subcommand};
 use fairlead_backup::{Head, NewFile, Reader, Writer, in_background};
 use fairlead_store::{Entry, Keys};
 
+use fairlead_outbound::Outbound;
 use kit::Kit;
 pub(crate) use service::Service;
 pub(crate) use settings::Settings;
@@ -72,6 +75,16 @@ struct Verified {
     head: Head,
     kit: Kit,
     is_encrypted: bool,
+}
+
+/// Starts the schedule and the socket of `backup create`, which last as long as the process.
+pub(crate) fn start(service: Service, data_dir: &Path) -> anyhow::Result<Arc<Service>> {
+    let listener = socket::bind(data_dir)?;
+    let outbound = Outbound::new(service.store.clone(), fairlead_outbound::Config::default());
+    let service = Arc::new(service);
+    tokio::spawn(socket::serve(listener, Arc::clone(&service)));
+    tokio::spawn(schedule::run(Arc::clone(&service), outbound));
+    Ok(service)
 }
 
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {

@@ -91,13 +91,13 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let (stop, staying) = membership::stay(store.clone(), &config, signal);
 
     let api_addresses = api_address::follow(store.clone());
-    let backups = backup::Service::start(
+    let backups = backup::Service::new(
         backup_settings,
-        data_dir,
         in_force,
         Arc::clone(&credentials),
         store.clone(),
     )?;
+    let backups = backup::start(backups, data_dir)?;
     let own_vitals = vitals::source(
         &layout.store(),
         Arc::clone(&credentials),

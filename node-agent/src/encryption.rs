@@ -4,7 +4,6 @@ use bytes::Bytes;
 use fairlead_api::encryption::UNAVAILABLE;
 use fairlead_dataplane::EncryptionStatus;
 use fairlead_proto_node::{EncryptionReport, Event, NodeKey};
-use serde_json::Value;
 
 use crate::{node, work::Node};
 
@@ -46,21 +45,4 @@ impl Node {
         // Only a panic ends the dataplane's task, and the node's other work must go on.
         std::future::pending().await
     }
-}
-
-/// The Node's condition; `None` while encryption is off.
-pub(crate) fn condition(status: &EncryptionStatus) -> Option<Value> {
-    let (is_true, reason, message) = match &status.fault {
-        _ if !status.is_wanted => return None,
-        Some(fault) => ("True", fault.reason, fault.message.as_str()),
-        None => ("False", "WireGuardReady", "the node has its keys"),
-    };
-    let now = jiff::Timestamp::now();
-    Some(node::condition(UNAVAILABLE, is_true, reason, message, now))
-}
-
-/// Why the node's pods reach no other node, if that is so.
-pub(crate) fn cut_off(status: &EncryptionStatus) -> Option<String> {
-    let fault = status.fault.as_ref().filter(|_| status.is_cut_off)?;
-    Some(format!("the node must encrypt, but {}", fault.message))
 }

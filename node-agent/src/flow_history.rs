@@ -1,5 +1,7 @@
 //! Moves the dataplane's counts into the node's flow history, and answers its view.
 
+mod probe;
+
 use std::error::Error;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,8 +16,8 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
+use self::probe::is_probe;
 use crate::config::{Config, Layout};
-use crate::trouble::is_probe;
 
 /// The time between two drains. It divides a minute, so all nodes' minutes end together.
 const PERIOD_MS: i64 = 10_000;

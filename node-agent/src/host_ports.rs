@@ -5,7 +5,7 @@ use std::{collections::HashMap, net::IpAddr};
 use fairlead_plan::local::host_ports::HostPort;
 use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod};
 
-use crate::{desired::Workload, work::read};
+use crate::{desired::Workload, sent_object::read};
 
 /// By the pods' uids.
 pub(crate) fn of_workload(workload: &Workload) -> HashMap<String, Vec<HostPort>> {

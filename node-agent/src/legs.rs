@@ -8,12 +8,12 @@ use std::{
     collections::{BTreeMap, btree_map::Entry},
     io,
     net::IpAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use fairlead_api::{error_chain, legs};
+use fairlead_api::{NodeName, error_chain, legs};
 use fairlead_dataplane::{Dataplane, kernel::netns};
 use fairlead_plan::desired::Changes;
 use fairlead_proto::from_octets;
@@ -24,7 +24,6 @@ use tokio::{
 };
 
 pub(crate) use self::folder::Folder;
-use crate::config::Config;
 
 /// The longest pause before another attempt to connect a leg.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -61,14 +60,15 @@ impl Legs {
     /// Takes over the legs that an earlier agent left, and removes those that have lost their link. It also makes the
     /// folder that a proxy needs at its start.
     pub(crate) async fn adopt(
-        config: &Config,
+        node: &NodeName,
+        run_dir: &Path,
         proxy_state: PathBuf,
         dataplane: Arc<Dataplane>,
     ) -> io::Result<Self> {
         let legs = Self {
-            node: config.node_name.to_string(),
+            node: node.to_string(),
             dataplane,
-            folder: Folder::new(&config.run_dir),
+            folder: Folder::new(run_dir),
             proxy_state,
             state: Mutex::default(),
         };

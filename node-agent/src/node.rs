@@ -6,7 +6,9 @@ use std::path::Path;
 use fairlead_api::Generation;
 use fairlead_api::balancing::SYN_COOKIES_FEATURE;
 use fairlead_api::cluster_network_policy::CLUSTER_POLICY_FEATURE;
-use fairlead_api::kinds::runtime_class::EMBEDDED_HANDLERS;
+use fairlead_api::encryption::UNAVAILABLE;
+use fairlead_api::runtime_class::EMBEDDED_HANDLERS;
+use fairlead_dataplane::EncryptionStatus;
 use fairlead_pods::{Availability, Pressure};
 use fairlead_proto_node::Event;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -260,6 +262,23 @@ pub(crate) fn starting(config: &Config) -> Event {
 
 fn seconds(time: jiff::Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+/// The Node's condition about encryption; `None` while encryption is off.
+pub(crate) fn encryption_condition(status: &EncryptionStatus) -> Option<Value> {
+    let (is_true, reason, message) = match &status.fault {
+        _ if !status.is_wanted => return None,
+        Some(fault) => ("True", fault.reason, fault.message.as_str()),
+        None => ("False", "WireGuardReady", "the node has its keys"),
+    };
+    let now = jiff::Timestamp::now();
+    Some(condition(UNAVAILABLE, is_true, reason, message, now))
+}
+
+/// Why the node's pods reach no other node, if that is so.
+pub(crate) fn cut_off_by_encryption(status: &EncryptionStatus) -> Option<String> {
+    let fault = status.fault.as_ref().filter(|_| status.is_cut_off)?;
+    Some(format!("the node must encrypt, but {}", fault.message))
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use crate::{
     proxy_view::ProxyView,
     session::Session,
     shutdown,
-    sleep::Sleepers,
+    sleepers::Sleepers,
     socket, static_pods,
     tokens::SessionTokens,
     work::Node,
@@ -64,9 +64,14 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let addresses = config.addresses().collect();
     let bgp = Bgp::open(config.bgp_folder(), addresses, Arc::clone(&dataplane));
     let proxy = config.proxy(&layout)?;
-    let legs = Legs::adopt(&config, proxy.state.clone(), Arc::clone(&dataplane))
-        .await
-        .context("cannot adopt the proxy's legs")?;
+    let legs = Legs::adopt(
+        &config.node_name,
+        &config.run_dir,
+        proxy.state.clone(),
+        Arc::clone(&dataplane),
+    )
+    .await
+    .context("cannot adopt the proxy's legs")?;
     let proxy = Arc::new(ProxyHandle::start(proxy));
     let proxy_view = ProxyView::new(Arc::clone(&proxy), config.node_name.to_string());
     let (acknowledgements, unacknowledged) = mpsc::unbounded_channel();

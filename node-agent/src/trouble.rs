@@ -1,12 +1,11 @@
 //! Whether something on this host stands between the node's pods and the rest: what somebody else has removed and the
 //! agent cannot set again, a firewall, or an address of a family that pods lack. Such a node is not ready.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use fairlead_api::{cluster_dns, error_chain};
 use fairlead_proto_node::Event;
-use fairlead_views::history::{Counts, Flow, Verdict};
 use ipnetwork::IpNetwork;
 
 use crate::{node, work::Node};
@@ -19,27 +18,6 @@ const PERIOD_REFUSED: Duration = Duration::from_secs(1);
 
 /// How often in a row it has to fail: a pod may be going away.
 const REFUSALS: u32 = 3;
-
-/// The size of a SYN with Linux's options, in IPv4 and Ethernet. Other segments without data are smaller.
-const SYN_BYTES: u64 = 74;
-
-/// The same in IPv6.
-const SYN_BYTES_V6: u64 = 94;
-
-/// Whether `counts` hold only the connections of [`Node::watch_network`], which go from a pod to the DNS port at `node`
-/// and carry no data.
-pub(crate) fn is_probe(flow: &Flow, counts: &Counts, node: IpAddr) -> bool {
-    let empty = if node.is_ipv4() {
-        SYN_BYTES
-    } else {
-        SYN_BYTES_V6
-    };
-    flow.to.address == Some(node)
-        && flow.port == Some(cluster_dns::NODE_PORT)
-        && (flow.protocol.as_ref()).is_some_and(|protocol| protocol.to_string() == "TCP")
-        && flow.verdict == Verdict::Allowed
-        && counts.all_bytes() <= counts.all_packets() * empty
-}
 
 /// Why pods with addresses of `ranges` do not reach their node at `dns`, and what to do.
 fn advice(dns: SocketAddr, ranges: &[IpNetwork]) -> String {
@@ -121,9 +99,6 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_views::history::Record;
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -138,27 +113,6 @@ mod tests {
             let ranges = Vec::from_iter(ranges.iter().map(|it| it.parse::<IpNetwork>().unwrap()));
             let told = advice(dns.parse().unwrap(), &ranges);
             assert!(told.contains(expected), "{told}");
-        }
-    }
-
-    #[test]
-    fn probe_is_told_from_a_pods_own_traffic() {
-        for (to, protocol, port, bytes, expected) in [
-            ("192.0.2.1", "TCP", 6453, 272, true),
-            ("192.0.2.1", "TCP", 6453, 330, false),
-            ("192.0.2.1", "UDP", 6453, 272, false),
-            ("192.0.2.1", "TCP", 22, 272, false),
-            ("192.0.2.2", "TCP", 6453, 272, false),
-        ] {
-            let record = json!({
-                "since": "2026-01-01T00:00:00Z", "time": "2026-01-01T00:01:00Z", "direction": "egress",
-                "from": {"name": "pod/idle"}, "to": {"name": "node/n", "address": to},
-                "protocol": protocol, "port": port, "verdict": "allowed", "policies": [],
-                "packets": 4, "bytes": bytes, "replyPackets": 2, "replyBytes": 140,
-            });
-            let record: Record = serde_json::from_value(record).unwrap();
-            let found = is_probe(&record.flow, &record.counts, [192, 0, 2, 1].into());
-            assert_eq!(found, expected, "{record:?}");
         }
     }
 }

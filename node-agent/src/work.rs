@@ -22,7 +22,6 @@ use fairlead_proxy_handle::{ProxyHandle, Ticket};
 use fairlead_views::usage::{Page, PageRequest};
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -30,7 +29,6 @@ use crate::{
     bgp::{Bgp, Wanted},
     config::Config,
     desired::{Desired, Update, Workload},
-    encryption,
     flow_history::FlowHistory,
     host_ports,
     legs::Legs,
@@ -39,7 +37,8 @@ use crate::{
     outbox::Outbox,
     pod_traits,
     proxy_view::ProxyView,
-    sleep::Sleepers,
+    sent_object::read,
+    sleepers::Sleepers,
     view::Views,
 };
 
@@ -474,7 +473,7 @@ impl Node {
         let readiness = self.readiness.lock().expect(held).clone();
         let trouble = self.trouble.lock().expect(held).clone();
         let trouble =
-            trouble.or_else(|| encryption::cut_off(&self.dataplane.encryption().borrow()));
+            trouble.or_else(|| node::cut_off_by_encryption(&self.dataplane.encryption().borrow()));
         match (&readiness, trouble) {
             _ if self.is_shutting_down.load(Ordering::Relaxed) => Readiness::ShuttingDown,
             (Readiness::Ready, Some(trouble)) => Readiness::PodsCutOff(trouble),
@@ -499,7 +498,7 @@ impl Node {
             conditions.splice(..0, node::set_aside_condition(&self.set_aside()));
             conditions.splice(
                 ..0,
-                encryption::condition(&self.dataplane.encryption().borrow()),
+                node::encryption_condition(&self.dataplane.encryption().borrow()),
             );
         }
         status
@@ -510,11 +509,4 @@ impl Node {
         let status_json = self.status().to_string().into();
         self.tell(|outbox| outbox.put_node_status(NodeStatus { status_json }));
     }
-}
-
-/// An object as the control plane sent it; one that cannot be read is as if it were not there.
-pub(crate) fn read<T: DeserializeOwned>(kind: &str, json: &[u8]) -> Option<T> {
-    serde_json::from_slice(json)
-        .inspect_err(|error| tracing::error!(kind, %error, "an object cannot be read"))
-        .ok()
 }

@@ -4,8 +4,10 @@ use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
 
-use super::{Url, path, url};
-use crate::names;
+use super::{
+    Url, pattern,
+    url::{self, is_host, is_spelled_well, is_visible},
+};
 
 #[derive(Clone, Copy)]
 pub(super) enum Syntax {
@@ -135,7 +137,7 @@ impl Syntax {
                 is_template(text),
                 "a path that does not end in ?, with no variables but $1 to $9",
             ),
-            Self::Pattern => path::check_pattern(text, &path::anywhere(text))
+            Self::Pattern => pattern::check_pattern(text, &pattern::anywhere(text))
                 .map(|()| Parsed::Text(text.to_owned())),
             Self::Location => url::check_location(text).map(|()| Parsed::Text(text.to_owned())),
             Self::Server => Url::parse(text).map(|_| Parsed::Text(text.to_owned())),
@@ -156,14 +158,6 @@ pub fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-pub(super) fn is_host(text: &str) -> bool {
-    names::dns_1123_subdomain(text).is_none()
-}
-
-pub(super) fn is_visible(text: &str) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
 fn is_local_path(text: &str) -> bool {
     text.starts_with('/') && is_visible(text) && !text.contains('$')
 }
@@ -175,7 +169,7 @@ fn is_template(text: &str) -> bool {
         // For nginx, a last `?` drops the request's query.
         && !text.ends_with('?')
         && !text.contains('#')
-        && path::is_spelled_well(text)
+        && is_spelled_well(text)
         && groups.all(|after| matches!(after.bytes().next(), Some(b'1'..=b'9')))
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-use super::syntax::{is_host, is_visible};
+use crate::names;
 
 /// The variables of nginx that the proxy knows.
 const VARIABLES: [&str; 5] = [
@@ -99,4 +99,21 @@ fn check_variables(text: &str) -> Result<(), String> {
     Err(format!(
         "must be a URL without spaces, and with no variables but ${known}"
     ))
+}
+
+pub(super) fn is_host(text: &str) -> bool {
+    names::dns_1123_subdomain(text).is_none()
+}
+
+pub(super) fn is_visible(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// Whether a request's path can have this text.
+pub(super) fn is_spelled_well(text: &str) -> bool {
+    let is_escape = |after: &str| {
+        let digits = after.as_bytes().get(..2);
+        digits.is_some_and(|digits| digits != b"00" && digits.iter().all(u8::is_ascii_hexdigit))
+    };
+    !text.contains(['\\', '\0']) && text.split('%').skip(1).all(is_escape)
 }

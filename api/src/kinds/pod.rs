@@ -1,6 +1,7 @@
 //! Containers that share a node, a network namespace and a fate.
 
 mod columns;
+mod container;
 mod containers;
 mod defaults;
 mod environment;
@@ -10,6 +11,7 @@ mod lifecycle;
 pub mod mirror;
 mod network;
 mod os;
+mod paths;
 mod placement;
 mod probes;
 mod resize;

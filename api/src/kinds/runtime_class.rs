@@ -14,6 +14,7 @@ use super::resource_names::{container_name, resource_list};
 use super::validation::{broken_rules, immutable_fields, labels, metadata};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
+use crate::runtime_class::missing_handler;
 use crate::status::FieldError;
 
 /// The kind RuntimeClass.
@@ -28,25 +29,11 @@ pub static RUNTIME_CLASS: Builtin = Builtin::new(|| {
     })
 });
 
-/// The annotation in which admission records the handler of a pod's class. A node reads the annotation, so a pod
-/// does not depend on its class after it is created.
-pub const HANDLER_ANNOTATION: &str = "node.fairlead.io/runtime-handler";
-
-/// The names of the runtime that every node has. It isolates containers as runc does.
-pub const EMBEDDED_HANDLERS: [&str; 2] = ["fairlead", "runc"];
-
 const COLUMNS: &[Column] = &[
     NAME,
     column("Handler", |class, _| text(class, "/handler").into()),
     AGE,
 ];
-
-/// Says what a node needs to start the pods of a handler; `None` if every node does.
-pub fn missing_handler(handler: &str) -> Option<String> {
-    (!EMBEDDED_HANDLERS.contains(&handler)).then(|| {
-        format!("no runtime for {handler:?} is built in: a node needs [runtimes.{handler}] in its agent.toml")
-    })
-}
 
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);

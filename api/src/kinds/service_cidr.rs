@@ -12,7 +12,6 @@ use super::located::Located;
 use super::network::world::{self, World};
 use super::validation::{IMMUTABLE, cidr, metadata};
 use crate::names;
-use crate::network::ranges;
 use crate::resource::{Column, Definition, Resource, Subresource};
 use crate::status::FieldError;
 
@@ -28,19 +27,6 @@ pub static SERVICE_CIDR: Builtin = Builtin::new(|| {
         ..builtin::<ServiceCIDR>()
     })
 });
-
-/// The name of the ServiceCIDR that shows the configured ranges.
-pub const CONFIGURED: &str = "kubernetes";
-
-/// The ranges that a ServiceCIDR adds to the configured ones.
-pub fn added_ranges(object: &ServiceCIDR) -> impl Iterator<Item = IpNetwork> {
-    let is_added = object.metadata.name.as_deref() != Some(CONFIGURED);
-    let spec = object.spec.as_ref().filter(|_| is_added);
-    ranges(
-        spec.and_then(|spec| spec.cidrs.as_deref())
-            .unwrap_or_default(),
-    )
-}
 
 const COLUMNS: &[Column] = &[
     NAME,

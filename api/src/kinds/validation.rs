@@ -12,7 +12,6 @@ use ipnetwork::IpNetwork;
 use serde_json::Value;
 
 use super::columns::{list, text};
-use super::located::Located;
 use crate::status::FieldError;
 use crate::{names, schema};
 
@@ -199,14 +198,17 @@ pub(super) fn label_selector(
                 "not a valid selector operator",
             )),
         }
-        let expression = Located::root(expression).called(at);
-        errors.extend(
-            expression
-                .get("key")
-                .follows_even_if_absent(names::qualified_name),
-        );
-        for value in expression.get("values").items() {
-            errors.extend(value.follows(names::label_value));
+        let key = text(expression, "/key");
+        errors.extend(broken_rules(
+            &format!("{at}.key"),
+            key,
+            names::qualified_name(key),
+        ));
+        for (position, value) in list(expression, "/values").iter().enumerate() {
+            if let Some(value) = value.as_str() {
+                let field = format!("{at}.values[{position}]");
+                errors.extend(broken_rules(&field, value, names::label_value(value)));
+            }
         }
     }
     if errors.len() > before {

@@ -29,6 +29,7 @@ use self::{
 use crate::{
     controller::{Context, Controller, Outcome},
     replica_set::claim,
+    workload::owner_reference,
 };
 
 /// The controller of Deployments.
@@ -134,7 +135,7 @@ async fn apply(
     let uid = deployment.uid();
     match action {
         Action::Adopt { set, uid: set_uid } => {
-            let owner = claim::owner(deployment);
+            let owner = owner_reference(deployment);
             let written = writer
                 .update::<ReplicaSet>(
                     &ObjectName::new(&name.namespace, set),

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use fairlead_api::{
     FamilyRanges, conditions,
-    kinds::service_cidr::{CONFIGURED, added_ranges},
     network::addresses,
+    service_cidr::{CONFIGURED, added_ranges},
 };
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
 use ipnetwork::IpNetwork;

@@ -6,7 +6,6 @@ mod attachment;
 mod binder;
 mod claim;
 mod ephemeral;
-mod local;
 #[cfg(test)]
 mod tests;
 mod volume;

@@ -10,14 +10,13 @@ use fairlead_objects::{EventType, Object, ObjectName, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{Pod, PodTemplateSpec},
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
 
 pub(crate) use self::{
     memory::Memory,
     pass::{Operation, Pass},
 };
-use crate::replica_set::claim;
 
 /// How many pods one pass creates or deletes at most.
 pub(crate) const BURST: usize = 500;
@@ -95,6 +94,18 @@ pub(crate) fn unless_zero(count: i32) -> Option<i32> {
     (count != 0).then_some(count)
 }
 
+/// The reference that makes `owner` the controller of something.
+pub(crate) fn owner_reference<K: Object>(owner: &K) -> OwnerReference {
+    OwnerReference {
+        api_version: K::API_VERSION.to_owned(),
+        kind: K::KIND.to_owned(),
+        name: owner.object_name().name,
+        uid: owner.uid().to_owned(),
+        controller: Some(true),
+        block_owner_deletion: Some(true),
+    }
+}
+
 /// A pod of `template` that `owner` controls, with a name that begins with the owner's.
 pub(crate) fn pod_of(owner: &impl Object, template: &PodTemplateSpec) -> Pod {
     let name = owner.object_name();
@@ -110,7 +121,7 @@ pub(crate) fn pod_of(owner: &impl Object, template: &PodTemplateSpec) -> Pod {
             labels: metadata.labels,
             annotations: metadata.annotations,
             finalizers: metadata.finalizers,
-            owner_references: Some(vec![claim::owner(owner)]),
+            owner_references: Some(vec![owner_reference(owner)]),
             ..ObjectMeta::default()
         },
         spec: template.spec.clone(),

@@ -1,4 +1,4 @@
-//! The checks, which are pure, and how long each waits.
+//! The checks, which are pure, and how long their findings linger.
 
 mod bgp;
 mod encryption;
@@ -37,21 +37,6 @@ pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
         check(facts, &mut found);
     }
     found
-}
-
-/// How long a symptom must last to become a finding. `docs/troubleshooting.md` states these times.
-pub(crate) fn grace(check: Check) -> SignedDuration {
-    use Check::*;
-    SignedDuration::from_mins(match check {
-        ControlPlaneUnreachable | NoQuorum | NotExamined => 0,
-        StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
-        MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
-        ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
-        BgpFailing | CrashLoop | ServiceWithoutAddress => 2,
-        MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,
-        LogPipelineFailing | NotifierFailing => 5,
-        EvenMembers | BackupFailing | PodStuck | RolloutStuck => 10,
-    })
 }
 
 /// How long a finding stays after its last symptom. A machine's facts are missing for a moment when its program

@@ -5,8 +5,6 @@ use fairlead_objects::Object;
 use fairlead_views::doctor::{Severity, Subject};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::checks::grace;
-
 /// A message may quote a node or a user's object.
 const MESSAGE_CHARS_MAX: usize = 600;
 
@@ -64,6 +62,21 @@ impl Symptom {
         }
         self
     }
+}
+
+/// How long a symptom must last to become a finding. `docs/troubleshooting.md` states these times.
+pub(crate) fn grace(check: Check) -> SignedDuration {
+    use Check::*;
+    SignedDuration::from_mins(match check {
+        ControlPlaneUnreachable | NoQuorum | NotExamined => 0,
+        StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
+        MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
+        ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
+        BgpFailing | CrashLoop | ServiceWithoutAddress => 2,
+        MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,
+        LogPipelineFailing | NotifierFailing => 5,
+        EvenMembers | BackupFailing | PodStuck | RolloutStuck => 10,
+    })
 }
 
 pub(crate) fn subject_of<K: Object>(object: &K) -> Subject {

@@ -11,8 +11,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
+    counters::Counters,
     dispatcher::{Limits, Queuing},
-    metrics::Counters,
     rules::Rule,
 };
 

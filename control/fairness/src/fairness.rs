@@ -21,8 +21,9 @@ use tokio::sync::oneshot;
 use crate::{
     Rejection,
     configuration::{Configuration, Schema},
+    counters::Counters,
     dispatcher::{Arrival, Dispatcher, Place, Started, Ticket},
-    metrics::{self, Counters},
+    metrics,
 };
 
 /// The seats of one member, as in Kubernetes.

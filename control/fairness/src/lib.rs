@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod configuration;
+mod counters;
 mod dispatcher;
 mod fairness;
 mod metrics;

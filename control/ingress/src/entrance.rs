@@ -4,12 +4,13 @@ use std::{net::IpAddr, sync::Arc};
 
 use fairlead_api::network::PROXY_PORTS;
 use fairlead_objects::{Cache, Object, ObjectName, annotation, any_controller};
+use fairlead_proto_node::Protocol;
 use k8s_openapi::{
     api::core::v1::{Node, Service},
     apimachinery::pkg::util::intstr::IntOrString,
 };
 
-use crate::{Entrance, EntranceName, port_name};
+use crate::{Entrance, EntranceName, PortUse};
 
 /// The names of the Service's ports that lead to the proxies begin with this.
 pub const PROXY_PORT_PREFIX: &str = "proxy-";
@@ -118,6 +119,18 @@ impl EntranceName {
             problem,
         }
     }
+}
+
+/// The name of a port in an entrance's Service: `proxy-443`, `tcp-5432`, `udp-53`.
+pub fn port_name((protocol, port): (Protocol, u16), port_use: &PortUse) -> String {
+    match port_use {
+        PortUse::Proxy(_) => format!("{PROXY_PORT_PREFIX}{port}"),
+        PortUse::Direct(_) => format!("{}-{port}", protocol_name(protocol).to_lowercase()),
+    }
+}
+
+pub(crate) fn protocol_name(protocol: Protocol) -> &'static str {
+    protocol.as_str_name().trim_start_matches("PROTOCOL_")
 }
 
 /// The ports at which a node's proxy listens, by its agent's last report.

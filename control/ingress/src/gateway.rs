@@ -16,7 +16,6 @@ mod rule;
 mod status;
 #[cfg(test)]
 mod tests;
-mod wishes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,13 +2,17 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use fairlead_api::acme::Challenge;
 use fairlead_objects::ObjectName;
 use fairlead_proto_node::Protocol;
-use fairlead_proto_proxy::Item;
+use fairlead_proto_proxy::{Item, item};
 use imbl::OrdMap;
 use serde_json::Value;
 
-use crate::Wish;
+use crate::{
+    Wish, keys,
+    names::{EntranceName, ServicePort, Source},
+};
 
 /// A plan shares its unchanged entries with the previous one, so a difference takes time only for what changed.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,15 +31,6 @@ pub struct Plan {
     pub wishes: OrdMap<Source, Arc<Wish>>,
 }
 
-/// An object that a plan was compiled from.
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub struct Source {
-    /// "Ingress", "HTTPRoute".
-    pub kind: &'static str,
-    /// Its namespace and name.
-    pub name: ObjectName,
-}
-
 /// A warning about an object.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Notice {
@@ -43,15 +38,6 @@ pub struct Notice {
     pub reason: &'static str,
     /// Says what is wrong, and what to do.
     pub message: String,
-}
-
-/// The owner of an [`Entrance`].
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub enum EntranceName {
-    /// All Ingresses of an IngressClass share one.
-    Class(String),
-    /// A Gateway, with its ListenerSets.
-    Gateway(ObjectName),
 }
 
 /// A VIP and its ports. A controller keeps a Service of type LoadBalancer for it.
@@ -78,11 +64,33 @@ pub enum PortUse {
     Direct(Vec<(ServicePort, u32)>),
 }
 
-/// A port of a Service that exists.
-#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct ServicePort {
-    /// The Service.
-    pub service: ObjectName,
-    /// The port's name in the Service and its EndpointSlices. It is empty if the only port has none.
-    pub port_name: String,
+impl Plan {
+    /// The wishes of one namespace's objects.
+    pub fn wishes_of<'a>(
+        &'a self,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = (&'a Source, &'a Wish)> {
+        let kinds = ["Gateway", "Ingress", "ListenerSet"].into_iter();
+        kinds.flat_map(move |kind| {
+            let name = ObjectName::new(namespace, "");
+            let wishes = self.wishes.range(Source { kind, name }..);
+            wishes
+                .take_while(move |(one, _)| one.kind == kind && one.name.namespace == namespace)
+                .map(|(source, wish)| (source, &**wish))
+        })
+    }
+
+    /// The key of the listener at which an entrance can answer a challenge.
+    pub fn challenge_listener(
+        &self,
+        entrance: &EntranceName,
+        challenge: Challenge,
+    ) -> Option<&str> {
+        let item = self
+            .items
+            .get(&keys::listener(entrance, challenge.port()))?;
+        let needs_tls = challenge == Challenge::TlsAlpn01;
+        let suits = matches!(&item.value, Some(item::Value::Listener(one)) if one.tls == needs_tls);
+        suits.then_some(item.key.as_str())
+    }
 }

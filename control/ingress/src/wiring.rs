@@ -17,7 +17,6 @@ use fairlead_objects::{Cache, Object, ObjectName};
 use k8s_openapi::api::{core::v1::Namespace, discovery::v1::EndpointSlice};
 
 use self::nodes::ProxyNode;
-pub use self::slices::port_name;
 use crate::{Entrance, EntranceName, NodePorts, Plan, PortUse};
 
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::acme::{ANNOTATION, Challenge, Issuer, Scope};
-use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto_proxy::item::Value;
+use fairlead_objects::Cache;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use crate::{EntranceName, Plan, Source, keys, settings};
+use crate::{EntranceName, settings};
 
 /// An object with one of these gets its Secrets from cert-manager, which may not have written them yet.
 pub(crate) const OF_CERT_MANAGER: [&str; 3] = [
@@ -109,41 +108,11 @@ impl Wish {
     }
 }
 
-impl Plan {
-    /// The wishes of one namespace's objects.
-    pub fn wishes_of<'a>(
-        &'a self,
-        namespace: &'a str,
-    ) -> impl Iterator<Item = (&'a Source, &'a Wish)> {
-        let kinds = ["Gateway", "Ingress", "ListenerSet"].into_iter();
-        kinds.flat_map(move |kind| {
-            let name = ObjectName::new(namespace, "");
-            let wishes = self.wishes.range(Source { kind, name }..);
-            wishes
-                .take_while(move |(one, _)| one.kind == kind && one.name.namespace == namespace)
-                .map(|(source, wish)| (source, &**wish))
-        })
-    }
-
-    /// The key of the listener at which an entrance can answer a challenge.
-    pub fn challenge_listener(
-        &self,
-        entrance: &EntranceName,
-        challenge: Challenge,
-    ) -> Option<&str> {
-        let item = self
-            .items
-            .get(&keys::listener(entrance, challenge.port()))?;
-        let needs_tls = challenge == Challenge::TlsAlpn01;
-        let suits = matches!(&item.value, Some(Value::Listener(one)) if one.tls == needs_tls);
-        suits.then_some(item.key.as_str())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
+    use fairlead_objects::ObjectName;
     use serde_json::{from_value, json};
 
     use super::*;

@@ -2,13 +2,12 @@
 
 use fairlead_api::{object, resource::Resource};
 use fairlead_store::Entry;
-use jiff::Timestamp;
-use serde::{Deserialize, de::IgnoredAny};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
     health::{Health, Pod, first_time},
-    order::Rank,
+    metadata::Metadata,
 };
 
 /// The indexed fields that a search reads.
@@ -43,33 +42,9 @@ pub(crate) struct Item {
     pub(crate) rank: Rank,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Metadata {
-    creation_timestamp: Option<Timestamp>,
-    pub(crate) deletion_timestamp: Option<IgnoredAny>,
-    owner_references: Vec<Owner>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Owner {
-    pub(crate) api_version: String,
-    pub(crate) kind: String,
-    pub(crate) name: String,
-    pub(crate) uid: String,
-    controller: Option<bool>,
-}
-
-impl Metadata {
-    pub(crate) fn created(&self) -> i64 {
-        self.creation_timestamp.map_or(0, Timestamp::as_second)
-    }
-
-    pub(crate) fn controller(&self) -> Option<&Owner> {
-        (self.owner_references.iter()).find(|owner| owner.controller == Some(true))
-    }
-}
+/// An item's place in an order. The item's key breaks a tie.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank(pub(crate) i128, pub(crate) Box<str>);
 
 impl Item {
     /// The list sets its id and its rank.

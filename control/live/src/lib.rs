@@ -9,6 +9,7 @@ mod facts;
 mod health;
 mod item;
 mod list;
+mod metadata;
 mod order;
 mod pods;
 pub mod protocol;

@@ -18,8 +18,9 @@ use serde_json::{Value, json};
 
 use crate::{
     facts,
-    item::{Item, Owner},
-    order::{Order, Rank},
+    item::{Item, Rank},
+    metadata::Owner,
+    order::Order,
     pods::{Pods, is_node},
     protocol::{Heading, Source, State, Update, View},
 };

@@ -4,13 +4,9 @@ use fairlead_api::{quantity::Quantity, resource::Column, status::Status};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::item::Item;
+use crate::item::{Item, Rank};
 
 const NANOS: i128 = 1_000_000_000;
-
-/// An item's place in an order. The item's key breaks a tie.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank(i128, Box<str>);
 
 #[derive(Clone)]
 pub(crate) enum Order {

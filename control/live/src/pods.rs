@@ -7,7 +7,8 @@ use fairlead_store::{Entry, Key};
 
 use crate::{
     health::{Health, Pod},
-    item::{Item, Owner},
+    item::Item,
+    metadata::Owner,
     protocol::State,
 };
 

@@ -14,10 +14,12 @@ mod message;
 mod plan;
 mod receiver;
 mod record;
+mod server;
 mod smtp;
 mod status;
 mod term;
 mod webhook;
 mod worker;
 
-pub use term::{Findings, run};
+pub use term::run;
+pub use worker::Findings;

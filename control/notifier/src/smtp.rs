@@ -22,7 +22,7 @@ use self::transport::Transport;
 use crate::{
     format::mail,
     message::{Message, Outcome},
-    receiver::{Login, Server, advised, explain},
+    server::{Login, Server, advised, explain},
 };
 
 /// The server has the mail by then, so its silence must not count as a failure.

@@ -1,22 +1,18 @@
 //! Keeps one worker for each Notifier while this member leads.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use fairlead_api::{network::GROUP, notifier::Notifier};
 use fairlead_objects::{Informer, Object, Writer, while_leading};
 use fairlead_outbound::Outbound;
 use fairlead_store::{Key, Store};
-use fairlead_views::doctor::Finding;
 use futures::future::BoxFuture;
-use tokio::{
-    sync::watch,
-    task::{AbortHandle, JoinSet},
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::{
+    record,
+    worker::{Findings, Worker},
 };
-
-use crate::{record, worker::Worker};
-
-/// The doctor's findings, the most urgent first. `None` while they are unknown.
-pub type Findings = watch::Receiver<Option<Arc<Vec<Finding>>>>;
 
 /// Serves the Notifiers whenever this member leads, until `shutdown`.
 pub fn run(

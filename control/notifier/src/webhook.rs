@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp, fmt::rfc2822};
 use crate::{
     format::Format,
     message::{Failure, Message, Outcome},
-    receiver::{Login, Server, explain},
+    server::{Login, Server, explain},
 };
 
 const ALERTS_PATH: &str = "/api/v2/alerts";

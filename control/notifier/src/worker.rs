@@ -1,22 +1,28 @@
 //! The I/O of one Notifier. It waits for nothing but its own receiver and the store.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use fairlead_api::notifier::{Notifier, NotifierStatus};
 use fairlead_objects::{Object, Writer};
 use fairlead_outbound::Outbound;
+use fairlead_views::doctor::Finding;
 use jiff::Timestamp;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tracing::{debug, info, warn};
 
 use crate::{
-    Findings, events::Events, message::Message, plan::Plan, receiver::Receiver, record::Record,
-    status,
+    events::Events, message::Message, plan::Plan, receiver::Receiver, record::Record, status,
 };
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// A store that takes no writes must not hold back the message that says so.
 const SAVE_WAIT: Duration = Duration::from_secs(3);
+
+/// The doctor's findings, the most urgent first. `None` while they are unknown.
+pub type Findings = watch::Receiver<Option<Arc<Vec<Finding>>>>;
 
 pub(crate) struct Worker {
     writer: Writer,

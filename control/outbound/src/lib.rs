@@ -16,6 +16,7 @@
 
 #![forbid(unsafe_code)]
 
+mod body;
 mod endpoint;
 mod error;
 mod front_proxy;
@@ -28,12 +29,13 @@ mod socket;
 mod target;
 mod tls;
 
+pub use body::{ANSWER_BYTES_MAX, Body};
 pub use endpoint::{Endpoint, PodPort, Port};
 pub use error::{Cause, Error};
 pub use front_proxy::{FrontProxy, REMOTE_GROUP, REMOTE_USER};
 pub use holding::holding;
 pub use nodes::{Nodes, ask_each, ask_nodes};
-pub use outbound::{ANSWER_BYTES_MAX, Body, Config, Outbound};
+pub use outbound::{Config, Outbound};
 pub use socket::Socket;
 pub use target::{Destination, Target};
 pub use tls::{Tls, Trust};

@@ -13,7 +13,7 @@ use fairlead_stream::{
 use fairlead_types::{NodeName, error_chain};
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use serde_json::json;
 use tokio::{
@@ -23,14 +23,14 @@ use tokio::{
 };
 
 use crate::{
-    Cause, Destination, Endpoint, Error, FrontProxy, Nodes, PodPort, Port, Target, holding,
+    Cause, Destination, Endpoint, Error, FrontProxy, Nodes, PodPort, Port, Target,
+    body::{ANSWER_BYTES_MAX, Body},
+    holding,
     pool::{Key, Pool},
     relay,
     socket::{self, Socket},
 };
 
-/// The longest answer that is read whole. A conversion webhook returns a whole list at once.
-pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// How long a connection and its TLS handshake may take.
 const CONNECT_WAIT: Duration = Duration::from_secs(10);
 /// For this long after a leader's end, the nodes may still be on their way to the next one.
@@ -40,9 +40,6 @@ const NEW_WAY_PAUSE: Duration = Duration::from_millis(100);
 const ENDPOINTS_TRIED_MAX: usize = 3;
 /// How much of a refusal's body goes into the error.
 const EXCERPT_BYTES_MAX: usize = 256;
-
-/// The body of a request.
-pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// The means by which a member reaches other hosts. With the default, it can only dial directly.
 #[derive(Clone, Default)]

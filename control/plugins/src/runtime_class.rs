@@ -2,8 +2,8 @@
 
 use fairlead_api::{
     json::{list, text},
-    kinds::runtime_class::{HANDLER_ANNOTATION, missing_handler},
     metadata,
+    runtime_class::{HANDLER_ANNOTATION, missing_handler},
 };
 use serde_json::Value;
 

@@ -17,7 +17,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::{Generation, Revision, kinds::service_cidr::added_ranges};
+use fairlead_api::{Generation, Revision, service_cidr::added_ranges};
 use fairlead_objects::{Cache, Object, ObjectName};
 use fairlead_proto_node::Parameters;
 use k8s_openapi::api::core::v1::Node;
@@ -32,7 +32,9 @@ use self::{
 pub(crate) use self::{input::Input, ports::allocated_vips};
 use crate::{
     announcements::{self, Vip},
-    bgp, digest,
+    bgp,
+    carry::{carried, replaced},
+    digest,
     identities::{Identities, Wanted},
     legs::Legs,
     log_pipelines::{self, Claims},
@@ -40,7 +42,7 @@ use crate::{
     nodes::{self, internal_addresses, pod_cidrs},
     policies, proxies,
     set_aside::SetAside,
-    state::{Compiled, Dataplane, Workload, carried, replaced},
+    state::{Compiled, Dataplane, Workload},
 };
 
 /// The results of the last compilation. A result is reused if its source objects are the same by

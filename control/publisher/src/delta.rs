@@ -10,9 +10,10 @@ use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message as _;
 
 use crate::{
+    keys::{ObjectKey, PodKey},
     proxies::ProxyState,
     published_pod::PublishedPod,
-    state::{Dataplane, NodeState, ObjectKey, PodKey},
+    state::{Dataplane, NodeState},
     update::{Encodings, Update},
 };
 
@@ -411,7 +412,7 @@ mod tests {
                 .iter()
                 .map(|key| ((*key).to_owned(), Arc::new(item(key))));
             let items: OrdMap<String, Arc<proxy::Item>> = items.collect();
-            let digest = crate::digest::of_proxy(&ProxyState::default(), &items);
+            let digest = crate::proxies::digest(&ProxyState::default(), &items);
             NodeState {
                 proxy: Some(ProxyState { items, digest }),
                 ..state(1, &[], &[])

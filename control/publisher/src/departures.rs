@@ -18,7 +18,10 @@ use fairlead_proto_proxy::{Item, item::Value as Kind};
 use imbl::{OrdMap, ordmap::DiffItem};
 use tokio::{sync::watch, time::Instant};
 
-use crate::state::{Compiled, PodAddress, PodKey, Workload};
+use crate::{
+    keys::{PodAddress, PodKey},
+    state::{Compiled, Workload},
+};
 
 /// See the [module](self).
 pub(crate) struct Departures {

@@ -2,17 +2,10 @@
 //!
 //! They only have to agree between members of one version: a mismatch costs a snapshot.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-};
-
-use fairlead_proto_proxy::Item;
-use imbl::{OrdMap, ordmap::DiffItem};
 use prost::Message;
 
 use crate::{
-    proxies::ProxyState,
+    hashing::{growth, hash},
     state::{Dataplane, Workload},
 };
 
@@ -64,12 +57,6 @@ pub(crate) fn of_dataplane(before: &Dataplane, now: &Dataplane) -> u64 {
     terms.into_iter().fold(0, u64::wrapping_add)
 }
 
-/// The digest of a proxy's items, made in the same way.
-pub(crate) fn of_proxy(before: &ProxyState, now: &OrdMap<String, Arc<Item>>) -> u64 {
-    let grown = growth("items", &before.items, now, |one| one.encode_to_vec());
-    before.digest.wrapping_add(grown)
-}
-
 /// Leaves out the pods' statuses, which come from the node itself.
 pub(crate) fn of_workload(workload: &Workload) -> u64 {
     let policies = workload
@@ -85,27 +72,6 @@ pub(crate) fn of_workload(workload: &Workload) -> u64 {
         workload.log_pipelines.encode_to_vec(),
         workload.bgp.encode_to_vec(),
     ))
-}
-
-fn growth<K: Ord, V: PartialEq>(
-    table: &str,
-    before: &OrdMap<K, V>,
-    now: &OrdMap<K, V>,
-    encode: impl Fn(&V) -> Vec<u8>,
-) -> u64 {
-    let of = |entry: &V| hash(&(table, encode(entry)));
-    let terms = before.diff(now).map(|difference| match difference {
-        DiffItem::Add(_, new) => of(new),
-        DiffItem::Update { old, new } => of(new.1).wrapping_sub(of(old.1)),
-        DiffItem::Remove(_, old) => of(old).wrapping_neg(),
-    });
-    terms.fold(0, u64::wrapping_add)
-}
-
-pub(crate) fn hash(value: &impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use std::{
 
 use fairlead_api::{legs, network};
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_proto_node::{NodeAddress, Route, RouteKey};
+use fairlead_proto_node::{NodeAddress, Route};
 use imbl::OrdMap;
 use ipnetwork::IpNetwork;
 
 use crate::{
     log_pipelines::PipelineLeg,
-    networks::{DEFAULT_VPC, Networks},
+    networks::{DEFAULT_VPC, Networks, route},
     nodes::pod_cidrs,
 };
 
@@ -56,16 +56,6 @@ impl Leg {
             route(self.vpc, *address, via)
         })
     }
-}
-
-/// The entry of [`Routes`] that sends packets for one address the way of `via`.
-pub(crate) fn route(vpc: u32, address: IpAddr, via: Route) -> ((u32, String), Route) {
-    let prefix = IpNetwork::from(address).to_string();
-    let key = Some(RouteKey {
-        vpc,
-        prefix: prefix.clone(),
-    });
-    ((vpc, prefix), Route { key, ..via })
 }
 
 /// All legs of the cluster.

@@ -10,9 +10,6 @@ use fairlead_views::status::NodeProgress;
 
 use crate::shared::Shared;
 
-/// From the change of one object to the first compilation of a large cluster.
-pub(crate) const COMPILE_BOUNDS_S: &[f64] = &[0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0];
-
 /// A metric's name and help, and how to read it.
 type OfNode = (&'static str, &'static str, fn(&NodeProgress) -> f64);
 

@@ -18,7 +18,7 @@ use imbl::OrdMap;
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Node;
 
-use crate::{addresses::is_usable, nodes::pod_cidrs, state::carried};
+use crate::{addresses::is_usable, carry::carried, nodes::pod_cidrs};
 
 /// The VPC of the nodes, and of every namespace that names no other.
 pub(crate) const DEFAULT_VPC: u32 = 0;
@@ -392,6 +392,16 @@ fn is_same<K: Object + PartialEq>(
 ) -> bool {
     now.since(before)
         .all(|(_, then, now)| matches!((then, now), (Some(then), Some(now)) if is_same(then, now)))
+}
+
+/// The route that sends packets for one address the way of `via`, with its key.
+pub(crate) fn route(vpc: u32, address: IpAddr, via: node::Route) -> (RouteKey, node::Route) {
+    let key = (vpc, IpNetwork::from(address).to_string());
+    let route = node::Route {
+        key: Some(message_key(&key)),
+        ..via
+    };
+    (key, route)
 }
 
 fn message_key((vpc, prefix): &RouteKey) -> node::RouteKey {

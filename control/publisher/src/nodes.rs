@@ -12,10 +12,9 @@ use fairlead_proto_node::{Encryption, NodeAddress};
 use k8s_openapi::api::core::v1::Node;
 
 use crate::{
-    addresses::first_unusable,
     identities::Identities,
     reports::is_declared_dead,
-    set_aside::{Problem, SetAside},
+    set_aside::{Problem, SetAside, first_unusable},
     silence,
 };
 

@@ -9,6 +9,7 @@
 
 mod group;
 mod guard;
+mod labels;
 mod matched;
 mod node_rules;
 mod resolved;

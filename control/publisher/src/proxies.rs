@@ -14,8 +14,9 @@ use fairlead_proto_node::Sleep;
 use fairlead_proto_proxy::{Item, Origin, item::Value};
 use imbl::{OrdMap, ordmap::DiffItem};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use prost::Message;
 
-use crate::{digest, networks::DEFAULT_VPC};
+use crate::{hashing::growth, networks::DEFAULT_VPC};
 
 /// The state of a proxy. All proxies have the same.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -163,7 +164,7 @@ impl Memory {
                 None => drop(state.items.remove(key)),
             }
         }
-        state.digest = digest::of_proxy(&before.state, &state.items);
+        state.digest = digest(&before.state, &state.items);
         (self.items, self.upstreams) = (plan.items.clone(), plan.upstreams.clone());
         let has_same_nodes = self
             .wiring
@@ -273,4 +274,10 @@ fn complete(
         key: key.to_owned(),
         value: Some(value),
     }))
+}
+
+/// The digest of a proxy's items, made as [that of the dataplane](crate::digest::of_dataplane).
+pub(crate) fn digest(before: &ProxyState, now: &OrdMap<String, Arc<Item>>) -> u64 {
+    let grown = growth("items", &before.items, now, |one| one.encode_to_vec());
+    before.digest.wrapping_add(grown)
 }

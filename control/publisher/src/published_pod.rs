@@ -13,7 +13,7 @@ use k8s_openapi::{
 };
 use serde::Serialize;
 
-use crate::{digest, references, state::ObjectKey};
+use crate::{hashing::hash, keys::ObjectKey, references};
 
 /// Two are equal if they require the same of the node. So a node's own report does not come back to it as a change,
 /// but a new session does get it.
@@ -49,7 +49,7 @@ impl PublishedPod {
                 let references = spec
                     .iter()
                     .flat_map(|spec| references::of_spec(namespace, spec));
-                (digest::hash(&json), references.collect())
+                (hash(&json), references.collect())
             }
         };
         Self {

@@ -7,7 +7,7 @@ use fairlead_objects::ObjectName;
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{EnvFromSource, EnvVar, PodSpec, VolumeProjection};
 
-use crate::state::ObjectKey;
+use crate::keys::ObjectKey;
 
 /// The objects a pod refers to, whether or not they exist.
 pub(crate) fn of_spec(namespace: &str, spec: &PodSpec) -> BTreeSet<ObjectKey> {

@@ -2,6 +2,7 @@
 
 mod outgoing;
 mod receiving;
+mod registration;
 mod sending;
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};

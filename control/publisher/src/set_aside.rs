@@ -2,7 +2,7 @@
 
 mod report;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use fairlead_api::network;
 use fairlead_objects::{About, Cache, Object, ObjectName, Table, pod_addresses};
@@ -10,7 +10,7 @@ use fairlead_proto_proxy::Origin;
 use imbl::OrdMap;
 
 pub(crate) use self::report::Reporter;
-use crate::addresses::first_unusable;
+use crate::addresses::is_usable;
 
 /// Why an object, or a part of it, is set aside.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,4 +114,16 @@ impl SetAside {
             }
         }
     }
+}
+
+/// Describes the first of `addresses` that is not usable. `field` names their place in the object.
+pub(crate) fn first_unusable(
+    field: &str,
+    addresses: impl IntoIterator<Item = IpAddr>,
+) -> Option<Problem> {
+    let address = addresses.into_iter().find(|address| !is_usable(address))?;
+    Some(Problem {
+        reason: "UnusableAddress",
+        message: format!("{field}: {address} is not the address of a host: give a unicast address"),
+    })
 }

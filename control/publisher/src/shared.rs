@@ -11,15 +11,14 @@ use fairlead_access::token::Tokens;
 use fairlead_api::Generation;
 use fairlead_metrics::Histogram;
 use fairlead_objects::{Informer, Recorder, Writer};
-use fairlead_proto_node::{AgentMessage, Hello, OpenTunnel};
+use fairlead_proto_node::OpenTunnel;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
 };
-use tonic::{Status, Streaming};
-use tracing::info;
+use tonic::Status;
 
 use crate::{
     Config, OpenError,
@@ -27,11 +26,8 @@ use crate::{
     liveness::{Contact, Limits, Liveness},
     loads::Loads,
     log_pipelines::LogReports,
-    metrics::COMPILE_BOUNDS_S,
     progress::Progress,
     renewals,
-    reports::Reports,
-    session::{Outgoing, Queued, Session},
     state::Compiled,
     tunnel::Tunnels,
     update::Encodings,
@@ -41,12 +37,12 @@ use crate::{
 /// The metadata that names the leader's endpoint to an agent that dialled another member.
 const LEADER: &str = "fairlead-leader";
 
-/// How many tunnels may be asked of a node before its session has passed them on.
-const TUNNELS_MAX: usize = 16;
-
 /// How long a follower holds a request for a session, in case it is elected. Otherwise agents would repeat their
 /// handshakes during the election, which ends up to 2 s after a leader's death. Agents give up after 3 s.
 const ELECTION_WAIT: Duration = Duration::from_millis(2_500);
+
+/// From the change of one object to the first compilation of a large cluster.
+const COMPILE_BOUNDS_S: &[f64] = &[0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0];
 
 pub(crate) struct Shared {
     pub(crate) config: Config,
@@ -71,9 +67,9 @@ pub(crate) struct Shared {
 }
 
 /// How a node's session is reached. Dropping it ends the session.
-struct SessionHandle {
-    serial: uuid::Uuid,
-    tunnels: mpsc::Sender<OpenTunnel>,
+pub(crate) struct SessionHandle {
+    pub(crate) serial: uuid::Uuid,
+    pub(crate) tunnels: mpsc::Sender<OpenTunnel>,
 }
 
 impl Shared {
@@ -163,7 +159,7 @@ impl Shared {
     }
 
     /// Fails unless this member leads. The error names the leader.
-    fn require_lead(&self) -> Result<(), Status> {
+    pub(crate) fn require_lead(&self) -> Result<(), Status> {
         if self.store.leadership().borrow().is_leader {
             Ok(())
         } else {
@@ -183,58 +179,7 @@ impl Shared {
         status
     }
 
-    /// Starts the session of a node that was registered, ending an older one of it.
-    pub(crate) fn begin_session(
-        self: Arc<Self>,
-        hello: Hello,
-        incoming: Streaming<AgentMessage>,
-        reports: Reports,
-    ) -> Result<Queued, Status> {
-        let (node, held) = (hello.node_name.clone(), Generation(hello.generation));
-        let (outgoing, received) = Outgoing::new();
-        let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
-        let serial = uuid::Uuid::new_v4();
-        self.sessions().insert(
-            node.clone(),
-            SessionHandle {
-                serial,
-                tunnels: sender,
-            },
-        );
-        // If this member lost the lead since the first check, the sessions are cleared or being cleared.
-        if let Err(status) = self.require_lead() {
-            self.sessions().remove(&node);
-            return Err(status);
-        }
-        self.progress.connected(&node, held);
-        self.liveness.heard_of(&node);
-        self.loads.begin(&node, serial);
-        info!(node, generation = held.0, "session begins");
-        let session = Session {
-            shared: Arc::clone(&self),
-            hello,
-            outgoing,
-            tunnels,
-        };
-        tokio::spawn(async move {
-            let has_left = session.run(incoming, reports).await;
-            self.loads.end(&node, serial);
-            let mut sessions = self.sessions();
-            if sessions
-                .get(&node)
-                .is_none_or(|current| current.serial == serial)
-            {
-                sessions.remove(&node);
-                self.progress.disconnected(&node);
-                if has_left {
-                    self.liveness.left(&node);
-                }
-            }
-        });
-        Ok(received)
-    }
-
-    fn sessions(&self) -> MutexGuard<'_, HashMap<String, SessionHandle>> {
+    pub(crate) fn sessions(&self) -> MutexGuard<'_, HashMap<String, SessionHandle>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,6 +12,7 @@ use imbl::OrdMap;
 use crate::{
     announcements::Vip,
     bgp,
+    keys::{ObjectKey, PodAddress, PodKey},
     log_pipelines::Verdicts,
     proxies::{Proxies, ProxyState},
     published_pod::PublishedPod,
@@ -50,44 +51,6 @@ pub(crate) struct Dataplane {
     /// A [hash](crate::digest) of all the above.
     pub(crate) digest: u64,
 }
-
-/// Builds the map `now` by applying its differences to `before`, so that unchanged entries stay shared.
-pub(crate) fn carried<K, V>(before: &OrdMap<K, V>, now: BTreeMap<K, V>) -> OrdMap<K, V>
-where
-    K: Clone + Ord,
-    V: Clone + PartialEq,
-{
-    replaced(before, before.keys(), now)
-}
-
-/// The map `before`, with the keys `then` replaced by the entries `now`. The time depends only on their number.
-pub(crate) fn replaced<'a, K, V>(
-    before: &OrdMap<K, V>,
-    then: impl IntoIterator<Item = &'a K>,
-    now: BTreeMap<K, V>,
-) -> OrdMap<K, V>
-where
-    K: Clone + Ord + 'a,
-    V: Clone + PartialEq,
-{
-    let mut next = before.clone();
-    for key in then.into_iter().filter(|key| !now.contains_key(key)) {
-        next.remove(key);
-    }
-    for (key, value) in now {
-        if before.get(&key) != Some(&value) {
-            next.insert(key, value);
-        }
-    }
-    next
-}
-
-/// Namespace, name, uid.
-pub(crate) type PodKey = (String, String, String);
-/// The VPC of a pod's Services, and an address of it, as octets.
-pub(crate) type PodAddress = (u32, Bytes);
-/// Kind, namespace, name.
-pub(crate) type ObjectKey = (String, String, String);
 
 /// What one node should run.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -22,6 +22,7 @@ mod draft;
 #[cfg(test)]
 mod fixture;
 mod lifecycle;
+mod part;
 mod quota;
 #[cfg(test)]
 mod random;
@@ -35,8 +36,9 @@ pub use create::create;
 pub use decision::{Author, Context, Decision, Effect};
 pub use delete::{Deletion, FOREGROUND, ORPHAN, Propagation, delete};
 pub use draft::Draft;
+pub use part::Part;
 pub use quota::Charges;
 pub use registry::Registry;
 pub use storage::{SnapshotState, key_prefix, put_record};
 pub use subject::Subject;
-pub use update::{Part, update};
+pub use update::update;

@@ -3,47 +3,15 @@
 use fairlead_api::{
     generation, metadata,
     ownership::{Tracker, Versions},
-    resource::{Resource, Section},
+    resource::Resource,
     status::{FieldError, Status},
 };
 use serde_json::{Value, json};
 
-use crate::{Context, Decision, Draft, Effect, draft::Base};
+use crate::{Context, Decision, Draft, Effect, draft::Base, part::Part};
 
 /// The members of `metadata` that a write can change.
 const WRITABLE_METADATA: [&str; 4] = ["labels", "annotations", "finalizers", "ownerReferences"];
-
-/// The part of an object that an update changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
-    /// The object without the fields that belong to its subresources.
-    Main,
-    /// `status`, and the metadata that the kind lets a status update change.
-    Status,
-    /// As `Status`, but of `status` only the `conditions`.
-    Approval,
-    /// `spec.finalizers`.
-    Finalize,
-    /// A section of a pod's spec.
-    Section(Section),
-    /// Any field. The control plane edits the stored object, so it can change spec and status at once.
-    Any,
-    /// Any field, without a new generation: for bookkeeping such as the binding of a pod.
-    AnyUncounted,
-}
-
-impl Part {
-    /// The subresource that writes exactly this part; empty if there is none.
-    pub fn subresource(self) -> &'static str {
-        match self {
-            Self::Status => "status",
-            Self::Approval => "approval",
-            Self::Finalize => "finalize",
-            Self::Section(section) => section.name,
-            Self::Main | Self::Any | Self::AnyUncounted => "",
-        }
-    }
-}
 
 /// Decides an update in one step, without webhooks and policies.
 ///

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::{
     node_info::{NodeInfo, PodInfo},
     requests::Amounts,
-    score::as_f64,
+    scaling::as_f64,
 };
 
 /// A resource, and how much it counts.

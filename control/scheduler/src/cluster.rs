@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 
 use crate::{
     filter::{self, Refusal},
-    node_info::{NodeInfo, PodInfo},
-    nodes::{NodeId, Nodes},
+    node_info::{NodeId, NodeInfo, PodInfo},
+    nodes::Nodes,
     peers::Peers,
     pod_affinity::PodAffinity,
     pod_queue::Causes,

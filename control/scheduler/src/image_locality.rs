@@ -7,7 +7,10 @@ use std::collections::HashMap;
 use fairlead_oci::Reference;
 use k8s_openapi::api::core::v1::{ContainerImage, Node, Pod};
 
-use crate::{node_info::NodeInfo, nodes::NodeId, score::as_f64};
+use crate::{
+    node_info::{NodeId, NodeInfo},
+    scaling::as_f64,
+};
 
 /// Less than this is pulled in no time.
 const BYTES_MIN: f64 = 23.0 * 1024.0 * 1024.0;

@@ -26,11 +26,14 @@ mod pod_queue;
 mod preemption;
 mod profile;
 mod requests;
+mod scaling;
 mod scheduler;
 mod score;
 mod spread;
+mod standing;
 mod state;
 mod supply;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod topology;

@@ -6,10 +6,9 @@ use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 
 use crate::{
     host_ports::{self, HostPort},
-    nodes::NodeId,
     peer::Peer,
-    preemption::Standing,
     requests::{self, Amounts},
+    standing::Standing,
 };
 
 /// What the scheduler remembers of a pod on a node.
@@ -46,6 +45,9 @@ impl PodInfo {
         }
     }
 }
+
+/// A node's index. It is given out again once the node and its pods are gone.
+pub(crate) type NodeId = usize;
 
 /// A node and what is on it.
 #[derive(Clone, Debug, Default)]

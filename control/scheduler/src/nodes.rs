@@ -10,13 +10,14 @@ use std::{
 use fairlead_api::balancing::ZONE_LABEL;
 use k8s_openapi::api::core::v1::Node;
 
-use crate::{image_locality::Images, node_info::NodeInfo, topology::Domains};
+use crate::{
+    image_locality::Images,
+    node_info::{NodeId, NodeInfo},
+    topology::Domains,
+};
 
 /// Users choose the labels, so the tables for them need a limit.
 const LABELS_MAX: usize = 64;
-
-/// A node's index. It is given out again once the node and its pods are gone.
-pub(crate) type NodeId = usize;
 
 #[derive(Default)]
 pub(crate) struct Nodes {

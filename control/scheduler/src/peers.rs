@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::{nodes::NodeId, peer::Peer, topology::Counts};
+use crate::{node_info::NodeId, peer::Peer, topology::Counts};
 
 #[derive(Default)]
 pub(crate) struct Peers {

@@ -10,8 +10,8 @@ use crate::{
     nodes::Nodes,
     peer::{Peer, Term},
     peers::{Group, Peers},
-    score,
-    topology::Tally,
+    scaling::shares,
+    tally::Tally,
 };
 
 /// What a required affinity of a pod that runs counts for when another one that it is about looks for a node.
@@ -142,5 +142,5 @@ pub(crate) fn scores(
         .map(|info| weights.around(info).flatten().sum())
         .collect();
     let least = sums.iter().copied().min().unwrap_or(0);
-    score::shares(sums.into_iter().map(|sum| sum - least))
+    shares(sums.into_iter().map(|sum| sum - least))
 }

@@ -7,32 +7,17 @@ mod search;
 use std::cmp::Reverse;
 
 use fairlead_api::selector::LabelSelector;
-use fairlead_objects::{Object, ObjectName, pod_state};
-use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
+use fairlead_objects::Object;
 
 use self::search::Search;
 use crate::{
     cluster::{Cluster, PendingPod},
     node_info::{NodeInfo, PodInfo},
+    standing::Standing,
 };
-
-/// The type and the reason of the condition that marks a victim.
-pub(crate) const CONDITION: (&str, &str) = (pod_state::DISRUPTION_TARGET, "PreemptionByScheduler");
 
 /// The search ends after this many possible nodes, if one of them breaks no budget.
 const CANDIDATES_MAX: usize = 100;
-
-/// What decides whether a pod must make room for another.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Standing {
-    pub(crate) name: ObjectName,
-    pub(crate) uid: String,
-    pub(crate) priority: i32,
-    started: Timestamp,
-    /// Whether it is leaving for another pod already.
-    is_preempted: bool,
-}
 
 /// How many more of some pods a PodDisruptionBudget allows to leave.
 pub(crate) struct Budget {
@@ -49,40 +34,6 @@ pub(crate) struct Preemption {
     pub(crate) victims: Vec<Standing>,
     /// How many of the victims a budget protects.
     violations: usize,
-}
-
-impl Standing {
-    pub(crate) fn of(pod: &Pod) -> Self {
-        let started = pod
-            .status
-            .as_ref()
-            .and_then(|status| status.start_time.as_ref());
-        let mark = pod_state::condition(pod, CONDITION.0);
-        Self {
-            name: pod.object_name(),
-            uid: pod.uid().to_owned(),
-            priority: priority(pod),
-            started: started.map_or(Timestamp::MAX, |time| time.0),
-            is_preempted: pod.is_terminating()
-                && mark.is_some_and(|mark| mark.reason.as_deref() == Some(CONDITION.1)),
-        }
-    }
-
-    /// Sorts the pod that most deserves to stay first.
-    fn rank(&self) -> (Reverse<i32>, Timestamp, &ObjectName) {
-        (Reverse(self.priority), self.started, &self.name)
-    }
-}
-
-/// A pod that was bound before admission resolved classes has a class but no number. It may be critical, so no
-/// other pod outranks it.
-fn priority(pod: &Pod) -> i32 {
-    let resolved = pod.spec.as_ref().and_then(|spec| {
-        let class = spec.priority_class_name.as_deref().unwrap_or_default();
-        let is_unresolved = !class.is_empty() && spec.node_name.is_some();
-        spec.priority.or(is_unresolved.then_some(i32::MAX))
-    });
-    resolved.unwrap_or(0)
 }
 
 impl Preemption {
@@ -158,9 +109,11 @@ mod tests {
     use std::sync::Arc;
 
     use fairlead_objects::Table;
+    use k8s_openapi::api::core::v1::Pod;
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::standing::CONDITION;
     use crate::state::State;
 
     /// The node, the name, the priority and the CPUs of a pod.
@@ -326,24 +279,5 @@ mod tests {
             place(&pod(("", "small", 1, "2"), &json!({}))).as_deref(),
             Some("n1")
         );
-    }
-
-    #[test]
-    fn bound_pod_with_an_unresolved_class_outranks_all() {
-        for (spec, expected) in [
-            (
-                json!({"nodeName": "a", "priorityClassName": "high"}),
-                i32::MAX,
-            ),
-            (
-                json!({"nodeName": "a", "priorityClassName": "high", "priority": 7}),
-                7,
-            ),
-            (json!({"priorityClassName": "high"}), 0),
-            (json!({"nodeName": "a"}), 0),
-        ] {
-            let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
-            assert_eq!(super::priority(&pod), expected, "{spec}");
-        }
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     node_info::NodeInfo,
     pod_affinity,
     profile::Plugin,
+    scaling::shares,
     spread,
 };
 
@@ -88,16 +89,6 @@ fn scores(
     }
 }
 
-/// Each value as a share of the largest.
-pub(crate) fn shares(values: impl Iterator<Item = i64>) -> Vec<f64> {
-    let values = Vec::from_iter(values);
-    let most = as_f64(values.iter().copied().fold(1, i64::max));
-    values
-        .into_iter()
-        .map(|value| as_f64(value) / most)
-        .collect()
-}
-
 /// The weight of the pod's preferred terms that a node meets.
 fn preference(pod: &Pod, info: &NodeInfo) -> i64 {
     let affinity = pod
@@ -126,14 +117,6 @@ fn avoidance(pod: &Pod, info: &NodeInfo) -> i64 {
     taints
         .map(|taint| i64::from(!filter::is_tolerated(pod, taint)))
         .sum()
-}
-
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "a score needs no more than 52 bits"
-)]
-pub(crate) fn as_f64(number: i64) -> f64 {
-    number as f64
 }
 
 #[cfg(test)]

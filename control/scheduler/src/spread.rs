@@ -9,12 +9,13 @@ use k8s_openapi::api::core::v1::{Pod, TopologySpreadConstraint};
 
 use crate::{
     filter,
-    node_info::NodeInfo,
-    nodes::{NodeId, Nodes},
+    node_info::{NodeId, NodeInfo},
+    nodes::Nodes,
     peer::{Peer, with_label_keys},
     peers::Peers,
-    score::{as_f64, shares},
-    topology::{Counts, Tally},
+    scaling::{as_f64, shares},
+    tally::Tally,
+    topology::Counts,
 };
 
 /// A constraint, and what there is of the pods that it counts.

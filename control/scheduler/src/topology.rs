@@ -1,8 +1,8 @@
 //! Counts of pods by node, and by the domains that a label of nodes defines: hosts, racks, zones.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
-use crate::nodes::{NodeId, Nodes};
+use crate::node_info::NodeId;
 
 /// The values of one label, numbered from 0.
 pub(crate) struct Domains {
@@ -53,34 +53,5 @@ impl Counts {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-}
-
-/// A sum for each domain of a label.
-pub(crate) struct Tally {
-    pub(crate) domains: Arc<Domains>,
-    pub(crate) sums: Vec<i64>,
-}
-
-impl Tally {
-    pub(crate) fn new(nodes: &Nodes, key: &str) -> Self {
-        let domains = nodes.domains(key);
-        Self {
-            sums: vec![0; domains.count],
-            domains,
-        }
-    }
-
-    pub(crate) fn add(&mut self, counts: impl Iterator<Item = (NodeId, i64)>, weight: i64) {
-        for (node, count) in counts {
-            if let Some(domain) = self.domains.of(node) {
-                self.sums[domain] += count * weight;
-            }
-        }
-    }
-
-    /// The sum of a node's domain; `None` if the node lacks the label.
-    pub(crate) fn around(&self, node: NodeId) -> Option<i64> {
-        Some(self.sums[self.domains.of(node)?])
     }
 }

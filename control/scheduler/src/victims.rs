@@ -8,7 +8,8 @@ use tracing::warn;
 
 use crate::{
     context::Context,
-    preemption::{Budget, CONDITION, Preemption, Standing},
+    preemption::{Budget, Preemption},
+    standing::{CONDITION, Standing},
 };
 
 /// The PodDisruptionBudgets of all namespaces.

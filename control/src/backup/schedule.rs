@@ -5,19 +5,14 @@ use std::{
     io,
     os::unix::fs::DirBuilderExt,
     path::Path,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use anyhow::Context;
 use fairlead_backup::{NewFile, in_background, remove};
-use fairlead_metrics::{Page, Type};
 use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot};
-use fairlead_views::vitals::Backups;
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
@@ -25,44 +20,13 @@ use tracing::{info, warn};
 use super::{
     Service, load_keys,
     settings::{Schedule, Upload},
+    successes::Successes,
 };
 
 /// The pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_mins(5);
 /// What a backup leaves free for the store's log, beside room for a snapshot. A full disk stops the member.
 const SPARE_BYTES: u64 = 256 << 20;
-
-/// The times of the last successes, in seconds since 1970. 0 means that none is known.
-#[derive(Default)]
-pub(super) struct Successes {
-    written: AtomicI64,
-    uploaded: AtomicI64,
-    /// Why the last write or upload failed. Empty once a backup has reached all its places.
-    error: Mutex<String>,
-}
-
-impl Successes {
-    pub(super) fn vitals(&self, schedule: &Schedule) -> Backups {
-        Backups {
-            interval_s: schedule.series.interval().as_secs(),
-            written_s: self.written.load(Relaxed),
-            error: self.error().clone(),
-        }
-    }
-
-    fn error(&self) -> MutexGuard<'_, String> {
-        self.error.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn write_metrics(&self, schedule: &Schedule, page: &mut Page) {
-        let name = "fairlead_backup_last_success_timestamp_seconds";
-        let mut family = page.family(name, Type::Gauge, "The last scheduled backup.");
-        family.sample(&[("to", "disk")], self.written.load(Relaxed));
-        if schedule.upload.is_some() {
-            family.sample(&[("to", "s3")], self.uploaded.load(Relaxed));
-        }
-    }
-}
 
 pub(super) async fn run(service: Arc<Service>, outbound: Outbound) {
     let Some(schedule) = &service.settings.schedule else {

@@ -2,50 +2,42 @@
 
 use std::{
     io::{self, Write},
-    path::Path,
     sync::Arc,
 };
 
 use fairlead_backup::{Head, Writer};
 use fairlead_metrics::Page;
-use fairlead_outbound::Outbound;
 use fairlead_store::{Keys, Snapshot, Store};
 use fairlead_views::vitals::Backups;
 use jiff::Timestamp;
 
-use super::{Kit, Settings, schedule, socket};
+use super::{Kit, Settings, successes::Successes};
 use crate::{config::Config, credentials::Credentials};
 
 /// Writes backups on the schedule, and for `backup create`.
 pub(crate) struct Service {
     pub(super) store: Store,
     pub(super) settings: Settings,
-    pub(super) successes: schedule::Successes,
+    pub(super) successes: Successes,
     kit: Kit,
     credentials: Arc<Credentials>,
 }
 
 impl Service {
-    /// Starts its tasks, which last as long as the process. `config` must have the options that are in force.
-    pub(crate) fn start(
+    /// `config` must have the options that are in force.
+    pub(crate) fn new(
         settings: Settings,
-        data_dir: &Path,
         config: Config,
         credentials: Arc<Credentials>,
         store: Store,
-    ) -> anyhow::Result<Arc<Self>> {
-        let listener = socket::bind(data_dir)?;
-        let outbound = Outbound::new(store.clone(), fairlead_outbound::Config::default());
-        let service = Arc::new(Self {
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
             store,
             settings,
-            successes: schedule::Successes::default(),
+            successes: Successes::default(),
             kit: Kit::gather(config, &credentials.authorities())?,
             credentials,
-        });
-        tokio::spawn(socket::serve(listener, Arc::clone(&service)));
-        tokio::spawn(schedule::run(Arc::clone(&service), outbound));
-        Ok(service)
+        })
     }
 
     /// `None` if the schedule is off.

@@ -90,17 +90,6 @@ pub enum JoinError {
     Unavailable(String),
 }
 
-/// Why the members or their leader stay as they are.
-#[derive(Debug, thiserror::Error)]
-pub enum ChangeError {
-    /// The change is impossible or unsafe in the cluster's present state.
-    #[error("{0}")]
-    Refused(String),
-    /// No leader completed the change in time; asking again is safe.
-    #[error("{0}")]
-    Unavailable(String),
-}
-
 /// Why there is no snapshot or watch at a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RevisionError {

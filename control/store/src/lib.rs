@@ -56,10 +56,12 @@ pub use bulk::{BulkFile, discard};
 pub use config::{Config, Limits, Timing, Tls};
 pub use crowd::{Crowd, Patience};
 pub use encryption::{HEADER_BYTES as SEAL_HEADER_BYTES, Keys, Seal};
-pub use error::{ChangeError, JoinError, OpenError, RevisionError, WatchError};
+pub use error::{JoinError, OpenError, RevisionError, WatchError};
 pub use fairlead_types::RevisionedBytes;
 pub use key::Key;
-pub use member::{Answer, Description, Leadership, Member, MemberId, NamedMember, VitalsSource};
+pub use member::{
+    Answer, ChangeError, Description, Leadership, Member, MemberId, NamedMember, VitalsSource,
+};
 pub use merging::Merge;
 pub use peer_service::{Peeked, Service as RaftService};
 pub use restore::{lock_data, restore};

@@ -3,8 +3,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::ChangeError;
-
 /// A member's permanent identity. A member that lost its data needs a new id, because the new disk lacks the votes
 /// and entries that the old id acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -114,6 +112,17 @@ pub struct Leadership {
     pub term: u64,
     /// When this member last heard from the leader before, or gave up the lead itself. `None` until the leader changes.
     pub predecessor_heard: Option<Instant>,
+}
+
+/// Why the members or their leader stay as they are.
+#[derive(Debug, thiserror::Error)]
+pub enum ChangeError {
+    /// The change is impossible or unsafe in the cluster's present state.
+    #[error("{0}")]
+    Refused(String),
+    /// No leader completed the change in time; asking again is safe.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 #[cfg(test)]

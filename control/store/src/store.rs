@@ -1,3 +1,4 @@
+mod gauges;
 mod members;
 
 use std::{sync::Arc, time::Instant};
@@ -22,7 +23,7 @@ use crate::{
     consensus::{Consensus, Parts},
     data_dir::DataDir,
     log::Log,
-    metrics::{self, Commits},
+    metrics::Commits,
     names::Names,
     peer_service::{Peeked, Service},
     proposals::Proposals,
@@ -275,7 +276,7 @@ impl Store {
 
     /// Adds the `fairlead_store_` metrics to a page. It asks no other member, but reads the folders of this one.
     pub fn write_metrics(&self, page: &mut Page) {
-        metrics::write_state(self, &self.shared.consensus, page);
+        gauges::write_state(self, &self.shared.consensus, page);
         self.shared.commits.write(page);
         self.shared.log.write_metrics(page);
     }

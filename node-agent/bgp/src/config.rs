@@ -13,19 +13,10 @@ use fairlead_proto_bgp::{self as bgp, Family};
 
 use crate::{
     bfd::Timers,
+    invalid::Invalid,
     message::AS_TRANS,
     route::{self, Routes},
 };
-
-/// A field that cannot be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{field}: {reason}")]
-pub struct Invalid {
-    /// Its name in `bgp.proto`.
-    pub field: &'static str,
-    /// The fault, in words.
-    pub reason: String,
-}
 
 /// A checked [`bgp::Peer`].
 #[derive(Clone)]
@@ -64,13 +55,6 @@ pub(crate) enum Router {
     Gateway {
         is_ipv6: bool,
     },
-}
-
-impl Invalid {
-    pub(crate) fn new(field: &'static str, reason: impl Into<String>) -> Self {
-        let reason = reason.into();
-        Self { field, reason }
-    }
 }
 
 impl Config {

@@ -13,6 +13,7 @@ pub mod bfd;
 mod config;
 mod files;
 mod handle;
+mod invalid;
 mod message;
 mod peer;
 pub mod process;
@@ -22,7 +23,8 @@ pub mod session;
 mod sys;
 mod tables;
 
-pub use config::{Config, Invalid};
+pub use config::Config;
 pub use handle::Speaker;
+pub use invalid::Invalid;
 pub use process::PROCESS_ARGUMENT;
 pub use route::COMMUNITIES_MAX;

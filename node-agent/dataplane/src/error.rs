@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
-use fairlead_plan::capacity::Full;
 use fairlead_plan::desired;
+use fairlead_plan::left_out::Full;
 use fairlead_plan::local::host_ports;
 use fairlead_types::Generation;
 use fairlead_views::View;

@@ -13,6 +13,7 @@ mod footprint;
 mod growth;
 mod maps_only;
 mod open_maps;
+mod pins;
 mod programs;
 mod sizes;
 mod source_ports;
@@ -32,7 +33,8 @@ use tokio::sync::watch;
 
 use self::error::files;
 use self::growth::Switch;
-use self::open_maps::{open_sized, pins_in};
+use self::open_maps::open_sized;
+use self::pins::pins_in;
 use self::sizes::Sizes;
 use self::succession::{Folder, Inherited, remove_directory};
 use crate::hooks::links::{self, Attachment, Hook, Links, Tc};

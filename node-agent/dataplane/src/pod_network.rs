@@ -581,7 +581,7 @@ async fn configure_inside(
         netlink.raise(lo.index, None).await?;
         apply_quiet_ipv6(POD_LINK, addresses.iter().any(IpAddr::is_ipv6))?;
         let link = find_inside(&netlink, POD_LINK).await?;
-        sctp::send_whole_from_pod();
+        sctp::send_whole_from_pod(POD_LINK);
         for address in &addresses {
             netlink.add_address(link.index, (*address).into()).await?;
         }

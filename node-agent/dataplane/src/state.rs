@@ -23,8 +23,9 @@ use std::time::Instant;
 
 use fairlead_dataplane_common::{CONFIG_REDIRECTS, UplinkEntry};
 use fairlead_plan::action::Action;
-use fairlead_plan::capacity::{LeftOut, TableSizes};
+use fairlead_plan::capacity::TableSizes;
 use fairlead_plan::desired::{Changes, Desired, Scope, Touched};
+use fairlead_plan::left_out::LeftOut;
 use fairlead_plan::local::Local;
 use fairlead_plan::local::drains::Drains;
 use fairlead_plan::local::host_ports::HostPorts;

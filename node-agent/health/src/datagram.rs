@@ -11,7 +11,7 @@ use hickory_proto::{
 };
 use tokio::net::UdpSocket;
 
-use crate::{DnsCheck, Failure, UdpCheck, pattern, probe::connect};
+use crate::{DnsCheck, Failure, UdpCheck, pattern, tcp::connect};
 
 /// Sends the datagram and waits for a reply. An ICMP error ends the wait as a failure.
 pub(crate) async fn send(server: SocketAddr, check: &UdpCheck) -> Result<(), Failure> {

@@ -16,7 +16,7 @@ use tokio::io::{
 };
 use tokio_rustls::TlsConnector;
 
-use crate::{Failure, HttpCheck, pattern, probe::connect};
+use crate::{Failure, HttpCheck, pattern, tcp::connect};
 
 /// A pattern is sought in this much of a body.
 const BODY_BYTES_MAX: usize = 256 * 1024;

@@ -6,19 +6,22 @@
 #![forbid(unsafe_code)]
 
 mod datagram;
+mod failure;
 mod http;
 mod monitor;
 mod pattern;
 mod ping;
 mod probe;
 mod script;
+mod tcp;
 mod verdict;
 
 pub use datagram::{dns_name, dns_record};
+pub use failure::Failure;
 pub use fairlead_types::health_check::{DnsCheck, HttpCheck, ScriptCheck, UdpCheck};
 pub use monitor::{Monitor, Report};
 pub use pattern::Pattern;
-pub use probe::{Failure, Probe};
+pub use probe::Probe;
 pub use verdict::{Health, Verdict};
 
 use std::{net::IpAddr, time::Duration};

@@ -1,13 +1,15 @@
 use std::{
-    fmt, io,
+    fmt,
     net::{IpAddr, SocketAddr},
-    process::ExitStatus,
     time::Duration,
 };
 
-use tokio::{net::TcpStream, time::timeout};
+use tokio::time::timeout;
 
-use crate::{DnsCheck, HttpCheck, ScriptCheck, UdpCheck, datagram, http, ping, script};
+use crate::{
+    DnsCheck, HttpCheck, ScriptCheck, UdpCheck, datagram, failure::Failure, http, ping, script,
+    tcp::connect,
+};
 
 /// What a server is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -47,35 +49,6 @@ pub enum Probe {
     },
     /// For an echo (RFC 792, RFC 4443 §4.1).
     Ping,
-}
-
-/// Why an answer is none, or not the right one.
-#[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    /// The server did not answer in time.
-    #[error("no answer within {} ms", .0.as_millis())]
-    Silent(Duration),
-    /// It cannot be reached, or refuses.
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    /// It answers with an unexpected status.
-    #[error("HTTP status {0}")]
-    Status(u16),
-    /// What answers does not speak HTTP.
-    #[error("an answer that is no HTTP")]
-    Malformed,
-    /// The reply lacks the expected pattern.
-    #[error("the reply does not match {0:?}")]
-    Mismatch(String),
-    /// The name server answers with an error.
-    #[error("DNS response code: {0}")]
-    Dns(String),
-    /// The script fails.
-    #[error("the script ended with {0}")]
-    Script(ExitStatus),
-    /// The check itself is wrong.
-    #[error("the check cannot run: {0}")]
-    Unusable(String),
 }
 
 /// Names the probe on one line, such as "tcp port 80". Different probes have different names.
@@ -139,14 +112,6 @@ impl Probe {
             Err(_) => Err(Failure::Silent(limit)),
         }
     }
-}
-
-/// Connects, and has the connection end by a reset: a check every second leaves no TIME_WAIT behind
-/// on the server's side or ours.
-pub(crate) async fn connect(server: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(server).await?;
-    stream.set_zero_linger()?;
-    Ok(stream)
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub mod encryption;
 pub mod entries;
 #[cfg(any(test, feature = "examples"))]
 pub mod examples;
+pub mod left_out;
 pub mod local;
 pub mod observed;
 pub mod planner;

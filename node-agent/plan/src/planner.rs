@@ -34,9 +34,9 @@ use fairlead_dataplane_common::{
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
 use crate::action::Action;
-use crate::capacity::{Full, LeftOut};
 use crate::desired::{self, DEFAULT_NETWORK, Desired, FrontendAt, NODE_IDENTITY, Scope, Touched};
 use crate::entries::{Prefix, range_of, range_of_key};
+use crate::left_out::{Full, LeftOut};
 use crate::local::Local;
 use crate::observed::Observed;
 use crate::sweep::Swept;

@@ -37,9 +37,9 @@ use imbl::ordmap::DiffItem;
 use self::blocks::Classes;
 use self::identities::{Identities, identity_at};
 use self::room::Room;
-use crate::capacity::{LeftOut, trie_capacity};
 use crate::desired::{Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Subject};
 use crate::entries::PodEntries;
+use crate::left_out::{LeftOut, trie_capacity};
 
 /// A prefix of `policy_blocks`: its length in bits, and its address. The longest sort first,
 /// because an exception must be written before the block that contains it.

@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod availability;
 mod devices;
 mod eviction;
 mod ledger;
@@ -23,6 +24,7 @@ mod pull_counts;
 mod report;
 mod worker;
 
+pub use availability::Availability;
 pub use fairlead_podspec::{
     ClusterService, ClusterServicePort, Objects, StorageObjects, is_static,
 };
@@ -38,6 +40,6 @@ pub use logs::LogRequest;
 pub use logs::record::{PodLogs, RunLog};
 pub use logs::search::LogSearch;
 pub use logs::store::LogStore;
-pub use pods::{Availability, Error, Pods};
+pub use pods::{Error, Pods};
 pub use pressure::Pressure;
 pub use report::{Event, Report};

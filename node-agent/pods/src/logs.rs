@@ -5,6 +5,7 @@ pub(crate) mod record;
 mod retention;
 mod rotation;
 pub(crate) mod search;
+mod search_limits;
 pub(crate) mod store;
 
 use std::fs::File;

@@ -32,7 +32,7 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::Pressure;
+use crate::availability::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
@@ -101,15 +101,6 @@ pub struct Pods {
     maps_bytes: AtomicU64,
     /// Dropping it ends the node's tasks.
     _tasks: JoinSet<()>,
-}
-
-/// The part of the node's capacity that changes while it runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Availability {
-    /// What it is short of.
-    pub pressure: Pressure,
-    /// By resource: all devices, and the healthy ones.
-    pub devices: BTreeMap<String, (usize, usize)>,
 }
 
 #[derive(Default)]

@@ -22,6 +22,7 @@ mod status;
 mod stop;
 mod superseded;
 mod volumes;
+mod waits;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
-use fairlead_api::kinds::runtime_class::{EMBEDDED_HANDLERS, HANDLER_ANNOTATION};
+use fairlead_api::runtime_class::{EMBEDDED_HANDLERS, HANDLER_ANNOTATION};
 use fairlead_images::Images;
 use futures::future::{join, join_all};
 use k8s_openapi::api::core::v1::Pod;

@@ -7,9 +7,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use fairlead_api::NodeName;
+use fairlead_api::quantity::Quantity;
+use fairlead_api::runtime_class::EMBEDDED_HANDLERS;
 use fairlead_shim::{Mounts, PodCgroups, SHIM_ARGUMENT};
 
-use crate::{RuntimeSettings, Settings};
+use crate::{RuntimeSettings, Settings, sysctls};
+
+const RESERVABLE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 
 /// Where a node's pods live and what they are told about it.
 #[derive(Clone, Debug)]
@@ -97,5 +101,73 @@ impl Config {
     /// The pod's directory below `log_dir`.
     pub fn pod_log_dir(&self, namespace: &str, name: &str, uid: &str) -> PathBuf {
         self.log_dir.join(format!("{namespace}_{name}_{uid}"))
+    }
+
+    /// Checks what the settings' types cannot.
+    pub fn check(&self) -> Result<(), String> {
+        let Settings {
+            reserved,
+            eviction,
+            kept_logs,
+            default_runtime,
+            allowed_unsafe_sysctls,
+            ..
+        } = &self.settings;
+        let reserved_amounts = reserved
+            .iter()
+            .map(|(name, text)| (format!("reserved.{name}"), text));
+        for (field, text) in reserved_amounts.chain([
+            ("eviction.memory".to_owned(), &eviction.memory),
+            ("kept_logs.size".to_owned(), &kept_logs.size),
+        ]) {
+            if Quantity::parse(text).is_ok_and(|amount| !amount.is_negative()) {
+                continue;
+            }
+            return Err(format!(
+                "pods.{field}: write a quantity such as \"500Mi\", not {text:?}"
+            ));
+        }
+        if let Some(name) = reserved
+            .keys()
+            .find(|name| !RESERVABLE.contains(&name.as_str()))
+        {
+            return Err(format!(
+                "pods.reserved.{name}: only {} can be reserved",
+                RESERVABLE.join(", ")
+            ));
+        }
+        if let Some(pattern) = allowed_unsafe_sysctls
+            .iter()
+            .find(|one| !sysctls::is_pattern(one))
+        {
+            return Err(format!(
+                "pods.allowed_unsafe_sysctls: {pattern:?} names no sysctl of a pod: write a name, or its beginning \
+                 and *, below net., kernel.msg, kernel.sem, kernel.shm or fs.mqueue."
+            ));
+        }
+        for (field, percent) in [
+            ("disk_percent", eviction.disk_percent),
+            ("inodes_percent", eviction.inodes_percent),
+            ("processes_percent", eviction.processes_percent),
+        ] {
+            if percent > 100 {
+                return Err(format!("pods.eviction.{field} must be at most 100"));
+            }
+        }
+        if let Some(name) = default_runtime
+            .as_ref()
+            .filter(|name| !self.runtimes.contains_key(*name))
+        {
+            return Err(format!(
+                "pods.default_runtime: there is no table [runtimes.{name}]"
+            ));
+        }
+        if self.runtimes.contains_key(EMBEDDED_HANDLERS[0]) {
+            return Err(format!(
+                "runtimes.{}: this name is the embedded runtime's",
+                EMBEDDED_HANDLERS[0]
+            ));
+        }
+        Ok(())
     }
 }

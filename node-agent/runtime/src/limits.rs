@@ -212,7 +212,7 @@ impl Limit {
             write_file(&group, name, &text)?;
         }
         match groups.slice() {
-            Some(slice) => crate::systemd::keep(container.unwrap_or(slice), self),
+            Some(slice) => crate::systemd::keep(container.unwrap_or(slice), &properties(self)),
             None => Ok(()),
         }
     }
@@ -241,6 +241,24 @@ fn files(limit: Limit, is_legacy: bool) -> Vec<(&'static str, String)> {
             ("cpu.weight", weight(shares).to_string()),
             ("cpu.max", format!("{} {CPU_PERIOD_US}", text(quota_us))),
         ],
+    }
+}
+
+/// As in systemd.resource-control(5). An empty value lifts a limit.
+fn properties(limit: Limit) -> Vec<String> {
+    match limit {
+        Limit::Memory { bytes } => {
+            let bytes = bytes.map_or("infinity".to_owned(), |bytes| bytes.to_string());
+            vec![format!("MemoryMax={bytes}")]
+        }
+        Limit::Cpu { shares, quota_us } => {
+            let permille = quota_us.map(|quota_us| quota_us / (CPU_PERIOD_US / 1000));
+            let quota = permille.map(|it| format!("{}.{}%", it / 10, it % 10));
+            vec![
+                format!("CPUWeight={}", weight(shares)),
+                format!("CPUQuota={}", quota.unwrap_or_default()),
+            ]
+        }
     }
 }
 
@@ -311,5 +329,18 @@ mod tests {
         let limits = footprint::read_json(&serde_json::json!({"cpu": "1", "hugepages-2Mi": "4Mi"}));
         limit_huge_pages(&PodCgroups::of_pod(&mounts, "", node.path(), "42"), &limits).unwrap();
         assert_eq!(fs::read_to_string(file).unwrap(), "4194304");
+    }
+
+    #[test]
+    fn limits_become_properties() {
+        let cpu = |shares, quota_us| Limit::Cpu { shares, quota_us };
+        for (limit, expected) in [
+            (Limit::Memory { bytes: None }, "MemoryMax=infinity"),
+            (Limit::Memory { bytes: Some(4096) }, "MemoryMax=4096"),
+            (cpu(2, None), "CPUWeight=1 CPUQuota="),
+            (cpu(1024, Some(125_500)), "CPUWeight=100 CPUQuota=125.5%"),
+        ] {
+            assert_eq!(properties(limit).join(" "), expected);
+        }
     }
 }

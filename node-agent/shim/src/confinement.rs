@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Process};
 use serde::{Deserialize, Serialize};
 
-use super::create::read;
 use super::protocol::CONFINEMENT_FILE;
+use crate::json_file::read;
 use crate::seccomp::Instruction;
 
 /// A filter of system calls, and the capabilities that are left. They are applied together, because a process

@@ -23,6 +23,7 @@ use super::stdio::Streams;
 use super::{image_volumes, mounts, owners, sub_paths};
 use crate::cgroup::devices;
 use crate::failure::Cannot;
+use crate::json_file::read;
 use crate::sys;
 
 /// Holds the id of the container's process from the moment it exists.
@@ -163,9 +164,4 @@ pub(super) fn load(container_dir: &Path) -> Result<(Sandbox, ContainerRecord), S
         read(&pod_dir.join(SANDBOX_FILE))?,
         read(&container_dir.join(RECORD_FILE))?,
     ))
-}
-
-pub(super) fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, String> {
-    let bytes = fs::read(path).cannot(format_args!("read {}", path.display()))?;
-    serde_json::from_slice(&bytes).cannot(format_args!("understand {}", path.display()))
 }

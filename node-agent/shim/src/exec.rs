@@ -12,13 +12,14 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::create::{STARTED_FILE, load, read};
+use super::create::{STARTED_FILE, load};
 use super::identity::Identity;
 use super::process::Waiting;
 use super::program::Program;
 use super::protocol::SPEC_FILE;
 use super::stdio::Streams;
 use crate::failure::Cannot;
+use crate::json_file::read;
 use crate::sys;
 
 /// The exit code that says the time was over (as timeout(1) does).

@@ -24,6 +24,7 @@ mod failure;
 mod identity;
 pub mod image_volumes;
 mod interactive;
+mod json_file;
 pub mod log_file;
 mod mounts;
 mod orphans;

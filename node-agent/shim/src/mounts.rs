@@ -9,6 +9,7 @@ use libcontainer::oci_spec::runtime::{Linux, Mount, Spec};
 use libcontainer::rootfs::utils::{is_bind, parse_mount};
 use libcontainer::syscall::syscall::create_syscall;
 use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, umask};
 
 use super::direct_mounts::Trees;
@@ -179,4 +180,13 @@ fn cover_read_only(source: &Path, target: &File) -> io::Result<()> {
 fn make_read_only(root: &Root, mount_point: &Path) -> io::Result<()> {
     let found = root.find(mount_point)?;
     sys::restrict_mount(found.as_fd(), libc::MOUNT_ATTR_RDONLY, false)
+}
+
+/// Moves a step into a mount namespace of its own. It may then mount volumes in the container's directory: whoever
+/// removes that directory cannot reach into them.
+pub(crate) fn leave_namespace() -> Result<(), String> {
+    let (none, follow) = (None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC);
+    unshare(CloneFlags::CLONE_NEWNS)
+        .and_then(|()| mount(none, "/", none, follow, none))
+        .map_err(|error| format!("cannot make a mount namespace: {error}"))
 }

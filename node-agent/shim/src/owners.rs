@@ -10,7 +10,7 @@ use nix::mount::{MntFlags, umount2};
 use nix::unistd::chdir;
 use serde_json::Value;
 
-use super::rootfs::leave_namespace;
+use crate::mounts::leave_namespace;
 use crate::sys;
 use crate::users::Users;
 

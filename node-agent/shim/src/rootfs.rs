@@ -4,8 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairlead_images::mount_layers;
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sched::{CloneFlags, unshare};
+use nix::mount::{MntFlags, umount2};
 use nix::unistd::chdir;
 
 use super::owners;
@@ -41,15 +40,6 @@ pub(super) fn mount_overlay(
     chdir("/").map_err(|error| fail("leave the layer store", &error))?;
     mounted.map_err(|error| fail("mount the image's layers", &error))?;
     Ok(target)
-}
-
-/// Moves a step into a mount namespace of its own. It may then mount volumes in the container's directory: whoever
-/// removes that directory cannot reach into them.
-pub(super) fn leave_namespace() -> Result<(), String> {
-    let (none, follow) = (None::<&str>, MsFlags::MS_SLAVE | MsFlags::MS_REC);
-    unshare(CloneFlags::CLONE_NEWNS)
-        .and_then(|()| mount(none, "/", none, follow, none))
-        .map_err(|error| format!("cannot make a mount namespace: {error}"))
 }
 
 /// Unmounts a container's root; what still uses it keeps it until it ends.

@@ -6,7 +6,7 @@ use std::path::Path;
 use fairlead_files::bind_sub_path;
 use serde_json::Value;
 
-use super::rootfs::leave_namespace;
+use crate::mounts::leave_namespace;
 
 /// Followed by a mount's destination, it names the annotation that holds the mount's `subPath`.
 const ANNOTATION_PREFIX: &str = "net.fairlead.io/sub-path-of:";

@@ -16,8 +16,6 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::READY;
-
 /// The ids of one pod.
 pub const IDS: u32 = 65_536;
 /// The ranges of pods lie between those that systemd gives to containers and to foreign images.
@@ -27,6 +25,9 @@ const RANGES: u32 = 4094;
 const RANGE_FILE: &str = "first-id";
 /// The argument of the step that holds new namespaces.
 pub(crate) const STEP: &str = "user-namespace";
+
+/// What the step prints once it is in the new namespace.
+const HOLDING: &str = "ready";
 
 /// A pod's user namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,7 +118,7 @@ fn pin(shim_command: &[OsString], map: &str, paths: &[(&str, &Path)]) -> io::Res
     let (process, mut line) = (PathBuf::from(format!("/proc/{}", step.id())), String::new());
     let mut output = BufReader::new(step.stdout.take().expect("stdout was asked to be a pipe"));
     let pinned = output.read_line(&mut line).and_then(|_| {
-        if line.trim() != READY {
+        if line.trim() != HOLDING {
             return Err(io::Error::other(format!(
                 "cannot make a user namespace: {}",
                 line.trim()
@@ -146,7 +147,7 @@ fn pin(shim_command: &[OsString], map: &str, paths: &[(&str, &Path)]) -> io::Res
 /// The step: holds new namespaces until its input ends.
 pub(crate) fn hold() -> Result<(), String> {
     match unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWNET) {
-        Ok(()) => println!("{READY}"),
+        Ok(()) => println!("{HOLDING}"),
         Err(error) => println!("{error}; see the sysctl user.max_user_namespaces"),
     }
     let read = io::stdin().read_to_end(&mut Vec::new());

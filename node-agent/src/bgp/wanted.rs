@@ -9,7 +9,7 @@ use fairlead_proto_bgp as bgp;
 use fairlead_proto_node as node;
 use ipnetwork::IpNetwork;
 
-use crate::work::read;
+use crate::sent_object::read;
 
 /// The specs have passed their rules, and their selectors are applied.
 #[derive(Clone, Default, PartialEq)]

@@ -24,7 +24,7 @@ pub(super) fn read(sent: &node::LogPipelines, mirrors: &BTreeMap<String, String>
             .map(|uid| mirrors.get(uid).unwrap_or(uid));
         let pipeline = Pipeline {
             message: message.clone(),
-            spec: crate::work::read("LogPipeline", &message.spec_json)?,
+            spec: crate::sent_object::read("LogPipeline", &message.spec_json)?,
             pods: pods.cloned().collect(),
         };
         Some((message.uid.clone(), pipeline))

@@ -15,6 +15,7 @@ mod ipvsadm;
 mod preprocessor;
 mod reasons;
 mod routers;
+mod server;
 mod services;
 mod statement;
 mod syntax;

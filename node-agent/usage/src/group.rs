@@ -6,10 +6,22 @@ use std::path::{Path, PathBuf};
 use crate::KeptFiles;
 use crate::kept_files::Reader;
 use crate::kernel_file::{field, fields, number, read};
-use crate::sample::Detail;
 
 /// The kernel charges memory in batches of 256 KiB for each CPU, so a group's usage is seldom more exact than this.
 const NEGLIGIBLE_BYTES: u64 = 512 << 10;
+
+/// How much of a pod a sample reads. Opening and reading files is most of a scrape's cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Detail {
+    /// No file.
+    Names,
+    /// Processor time and working set, of the pod and its containers.
+    Resource,
+    /// The containers' counters but their limits, their disks, and the pod's interfaces.
+    Containers,
+    /// Everything but the disks.
+    All,
+}
 
 /// A cgroup.
 #[derive(Clone, Debug)]

@@ -1,10 +1,11 @@
 //! One series over a day: every sample of the last hour, and the mean and maximum of every 5 minutes.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use serde_json::{Value, json};
 
-use crate::PERIOD;
+/// The time between two samples.
+pub const PERIOD: Duration = Duration::from_secs(15);
 
 const STEP_S: i64 = PERIOD.as_secs().cast_signed();
 const RECENT_S: i64 = 3600;

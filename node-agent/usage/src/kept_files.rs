@@ -9,7 +9,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use nix::sys::resource::{Resource, getrlimit};
 
-use crate::Sample;
 use crate::kernel_file::{read_whole, text_of};
 
 /// A pod with one container has about 10 files. Each takes 5 kB of the kernel's memory.
@@ -62,17 +61,12 @@ impl KeptFiles {
         }))
     }
 
-    /// Closes the files that nobody reads any more, given the sample of each [`PERIOD`](crate::PERIOD). Those of ended
+    /// Closes the files that nobody reads any more, given the running pods and containers of each [`PERIOD`](crate::PERIOD). Those of ended
     /// pods go at once, because one of them keeps the network namespace alive.
-    pub fn close_idle(&self, running: &Sample) {
-        let mut ids = HashSet::new();
-        for pod in &running.pods {
-            ids.insert(&pod.place.uid);
-            ids.extend(pod.place.containers.iter().map(|one| &one.id));
-        }
+    pub fn close_idle(&self, running: &HashSet<&str>) {
         let Owners { files, spare, .. } = &mut *self.owners();
         files.retain(|id, own| {
-            let has_ended = !ids.contains(id);
+            let has_ended = !running.contains(id.as_str());
             let closed = own.extract_if(.., |kept| {
                 kept.idle_periods += 1;
                 has_ended || kept.idle_periods > IDLE_PERIODS_MAX
@@ -138,7 +132,6 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::{PodPlace, PodSample};
 
     fn read(kept: &KeptFiles, dir: &Path, name: &'static str) -> String {
         kept.of("pod", |files| files.read(dir, name).into_owned())
@@ -148,19 +141,6 @@ mod tests {
         let all = fs::read_dir("/proc/self/fd").unwrap();
         let paths = all.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
         paths.filter(|path| path.starts_with(dir)).count()
-    }
-
-    fn running(uid: &str) -> Sample {
-        let place = PodPlace {
-            uid: uid.to_owned(),
-            ..PodPlace::default()
-        };
-        let mut sample = Sample::default();
-        sample.pods.push(PodSample {
-            place: place.into(),
-            ..PodSample::default()
-        });
-        sample
     }
 
     #[test]
@@ -175,7 +155,7 @@ mod tests {
             }
             for _ in 0..periods {
                 assert_eq!(descriptors_below(dir.path()), 1, "while {uid} runs");
-                kept.close_idle(&running(uid));
+                kept.close_idle(&HashSet::from([uid]));
             }
             assert_eq!(descriptors_below(dir.path()), 0, "while {uid} runs");
         }

@@ -24,8 +24,9 @@ mod transfers;
 
 pub use disk::{Filesystem, tree_bytes};
 pub use group::{Counters, Group};
+pub use history::PERIOD;
 pub use kept_files::KeptFiles;
 pub use machine::{Mount, MountTable};
 pub use place::{ContainerPlace, PodPlace, VolumePlace};
-pub use recorder::{PERIOD, Recorder};
+pub use recorder::Recorder;
 pub use sample::{MachineSample, PodSample, Sample};

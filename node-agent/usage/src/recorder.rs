@@ -9,12 +9,10 @@ use fairlead_views::usage::{Page, PageRequest, PodUsage, Rates, Usage};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::history::Series;
+use crate::history::{PERIOD, Series};
 use crate::machine::{self, CpuTimes};
 use crate::{PodSample, Sample, pages, running, summary};
 
-/// The time between two samples.
-pub const PERIOD: Duration = Duration::from_secs(15);
 /// Over a shorter time, a container's start would look like its usual load.
 const WINDOW_MIN: Duration = Duration::from_secs(5);
 

@@ -1,5 +1,6 @@
 //! All counters of a node at one moment.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 use fairlead_views::usage::Page;
 use jiff::Timestamp;
 
+use crate::group::Detail;
 use crate::kept_files::Reader;
 use crate::kernel_file::{field, number, read};
 use crate::transfers::ByDevice;
@@ -14,19 +16,6 @@ use crate::{ContainerPlace, Counters, KeptFiles, Mount, PodPlace};
 
 /// `/proc/stat` counts in hundredths of a second on every architecture that nodes run on.
 pub(crate) const TICK_NS: u64 = 10_000_000;
-
-/// How much of a pod a sample reads. Opening and reading files is most of a scrape's cost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Detail {
-    /// No file.
-    Names,
-    /// Processor time and working set, of the pod and its containers.
-    Resource,
-    /// The containers' counters but their limits, their disks, and the pod's interfaces.
-    Containers,
-    /// Everything but the disks.
-    All,
-}
 
 /// A node and its pods.
 #[derive(Clone, Debug, Default)]
@@ -109,6 +98,16 @@ impl Sample {
             pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail, files))),
             mounts: Vec::new(),
         }
+    }
+
+    /// The uids of its pods, and the ids of their containers.
+    pub fn ids(&self) -> HashSet<&str> {
+        let mut ids = HashSet::new();
+        for pod in &self.pods {
+            ids.insert(pod.place.uid.as_str());
+            ids.extend(pod.place.containers.iter().map(|one| one.id.as_str()));
+        }
+        ids
     }
 }
 

@@ -34,6 +34,9 @@ pub use self::resolve::is_managed;
 use self::resolve::{ResolvedVolume, Source};
 use crate::locks::{KeyedLocks, on_thread};
 
+/// A volume's attributes, or the values of a Secret.
+type StringMap = BTreeMap<String, String>;
+
 /// How long an operation waits for another one on the same volume.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(30);
 

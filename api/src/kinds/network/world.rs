@@ -13,12 +13,12 @@ use serde_json::{Value, json};
 
 use crate::address_pool::{AddressPool, range_of};
 use crate::field::path_of;
-use crate::kinds::service_cidr::added_ranges;
 use crate::network::{
     DEFAULT_VPC, FloatingIp, Ledger, Member, NatGateway, Needs, SUBNET_LABEL, Subnet, VPC_LABEL,
     Vpc, VpcPeering, VpcRoute, addresses, age, is_within, overlap, ranges,
 };
 use crate::resource::Admission;
+use crate::service_cidr::added_ranges;
 use crate::state::{Record, State, list};
 use crate::status::{FieldError, Status};
 

@@ -2,7 +2,7 @@
 //!
 //! Source: `ValidateEnv` and `ValidateEnvFrom` in `k8s.io/kubernetes/pkg/apis/core/validation`.
 
-use super::volumes::descending_path;
+use super::paths::descending_path;
 use crate::kinds::located::Located;
 use crate::kinds::validation::broken_rules;
 use crate::names;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::containers;
+use super::container;
 use crate::json::{list, text};
 use crate::kinds::located::Located;
 use crate::status::FieldError;
@@ -24,7 +24,7 @@ pub(super) fn validate(
     let mut seen = BTreeSet::new();
     for (position, container) in list(spec, POINTER).iter().enumerate() {
         let at = format!("{at}.{LIST}[{position}]");
-        errors.extend(containers::container(
+        errors.extend(container::container(
             &Located::root(container).called(&at),
             volumes,
         ));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::volumes::descending_path;
+use super::paths::descending_path;
 use crate::kinds::located::Located;
 use crate::status::FieldError;
 

@@ -9,10 +9,10 @@ use super::{
 use crate::balancing::weight_of_pod;
 use crate::kinds::columns::list;
 use crate::kinds::located::Located;
-use crate::kinds::runtime_class::HANDLER_ANNOTATION;
 use crate::kinds::status_rules;
 use crate::kinds::validation::{TAINT_EFFECTS, label_map, labels, metadata};
 use crate::names;
+use crate::runtime_class::HANDLER_ANNOTATION;
 use crate::status::FieldError;
 
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";

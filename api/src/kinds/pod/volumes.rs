@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::environment::{FILE_FIELDS, field_reference, resource_reference};
+use super::paths::{descending_path, no_back_steps};
 use super::tokens;
 use crate::kinds::located::Located;
 use crate::names;
@@ -234,18 +235,4 @@ fn file_path(path: &Located<'_>) -> Vec<FieldError> {
         errors.push(path.invalid("must not start with '..'"));
     }
     errors
-}
-
-/// The rules that a path breaks if it leaves the directory in which it starts.
-pub(super) fn descending_path(path: &str) -> Vec<String> {
-    let absolute = path
-        .starts_with('/')
-        .then(|| "must be a relative path".to_owned());
-    absolute.into_iter().chain(no_back_steps(path)).collect()
-}
-
-fn no_back_steps(path: &str) -> Option<String> {
-    path.split('/')
-        .any(|step| step == "..")
-        .then(|| "must not contain '..'".to_owned())
 }

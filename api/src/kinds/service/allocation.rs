@@ -12,9 +12,9 @@ use super::spec::{
     texts,
 };
 use crate::claims::{Claim, Holder};
-use crate::kinds::service_cidr::added_ranges;
 use crate::metadata;
 use crate::resource::Admission;
+use crate::service_cidr::added_ranges;
 use crate::state::{Record, list};
 use crate::status::{FieldError, Status};
 

@@ -17,8 +17,9 @@ use fairlead_api::{
         core::v1::{Namespace, Node, Service},
         networking::v1::ServiceCIDR,
     },
-    kinds::{SERVICE, service_cidr::added_ranges},
+    kinds::SERVICE,
     network::{self, DEFAULT_VPC, Subnet, VPC_LABEL, Vpc, VpcPeering},
+    service_cidr::added_ranges,
     state::{State, list},
     status::{FieldError, Status},
 };

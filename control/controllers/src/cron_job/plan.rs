@@ -14,8 +14,9 @@ use k8s_openapi::{
 
 use crate::{
     job::finished,
-    replica_set::claim,
-    workload::{Alarm, Identity, PlannedEvent, after, created, identity, planned_event},
+    workload::{
+        Alarm, Identity, PlannedEvent, after, created, identity, owner_reference, planned_event,
+    },
 };
 
 /// Jobs without it were made by hand, as `kubectl create job --from` does, and take no part in the schedule.
@@ -189,7 +190,7 @@ fn new_job(cron_job: &CronJob, time: Timestamp, zone: &TimeZone) -> Job {
             namespace: Some(name.namespace),
             labels: metadata.labels,
             annotations: Some(annotations),
-            owner_references: Some(vec![claim::owner(cron_job)]),
+            owner_references: Some(vec![owner_reference(cron_job)]),
             ..ObjectMeta::default()
         },
         spec: template.spec,

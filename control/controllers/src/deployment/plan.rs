@@ -19,7 +19,7 @@ use super::{
     strategy::{is_recreate, replicas, surge_max, unavailable_max},
     template::{self, HASH_LABEL},
 };
-use crate::replica_set::claim;
+use crate::{replica_set::claim, workload::owner_reference};
 
 /// How many old ReplicaSets are kept when the Deployment does not say.
 const HISTORY_LIMIT: i32 = 10;
@@ -209,7 +209,7 @@ fn make(deployment: &Deployment, collisions: Option<i32>, revision: i64) -> Repl
             namespace: Some(name.namespace),
             labels: Some(labels),
             annotations: Some(history::annotations(deployment, None, revision)),
-            owner_references: Some(vec![claim::owner(deployment)]),
+            owner_references: Some(vec![owner_reference(deployment)]),
             ..ObjectMeta::default()
         },
         spec: ReplicaSetSpec {

@@ -15,7 +15,7 @@ use k8s_openapi::{
 };
 
 use super::slices::{Action, MANAGED_BY_LABEL, SERVICE_LABEL};
-use crate::replica_set::claim;
+use crate::workload::owner_reference;
 
 const MANAGED_BY: &str = "endpointslicemirroring-controller.k8s.io";
 /// A writer that keeps its own slices sets this label on the Endpoints.
@@ -128,7 +128,7 @@ fn slices(service: &Service, subset: &EndpointSubset) -> Vec<EndpointSlice> {
                 generate_name: Some(format!("{name}-")),
                 namespace: Some(namespace.clone()),
                 labels: Some(labels.clone().into()),
-                owner_references: Some(vec![claim::owner(service)]),
+                owner_references: Some(vec![owner_reference(service)]),
                 ..ObjectMeta::default()
             },
         })

@@ -22,7 +22,7 @@ use super::{
     target,
     topology::{self, Shares},
 };
-use crate::replica_set::claim;
+use crate::workload::owner_reference;
 
 /// The label that names a slice's Service.
 pub(crate) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
@@ -362,7 +362,7 @@ fn slice(
             generate_name: Some(format!("{}-", name.name)),
             namespace: Some(name.namespace),
             labels: Some(labels.clone()),
-            owner_references: Some(vec![claim::owner(service)]),
+            owner_references: Some(vec![owner_reference(service)]),
             ..ObjectMeta::default()
         },
     }

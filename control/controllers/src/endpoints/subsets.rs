@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 
 use super::target;
-use crate::replica_set::claim;
+use crate::workload::owner_reference;
 
 /// How many addresses one object holds at most, as upstream.
 const ADDRESSES_MAX: usize = 1000;
@@ -107,7 +107,7 @@ pub(super) fn endpoints(service: &Service, pods: &[&Pod]) -> Endpoints {
             labels: Some(labels),
             annotations: is_truncated
                 .then(|| [(OVER_CAPACITY.to_owned(), "truncated".to_owned())].into()),
-            owner_references: Some(vec![claim::owner(service)]),
+            owner_references: Some(vec![owner_reference(service)]),
             ..ObjectMeta::default()
         },
         subsets: Some(subsets).filter(|subsets| !subsets.is_empty()),

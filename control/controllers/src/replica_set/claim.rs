@@ -170,18 +170,6 @@ pub(crate) fn controller<'a>(object: &'a impl Object, kind: &str) -> Option<&'a 
     any_controller(object).filter(|owner| owner.kind == kind)
 }
 
-/// The reference that makes `owner` the controller of something.
-pub(crate) fn owner<K: Object>(owner: &K) -> OwnerReference {
-    OwnerReference {
-        api_version: K::API_VERSION.to_owned(),
-        kind: K::KIND.to_owned(),
-        name: owner.object_name().name,
-        uid: owner.uid().to_owned(),
-        controller: Some(true),
-        block_owner_deletion: Some(true),
-    }
-}
-
 /// Makes `owner` the controller, unless there is one by now.
 pub(crate) fn adopt(metadata: &mut ObjectMeta, owner: &OwnerReference) {
     let owners = metadata.owner_references.get_or_insert_default();

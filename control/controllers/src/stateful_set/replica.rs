@@ -11,10 +11,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
 
-use crate::{
-    replica_set::claim,
-    workload::{history::REVISION_LABEL, pod_of},
-};
+use crate::workload::{history::REVISION_LABEL, owner_reference, pod_of};
 
 /// The ordinal in a pod's name; `None` if the name is none that the set gives.
 pub(super) fn ordinal(set: &StatefulSet, pod: &Pod) -> Option<i64> {
@@ -128,9 +125,9 @@ pub(super) fn owners(
 fn keeper(set: &StatefulSet, surplus: Option<&Pod>) -> Option<OwnerReference> {
     let policy = set.spec.persistent_volume_claim_retention_policy.as_ref()?;
     match surplus {
-        Some(pod) if policy.when_scaled.as_deref() == Some("Delete") => Some(claim::owner(pod)),
+        Some(pod) if policy.when_scaled.as_deref() == Some("Delete") => Some(owner_reference(pod)),
         Some(_) | None => {
-            (policy.when_deleted.as_deref() == Some("Delete")).then(|| claim::owner(set))
+            (policy.when_deleted.as_deref() == Some("Delete")).then(|| owner_reference(set))
         }
     }
 }

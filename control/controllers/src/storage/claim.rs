@@ -1,5 +1,7 @@
 //! What to do about one claim.
 
+mod local;
+
 use fairlead_api::{
     kinds::storage_class,
     storage::{self, CLAIM_PROTECTION, SELECTED_NODE},
@@ -13,7 +15,7 @@ use fairlead_objects::{
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 
-use super::{local, set_finalizer, volume::set_phase};
+use super::{set_finalizer, volume::set_phase};
 use crate::workload::{Identity, PlannedEvent, created, planned_event};
 
 /// The annotations that tell a provisioner that a claim is for it.

@@ -9,7 +9,7 @@ use k8s_openapi::{
 
 use crate::{
     controller::{Context, Controller, Outcome},
-    replica_set::claim,
+    workload::owner_reference,
 };
 
 /// The controller of pods with `ephemeral` volumes.
@@ -72,7 +72,7 @@ fn missing_claims(pod: &Pod, cache: &Cache) -> Vec<PersistentVolumeClaim> {
                 namespace: pod.metadata.namespace.clone(),
                 labels: given.labels,
                 annotations: given.annotations,
-                owner_references: Some(vec![claim::owner(pod)]),
+                owner_references: Some(vec![owner_reference(pod)]),
                 ..ObjectMeta::default()
             },
             spec: Some(template.spec),

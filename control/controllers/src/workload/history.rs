@@ -11,7 +11,7 @@ use k8s_openapi::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Identity, Pass, identity};
+use super::{Identity, Pass, identity, owner_reference};
 use crate::{
     deployment::template,
     replica_set::claim::{self, Claims, Selecting},
@@ -212,7 +212,7 @@ fn metadata(
         labels: Some(labels),
         // `kubectl rollout history` reads the cause of a change here.
         annotations: owner.metadata().annotations.clone(),
-        owner_references: Some(vec![claim::owner(owner)]),
+        owner_references: Some(vec![owner_reference(owner)]),
         ..ObjectMeta::default()
     }
 }

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
-use super::{Alarm, Identity, PlannedEvent};
+use super::{Alarm, Identity, PlannedEvent, owner_reference};
 use crate::{
     controller::{Context, Outcome},
     replica_set::claim::{self, Claims},
@@ -50,7 +50,7 @@ impl<'a> Pass<'a> {
                 (Some(cause), _) => format!("Error deleting: {cause}"),
             },
             about: About::object(owner),
-            owner: claim::owner(owner),
+            owner: owner_reference(owner),
             recorder: context.recorder.speaking_as(component, None),
         }
     }

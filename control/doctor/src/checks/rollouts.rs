@@ -8,10 +8,10 @@ use fairlead_views::doctor::Subject;
 use jiff::Timestamp;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 
-use super::{grace, pods};
+use super::pods;
 use crate::{
     facts::Facts,
-    symptom::{Symptom, describe, subject_of},
+    symptom::{Symptom, describe, grace, subject_of},
 };
 
 pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {

@@ -1,5 +1,7 @@
 //! A Gateway with its ListenerSets, as far as they do not depend on routes.
 
+mod wishes;
+
 use std::{iter, net::IpAddr};
 
 use fairlead_api::gateway::{self, Gateway, GatewayClass, ListenerSet};
@@ -11,7 +13,7 @@ use super::{
     created,
     input::{Input, Reader},
     listener::{Claims, Listener, Slot, is_insecure, mark_overlaps},
-    reference, wishes,
+    reference,
 };
 use crate::{Entrance, Source, Wish, part::Part};
 

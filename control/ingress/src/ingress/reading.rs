@@ -14,7 +14,6 @@ use prost::Message;
 use super::{
     backend::{Backend, Speech},
     lookup::{Lookup, Need},
-    routes::ROUTES_MAX,
     template,
 };
 use crate::{EntranceName, Notice, Wish, part::Part};
@@ -26,6 +25,9 @@ const COPIES_BYTES_MAX: usize = 16 << 20;
 const ITEM_BYTES: usize = 1024;
 /// Roughly what it costs that a TLS entry applies to a host.
 const TLS_USE_BYTES: usize = 128;
+
+/// A route and its canary's variants.
+pub(super) const ROUTES_MAX: usize = 5;
 
 /// The creation time in seconds, and the name. The least wins a conflict.
 pub(super) type Age = (i64, ObjectName);

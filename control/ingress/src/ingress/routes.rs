@@ -15,13 +15,11 @@ use super::{
     class::{HTTP, HTTPS},
     extent::{self, CHALLENGES},
     host::{self, Claim, Host, HostName},
-    reading::{Action, HostRequest, Rank, Reading, Rule},
+    reading::{Action, HostRequest, ROUTES_MAX, Rank, Reading, Rule},
     source,
 };
 use crate::{Notice, keys, part::Part};
 
-/// A route and its canary's variants.
-pub(super) const ROUTES_MAX: usize = 5;
 const NOT_FOUND: u32 = 404;
 const UNAVAILABLE: u32 = 503;
 /// Bounds the events of an Ingress with many rules.

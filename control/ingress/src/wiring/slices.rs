@@ -17,7 +17,10 @@ use k8s_openapi::{
 };
 
 use super::{SERVICE_LABEL, Wiring};
-use crate::{Entrance, PROXY_PORT_PREFIX, PortUse, ServicePort};
+use crate::{
+    Entrance, PortUse, ServicePort,
+    entrance::{port_name, protocol_name},
+};
 
 /// The API's limit for one slice.
 const ENDPOINTS_MAX: usize = 1_000;
@@ -27,14 +30,6 @@ const WEIGHT_MAX: f64 = 1_000.0;
 /// The endpoints of a port, by their family and their port number, and then by address. Each has its share of the
 /// connections, in any unit.
 type Groups = BTreeMap<(bool, i32), BTreeMap<IpAddr, (Endpoint, f64)>>;
-
-/// The name of a port in an entrance's Service: `proxy-443`, `tcp-5432`, `udp-53`.
-pub fn port_name((protocol, port): (Protocol, u16), port_use: &PortUse) -> String {
-    match port_use {
-        PortUse::Proxy(_) => format!("{PROXY_PORT_PREFIX}{port}"),
-        PortUse::Direct(_) => format!("{}-{port}", protocol_name(protocol).to_lowercase()),
-    }
-}
 
 pub(super) fn of(
     wiring: &Wiring,
@@ -95,10 +90,6 @@ pub(super) fn of(
         }
     }
     slices
-}
-
-fn protocol_name(protocol: Protocol) -> &'static str {
-    protocol.as_str_name().trim_start_matches("PROTOCOL_")
 }
 
 /// A node that is not ready keeps its connections, and gets new ones if it lives and no node is ready.

@@ -5,7 +5,7 @@ use memchr::memmem;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::Health;
-use crate::{item::Metadata, protocol::State};
+use crate::{metadata::Metadata, protocol::State};
 
 pub(crate) struct Pod {
     pub(crate) metadata: Metadata,

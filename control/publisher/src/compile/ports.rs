@@ -21,11 +21,11 @@ use super::{
     endpoints::{Slices, backend_state, endpoints, is_serving},
 };
 use crate::{
-    addresses::{first_unusable, is_usable},
+    addresses::is_usable,
     balancing,
     identities::{Identities, PortKey},
     protocol::protocol,
-    set_aside::Problem,
+    set_aside::{Problem, first_unusable},
 };
 
 /// A Service's own VPC, and the VPCs whose pods can reach it inside the cluster.

@@ -7,7 +7,7 @@ use fairlead_api::storage::{self, local};
 use fairlead_objects::{Cache, Object, ObjectName};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 
-use crate::state::ObjectKey;
+use crate::keys::ObjectKey;
 
 /// The nodes that a change of these objects may concern.
 pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String> {

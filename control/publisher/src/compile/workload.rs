@@ -12,11 +12,12 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 
 use super::{input::Input, storage};
 use crate::{
+    keys::{PodAddress, PodKey},
     networks::Networks,
     nodes::pod_cidrs,
     published_pod::PublishedPod,
     references,
-    state::{PodAddress, PodKey, Workload},
+    state::Workload,
 };
 
 /// A node's workload as it was last compiled.

@@ -17,9 +17,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 
 use super::Pipeline;
 use crate::{
-    digest,
-    legs::route,
-    networks::{DEFAULT_VPC, Networks},
+    hashing::hash,
+    networks::{DEFAULT_VPC, Networks, route},
     nodes::pod_cidrs,
     policies::Guard,
 };
@@ -155,7 +154,7 @@ impl Slots {
             );
         }
         self.routes = routes;
-        let mut slot = (digest::hash(&leg.name()) % u64::from(legs::PIPELINE_SLOTS)) as u32;
+        let mut slot = (hash(&leg.name()) % u64::from(legs::PIPELINE_SLOTS)) as u32;
         while !self.taken.insert(slot) {
             slot = (slot + 1) % legs::PIPELINE_SLOTS;
         }

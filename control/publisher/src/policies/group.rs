@@ -3,15 +3,16 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use fairlead_api::{legs, log_pipeline, traffic_policy::Pods};
+use fairlead_api::{legs, traffic_policy::Pods};
 use fairlead_objects::ObjectName;
 use fairlead_proto_node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
 
-use super::{Guard, NODE, NODE_PORTS};
+use super::{
+    Guard, NODE, NODE_PORTS,
+    labels::{Labels, pipeline_labels},
+};
 use crate::{log_pipelines::PipelineLeg, protocol::protocol};
-
-pub(crate) type Labels = BTreeMap<String, String>;
 
 /// Pods that policies cannot tell apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -94,10 +95,6 @@ impl Group {
     pub(super) fn port(&self, name: &str, protocol: Protocol) -> Option<u16> {
         self.ports.get(&(name.to_owned(), protocol.into())).copied()
     }
-}
-
-pub(super) fn pipeline_labels(name: &str) -> Labels {
-    [(log_pipeline::LABEL.to_owned(), name.to_owned())].into()
 }
 
 fn named_ports(container: &Container) -> impl Iterator<Item = ((String, i32), u16)> {

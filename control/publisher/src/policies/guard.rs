@@ -14,7 +14,7 @@ use fairlead_api::{
 use fairlead_objects::{Cache, ObjectName};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use super::group::{Labels, pipeline_labels};
+use super::labels::{Labels, pipeline_labels};
 
 /// The limits on the egress of a leg.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

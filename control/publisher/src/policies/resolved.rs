@@ -9,7 +9,7 @@ use fairlead_objects::Table;
 use fairlead_proto_node::{IpBlock, PolicyRule, PortRange, Protocol, RuleAction};
 use k8s_openapi::api::core::v1::Node;
 
-use super::group::{Group, Labels};
+use super::{group::Group, labels::Labels};
 
 /// A policy and the peers that its rules select. A change copies it, so other holders keep the old value.
 #[derive(Clone)]

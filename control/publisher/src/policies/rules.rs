@@ -15,7 +15,7 @@ use super::{
     guard::{Guard, Share},
     resolved::Resolved,
 };
-use crate::digest;
+use crate::hashing::hash;
 
 /// A subject's message without its identity. A cluster's policy often selects thousands of groups, which share one.
 #[derive(Debug, PartialEq)]
@@ -31,7 +31,7 @@ impl Eq for Rules {}
 impl Rules {
     pub(super) fn new(message: SubjectPolicy) -> Self {
         Self {
-            digest: digest::hash(&message.encode_to_vec()),
+            digest: hash(&message.encode_to_vec()),
             message,
         }
     }

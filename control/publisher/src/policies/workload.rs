@@ -4,7 +4,7 @@ use bytes::Bytes;
 use fairlead_proto_node::Endpoint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::group::{Group, Labels};
+use super::{group::Group, labels::Labels};
 
 /// Labels that controllers set, and that differ between a workload's pods, revisions or runs; and the label that
 /// repeats a namespace's name.

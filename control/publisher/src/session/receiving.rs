@@ -47,7 +47,7 @@ pub(super) async fn receive(
         heard = Instant::now();
         match message {
             Some(Message::Loads(changed)) => shared.loads.report(&node, &changed),
-            Some(Message::Wake(wake)) => crate::sleep::wake(&shared, &node, wake),
+            Some(Message::Wake(wake)) => crate::wake::wake(&shared, &node, wake),
             Some(Message::Vitals(vitals)) => shared.vitals.report(&node, &vitals.json),
             // It must not wait for a new leader's first state, which should know its claims.
             Some(Message::LogReport(report)) => shared.logs.take(&node, report),

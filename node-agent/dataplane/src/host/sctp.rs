@@ -4,13 +4,12 @@
 use std::path::Path;
 
 use crate::kernel::sys;
-use crate::pod_network::POD_LINK;
 
 const SEGMENTATION: &str = "tx-sctp-segmentation";
 
 /// Makes the pod in the calling thread's namespace send single packets with their CRCs.
-pub(crate) fn send_whole_from_pod() {
-    turn_off(POD_LINK, &[SEGMENTATION, "tx-checksum-sctp"]);
+pub(crate) fn send_whole_from_pod(link: &str) {
+    turn_off(link, &[SEGMENTATION, "tx-checksum-sctp"]);
 }
 
 /// Makes the node's SCTP sockets send single packets through an uplink or to a pod. TC runs before any

@@ -16,7 +16,8 @@ use fairlead_plan::capacity::TableSizes;
 
 use self::replacement::Replacement;
 use super::error::Error;
-use super::open_maps::{open_sized, pins_in};
+use super::open_maps::open_sized;
+use super::pins::pins_in;
 use super::sizes::Sizes;
 use super::succession::Folder;
 use super::{Loaded, Programs, footprint, possible_cpus};

@@ -1,8 +1,6 @@
 //! Opens the maps of the object, and checks their types and capacities.
 
-use std::fs;
-use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use aya::maps::{Array, Map, MapData, MapError};
@@ -13,8 +11,8 @@ use fairlead_plan::capacity::Capacities;
 
 use super::constants::Constants;
 use super::error::{Error, files, of};
+use super::pins::pins_in;
 use super::sizes::Sizes;
-use crate::kernel::sys;
 use crate::maps::entries::Entries;
 use crate::maps::{Flows, Guards, Lut, Slots, SweptMaps, Tables};
 
@@ -57,32 +55,6 @@ pub(super) fn open_sized(
         .map_err(|error| Error::Load(Box::new(error)))
 }
 
-/// Each of `names` with its path in `directory`.
-pub(super) fn pins_in(
-    directory: &Path,
-    names: &'static [&'static str],
-) -> impl Iterator<Item = (&'static str, PathBuf)> + use<> {
-    let directory = directory.to_owned();
-    names.iter().map(move |name| (*name, directory.join(name)))
-}
-
-/// Pins `object` as `name` in `directory`. An earlier pin of that name is replaced atomically.
-pub(super) fn replace_pin(
-    object: BorrowedFd<'_>,
-    directory: &Path,
-    name: &str,
-) -> Result<(), Error> {
-    let (path, new) = (directory.join(name), directory.join(format!("{name}-new")));
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(files("remove", &new)(error));
-        }
-        Ok(()) | Err(_) => {}
-    }
-    sys::pin(object, &new).map_err(files("pin", &new))?;
-    fs::rename(&new, &path).map_err(files("rename to", &path))
-}
-
 /// The handle of a map that holds data.
 pub(super) fn data_of(map: &Map) -> Option<&MapData> {
     match map {
@@ -99,13 +71,6 @@ pub(super) fn data_of(map: &Map) -> Option<&MapData> {
 
 fn flow_capacity(cells: &MapData) -> Result<u32, Error> {
     Ok(cells.info().map_err(of(maps::FLOW_CELLS))?.max_entries())
-}
-
-/// The map `name` in the directory `pins`, if it exists.
-pub(super) fn open_pinned(pins: &Path, name: &'static str) -> Result<Option<MapData>, Error> {
-    let path = pins.join(name);
-    let found = sys::pinned(&path).map_err(files("open map", &path))?;
-    found.map(MapData::from_fd).transpose().map_err(of(name))
 }
 
 impl Tables {

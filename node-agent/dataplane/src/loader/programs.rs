@@ -17,7 +17,8 @@ use fairlead_plan::capacity::Capacities;
 use fairlead_plan::local::source_ports::SourcePorts;
 
 use super::error::{Error, files, of};
-use super::open_maps::{self, open_object, replace_pin};
+use super::open_maps::{self, open_object};
+use super::pins::replace_pin;
 use super::source_ports::local_ports;
 use super::succession::names;
 use super::tails;

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::{history, maps, recent};
 use fairlead_plan::capacity::{Capacities, TableSizes};
 
 use super::error::{Error, of};
-use super::open_maps::open_pinned;
+use super::pins::open_pinned;
 
 /// The default capacities on this machine. If its CPUs or memory are unknown, it counts as small.
 pub fn default_capacities() -> Capacities {

@@ -26,7 +26,8 @@ use fairlead_plan::capacity::Capacities;
 use fairlead_plan::entries::range_of;
 
 use super::error::{Error, files, of};
-use super::open_maps::{open_pinned, open_sized, pins_in};
+use super::open_maps::open_sized;
+use super::pins::{open_pinned, pins_in};
 use super::sizes::Sizes;
 use crate::kernel::sys;
 use crate::maps::{Lut, Slots, Tables};

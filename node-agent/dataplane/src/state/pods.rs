@@ -13,7 +13,7 @@ use crate::Error;
 use crate::host::sctp;
 use crate::kernel::netns;
 use crate::pod_network::ipam::Subnet;
-use crate::pod_network::{PodLink, PodNetwork};
+use crate::pod_network::{POD_LINK, PodLink, PodNetwork};
 
 /// Reconciles the maps with the pods that exist on the host.
 pub(crate) async fn recover_pods(pods: &PodNetwork, state: &mut State) -> Result<(), Error> {
@@ -24,7 +24,7 @@ pub(crate) async fn recover_pods(pods: &PodNetwork, state: &mut State) -> Result
     for (uid, namespace) in pods.namespaces() {
         state.acceptors.add_pod(&uid, &namespace);
         // An older agent may have connected the pod. Without its namespace, the pod sends nothing.
-        let _ = netns::run(&namespace, sctp::send_whole_from_pod);
+        let _ = netns::run(&namespace, || sctp::send_whole_from_pod(POD_LINK));
     }
     for pod in &found {
         state.loaded.attach_pod_veth(pod.host.index)?;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use fairlead_types::VpcId;
+use fairlead_types::{VpcId, balancing::Choice};
 use ipnetwork::IpNetwork;
 
 /// An invalid field of a message.
@@ -86,4 +86,22 @@ pub(super) fn network(field: &str, text: &str) -> Result<IpNetwork, Invalid> {
         return Err(invalid(field, format!("\"{text}\" has host bits set")));
     }
     Ok(range)
+}
+
+pub(super) fn choice<T: Choice>(at: &str, field: &str, text: &str) -> Result<T, Invalid> {
+    T::from_name(text).ok_or_else(|| {
+        let problem = format!("\"{text}\" is none of {}", T::NAMES.join(", "));
+        invalid(&format!("{at}.{field}"), problem)
+    })
+}
+
+pub(super) fn choice_or_default<T: Choice + Default>(
+    at: &str,
+    field: &str,
+    text: &str,
+) -> Result<T, Invalid> {
+    if text.is_empty() {
+        return Ok(T::default());
+    }
+    choice(at, field, text)
 }

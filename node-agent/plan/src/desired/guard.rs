@@ -3,8 +3,7 @@
 use fairlead_proto_node as proto;
 use fairlead_types::floods::{Guard, LISTS_MAX, RATE_MAX};
 
-use super::field::{Invalid, invalid};
-use super::service::choice;
+use super::field::{Invalid, choice, invalid};
 
 /// Validates the guard of the service or the node at `at`.
 pub(super) fn check(at: &str, guard: Option<&proto::Guard>) -> Result<Guard, Invalid> {

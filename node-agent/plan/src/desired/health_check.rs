@@ -6,8 +6,7 @@ use fairlead_proto_node as proto;
 use fairlead_types::balancing::CheckKind;
 use fairlead_types::health_check::{DnsCheck, HttpCheck, ScriptCheck, UdpCheck};
 
-use super::field::{Invalid, invalid, nonzero, optional_port};
-use super::service::choice;
+use super::field::{Invalid, choice, invalid, nonzero, optional_port};
 
 /// The health check of a service's real servers.
 #[derive(Clone, Debug, PartialEq, Eq)]

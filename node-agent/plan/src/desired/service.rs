@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use fairlead_dataplane_common::{FrontendKey, protocol};
 use fairlead_proto_node::{self as proto, BackendState, FrontendScope, Protocol};
-use fairlead_types::balancing::{Choice, Forwarding, Scheduler, Tracking, Tunnel};
+use fairlead_types::balancing::{Forwarding, Scheduler, Tracking, Tunnel};
 use fairlead_types::floods::Guard;
 use fairlead_types::{BackendId, NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
-use super::field::{Invalid, address, invalid, network, nonzero, optional_port, port, vpc};
+use super::field::{
+    Invalid, address, choice_or_default, invalid, network, nonzero, optional_port, port, vpc,
+};
 use super::thresholds::{Limit, Quorum};
 use super::{DEFAULT_NETWORK, FrontendAt, HealthCheck, NodePortAt};
 use crate::tables::moving::Seconds;
@@ -390,20 +392,6 @@ fn check_protocol(at: &str, number: i32) -> Result<u8, Invalid> {
         }
         Ok(known) => Ok(known as u8),
     }
-}
-
-pub(super) fn choice<T: Choice>(at: &str, field: &str, text: &str) -> Result<T, Invalid> {
-    T::from_name(text).ok_or_else(|| {
-        let problem = format!("\"{text}\" is none of {}", T::NAMES.join(", "));
-        invalid(&format!("{at}.{field}"), problem)
-    })
-}
-
-fn choice_or_default<T: Choice + Default>(at: &str, field: &str, text: &str) -> Result<T, Invalid> {
-    if text.is_empty() {
-        return Ok(T::default());
-    }
-    choice(at, field, text)
 }
 
 fn check_timeouts(timeouts: Option<&proto::Timeouts>) -> Timeouts {

@@ -11,9 +11,9 @@ use fairlead_types::{BackendId, ServiceId};
 
 use super::{NODE_ELSEWHERE, Planner};
 use crate::action::Action;
-use crate::capacity::Full;
 use crate::desired::{Backend, DEFAULT_NETWORK, Place, Service};
 use crate::entries::Load;
+use crate::left_out::Full;
 
 impl Planner<'_> {
     pub(super) fn plan_backends(&mut self, touched: &BTreeSet<BackendId>) -> Result<(), Full> {

@@ -13,9 +13,9 @@ use ipnetwork::IpNetwork;
 
 use super::Planner;
 use crate::action::Action;
-use crate::capacity::Full;
 use crate::desired::{DEFAULT_NETWORK, FrontendAt, Touched, range_text, single};
 use crate::entries::{Prefix, range_of_key};
+use crate::left_out::Full;
 use crate::tables::cuckoo;
 
 impl Planner<'_> {

@@ -10,7 +10,7 @@ use fairlead_types::floods::Guard;
 
 use super::Planner;
 use crate::action::Action;
-use crate::capacity::Full;
+use crate::left_out::Full;
 use crate::tables::guards::Image;
 use crate::tables::sources::Sources;
 

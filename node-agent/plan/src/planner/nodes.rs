@@ -7,9 +7,9 @@ use fairlead_dataplane_common::{Address, NODE_SERVER, NodeEntry, maps};
 
 use super::{NODE_ELSEWHERE, Planner};
 use crate::action::Action;
-use crate::capacity::Full;
 use crate::desired::Node;
 use crate::encryption::tunnel_to;
+use crate::left_out::Full;
 
 impl Planner<'_> {
     pub(super) fn plan_nodes(&mut self) -> Result<(), Full> {

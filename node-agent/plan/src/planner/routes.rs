@@ -13,9 +13,9 @@ use ipnetwork::IpNetwork;
 
 use super::Planner;
 use crate::action::Action;
-use crate::capacity::{Full, trie_capacity};
 use crate::desired::{DEFAULT_NETWORK, RouteTarget};
 use crate::entries::Prefix;
+use crate::left_out::{Full, trie_capacity};
 
 /// The entries of `routes` that only the routes to nodes, their pods and ClusterIPs may take. A node
 /// that joins must be reachable however many routes the tenants have.

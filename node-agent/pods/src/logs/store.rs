@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::record::{self, PodLogs, RunLog};
 use super::retention::{self, Kept};
-use super::search::Limits;
+use super::search_limits::Limits;
 
 type IsUnsent = Arc<dyn Fn(&PodLogs, &RunLog) -> bool + Send + Sync>;
 

@@ -123,7 +123,7 @@ impl Pods {
         loop {
             ticks.tick().await;
             let sample = self.sample().await;
-            self.kept_files.close_idle(&sample);
+            self.kept_files.close_idle(&sample.ids());
             self.recorder().record(sample);
         }
     }

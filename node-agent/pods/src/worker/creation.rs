@@ -18,8 +18,8 @@ use k8s_openapi::api::core::v1::Container;
 
 use super::network::Network;
 use super::runs::Runs;
-use super::start::StartFailure;
 use super::volumes::{PodVolumes, sub_paths};
+use super::waits::StartFailure;
 use super::{Context, Desired, env_files};
 use crate::logs;
 

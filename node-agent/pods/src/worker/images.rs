@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::events::Events;
-use super::start::{StartFailure, Waits};
+use super::waits::{StartFailure, Waits};
 use super::{Context, Desired};
 use crate::pod::{BACK_OFF, PULLING, Wait, next_backoff_s};
 

@@ -1,6 +1,5 @@
 //! Starts containers, and keeps the back-off of those that cannot start yet.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fairlead_podspec::container;
@@ -10,16 +9,8 @@ use tokio::sync::watch;
 use super::Context;
 use super::creation::Creation;
 use super::images::Pulls;
+use super::waits::{StartFailure, Waits};
 use crate::pod::{Wait, next_backoff_s};
-
-/// By container name.
-pub(super) type Waits = BTreeMap<String, Wait>;
-
-/// Why a container cannot be started now.
-pub(super) struct StartFailure {
-    pub(super) reason: &'static str,
-    pub(super) message: String,
-}
 
 /// The containers that wait for an image, an object or a device.
 #[derive(Default)]

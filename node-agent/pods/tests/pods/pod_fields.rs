@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use fairlead_api::kinds::runtime_class::HANDLER_ANNOTATION;
+use fairlead_api::runtime_class::HANDLER_ANNOTATION;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};

@@ -6,7 +6,7 @@ use nix::unistd::User;
 
 use super::{
     draft::{Item, commonest},
-    services::Server,
+    server::Server,
     statement::{Statement, Timer},
     syntax::shell_words,
 };

@@ -1,9 +1,6 @@
 //! Translates virtual servers into services.
 
-use std::{
-    collections::HashSet,
-    net::{IpAddr, Ipv4Addr},
-};
+use std::{collections::HashSet, net::Ipv4Addr};
 
 use fairlead_api::balancing::{Choice, Forwarding, Scheduler, Tunnel};
 
@@ -11,25 +8,13 @@ use super::{
     checks,
     draft::{Item, commonest},
     frontends::{self, Frontend, Mark, NOT_NUMERIC, endpoint},
+    server::{Method, Server},
     statement::Statement,
 };
 
 const METHOD: &str = "lb_kind|lvs_method";
 /// keepalived's default for `persistence_timeout`.
 const PERSISTENCE_SECONDS: u32 = 360;
-
-type Method = (Forwarding, Tunnel);
-
-/// A real server, or the sorry server.
-pub(super) struct Server<'a> {
-    pub(super) line: &'a Statement,
-    pub(super) address: IpAddr,
-    /// The port on its line, or 0. Checks use it, whatever the method.
-    pub(super) written_port: u16,
-    /// The port that its packets arrive at, if that is always the same.
-    pub(super) port: Option<u16>,
-    method: Method,
-}
 
 pub(super) fn translate<'a>(root: &'a Statement, marks: &[Mark]) -> Vec<Item<'a>> {
     let timeouts = root.global("lvs_timeouts").map(timeouts);

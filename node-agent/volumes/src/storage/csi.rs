@@ -20,8 +20,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
 pub(super) use self::registry::Drivers;
-use super::Record;
-use super::resolve::{CsiVolume, ResolvedVolume, StringMap};
+use super::resolve::{CsiVolume, ResolvedVolume};
+use super::{Record, StringMap};
 
 /// How long a driver may take for a volume, as with kubelet.
 const CALL_MAX: Duration = Duration::from_secs(120);

@@ -9,8 +9,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ISCSIPersistentVolumeSource;
 use serde::{Deserialize, Serialize};
 
-use super::resolve::StringMap;
-use super::{blocking, tool};
+use super::{StringMap, blocking, tool};
 
 const PROGRAM: &str = "iscsiadm";
 const PORT: u16 = 3260;

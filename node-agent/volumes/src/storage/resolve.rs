@@ -1,6 +1,5 @@
 //! From a volume in a pod's spec to what must be mounted. No I/O.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use fairlead_api::storage::{self, local};
@@ -11,11 +10,10 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
 
+use super::StringMap;
 use super::iscsi::Disk;
 use super::ownership::Group;
 use super::record::Backing;
-
-pub(super) type StringMap = BTreeMap<String, String>;
 
 /// A volume that is ready to be mounted.
 pub(super) struct ResolvedVolume {

@@ -4,8 +4,8 @@ use fairlead_api::NodeName;
 use fairlead_dataplane_common::maps;
 use fairlead_plan::{
     action::Action,
-    capacity::LeftOut,
     desired::{Changes, Desired, Scope},
+    left_out::LeftOut,
     local::Local,
     observed::Observed,
     planner::{self, PlanTime},

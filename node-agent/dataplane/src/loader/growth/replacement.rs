@@ -14,7 +14,8 @@ use fairlead_dataplane_common::{
 
 use crate::kernel::sys::{self, Window};
 use crate::loader::error::{Error, files, of};
-use crate::loader::open_maps::{data_of, open_pinned, replace_pin};
+use crate::loader::open_maps::data_of;
+use crate::loader::pins::{open_pinned, replace_pin};
 
 /// A pinned array and its larger successor.
 pub(super) struct Replacement {

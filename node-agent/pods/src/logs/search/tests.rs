@@ -6,6 +6,7 @@ use fairlead_shim::log_file::{Rotation, move_away};
 
 use super::reader::{Reader, TEXT_BYTES_MAX};
 use super::*;
+use crate::logs::search_limits::{Limits, SEARCHES_PER_NAMESPACE};
 use crate::logs::store::tests::{note, open};
 
 /// The tests' lines are from the seconds before this one.

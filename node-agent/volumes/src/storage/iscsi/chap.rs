@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::storage::resolve::StringMap;
+use crate::storage::StringMap;
 
 pub(super) const PLACEHOLDER: &str = "fairlead-placeholder";
 /// Where the distributions keep the records, each with a directory for a target.

@@ -4,12 +4,14 @@ use std::{collections::BTreeMap, iter};
 
 use fairlead_api::gateway::{self, Gateway};
 
-use super::{
-    front::{Front, Owner},
-    input::{Input, Reader},
-    listener::Listener,
+use super::{Front, Owner};
+use crate::{
+    EntranceName, Wish,
+    gateway::{
+        input::{Input, Reader},
+        listener::Listener,
+    },
 };
-use crate::{EntranceName, Wish};
 
 /// The namespace of the first TLS listener with each host name. No other gets a certificate for it, on whatever port.
 type Holders = BTreeMap<String, String>;

@@ -18,8 +18,11 @@ use k8s_openapi::{
 };
 use serde_json::json;
 
-use super::{PROVISIONED_BY, claim::Plan, remove_annotation};
-use crate::workload::identity;
+use super::Plan;
+use crate::{
+    storage::{PROVISIONED_BY, remove_annotation},
+    workload::identity,
+};
 
 /// Plans the volume of an unbound claim. `pending` is the one that waits for its node.
 pub(super) fn provision(
