@@ -27,11 +27,12 @@ const PROGRAMS: [&str; 6] = [
 ];
 
 /// Folders and files of the work tree that are copied as they are, and where to.
-const COPIED: [(&str, &str); 6] = [
+const COPIED: [(&str, &str); 7] = [
     ("deploy/systemd", "systemd"),
     ("deploy/examples", "examples"),
     ("deploy/monitoring", "monitoring"),
     ("docs/deploy.md", "deploy.md"),
+    ("docs/releases.md", "releases.md"),
     ("docs/upgrading.md", "upgrading.md"),
     ("LICENSE", "LICENSE"),
 ];

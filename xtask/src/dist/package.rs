@@ -43,6 +43,7 @@ const PACKAGES: [Package; 4] = [
         units: &["fairlead-control.service", "fairlead-control.socket"],
         files: &[
             ("deploy.md", "usr/share/doc/fairlead-control/deploy.md"),
+            ("releases.md", "usr/share/doc/fairlead-control/releases.md"),
             (
                 "upgrading.md",
                 "usr/share/doc/fairlead-control/upgrading.md",
