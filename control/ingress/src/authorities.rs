@@ -3,7 +3,7 @@
 use fairlead_proto_proxy::{RevocationList, Revocations};
 use rustls::{
     RootCertStore,
-    pki_types::{CertificateRevocationListDer, pem::PemObject},
+    pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObject},
 };
 use x509_parser::{
     certificate::X509Certificate,
@@ -12,8 +12,6 @@ use x509_parser::{
     parse_x509_certificate, parse_x509_crl,
     revocation_list::CertificateRevocationList,
 };
-
-use crate::secret::certificates;
 
 const MALFORMED: &str =
     "must be revocation lists in PEM or DER; check it with `openssl crl`, or remove the entry";
@@ -154,6 +152,11 @@ fn is_harmless(extension: &X509Extension<'_>) -> bool {
         ParsedExtension::IssuingDistributionPoint(point) => !point.indirect_crl,
         _ => !extension.critical,
     }
+}
+
+pub(crate) fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.ok().filter(|all| !all.is_empty())
 }
 
 #[cfg(test)]

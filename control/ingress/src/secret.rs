@@ -7,13 +7,13 @@ use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::{Certificate, Item, item::Value};
 use k8s_openapi::ByteString;
 use rustls::{
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    pki_types::{PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
 use serde::Deserialize;
 
 use crate::{
-    authorities::{Authorities, Unusable},
+    authorities::{Authorities, Unusable, certificates},
     keys,
 };
 
@@ -78,11 +78,6 @@ pub(crate) fn authorities(cache: &Cache, secret: &ObjectName) -> Result<Authorit
     let pem = text(cache, secret, "ca.crt")?;
     let lists = entries(cache, secret)?.remove("ca.crl");
     Authorities::read(&format!("Secret {secret}"), pem, lists.map(|bytes| bytes.0))
-}
-
-pub(crate) fn certificates(pem: &str) -> Option<Vec<CertificateDer<'static>>> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    all.ok().filter(|all| !all.is_empty())
 }
 
 fn check_pair(certificate: &Certificate) -> Result<(), &'static str> {
