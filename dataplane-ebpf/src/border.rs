@@ -13,7 +13,7 @@ use crate::maps::{FLOATING, VPCS};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{history, kernel, lookup, node_port, parse, receiver, snat, track};
+use crate::{kernel, lookup, node_port, parse, receiver, snat, track};
 
 /// Chooses the stage for a pod's packet whose destination is outside its VPC. Reads the saved flow.
 #[inline(never)]
@@ -121,7 +121,7 @@ fn try_enter_vpc(ctx: &TcContext) -> Result<Next, DropReason> {
     let Some(pod) = floating(destination, 0) else {
         return Ok(Stage::GatewayReply.into());
     };
-    let endpoint = history::endpoint(ctx, pod.vpc, pod.address).ok_or(DropReason::NoEndpoint)?;
+    let endpoint = lookup::endpoint(pod.vpc, pod.address).ok_or(DropReason::NoEndpoint)?;
     rewrite::change_address(ctx, packet, End::Destination, destination, pod.address)?;
     receiver::deliver_to_pod(ctx, endpoint)
 }

@@ -4,15 +4,11 @@
 //! As for policies, a pod's outgoing packets count before any translation, and its incoming packets
 //! after all translation. Counting a packet yields a [`Ticket`], which a shortcut keeps for the
 //! flow's later packets. The agent starts a new epoch when it flips the banks.
-//!
-//! On the full path, most packets get their ticket with their pod, from [`contacts`]. Subprograms count the others.
 
 mod cells;
-mod contacts;
 mod roles;
-mod talk;
 
-use core::hint::{black_box, cold_path};
+use core::hint::black_box;
 
 use aya_ebpf::Global;
 use aya_ebpf::bindings::__sk_buff;
@@ -20,7 +16,6 @@ use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::DropReason;
 use fairlead_dataplane_common::history::{DENIED, Key, SERVES};
 
-pub use self::contacts::{attached_pod, endpoint, endpoint_at};
 use self::roles::Ends;
 use crate::frame::Frame;
 use crate::parse::{self, Family, Packet, Shape};
@@ -37,7 +32,7 @@ pub const NO_TICKET: Ticket = Ticket::MAX;
 
 /// The local pod for which a packet counts. The number is the word of the skb's `cb` that holds its ticket.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum End {
+enum End {
     /// The pod sends it.
     Sender = 3,
     /// The pod receives it.
@@ -45,14 +40,6 @@ pub enum End {
 }
 
 impl End {
-    /// Detaches the packet from any contact, so that it searches for its counters.
-    #[inline(always)]
-    pub fn forget(self, ctx: &TcContext) {
-        if is_on() {
-            self.set_ticket(ctx, u32::MAX);
-        }
-    }
-
     #[inline(always)]
     fn interface(self, ctx: &TcContext) -> u32 {
         match self {
@@ -81,7 +68,7 @@ const NOT_PLAIN: u32 = u32::MAX;
 
 /// Whether the programs count. The verifier removes the code that this rules out.
 #[inline(always)]
-pub fn is_on() -> bool {
+fn is_on() -> bool {
     HAS_HISTORY.load() != 0
 }
 
@@ -93,7 +80,7 @@ fn verdict<T>(checked: &Result<T, DropReason>) -> u32 {
     }
 }
 
-/// Counts a packet of the [`attached_pod`], once its policies have `checked` it.
+/// Counts a packet of the pod on whose veth the program runs, once its policies have `checked` it.
 #[inline(always)]
 pub fn sent<T>(ctx: &TcContext, checked: &Result<T, DropReason>) {
     count(ctx, End::Sender, verdict(checked));
@@ -134,16 +121,10 @@ fn count(ctx: &TcContext, end: End, verdict: u32) {
     if !is_on() {
         return;
     }
-    if verdict == ALLOWED
-        && let Some(cell) = cells::get(end.ticket(ctx) >> 1)
-    {
-        return cells::add(ctx, cell, end.ticket(ctx));
-    }
-    cold_path();
     let (skb, sends) = (ctx.skb.skb, end == End::Sender);
     let mut ticket = NOT_PLAIN;
     if verdict == ALLOWED {
-        ticket = count_plain(skb, end.interface(ctx), sends, end.ticket(ctx));
+        ticket = count_plain(skb, end.interface(ctx), sends);
     }
     if ticket == NOT_PLAIN {
         ticket = count_other(skb, end.interface(ctx), sends, verdict);
@@ -152,10 +133,9 @@ fn count(ctx: &TcContext, end: End, verdict: u32) {
 }
 
 /// [`count`] for an allowed packet of TCP or UDP. Returns [`NOT_PLAIN`] for all others.
-/// `pending` is the ticket from the packet's contact.
 #[inline(never)]
 #[unsafe(export_name = "history_count_plain")]
-extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, pending: u32) -> u32 {
+extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool) -> u32 {
     let ctx = &TcContext::new(skb);
     let ends = match ctx.ethertype().ok().and_then(Family::of) {
         Some(Family::V4) => plain_ends(parse::ipv4(ctx, 0), interface, sends),
@@ -165,11 +145,7 @@ extern "C" fn count_plain(skb: *mut __sk_buff, interface: u32, sends: bool, pend
     let Some(ends) = ends else {
         return NOT_PLAIN;
     };
-    let serves = ends.is_pod_the_server();
-    let is_usual = ends.is_usual(serves);
-    let ticket = count_for(ctx, &ends, serves, 0, is_usual);
-    contacts::learn(pending, ticket, is_usual);
-    ticket
+    count_for(ctx, &ends, ends.is_pod_the_server(), 0)
 }
 
 #[inline(always)]
@@ -202,7 +178,7 @@ extern "C" fn count_other(skb: *mut __sk_buff, interface: u32, sends: bool, verd
         _ => return NO_TICKET.into(),
     };
     let flags = if verdict == ALLOWED { 0 } else { DENIED };
-    count_for(ctx, &ends, serves, flags, false)
+    count_for(ctx, &ends, serves, flags)
 }
 
 /// An ICMP error belongs to the flow that it quotes.
@@ -225,7 +201,7 @@ fn any_ends(
 }
 
 #[inline(always)]
-fn count_for(ctx: &TcContext, ends: &Ends, serves: bool, flags: u8, is_usual: bool) -> u32 {
+fn count_for(ctx: &TcContext, ends: &Ends, serves: bool, flags: u8) -> u32 {
     let (port, role) = match serves {
         true => (ends.own_port, SERVES),
         false => (ends.peer_port, 0),
@@ -238,7 +214,6 @@ fn count_for(ctx: &TcContext, ends: &Ends, serves: bool, flags: u8, is_usual: bo
     let ticket = black_box(index << 1 | u32::from(serves == ends.sends));
     if let Some(cell) = cells::get(ticket >> 1) {
         cells::add(ctx, cell, ticket);
-        cell.is_usual = is_usual.into();
     }
     ticket
 }

@@ -12,7 +12,7 @@ use fairlead_dataplane_common::{
 use crate::frame::Frame;
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{border, fib, history, inter_node, lookup, parse, receiver, snat, track};
+use crate::{border, fib, inter_node, lookup, parse, receiver, snat, track};
 
 /// The most next hops of a route that are compared with the sender.
 const OWN_HOPS_MAX: u32 = 32;
@@ -68,8 +68,7 @@ fn try_send_to_hop(ctx: &TcContext, is_from_node: bool) -> Result<Next, DropReas
         HOP_OUTSIDE => Ok(fib::send_by(config.uplink_ifindex, &hop.address)),
         NODE_LOCAL if route.kind == ROUTE_GATEWAY => Ok(Stage::Gateway.with(index)),
         NODE_LOCAL => {
-            let endpoint =
-                history::endpoint(ctx, flow.vpc, hop.address).ok_or(DropReason::NoEndpoint)?;
+            let endpoint = lookup::endpoint(flow.vpc, hop.address).ok_or(DropReason::NoEndpoint)?;
             receiver::deliver_to_pod(ctx, endpoint)
         }
         _ if is_from_node => Err(DropReason::NoEndpoint),

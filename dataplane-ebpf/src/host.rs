@@ -13,7 +13,7 @@ use crate::header::Tcp;
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
-use crate::{history, lookup, reply, sctp};
+use crate::{lookup, reply, sctp};
 
 /// Whether the host's stack is the `backend` of `flow`. Tenants' addresses must not reach it.
 #[inline(always)]
@@ -90,13 +90,7 @@ fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, Drop
         return Ok(Next::PASS);
     }
     match packet.shape {
-        Shape::Ports => {
-            if reply::translate(ctx, config, &mut packet)? {
-                // The source has changed, so the ticket from `attached_pod` is wrong.
-                history::End::Receiver.forget(ctx);
-            }
-            Ok(Next::PASS)
-        }
+        Shape::Ports => reply::translate(ctx, config, &mut packet).map(|_| Next::PASS),
         Shape::FirstFragment | Shape::LaterFragment => Ok(Stage::ReplyFragment.into()),
         Shape::Error => Ok(Stage::ReplyError.into()),
         _ => Ok(Next::PASS),

@@ -96,5 +96,5 @@ mod vlan;
 mod wire;
 pub mod wireguard;
 
-pub use history::{End, attached_pod};
+pub use lookup::pod as pod_behind;
 pub use parse::Family;

@@ -206,12 +206,13 @@ pub fn node(slot: u32) -> Option<&'static NodeEntry> {
     NODES.get(slot).filter(|node| node.flags & NODE_USED != 0)
 }
 
-/// The local pod that has an address. A delivery uses [`history::endpoint`](crate::history::endpoint) instead.
+/// The local pod that has `address`.
 #[inline(always)]
-pub fn endpoint(key: &EndpointKey) -> Option<&'static EndpointEntry> {
+pub fn endpoint(vpc: u32, address: Address) -> Option<&'static EndpointEntry> {
+    let key = EndpointKey { address, vpc };
     // SAFETY: the agent never changes an entry in place, and the kernel keeps a removed one
     // readable until the program has ended.
-    unsafe { ENDPOINTS.get(key) }
+    unsafe { ENDPOINTS.get(&key) }
 }
 
 /// The local pod whose veth has the host end `ifindex`.

@@ -1,6 +1,6 @@
 //! The maps that the programs share with the agent. The module `maps` of `dataplane-common`
-//! documents their names, meanings and capacities. The maps `scratch`, `shortcuts`, `tails` and
-//! `history_contacts` are declared in the modules that use them.
+//! documents their names, meanings and capacities. The maps `scratch`, `shortcuts` and `tails` are
+//! declared in the modules that use them.
 
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::macros::map;

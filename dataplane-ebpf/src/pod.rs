@@ -15,8 +15,8 @@ use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
-    alias, bandwidth, border, fib, history, hop, inter_node, kernel, lookup, mss, node_port,
-    pod_service, policy, receiver, reply, sctp, shortcut, snat, source_ranges, track,
+    alias, bandwidth, border, fib, hop, inter_node, kernel, lookup, mss, node_port, pod_service,
+    policy, receiver, reply, sctp, shortcut, snat, source_ranges, track,
 };
 
 /// ff02::16.
@@ -40,7 +40,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if next != Next::PASS {
         return Ok(next);
     }
-    let pod = history::attached_pod(ctx, history::End::Sender).ok_or(DropReason::Spoofed)?;
+    let pod = lookup::pod(ctx.ifindex()).ok_or(DropReason::Spoofed)?;
     if let Some(queued) = bandwidth::queue_sent(ctx, pod) {
         return Ok(queued);
     }
@@ -194,8 +194,8 @@ fn route(
     };
     match route.kind {
         ROUTE_LOCAL => {
-            let endpoint = history::endpoint(ctx, route.vpc, flow.destination)
-                .ok_or(DropReason::NoEndpoint)?;
+            let endpoint =
+                lookup::endpoint(route.vpc, flow.destination).ok_or(DropReason::NoEndpoint)?;
             let next = receiver::deliver_to_pod(ctx, endpoint)?;
             Ok(if may_cache {
                 Stage::AdmitFlow.into()

@@ -27,8 +27,7 @@ use crate::stage::{Next, Stage};
 use crate::track::{QUERY_ERROR, QUERY_REMOTE};
 use crate::verdict::{Pack, Packed, Refusal, Unpack};
 use crate::{
-    alias, forward, fragment, history, hold, host, lookup, nat, node_port, pick, receiver, sctp,
-    track,
+    alias, forward, fragment, hold, host, lookup, nat, node_port, pick, receiver, sctp, track,
 };
 
 /// Sends a local pod's packet to a backend of the service that it addresses, beginning with the
@@ -209,7 +208,7 @@ extern "C" fn deliver_hairpin(skb: *mut __sk_buff) -> Packed {
 fn try_deliver_hairpin(ctx: &TcContext) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = reply::delivery()?;
     let packet = &parse::with_sctp(ctx, flow.vpc)?;
-    let endpoint = history::endpoint_at(ctx, flow.vpc, backend.address, backend.port_be);
+    let endpoint = lookup::endpoint(flow.vpc, backend.address);
     if endpoint.is_none() && !host::is_backend(flow, backend) {
         return Err(DropReason::NoEndpoint);
     }
@@ -242,7 +241,7 @@ fn try_deliver_hairpin_reply(ctx: &TcContext, pod: &PodEntry) -> Result<Next, Dr
     } else {
         second
     };
-    let endpoint = history::endpoint(ctx, pod.vpc, *own).ok_or(DropReason::NoEndpoint)?;
+    let endpoint = lookup::endpoint(pod.vpc, *own).ok_or(DropReason::NoEndpoint)?;
     let flow = match packet.shape {
         Shape::Ports => packet.flow,
         Shape::FirstFragment => fragment::first(ctx, packet)?.ok_or(fragment::unknown(packet))?,

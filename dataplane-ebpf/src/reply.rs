@@ -26,7 +26,7 @@ use crate::parse::{self, Packet, Shape};
 use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, history, host, kernel, mss, receiver, track};
+use crate::{fragment, host, kernel, lookup, mss, receiver, track};
 
 /// A pending delivery of a client's packet to a local backend.
 ///
@@ -112,7 +112,7 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
     // A later fragment has no ports and needs no entry.
     let has_ports = packet.shape != Shape::LaterFragment;
     let is_doubted = must_be_known && has_ports && flow.protocol != protocol::UDP && !packet.opens;
-    let endpoint = history::endpoint_at(ctx, backend.vpc, backend.address, backend.port_be);
+    let endpoint = lookup::endpoint(backend.vpc, backend.address);
     if endpoint.is_none() && !host::is_backend(flow, backend) {
         // A pod ends before the tables lose its backend, and it may have been only a guess.
         return match is_doubted {
@@ -222,7 +222,7 @@ fn try_deliver_error(ctx: &TcContext) -> Result<Next, DropReason> {
     if packet.flow.destination != flow.destination {
         return Err(DropReason::ForeignError);
     }
-    let endpoint = history::endpoint_at(ctx, backend.vpc, backend.address, backend.port_be);
+    let endpoint = lookup::endpoint(backend.vpc, backend.address);
     if endpoint.is_none() && !host::is_backend(flow, backend) {
         return Err(DropReason::NoEndpoint);
     }

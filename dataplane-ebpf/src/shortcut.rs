@@ -79,16 +79,10 @@ enum Direction {
     Arriving,
 }
 
-/// The number of the agent's changes.
-#[inline(always)]
-pub fn current_epoch() -> u32 {
-    EPOCHS.get(0).copied().unwrap_or(0)
-}
-
 /// Saves the epoch in the skb. This must precede every lookup whose result is cached.
 #[inline(always)]
 pub fn save_epoch(ctx: &TcContext) {
-    let epoch = current_epoch();
+    let epoch = EPOCHS.get(0).copied().unwrap_or(0);
     // SAFETY: the context is the program's own, and `cb` is reserved for programs.
     unsafe { (*ctx.skb.skb).cb[EPOCH] = epoch };
 }
@@ -252,7 +246,7 @@ impl Direction {
 
 /// The epoch that [`save_epoch`] has read.
 #[inline(always)]
-pub fn epoch(ctx: &TcContext) -> u32 {
+fn epoch(ctx: &TcContext) -> u32 {
     // SAFETY: as in `save_epoch`.
     unsafe { (*ctx.skb.skb).cb[EPOCH] }
 }

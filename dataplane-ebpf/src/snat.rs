@@ -20,7 +20,7 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::rewrite::{self, End, Peer};
 use crate::stage::Next;
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, history, inter_node, lookup, receiver, reply, vlan};
+use crate::{fragment, inter_node, lookup, receiver, reply, vlan};
 
 /// In place of an index into `next_hops`: use the node's own address.
 pub const BY_NODE: u32 = u32::MAX;
@@ -187,7 +187,7 @@ fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, Drop
     }
     let node = Peer::of_flow(&flow, End::Destination);
     rewrite::replace(ctx, &packet, End::Destination, node, pod)?;
-    if let Some(endpoint) = history::endpoint(ctx, vpc, pod.address) {
+    if let Some(endpoint) = lookup::endpoint(vpc, pod.address) {
         return receiver::deliver_to_pod(ctx, endpoint);
     }
     let config = lookup::config()?;

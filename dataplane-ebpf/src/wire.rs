@@ -40,33 +40,6 @@ pub unsafe fn word<const OFFSET: usize, T: OnWire>(header: *const T) -> u32 {
     }
 }
 
-/// [`word`] for eight bytes.
-///
-/// # Safety
-/// `header` points into a packet, in bounds.
-#[inline(always)]
-pub unsafe fn double_word<const OFFSET: usize, T: OnWire>(header: *const T) -> u64 {
-    const { assert!(OFFSET + mem::size_of::<u64>() <= mem::size_of::<T>()) };
-    #[cfg(not(target_arch = "bpf"))]
-    // SAFETY: the caller guarantees the header's bounds, and the bytes lie within the header.
-    return unsafe { header.byte_add(OFFSET).cast::<u64>().read_unaligned() };
-    #[cfg(target_arch = "bpf")]
-    {
-        let word: u64;
-        // SAFETY: as above.
-        unsafe {
-            asm!(
-                "{word} = *(u64 *)({header} + {offset})",
-                word = out(reg) word,
-                header = in(reg) header,
-                offset = const OFFSET,
-                options(pure, readonly, nostack),
-            );
-        }
-        word
-    }
-}
-
 /// Writes the word at byte `OFFSET` of a header, without swapping bytes. See [`word`].
 ///
 /// # Safety

@@ -6,8 +6,8 @@
 use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
-    End, Family, alias, attached_pod, bandwidth, hold, host, ingress, policy, receiver, socket,
-    tail, uplink, verdict, wireguard,
+    Family, alias, bandwidth, hold, host, ingress, pod_behind, policy, receiver, socket, tail,
+    uplink, verdict, wireguard,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -70,7 +70,7 @@ pub fn tc_release(ctx: TcContext) -> i32 {
 #[classifier]
 pub fn tc_to_pod(ctx: TcContext) -> i32 {
     receiver::set_to_attached_pod(&ctx);
-    let pod = attached_pod(&ctx, End::Receiver);
+    let pod = pod_behind(receiver::ifindex(&ctx));
     let next = alias::receive(&ctx, pod)
         .and_then(|_| host::send(&ctx))
         .and_then(|next| policy::from_host(&ctx, pod, next))

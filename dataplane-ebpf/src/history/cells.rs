@@ -8,7 +8,7 @@ use crate::maps::{HISTORY, HISTORY_NOTES};
 
 /// The active bank and the key of the hash.
 #[inline(always)]
-pub(super) fn control() -> Option<Control> {
+fn control() -> Option<Control> {
     HISTORY_NOTES.get(0).copied().map(Control)
 }
 

@@ -17,9 +17,6 @@ const SERVERS: u32 = 1;
 const FLOWS: u32 = SERVERS + NOTES;
 /// The table of the latest first fragments, each with its ports in the lower half.
 const FRAGMENTS: u32 = FLOWS + NOTES;
-/// The table of addresses that have had one of the [`SERVERS`] at a port that clients use too. It
-/// shares the emptiest table.
-const HOSTS: u32 = FRAGMENTS;
 
 /// A packet as a pod sees it. Ports are in the host's byte order.
 pub(super) struct Ends {
@@ -87,18 +84,6 @@ impl Ends {
         is_own_higher == self.is_higher_the_server(is_own_higher)
     }
 
-    /// Whether the server has the lower port, and no note is about a port of the client's address that
-    /// it may use next. Its later flows to this server then need no look at the notes.
-    #[inline(always)]
-    pub(super) fn is_usual(&self, serves: bool) -> bool {
-        let is_own_higher = self.own_port >= self.peer_port;
-        if is_own_higher == serves {
-            return false;
-        }
-        let host = self.tag(self.address(is_own_higher), 0, 0);
-        note(HOSTS, host).is_some_and(|noted| *noted != host)
-    }
-
     #[inline(always)]
     fn is_higher_the_server(&self, is_own_higher: bool) -> bool {
         let address = self.address(is_own_higher);
@@ -107,15 +92,7 @@ impl Ends {
         let Some(server) = note(SERVERS, higher) else {
             return false;
         };
-        let is_server = self.consult(server, higher, is_own_higher);
-        if *server == higher && high >= USUAL_PORT_MIN {
-            let host = self.tag(address, 0, 0);
-            // Every write would take the cache line from the other CPUs.
-            if let Some(noted) = note(HOSTS, host).filter(|noted| **noted != host) {
-                *noted = host;
-            }
-        }
-        is_server
+        self.consult(server, higher, is_own_higher)
     }
 
     /// Whether the higher port is the server's. Reads and updates `server`, the place of its tag `higher`.

@@ -15,7 +15,7 @@ use crate::parse::{self, Shape};
 use crate::stage::{FORWARDED, Next, Stage};
 use crate::verdict::{Pack, Packed, Unpack};
 use crate::vlan::{self, Tags};
-use crate::{history, kernel, lookup, receiver};
+use crate::{kernel, lookup, receiver};
 
 /// Translates a reply and sends it to the client. Passes the packet if it is no reply, or if the
 /// client is behind another or an unknown interface.
@@ -112,7 +112,7 @@ fn try_send_reply_skb(ctx: &TcContext) -> Result<Next, DropReason> {
     if config.is_own(&client) {
         return Ok(Next::PASS);
     }
-    if let Some(endpoint) = history::endpoint(ctx, 0, client) {
+    if let Some(endpoint) = lookup::endpoint(0, client) {
         return receiver::deliver_to_pod(ctx, endpoint);
     }
     vlan::discard(ctx)?;

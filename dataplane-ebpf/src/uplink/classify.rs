@@ -12,7 +12,7 @@ use crate::header::Ethernet;
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
-use crate::{fragment, history, hold, host, lookup, nat, node_port, receiver, snat, track};
+use crate::{fragment, hold, host, lookup, nat, node_port, receiver, snat, track};
 
 /// Finds and saves the packet's flow, even if the packet has no ports.
 #[inline(never)]
@@ -143,7 +143,7 @@ fn try_pod_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
 /// the stack's checks, because cluster traffic never arrives in this form.
 #[inline(always)]
 fn to_pod(ctx: &TcContext, flow: &FlowKey) -> Result<Next, DropReason> {
-    let Some(endpoint) = history::endpoint(ctx, 0, flow.destination) else {
+    let Some(endpoint) = lookup::endpoint(0, flow.destination) else {
         return Ok(if hold::is_from_host(ctx.skb.skb) {
             Stage::PodService.into()
         } else {

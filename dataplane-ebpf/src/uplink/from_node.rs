@@ -14,8 +14,8 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::verdict::{Pack, Packed};
 use crate::{
-    congestion, decap, encap, fragment, history, lookup, receiver, reply, sctp, search,
-    second_chance, shortcut, track, wireguard,
+    congestion, decap, encap, fragment, lookup, receiver, reply, sctp, search, second_chance,
+    shortcut, track, wireguard,
 };
 
 /// Decapsulates a VXLAN packet from another node. It is for a named backend, for a pod or for this
@@ -165,7 +165,7 @@ fn route_to_pod(ctx: &TcContext, config: &Config, flow: &FlowKey) -> Result<Next
     if flow.vpc == 0 && config.is_own(&flow.destination) {
         return Ok(Stage::PodToNode.into());
     }
-    match history::endpoint(ctx, flow.vpc, flow.destination) {
+    match lookup::endpoint(flow.vpc, flow.destination) {
         Some(endpoint) => receiver::deliver_to_pod(ctx, endpoint),
         None => track::save_flow(flow, Stage::NextHop),
     }

@@ -7,7 +7,7 @@
 use crate::{Address, FlowKey};
 
 /// The 64-bit golden ratio: an odd number with well-spread bits.
-pub const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Multiplies, then folds the well-mixed high half into the low half, which callers use.
 #[inline(always)]

@@ -18,8 +18,6 @@ pub const SHARE: u64 = 64;
 pub const NOTES: u32 = 1 << 13;
 /// The elements of `history_notes`: the [`Control`], and the tables. 192 KiB.
 pub const NOTE_ELEMENTS: u32 = 1 + 3 * NOTES;
-/// The elements of `history_contacts`: 144 KiB per CPU.
-pub const CONTACTS: u32 = 1 << 11;
 
 /// A flag of a [`Key`]: the pod is the server.
 pub const SERVES: u8 = 1;
@@ -56,10 +54,8 @@ pub struct Cell {
     /// The number of cells taken by the [`Key::owners`] whose home is here. It is unrelated to `key`.
     /// In [`Control::overflow`], the number of all taken cells.
     pub claims: u32,
-    /// 1 if packets of this key may be counted without a look at `history_notes`.
-    pub is_usual: u16,
-    /// Not read. Older programs have left a ticket here.
-    pub unused: u16,
+    /// Not read. Older programs have left marks here.
+    pub unused: u32,
 }
 map_struct!(Cell, 64);
 

@@ -308,8 +308,6 @@ pub const HISTORY: &str = "history";
 /// Array of `u64`: the [`history::Control`](crate::history::Control), and the programs' notes on which
 /// end of a flow is the server. It is pinned like [`HISTORY`].
 pub const HISTORY_NOTES: &str = "history_notes";
-/// Per-CPU array in which the programs cache pods' entries with their cells of [`HISTORY`]. It is not pinned.
-pub const HISTORY_CONTACTS: &str = "history_contacts";
 /// The name of the programs' constant (`u32`) that is 1 if they count for flow history. Otherwise the
 /// verifier removes that code.
 pub const HAS_HISTORY: &str = "HAS_HISTORY";

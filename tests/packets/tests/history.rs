@@ -347,7 +347,6 @@ fn each_of_many_pods_counts_only_its_own_packets() {
     let Some(mut world) = world() else {
         return;
     };
-    // The addresses end alike, so their contacts have one place.
     let pods = [2, 3, 4].map(|number| (number, IpAddr::from([0xfd00, 0, 0, 0, number, 0, 0, 1])));
     for (number, address) in pods {
         set_local_pod(&mut world, address, number.into());

@@ -114,8 +114,7 @@ fn flow_goes_by_what_the_maps_said_until_the_agent_has_changed_them() {
     ];
     for (path, program, from, to) in cases {
         for (from, to) in pairs(from, to) {
-            // For port 0, flow history keeps no copy of the pod's entry.
-            let packet = dual::tcp((from.ip(), 0).into(), to, ACK, b"data");
+            let packet = dual::tcp(from, to, ACK, b"data");
             let packet = if program == IN {
                 passed_on(packet)
             } else {

@@ -30,7 +30,6 @@ impl Sizes {
         let fixed = [
             (maps::HISTORY, if_history(history::ELEMENTS)),
             (maps::HISTORY_NOTES, if_history(history::NOTE_ELEMENTS)),
-            (maps::HISTORY_CONTACTS, if_history(history::CONTACTS)),
             (maps::FLOW_TAGS, flows / WAYS),
             (maps::FLOW_CELLS, flows),
             (maps::FLOW_HEADS, flows),

@@ -13,8 +13,8 @@ use super::access::{absent_is_fine, insert, remove, write};
 use super::error::Error;
 
 impl Tables {
-    /// Runs `change` and then starts a new epoch, which invalidates the programs' shortcuts and contacts.
-    /// Use it for every change that affects pods' packets: nothing else ends a contact.
+    /// Runs `change` and then starts a new epoch, which invalidates the programs' shortcuts. Use it
+    /// for every change that affects pods' packets.
     pub fn change(
         &mut self,
         change: impl FnOnce(&mut Self) -> Result<(), Error>,

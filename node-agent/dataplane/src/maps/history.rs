@@ -35,7 +35,7 @@ pub struct Bank {
 
 impl HistoryMaps {
     /// Makes the programs count in the other bank, and returns the one that they leave. The new epoch
-    /// ends the shortcuts and contacts that name its cells.
+    /// ends the shortcuts that name its cells.
     pub fn flip(&mut self, tables: &mut Tables) -> Result<Control, Error> {
         let left = self.notes.get(&0, 0);
         let left = Control(left.map_err(Error::of("read", HISTORY_NOTES))?);

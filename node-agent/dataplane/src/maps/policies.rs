@@ -98,8 +98,7 @@ impl Tables {
                 insert(&mut self.subjects, names::SUBJECTS, *whom, *entry)
             }
             Action::RemoveSubject { whom } => remove(&mut self.subjects, names::SUBJECTS, whom),
-            // The programs must drop their copies of the pod's flags before a later action removes its subject.
-            Action::WritePod { pod } => self.change(|tables| tables.set_pod(pod)),
+            Action::WritePod { pod } => self.set_pod(pod),
         }
     }
 

@@ -1,5 +1,6 @@
 //! An agent of another schema version takes over a node under traffic.
 
+mod history;
 mod sizes;
 
 use std::io::{BufRead, BufReader, Write};
