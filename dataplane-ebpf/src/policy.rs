@@ -12,7 +12,6 @@
 //! policies pays for one flag test. [`tiers`] decides for subjects with cluster rules, names or audit mode.
 //! [`node`] tells which packets are the node's own.
 
-mod memo;
 mod node;
 mod tiers;
 

@@ -11,14 +11,12 @@ use fairlead_dataplane_common::tiers::{
     VIEW_EGRESS, Value,
 };
 use fairlead_dataplane_common::{
-    Address, BEGUN_BY_PEER, DropReason, EndpointKey, FlowKey, ROUTE_LOCAL, ROUTE_PODS,
-    ROUTE_SERVICES, RULE_DENIED, RuleKey, SubjectEntry, history, identity_of, identity_words,
-    named, protocol,
+    Address, BEGUN_BY_PEER, DropReason, EndpointKey, ROUTE_LOCAL, ROUTE_PODS, ROUTE_SERVICES,
+    RULE_DENIED, RuleKey, SubjectEntry, identity_words, named, protocol,
 };
 
-use super::memo::{Memo, Question};
 use super::{BACKEND, KNOWN, MAY_PICK, MIDWAY, RECORD, count, identity};
-use crate::maps::{EPOCHS, POLICY_FLOWS, POLICY_TIERS};
+use crate::maps::{POLICY_FLOWS, POLICY_TIERS};
 use crate::verdict::{Pack, Packed};
 use crate::{kernel, lookup, observe, scratch, sctp, track};
 
@@ -50,7 +48,6 @@ pub(crate) struct Inquiry {
     /// The tag of the first name that matches, or 0.
     tag: u32,
     best: Value,
-    memo: Memo,
 }
 
 /// Decides on the saved flow with `peer` at its other end. The lowest bit of `request` names the initiator.
@@ -103,14 +100,6 @@ fn try_judge(
     if request & (MIDWAY | KNOWN) == 0 || flow.protocol != protocol::TCP {
         inquiry.now = named::ticks(kernel::coarse_ns());
     }
-    // The other requests have further inputs, and are rare.
-    let is_plain = |inquiry: &Inquiry| {
-        request & (BACKEND | KNOWN | MIDWAY) == 0 && inquiry.flags & SUBJECT_AUDITED == 0
-    };
-    if is_plain(inquiry) && recall(inquiry, flow, request, subject.revision) {
-        count_matches(inquiry, view, ACCEPT);
-        return Ok(inquiry.tag & TAG_MASK);
-    }
     if prepare(inquiry, request) == PICK {
         return Ok(PICK);
     }
@@ -120,10 +109,6 @@ fn try_judge(
         }
         count_matches(inquiry, view, DENY);
         return Err(reason(view));
-    }
-    // Denials are not kept, because a name may resolve at any time.
-    if is_plain(inquiry) {
-        inquiry.memo.keep(&inquiry.best, inquiry.tag);
     }
     count_matches(inquiry, view, ACCEPT);
     if inquiry.flags & SUBJECT_AUDITED != 0 {
@@ -178,30 +163,6 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
         inquiry.former_tag = unsafe { (*entry).seen_ns } as u32 & TAG_MASK;
     }
     0
-}
-
-/// Takes over the matches if this CPU has just allowed the same.
-///
-/// The peer's identity is no part of the question, because a change of it ends the epoch.
-#[inline(always)]
-fn recall(inquiry: &mut Inquiry, flow: &FlowKey, request: u32, revision: u32) -> bool {
-    let is_outside = flow.vpc != 0 && super::is_from_outside(flow);
-    let circumstances = request & (MAY_PICK | RECORD | BEGUN_BY_PEER) | u32::from(is_outside) << 1;
-    // The last byte of `ports` is 0.
-    let ports = inquiry.ports | u32::from_ne_bytes([0, 0, 0, circumstances as u8]);
-    let epoch = EPOCHS.get(0).copied().unwrap_or(0);
-    inquiry.memo.question = Question {
-        address: history::words_of(&inquiry.peer.address),
-        subject: identity_of(inquiry.key.data.subject),
-        flow: identity_of([inquiry.peer.vpc, ports]),
-        rules: identity_of([revision, inquiry.flags]),
-        time: identity_of([epoch, inquiry.now]),
-    };
-    let Some(entry) = inquiry.memo.find() else {
-        return false;
-    };
-    (inquiry.best, inquiry.tag) = (entry.best, entry.tag);
-    true
 }
 
 /// Finds the first matches of one view. Returns [`ACCEPT`] or [`DENY`].

@@ -129,8 +129,6 @@ impl Planned {
             .policy_names
             .insert(key, value, 0)
             .unwrap();
-        // A name expires only with a tick of the clock, which ends the cached decisions as this does.
-        self.world.tables.change(|_| Ok(())).unwrap();
     }
 
     /// The connections that a rule has counted in a view.
