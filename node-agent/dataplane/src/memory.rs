@@ -19,8 +19,6 @@ pub fn share_heaps() {
 /// Returns the process' unused memory to the kernel, now and periodically. Never returns.
 pub async fn return_unused_memory() {
     memory::fix_heap_thresholds();
-    // The code that loaded the eBPF programs does not run again.
-    memory::unmap_code();
     loop {
         memory::trim_heaps();
         memory::unmap_object();

@@ -35,17 +35,6 @@ pub(crate) fn unmap_object() {
     unsafe { unmap(object.start.addr()..object.end.addr()) };
 }
 
-/// Unmaps the pages of the program's code.
-pub(crate) fn unmap_code() {
-    // The linker defines both (end(3)).
-    unsafe extern "C" {
-        static __executable_start: u8;
-        static etext: u8;
-    }
-    // SAFETY: all segments up to the end of the code are read-only and have no relocations.
-    unsafe { unmap((&raw const __executable_start).addr()..(&raw const etext).addr()) };
-}
-
 /// The size of a page: 4 KiB on x86-64, and 4, 16 or 64 KiB on arm64.
 pub(super) fn page_bytes() -> usize {
     // SAFETY: sysconf takes an integer.
