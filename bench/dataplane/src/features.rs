@@ -375,7 +375,7 @@ fn fragments() -> [Vec<u8>; 2] {
         let length = (frame.len() - NETWORK) as u16;
         frame[NETWORK + 2..NETWORK + 4].copy_from_slice(&length.to_be_bytes());
         frame[NETWORK + 6..NETWORK + 8].copy_from_slice(&offset.to_be_bytes());
-        frame::mend_ip(&mut frame);
+        frame::fix_ip(&mut frame);
         frame
     };
     let (first, later) = payload.split_at(FIRST);

@@ -222,7 +222,7 @@ impl Members {
         self.cluster.exec(host(at), "nft", &[&rules]).map(drop)
     }
 
-    pub(crate) fn mend_network(&mut self) -> Result<()> {
+    pub(crate) fn fix_network(&mut self) -> Result<()> {
         for member in self.all() {
             if std::mem::take(&mut self.members[member].has_rules) {
                 (self.cluster).exec(host(member), "nft", &["delete table ip chaos"])?;

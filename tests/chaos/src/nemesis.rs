@@ -231,7 +231,7 @@ impl Nemesis {
 
     /// Ends all faults. Returns when all members vote, and each has taken a write.
     pub(crate) fn recover(&mut self) -> Result<()> {
-        self.members.mend_network()?;
+        self.members.fix_network()?;
         if let Some(member) = self.full_disk.take() {
             self.members.end(member, SIGKILL)?;
             self.members.free_disk(member)?;

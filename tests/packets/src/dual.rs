@@ -130,7 +130,7 @@ pub fn hops(frame: &[u8]) -> u8 {
 pub fn set_hops(frame: &mut [u8], hops: u8) {
     if is_v4(frame) {
         frame[NETWORK + 8] = hops;
-        frame::mend_ip(frame);
+        frame::fix_ip(frame);
     } else {
         frame[NETWORK + 7] = hops;
     }

@@ -2,7 +2,7 @@
 
 use fairlead_dataplane_common::{checksum, protocol};
 
-use crate::frame::{NETWORK, mend_ip};
+use crate::frame::{NETWORK, fix_ip};
 
 /// Bytes of the IP payload in all fragments but the last.
 const PART: usize = 1_000;
@@ -25,7 +25,7 @@ pub fn split_at(size: usize, whole: &[u8], identification: u16) -> Vec<Vec<u8>> 
                 .copy_from_slice(&(20 + part.len() as u16).to_be_bytes());
             frame[NETWORK + 4..NETWORK + 6].copy_from_slice(&identification.to_be_bytes());
             frame[NETWORK + 6..NETWORK + 8].copy_from_slice(&offset.to_be_bytes());
-            mend_ip(&mut frame);
+            fix_ip(&mut frame);
             frame
         })
         .collect()
@@ -49,7 +49,7 @@ pub fn join(fragments: &[Vec<u8>]) -> Vec<u8> {
     let length = (whole.len() - NETWORK) as u16;
     whole[NETWORK + 2..NETWORK + 4].copy_from_slice(&length.to_be_bytes());
     whole[NETWORK + 6..NETWORK + 8].fill(0);
-    mend_ip(&mut whole);
+    fix_ip(&mut whole);
     whole
 }
 

@@ -100,7 +100,7 @@ pub fn ipv4(source: Ipv4Addr, destination: Ipv4Addr, protocol: u8, payload: &[u8
     frame.extend(source.octets());
     frame.extend(destination.octets());
     frame.extend(payload);
-    mend_ip(&mut frame);
+    fix_ip(&mut frame);
     frame
 }
 
@@ -121,7 +121,7 @@ pub fn vxlan(
 }
 
 /// Recomputes the IPv4 header's checksum after a test has changed the header.
-pub fn mend_ip(frame: &mut [u8]) {
+pub fn fix_ip(frame: &mut [u8]) {
     frame[NETWORK + 10..NETWORK + 12].fill(0);
     let check = !checksum::sum(&frame[NETWORK..TRANSPORT]);
     frame[NETWORK + 10..NETWORK + 12].copy_from_slice(&check.to_ne_bytes());

@@ -185,7 +185,7 @@ fn broken_tunnel_is_malformed_and_what_is_no_tunnel_passes() {
         let shorter = u16::from_be_bytes([tunnel[length], tunnel[length + 1]]) - 4;
         tunnel[length..length + 2].copy_from_slice(&shorter.to_be_bytes());
         if length == 16 {
-            frame::mend_ip(&mut tunnel);
+            frame::fix_ip(&mut tunnel);
         }
         let outcome = world.run(XDP, &tunnel);
         let verdict = Verdict::Drop(DropReason::Malformed);

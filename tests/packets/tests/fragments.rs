@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use fairlead_dataplane_common::{DropReason, mac, maps, protocol};
 use packet_tests::fragments::{join, join_v6, split, split_v6};
-use packet_tests::frame::{self, NETWORK, OVERHEAD, mend_ip};
+use packet_tests::frame::{self, NETWORK, OVERHEAD, fix_ip};
 use packet_tests::{
     CLIENT, CLIENT_V6, NODE_1, NODE_2, POD_1, POD_1_V6, VIP, VIP_V6, Verdict, World, frame_v6,
 };
@@ -208,7 +208,7 @@ fn later_fragment_without_its_first_is_dropped() {
     run(&mut world, XDP, &other[1..], unknown);
     let mut other = fragments[1].clone();
     other[NETWORK + 9] = protocol::TCP;
-    mend_ip(&mut other);
+    fix_ip(&mut other);
     run(&mut world, XDP, &[other], unknown);
 }
 
@@ -241,7 +241,7 @@ fn fragments_that_no_service_is_for_get_their_verdict() {
     let mut tiny = split(&frame::tcp((CLIENT, 1), (VIP, 80), 0x10, &data()), 7).remove(0);
     tiny.truncate(NETWORK + 20 + 16);
     tiny[NETWORK + 2..NETWORK + 4].copy_from_slice(&36_u16.to_be_bytes());
-    mend_ip(&mut tiny);
+    fix_ip(&mut tiny);
     run(
         &mut world,
         XDP,

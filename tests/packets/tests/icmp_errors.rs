@@ -222,7 +222,7 @@ fn packet_too_big_for_the_tunnel_is_answered_with_what_would_fit() {
 
     let mut fragmentable = big.clone();
     fragmentable[NETWORK + 6] = 0;
-    frame::mend_ip(&mut fragmentable);
+    frame::fix_ip(&mut fragmentable);
     let out = world.run(XDP, &fragmentable);
     assert_eq!(out.verdict, Verdict::Transmit, "its sender may fragment");
     assert_eq!(out.frame[34..36], [3, 4]);

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use fairlead_dataplane_common::{Counter, DropReason, mac, protocol};
 use packet_tests::frame::{
     ACK, NETWORK, OVERHEAD, OWN_MAC, PSH, ROUTER_MAC, RST, SYN, TRANSPORT, assert_checksums, echo,
-    ends, ipv4, mend_ip, tcp, udp,
+    ends, fix_ip, ipv4, tcp, udp,
 };
 use packet_tests::{CLIENT, NODE_1, NODE_2, POD_2, VIP, Verdict, World};
 
@@ -29,7 +29,7 @@ fn case(description: &'static str, frame: Vec<u8>, verdict: Verdict) -> Case {
 /// Changes a frame's IP header and fixes its checksum.
 fn with_ip(mut frame: Vec<u8>, change: impl FnOnce(&mut [u8])) -> Vec<u8> {
     change(&mut frame[NETWORK..TRANSPORT]);
-    mend_ip(&mut frame);
+    fix_ip(&mut frame);
     frame
 }
 

@@ -1,7 +1,7 @@
 //! TC removes the IPv4 options of packets for a VIP, whatever happens to the packet next.
 
 use fairlead_dataplane_common::{DropReason, SERVICE_GUE, SERVICE_NAT, checksum, mac, protocol};
-use packet_tests::frame::{self, ACK, NETWORK, echo, icmp_error, mend_ip, tcp, udp};
+use packet_tests::frame::{self, ACK, NETWORK, echo, fix_ip, icmp_error, tcp, udp};
 use packet_tests::{CLIENT, NODE_1, VIP, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
@@ -47,7 +47,7 @@ fn packet_with_options_goes_the_way_of_one_without() {
     let fragment = |flags_and_offset: [u8; 2]| {
         let mut frame = udp((CLIENT, 40_000), (VIP, 53), &[7; 64]);
         frame[NETWORK + 6..NETWORK + 8].copy_from_slice(&flags_and_offset);
-        mend_ip(&mut frame);
+        fix_ip(&mut frame);
         frame
     };
     let packets = [

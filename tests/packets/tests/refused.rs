@@ -5,7 +5,7 @@ use fairlead_dataplane_common::{
     DropReason::{self, EncapsulationFailed, RewriteFailed},
     SERVICE_DR, SERVICE_GUE, mac, protocol,
 };
-use packet_tests::frame::{self, ACK, NETWORK, mend_ip};
+use packet_tests::frame::{self, ACK, NETWORK, fix_ip};
 use packet_tests::{
     CLIENT, CLIENT_V6, Client, NODE_1, NODE_2, Service, VIP, VIP_V6, Verdict, World, frame_v6,
 };
@@ -129,7 +129,7 @@ fn packet_that_keeps_its_headers_is_dropped_and_told() {
     let tunnelled = frame::vxlan(NODE_2, NODE_1, 0, mac::of_backend(101), &inner);
     let mut with_options = frame::ipv4(CLIENT, VIP, protocol::TCP, &[1; 24]);
     with_options[NETWORK] = 0x46;
-    mend_ip(&mut with_options);
+    fix_ip(&mut with_options);
     let cases = [
         ("outer ones", tunnelled, EncapsulationFailed),
         ("options", with_options, RewriteFailed),

@@ -231,7 +231,7 @@ fn what_must_not_be_answered_is_dropped_with_its_reason() {
         // A fragment has no sequence number, or may be incomplete.
         let mut fragment = Client::V4.tcp(1, 93, ACK);
         fragment[frame::NETWORK + 6] = 0x20;
-        frame::mend_ip(&mut fragment);
+        frame::fix_ip(&mut fragment);
         let outcome = world.run(hook, &fragment);
         assert_eq!(outcome.verdict, Verdict::Drop(DropReason::NoBackend));
     }

@@ -11,7 +11,7 @@ use fairlead_dataplane_common::{
 };
 use packet_tests::dual::{self, Kind, assert_checksums, ends};
 use packet_tests::fragments::{split, split_v6};
-use packet_tests::frame::{OVERHEAD, OWN_MAC, SYN, mend_ip, tcp, vxlan};
+use packet_tests::frame::{OVERHEAD, OWN_MAC, SYN, fix_ip, tcp, vxlan};
 use packet_tests::sctp::{Chunk, carrying, packet};
 use packet_tests::{
     CLIENT, CLIENT_V6, Client, NODE_1, NODE_2, POD_1, POD_1_V6, POD_2, Service, VIP, VIP_V6,
@@ -402,7 +402,7 @@ fn packet_that_needs_another_port_is_dropped() {
     let mut short = to_port(PORT);
     short.truncate(46);
     short[16..18].copy_from_slice(&32_u16.to_be_bytes());
-    mend_ip(&mut short);
+    fix_ip(&mut short);
     for (what, hook, frame, verdict) in [
         ("nat", IN, to_port(PORT), NEEDS_PORT),
         (

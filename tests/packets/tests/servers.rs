@@ -71,7 +71,7 @@ fn server_behind_a_router_gets_ip_in_ip() {
         let is_v4 = frame[12..14] == [0x08, 0];
         if is_v4 {
             frame[NETWORK + 1] = 0xb8;
-            frame::mend_ip(&mut frame);
+            frame::fix_ip(&mut frame);
         }
         let outcome = world.run(XDP, &frame);
         assert_eq!(outcome.verdict, Verdict::Transmit, "{description}");
@@ -241,7 +241,7 @@ fn server_at_an_ipv6_address_gets_both_families_over_ipv6() {
             for (description, mut frame) in packets() {
                 if frame[12..14] == [0x08, 0] {
                     frame[NETWORK + 1] = 0xb8;
-                    frame::mend_ip(&mut frame);
+                    frame::fix_ip(&mut frame);
                 }
                 let mut outcome = world.run(XDP, &frame);
                 if mac.is_some() {

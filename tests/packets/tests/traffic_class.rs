@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use fairlead_dataplane_common::{Config, DropReason, SERVICE_GUE, mac, protocol};
 use packet_tests::dual::traffic_class;
-use packet_tests::frame::{ACK, NETWORK, mend_ip, vxlan};
+use packet_tests::frame::{ACK, NETWORK, fix_ip, vxlan};
 use packet_tests::{
     CLIENT, CLIENT_V6, Client, NODE_1, NODE_2, Outcome, POD_1, POD_1_V6, POD_2, POD_2_V6, Service,
     VIP, VIP_V6, Verdict, World, dual,
@@ -29,7 +29,7 @@ const CLASS: u8 = 0xba;
 fn set_class(frame: &mut [u8], class: u8) {
     if frame[NETWORK] >> 4 == 4 {
         frame[NETWORK + 1] = class;
-        mend_ip(frame);
+        fix_ip(frame);
     } else {
         frame[NETWORK] = 0x60 | class >> 4;
         frame[NETWORK + 1] = class << 4;

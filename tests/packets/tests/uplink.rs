@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use fairlead_dataplane_common::{DropReason, mac, protocol};
 use packet_tests::frame::{
-    ACK, NETWORK, OVERHEAD, SYN, assert_checksums, echo, ends, ipv4, mend_ip, tcp, udp, vxlan,
+    ACK, NETWORK, OVERHEAD, SYN, assert_checksums, echo, ends, fix_ip, ipv4, tcp, udp, vxlan,
 };
 use packet_tests::{CLIENT, NODE_1, NODE_2, NODE_3, POD_1, POD_2, VIP, Verdict, World};
 
@@ -25,7 +25,7 @@ fn received_packets_that_are_not_rewritten_get_their_verdict() {
     };
     let fragment = |mut frame: Vec<u8>| {
         frame[NETWORK + 7] = 9;
-        mend_ip(&mut frame);
+        fix_ip(&mut frame);
         frame
     };
     let to_pod = tcp((POD_2, 1), (POD_1, 2), ACK, b"");
@@ -248,7 +248,7 @@ fn xdp_leaves_tunnels_that_name_a_backend_or_come_from_strangers_to_tc() {
     let mut fragment = vxlan(NODE_2, NODE_1, 0, node, &inner);
     fragment[56..62].copy_from_slice(&mac::of_node(2));
     fragment[NETWORK + 6] = 0x20;
-    mend_ip(&mut fragment);
+    fix_ip(&mut fragment);
     let cases = [
         ("first fragment", fragment),
         (
@@ -333,7 +333,7 @@ fn sent_packets_get_their_verdict() {
     let absent = Ipv4Addr::new(10, 244, 1, 99);
     let mut fragment = udp((POD_1, 1), (OUTSIDE, 53), b"x");
     fragment[NETWORK + 7] = 9;
-    mend_ip(&mut fragment);
+    fix_ip(&mut fragment);
     let cases = [
         (
             "the node to the outside",

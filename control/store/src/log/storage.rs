@@ -58,9 +58,9 @@ impl Log {
         };
         fs::create_dir_all(dir).map_err(failed)?;
         let (contents, segments, disk) = loop {
-            let (contents, segments, mending) = recovery::read(dir, segment_bytes, keys)?;
+            let (contents, segments, repairs) = recovery::read(dir, segment_bytes, keys)?;
             let mut disk = Disk::of(dir);
-            disk.perform(&mending).map_err(failed)?;
+            disk.perform(&repairs).map_err(failed)?;
             // Rewriting moves the frames, so the log is read once more.
             if !reseal(dir, keys)? {
                 break (contents, segments, disk);

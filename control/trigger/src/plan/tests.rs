@@ -208,7 +208,7 @@ fn somebody_elses_image_is_not_rolled_back() {
         ..Cluster::new(actions)
     };
     cluster.reach(StepState::Applied);
-    cluster.web["spec"]["template"]["spec"]["containers"][0]["image"] = "mended".into();
+    cluster.web["spec"]["template"]["spec"]["containers"][0]["image"] = "fixed".into();
     assert_eq!(cluster.finish(false), RunResult::Failed);
     assert_eq!(cluster.effects, [image("abcdef0")]);
 }

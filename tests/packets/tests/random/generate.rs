@@ -117,7 +117,7 @@ impl Generator {
             frame.extend_from_slice(&reply);
             if self.rng.one_in(4) {
                 self.change(frame);
-                packet::mend(frame);
+                packet::fix(frame);
                 frame.truncate(LONGEST);
             }
             return;
@@ -133,7 +133,7 @@ impl Generator {
             self.change(frame);
         }
         if !self.rng.one_in(8) {
-            packet::mend(frame);
+            packet::fix(frame);
         }
         frame.truncate(LONGEST);
         if frame.len() < SHORTEST {
@@ -169,7 +169,7 @@ impl Generator {
                 frame[ip.transport + 2..ip.transport + 4].copy_from_slice(&to);
             }
         }
-        packet::mend(frame);
+        packet::fix(frame);
     }
 
     /// Changes one thing, somewhere in the frame or somewhere that matters.
@@ -482,7 +482,7 @@ fn valid_packets() -> Vec<Vec<u8>> {
         ],
     );
     options[frame::TRANSPORT + 12] = 10 << 4;
-    packet::mend(&mut options);
+    packet::fix(&mut options);
     packets.push(options);
     for (from, to) in [
         (CLIENT, VIP),

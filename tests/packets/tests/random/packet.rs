@@ -339,7 +339,7 @@ pub(crate) fn fault(frame: &[u8], layers: &[Ip]) -> Option<&'static str> {
 }
 
 /// Makes every checksum right. That of a tunnel's UDP stays absent if it is.
-pub(crate) fn mend(frame: &mut [u8]) {
+pub(crate) fn fix(frame: &mut [u8]) {
     for layer in layers(frame).iter().rev() {
         let segment = layer.end - layer.transport;
         let at = match layer.protocol {

@@ -194,9 +194,9 @@ fn check(image: &Image, allowed: &[&Said]) {
         read
     };
     install(image);
-    let (_, _, mending) = read();
+    let (_, _, repairs) = read();
     let mut machine = Machine::started(image);
-    for step in &mending {
+    for step in &repairs {
         machine.step(step);
         for image in machine.images() {
             install(&image);
@@ -205,9 +205,9 @@ fn check(image: &Image, allowed: &[&Said]) {
     }
 
     install(image);
-    let (contents, mut segments, mending) = read();
+    let (contents, mut segments, repairs) = read();
     let mut disk = Disk::of(dir.path());
-    disk.perform(&mending).expect("the disk works");
+    disk.perform(&repairs).expect("the disk works");
     let next = contents.last().map_or(0, |last| last.index + 1);
     for record in [
         Record::Entry(entry(99, next, 10)),
