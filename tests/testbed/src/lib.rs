@@ -11,7 +11,6 @@
 pub mod cgroup;
 pub mod cluster;
 mod containerd;
-mod deadline;
 mod guide;
 mod kubectl;
 pub mod machine;
@@ -31,7 +30,6 @@ mod workspace;
 
 pub use bench_figures::{Output, table};
 pub use containerd::Containerd;
-pub use deadline::Deadline;
 pub use guide::Guide;
 pub use kubectl::{Kubectl, Outcome};
 pub use netns::{NetNs, NetNsHandle};
@@ -43,4 +41,5 @@ pub use router::{Router, RouterKind, RouterSpec};
 pub use suite::{LONG_SUITE, STEP, by_suite};
 pub use sys::bpf::{MapDefinition, PinnedMap};
 pub use sys::{forbid_fragments, load_module};
+pub use testkit::Deadline;
 pub use workspace::Workspace;

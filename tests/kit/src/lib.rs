@@ -1,0 +1,13 @@
+//! What the tests of all crates share: one way to wait, and one HTTP server.
+//!
+//! Refuses to know the product. It depends on no other crate of the workspace, so any crate's tests can use it.
+
+#![forbid(unsafe_code)]
+
+mod deadline;
+#[cfg(feature = "server")]
+mod server;
+
+pub use self::deadline::Deadline;
+#[cfg(feature = "server")]
+pub use self::server::{Call, ClientChain, Listener, Reply, STALL, Server, reply};
