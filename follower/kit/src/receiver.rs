@@ -1,21 +1,17 @@
 //! A receiver of JSON lines over HTTP.
 
 use std::{
-    io,
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
 
 use fairlead_proto_follower::log_output::{Http, Output, output};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
-    net::{TcpListener, TcpStream},
-};
+use testkit::{Listener, Server, reply};
 
-/// It keeps all that it gets, and serves until its runtime ends.
+/// It keeps all that it gets, and serves until it is dropped.
 pub struct Receiver {
-    address: SocketAddr,
+    server: Server,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -28,26 +24,22 @@ struct Shared {
 
 impl Receiver {
     /// It listens on the loopback address, and accepts everything.
-    pub async fn start() -> Self {
-        Self::start_at(([127, 0, 0, 1], 0).into()).await
+    pub fn start() -> Self {
+        Self::start_at(([127, 0, 0, 1], 0).into())
     }
 
-    /// As [`start`](Self::start), at another address.
-    pub async fn start_at(address: SocketAddr) -> Self {
-        let listener = TcpListener::bind(address).await.unwrap();
-        let (address, shared) = (listener.local_addr().unwrap(), Arc::default());
+    /// As [`start`](Self::start), at an address of the calling thread's network namespace.
+    pub fn start_at(address: SocketAddr) -> Self {
+        let shared = Arc::new(Mutex::new(Shared::default()));
         let serving = Arc::clone(&shared);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, Arc::clone(&serving)));
-            }
-        });
-        Self { address, shared }
+        let listener = Listener::at(address).unwrap();
+        let server = listener.serve(move |request| reply(take(&serving, request.body()), ""));
+        Self { server, shared }
     }
 
     /// The output that leads to it.
     pub fn output(&self) -> Output {
-        let url = format!("http://{}/logs", self.address);
+        let url = format!("{}/logs", self.server.url());
         Output {
             receiver: Some(output::Receiver::Http(Http { url })),
             ..Output::default()
@@ -77,37 +69,16 @@ impl Receiver {
     }
 }
 
-/// Ends with the connection.
-async fn serve(stream: TcpStream, shared: Arc<Mutex<Shared>>) -> io::Result<()> {
-    let mut stream = BufReader::new(stream);
-    loop {
-        let (mut length, mut line) = (0, String::new());
-        while line != "\r\n" {
-            line.clear();
-            if stream.read_line(&mut line).await? == 0 {
-                return Ok(());
-            }
-            if let Some(value) = line.to_ascii_lowercase().strip_prefix("content-length:") {
-                length = value.trim().parse().unwrap();
-            }
-        }
-        let mut body = vec![0; length];
-        stream.read_exact(&mut body).await?;
-        let status = take(&shared, &body);
-        let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
-        stream.write_all(answer.as_bytes()).await?;
-    }
-}
-
-fn take(shared: &Mutex<Shared>, body: &[u8]) -> &'static str {
+/// Returns the status of the reply.
+fn take(shared: &Mutex<Shared>, body: &[u8]) -> u16 {
     let lines = str::from_utf8(body).unwrap().lines();
     let records = lines.map(|line| serde_json::from_str::<Value>(line).unwrap());
     let mut shared = shared.lock().unwrap();
     if shared.is_down {
         shared.turned_away.extend(records);
-        "503 Service Unavailable"
+        503
     } else {
         shared.accepted.extend(records);
-        "200 OK"
+        200
     }
 }

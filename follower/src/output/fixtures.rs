@@ -1,7 +1,6 @@
 //! Records, certificates and a web server for the outputs' tests.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex},
 };
@@ -10,9 +9,7 @@ use bytes::Bytes;
 use fairlead_pki::{Authority, Leaf, Subject, Usage};
 use fairlead_proto_follower::Network;
 use fairlead_proto_follower::log_output::{self, output::Receiver};
-use http_body_util::{BodyExt, Full};
-use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
+use hyper::Request;
 use rustls::{
     RootCertStore, ServerConfig,
     crypto::ring::default_provider,
@@ -20,6 +17,8 @@ use rustls::{
     server::WebPkiClientVerifier,
 };
 use serde_json::Value;
+pub(super) use testkit::reply;
+use testkit::{Listener, Reply};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
@@ -182,48 +181,30 @@ pub(super) async fn listen<F: Future<Output = ()> + Send + 'static>(
 /// A web server with a state.
 pub(super) struct Server<T> {
     pub(super) url: String,
-    pub(super) state: Arc<Mutex<T>>,
+    state: Arc<Mutex<T>>,
+    _server: testkit::Server,
 }
 
-type Handle<T> = fn(&mut T, &Request<Bytes>) -> Response<Full<Bytes>>;
-
 impl<T: Default + Send + 'static> Server<T> {
-    pub(super) async fn start(tls: Option<TlsAcceptor>, handle: Handle<T>) -> Self {
-        let scheme = if tls.is_some() { "https" } else { "http" };
+    pub(super) fn start(
+        tls: Option<TlsAcceptor>,
+        handle: fn(&mut T, &Request<Bytes>) -> Reply,
+    ) -> Self {
         let state = Arc::new(Mutex::new(T::default()));
         let shared = Arc::clone(&state);
-        let address = listen(tls, move |stream| serve(stream, shared.clone(), handle)).await;
+        let listener = tls.into_iter().fold(Listener::loopback(), Listener::tls);
+        let server = listener.serve(move |request| {
+            assert_eq!(request.method(), "POST");
+            handle(&mut shared.lock().unwrap(), request)
+        });
         Self {
-            url: format!("{scheme}://{address}"),
+            url: server.url(),
             state,
+            _server: server,
         }
     }
 
     pub(super) fn with<R>(&self, look: impl FnOnce(&mut T) -> R) -> R {
         look(&mut self.state.lock().unwrap())
     }
-}
-
-fn serve<T: Send + 'static>(
-    stream: Box<dyn Connection>,
-    state: Arc<Mutex<T>>,
-    handle: Handle<T>,
-) -> impl Future<Output = ()> + Send + 'static {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let state = Arc::clone(&state);
-        async move {
-            let (head, body) = request.into_parts();
-            let request = Request::from_parts(head, body.collect().await.unwrap().to_bytes());
-            assert_eq!(request.method(), "POST");
-            Ok::<_, Infallible>(handle(&mut state.lock().unwrap(), &request))
-        }
-    });
-    let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-    // A client may leave at any time.
-    futures::FutureExt::map(connection, drop)
-}
-
-pub(super) fn reply(status: u16, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
-    let response = Response::builder().status(status);
-    response.body(Full::new(body.into())).unwrap()
 }

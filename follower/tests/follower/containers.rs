@@ -125,7 +125,7 @@ async fn lines_beyond_the_bound_are_counted_exactly() {
     let mut setup = outage(10_000).await;
     setup.until(|status| status.missed_lines >= 100).await;
     // A new output drops the batch, whose lines have no file any more.
-    let other = follower_kit::Receiver::start().await;
+    let other = follower_kit::Receiver::start();
     setup.pipeline.output = Some(other.output());
     setup.follow(setup.pipeline.sources.clone()).await;
     assert_eq!(other.messages(301).await, numbers(1200..1501));

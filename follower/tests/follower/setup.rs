@@ -17,7 +17,7 @@ pub(crate) struct Setup {
 
 impl Setup {
     pub(crate) async fn new() -> Self {
-        let receiver = Receiver::start().await;
+        let receiver = Receiver::start();
         Self {
             follower: Follower::start(PROGRAM).await,
             pipeline: pipeline("main", receiver.output()),

@@ -1,16 +1,14 @@
 //! A fake cluster that serves literal JSON: a control plane on loopback, and two agent sockets.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use fairlead_client::Kubeconfig;
 use fairlead_pki::{Authority, Clients, Subject, Usage};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, UnixListener};
+use testkit::{Listener, Server, reply};
 use tokio::process::Command;
-use tokio_rustls::TlsAcceptor;
 
 const NODE_1: &str = include_str!("../../../lib/views/tests/answers/node-1.json");
 const NODE_2: &str = include_str!("../../../lib/views/tests/answers/node-2.json");
@@ -18,17 +16,12 @@ const NODE_2: &str = include_str!("../../../lib/views/tests/answers/node-2.json"
 pub(crate) struct Cluster {
     /// Holds the kubeconfig, and the sockets `node-1` and `node-2`.
     directory: TempDir,
-    server: Arc<Server>,
-}
-
-struct Server {
-    /// The replies by path. If none has the request's query string, the server ignores it.
-    replies: Value,
-    queries: Mutex<BTreeSet<String>>,
+    /// Each with the prefix of its paths among the replies.
+    servers: Vec<(String, Server)>,
 }
 
 impl Cluster {
-    pub(crate) async fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut replies: Value = serde_json::from_str(include_str!("control-plane.json")).unwrap();
         for (node, file) in [("node-1", NODE_1), ("node-2", NODE_2)] {
@@ -36,28 +29,23 @@ impl Cluster {
                 replies[format!("/fairlead/v1/nodes/{node}/{path}")] = reply;
             }
         }
-        let server = Arc::new(Server {
-            replies,
-            queries: Mutex::default(),
+        let (listener, kubeconfig) = listen_for_https();
+        let sockets = ["node-1", "node-2"].map(|node| {
+            let listener = Listener::unix(&directory.path().join(node)).unwrap();
+            (format!("/fairlead/v1/nodes/{node}"), listener)
         });
-        for node in ["node-1", "node-2"] {
-            let listener = UnixListener::bind(directory.path().join(node)).unwrap();
-            let (server, prefix) = (Arc::clone(&server), format!("/fairlead/v1/nodes/{node}"));
-            tokio::spawn(async move {
-                while let Ok((stream, _)) = listener.accept().await {
-                    server.reply(stream, &prefix).await;
-                }
-            });
-        }
-        let kubeconfig = Arc::clone(&server)
-            .serve_https()
-            .await
-            .render("test", "test");
+        let (listeners, replies) = (sockets.into_iter(), Arc::new(replies));
+        let listeners = listeners.chain([(String::new(), listener)]);
+        let servers = Vec::from_iter(listeners.map(|(prefix, listener)| {
+            let server = serve(listener, prefix.clone(), Arc::clone(&replies));
+            (prefix, server)
+        }));
+        let kubeconfig = kubeconfig.render("test", "test");
         let shop =
             "contexts:\n- {name: shop, context: {cluster: test, user: test, namespace: shop}}\n";
         let kubeconfig = kubeconfig.replace("contexts:\n", shop);
         std::fs::write(directory.path().join("kubeconfig"), kubeconfig).unwrap();
-        Self { directory, server }
+        Self { directory, servers }
     }
 
     /// Prepares a netctl process that talks to this cluster.
@@ -73,56 +61,49 @@ impl Cluster {
 
     /// Returns the requests with parameters since the last call. The parameters are sorted.
     pub(crate) fn take_queries(&self) -> BTreeSet<String> {
-        std::mem::take(&mut self.server.queries.lock().unwrap())
+        let mut queries = BTreeSet::new();
+        for (prefix, server) in &self.servers {
+            for request in server.take_all() {
+                let uri = request.uri();
+                if let Some(query) = uri.query().filter(|query| !query.is_empty()) {
+                    let mut params: Vec<_> = query.split('&').collect();
+                    params.sort_unstable();
+                    queries.insert(format!("{prefix}{}?{}", uri.path(), params.join("&")));
+                }
+            }
+        }
+        queries
     }
 }
 
-impl Server {
-    async fn serve_https(self: Arc<Self>) -> Kubeconfig {
-        fairlead_pki::install_crypto_provider();
-        let authority = Authority::generate("test").unwrap();
-        let subject = Subject {
-            common_name: "test",
-            organization: None,
-            names: &["127.0.0.1".to_owned()],
-        };
-        let leaf = authority.issue(&subject, Usage::Server).unwrap();
-        let clients = Clients::of_authority(authority.certificate_pem()).unwrap();
-        let tls = fairlead_pki::server_config(&leaf, Arc::new(clients)).unwrap();
-        let tls = TlsAcceptor::from(Arc::new(tls));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                self.reply(tls.accept(stream).await.unwrap(), "").await;
-            }
-        });
-        Kubeconfig {
-            server: format!("https://{address}"),
-            authority_pem: authority.certificate_pem().to_owned(),
-            user: authority.issue(&subject, Usage::Client).unwrap(),
-        }
-    }
+fn listen_for_https() -> (Listener, Kubeconfig) {
+    fairlead_pki::install_crypto_provider();
+    let authority = Authority::generate("test").unwrap();
+    let subject = Subject {
+        common_name: "test",
+        organization: None,
+        names: &["127.0.0.1".to_owned()],
+    };
+    let leaf = authority.issue(&subject, Usage::Server).unwrap();
+    let clients = Clients::of_authority(authority.certificate_pem()).unwrap();
+    let tls = fairlead_pki::server_config(&leaf, Arc::new(clients)).unwrap();
+    let listener = Listener::loopback().tls(Arc::new(tls));
+    let kubeconfig = Kubeconfig {
+        server: listener.url(),
+        authority_pem: authority.certificate_pem().to_owned(),
+        user: authority.issue(&subject, Usage::Client).unwrap(),
+    };
+    (listener, kubeconfig)
+}
 
-    async fn reply(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin, prefix: &str) {
-        let mut lines = BufReader::new(&mut stream).lines();
-        let request = lines.next_line().await.unwrap().unwrap();
-        while !lines.next_line().await.unwrap().unwrap().is_empty() {}
-        let target = format!("{prefix}{}", request.split(' ').nth(1).unwrap());
-        let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-        if !query.is_empty() {
-            let mut params: Vec<_> = query.split('&').collect();
-            params.sort_unstable();
-            let sorted = format!("{path}?{}", params.join("&"));
-            self.queries.lock().unwrap().insert(sorted);
+/// `replies` are by path. If none has the request's query string, the server ignores it.
+fn serve(listener: Listener, prefix: String, replies: Arc<Value>) -> Server {
+    listener.serve(move |request| {
+        let target = format!("{prefix}{}", request.uri());
+        let path = format!("{prefix}{}", request.uri().path());
+        match replies.get(&target).or(replies.get(&path)) {
+            Some(body) => reply(200, body.to_string()),
+            None => reply(404, ""),
         }
-        let (status, body) = match self.replies.get(&target).or(self.replies.get(path)) {
-            Some(reply) => ("200 OK", reply.to_string()),
-            None => ("404 Not Found", String::new()),
-        };
-        let length = body.len();
-        let response = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
-        stream.write_all(response.as_bytes()).await.unwrap();
-        stream.flush().await.unwrap();
-    }
+    })
 }

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 
 #[tokio::test]
 async fn bundle_has_the_facts_and_no_planted_secret() {
-    let (cluster, folder) = (Cluster::start().await, tempfile::tempdir().unwrap());
+    let (cluster, folder) = (Cluster::start(), tempfile::tempdir().unwrap());
     let path = folder.path().join("bundle.tar.gz");
     let run = async || {
         let mut command = cluster.netctl("doctor --bundle");

@@ -15,7 +15,7 @@ use self::cluster::Cluster;
 
 #[tokio::test]
 async fn output_matches_the_transcripts() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/output/expected");
     for file in fs::read_dir(folder).unwrap() {
         let path = file.unwrap().path();
@@ -42,7 +42,7 @@ async fn output_matches_the_transcripts() {
 
 #[tokio::test]
 async fn observe_prints_one_json_line_per_event_oldest_first() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start();
     let mut command = cluster.netctl("observe --pod web-2 --verdict forwarded --vpc 7 -o json");
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -62,7 +62,7 @@ async fn observe_prints_one_json_line_per_event_oldest_first() {
 
 #[tokio::test]
 async fn bare_name_is_in_the_namespace_of_the_context() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start();
     for line in [
         "service show @web --node node-1",
         "backend ls @web",

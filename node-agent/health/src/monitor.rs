@@ -135,10 +135,13 @@ fn jittered(interval: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
+    use std::{
+        net::IpAddr,
+        sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    };
 
+    use testkit::{Listener, reply};
     use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
         time::{Duration, timeout},
     };
@@ -189,19 +192,12 @@ mod tests {
 
     #[tokio::test]
     async fn server_whose_answer_turns_bad_is_reported() {
-        let listener = TcpListener::bind((HERE, 0)).await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let serving = tokio::spawn(async move {
-            for answer in ["200 OK", "200 OK", "500 No"]
-                .into_iter()
-                .chain(std::iter::repeat("500"))
-            {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                let _request = stream.read(&mut [0; 1024]).await.unwrap();
-                let text = format!("HTTP/1.1 {answer}\r\n\r\n");
-                stream.write_all(text.as_bytes()).await.unwrap();
-            }
+        let asked = AtomicUsize::new(0);
+        let server = Listener::loopback().serve(move |_| match asked.fetch_add(1, Relaxed) {
+            0 | 1 => reply(200, ""),
+            _ => reply(500, ""),
         });
+        let port = server.port();
         let (sender, mut reports) = mpsc::channel(8);
         let mut monitor = Monitor::new(sender);
         let target = target(Probe::Http {
@@ -215,7 +211,6 @@ mod tests {
         let down = next(&mut reports).await;
         assert_eq!(down.health, Health::Unhealthy);
         assert_eq!(down.failure.unwrap().to_string(), "HTTP status 500");
-        serving.abort();
     }
 
     #[tokio::test]

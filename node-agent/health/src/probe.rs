@@ -118,10 +118,8 @@ impl Probe {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
+    use testkit::Listener;
+    use tokio::net::TcpListener;
 
     use super::*;
 
@@ -143,21 +141,6 @@ mod tests {
         assert_eq!(Probe::Ping.to_string(), "ping");
     }
 
-    /// A server that answers one connection with `text`, and gives what it was asked.
-    async fn server(text: &'static str) -> (u16, tokio::task::JoinHandle<String>) {
-        let listener = TcpListener::bind((HERE, 0)).await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let asked = tokio::spawn(async move {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut request = vec![0; 1024];
-            let count = stream.read(&mut request).await.unwrap();
-            stream.write_all(text.as_bytes()).await.unwrap();
-            request.truncate(count);
-            String::from_utf8(request).unwrap()
-        });
-        (port, asked)
-    }
-
     #[tokio::test]
     async fn http_status_decides() {
         let cases = [
@@ -174,11 +157,12 @@ mod tests {
             ("", "an answer that is no HTTP"),
         ];
         for (text, expected) in cases {
-            let (port, asked) = server(text).await;
+            let server = Listener::loopback().serve_raw(move |_| text.to_owned());
+            let port = server.port();
             let answer = get(port, "/healthz?full").ask(HERE, LIMIT).await;
             let told = answer.map_or_else(|failure| failure.to_string(), |()| "fine".to_owned());
             assert_eq!(told, expected, "{text}");
-            let request = asked.await.unwrap();
+            let request = server.take().unwrap();
             let first = request.lines().next();
             assert_eq!(first, Some("GET /healthz?full HTTP/1.1"));
             assert!(

@@ -1,15 +1,14 @@
 //! A receiver of alerts on a host.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener};
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde_json::Value;
 use testbed::cluster::{Cluster, Host};
+use testkit::{Listener, Server, reply};
 
 /// Takes POSTs of JSON.
-pub struct Webhook(TcpListener);
+pub struct Webhook(Server);
 
 impl Webhook {
     /// Listens at an address of `host`.
@@ -17,41 +16,21 @@ impl Webhook {
     /// # Errors
     /// The address is taken.
     pub fn on(cluster: &Cluster, host: Host, address: SocketAddr) -> Result<Self> {
-        let listener = cluster
-            .netns(host)?
-            .run(move || TcpListener::bind(address))??;
-        listener.set_nonblocking(true)?;
-        Ok(Self(listener))
+        let listener = cluster.netns(host)?.run(|| Listener::at(address))??;
+        Ok(Self(listener.serve(|_| reply(204, ""))))
     }
 
     /// Its URL.
-    ///
-    /// # Errors
-    /// The socket has no address.
-    pub fn url(&self) -> Result<String> {
-        Ok(format!("http://{}/", self.0.local_addr()?))
+    pub fn url(&self) -> String {
+        format!("{}/", self.0.url())
     }
 
-    /// Answers the request that waits, and returns its body.
+    /// The body of the oldest request that no earlier call has returned.
     ///
     /// # Errors
-    /// None waits, or it is malformed.
+    /// There is none, or it is malformed.
     pub fn receive(&self) -> Result<Value> {
-        let (mut stream, _) = self.0.accept()?;
-        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-        let mut reader = BufReader::new(&stream);
-        let mut length = 0;
-        for line in reader.by_ref().lines() {
-            let line = line?.to_ascii_lowercase();
-            if line.is_empty() {
-                break;
-            }
-            if let Some(value) = line.strip_prefix("content-length: ") {
-                length = value.parse()?;
-            }
-        }
-        let body = serde_json::from_reader(reader.take(length))?;
-        stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")?;
-        Ok(body)
+        let request = self.0.take().context("no request has arrived")?;
+        Ok(serde_json::from_slice(request.body())?)
     }
 }

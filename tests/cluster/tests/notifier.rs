@@ -14,7 +14,7 @@ pub(crate) const STEPS: &[Step] = &[
 /// This finding has no grace, so each of its changes takes one round of the doctor.
 fn stuck_rollout(cluster: &mut Cluster) -> Result<()> {
     let webhook = Webhook::on(cluster, Host::Control(1), "127.0.0.1:0".parse()?)?;
-    let (kubectl, url) = (cluster.kubectl()?, webhook.url()?);
+    let (kubectl, url) = (cluster.kubectl()?, webhook.url());
     kubectl.ok(&format!(
         "create secret generic hook -n default --from-literal url={url}"
     ))?;

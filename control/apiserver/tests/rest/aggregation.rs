@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use crate::{
-    backend::{Backend, Secured, echo, expose},
+    backend::{self, Backend, Secured, echo, expose},
     fixture::{Client, Server},
     members::leader_and_follower,
 };
@@ -41,8 +41,8 @@ async fn metrics_server(request: Request<Incoming>) -> Response<Full<Bytes>> {
 async fn start(server: &Server) -> (Backend, String) {
     let (mut secured, authority) = Secured::named("metrics.default.svc");
     secured.clients_pem = server.realm.members.certificate_pem().to_owned();
-    let backend = Backend::start(Some(secured), metrics_server).await;
-    expose(&server.admin(), "metrics", backend.port).await;
+    let backend = backend::serve(Some(secured), metrics_server);
+    expose(&server.admin(), "metrics", backend.port()).await;
     (backend, BASE64_STANDARD.encode(authority))
 }
 

@@ -1,32 +1,27 @@
 //! HTTP servers on loopback that stand in for pods, and the objects that lead to them.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use fairlead_pki::{Authority, Clients, Identity, Leaf, Subject, Usage};
 use fairlead_stream::Stream;
-use http::{Request, Response};
+use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Full};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
 use serde_json::json;
+use testkit::{ClientChain, Listener, Reply};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-    task::JoinHandle,
+    net::TcpStream,
 };
-use tokio_rustls::TlsAcceptor;
 
 use crate::{fixture::Client, objects::pod};
 
 /// The address of the pod that [`expose`] creates.
 pub(crate) const POD_IP: &str = "10.244.0.9";
 
-/// A server; it stops accepting when dropped.
-pub(crate) struct Backend {
-    pub(crate) port: u16,
-    accepting: JoinHandle<()>,
-}
+/// It stops when it is dropped.
+pub(crate) type Backend = testkit::Server<Uri>;
 
 /// What a backend shows, and whose client certificates it recognises.
 pub(crate) struct Secured {
@@ -52,69 +47,24 @@ impl Secured {
     }
 }
 
-impl Backend {
-    /// Answers with `answer`. A request has the client's verified `Identity` as an extension.
-    pub(crate) async fn start<F: Future<Output = Response<Full<Bytes>>> + Send + 'static>(
-        secured: Option<Secured>,
-        answer: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
-    ) -> Self {
-        let tls = secured.map(|secured| {
-            let clients = Arc::new(Clients::of_authority(&secured.clients_pem).unwrap());
-            let config = fairlead_pki::server_config(&secured.leaf, Arc::clone(&clients));
-            (TlsAcceptor::from(Arc::new(config.unwrap())), clients)
-        });
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let converse = move |socket: TcpStream| {
-            let (tls, answer) = (tls.clone(), answer.clone());
-            async move {
-                let (mut near, far) = tokio::io::duplex(4096);
-                let mut identity = None;
-                if let Some((acceptor, clients)) = tls {
-                    let Ok(mut socket) = acceptor.accept(socket).await else {
-                        return;
-                    };
-                    let chain = socket.get_ref().1.peer_certificates();
-                    identity = chain.and_then(|chain| clients.identity(chain));
-                    tokio::spawn(async move {
-                        tokio::io::copy_bidirectional(&mut socket, &mut near).await
-                    });
-                } else {
-                    let mut socket = socket;
-                    tokio::spawn(async move {
-                        tokio::io::copy_bidirectional(&mut socket, &mut near).await
-                    });
-                }
-                let service = service_fn(move |mut request: Request<Incoming>| {
-                    if let Some(identity) = identity.clone() {
-                        request.extensions_mut().insert(identity);
-                    }
-                    let answering = answer(request);
-                    async move { Ok::<_, Infallible>(answering.await) }
-                });
-                let connection = http1::Builder::new().serve_connection(TokioIo::new(far), service);
-                let _client_left = connection.with_upgrades().await;
-            }
-        };
-        let accepting = tokio::spawn(async move {
-            while let Ok((socket, _)) = listener.accept().await {
-                tokio::spawn(converse(socket));
-            }
-        });
-        Self { port, accepting }
-    }
-
-    /// Closes the port.
-    pub(crate) async fn stop(mut self) {
-        self.accepting.abort();
-        let _cancelled = (&mut self.accepting).await;
-    }
-}
-
-impl Drop for Backend {
-    fn drop(&mut self) {
-        self.accepting.abort();
-    }
+/// Answers with `answer`. A request has the client's verified `Identity` as an extension.
+pub(crate) fn serve<F: Future<Output = Reply> + Send + 'static>(
+    secured: Option<Secured>,
+    answer: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+) -> Backend {
+    let Some(secured) = secured else {
+        return Listener::loopback().serve_async(answer);
+    };
+    let clients = Arc::new(Clients::of_authority(&secured.clients_pem).unwrap());
+    let config = fairlead_pki::server_config(&secured.leaf, Arc::clone(&clients)).unwrap();
+    let listener = Listener::loopback().tls(Arc::new(config));
+    listener.serve_async(move |mut request| {
+        let chain = request.extensions().get::<ClientChain>();
+        if let Some(identity) = chain.and_then(|chain| clients.identity(&chain.0)) {
+            request.extensions_mut().insert(identity);
+        }
+        answer(request)
+    })
 }
 
 /// What an agent does with a stream to a pod's port.

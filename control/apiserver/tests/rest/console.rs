@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::{
     audit::{audited, events},
-    backend::{Backend, echo, expose},
+    backend::{self, echo, expose},
     fixture::{Answer, Client, Server},
     members::leader_and_follower,
     rbac::{bind, grant},
@@ -178,7 +178,7 @@ async fn half_a_secret_or_another_origin_is_refused() {
 async fn pods_page_can_neither_see_nor_set_nor_use_the_cookie() {
     let server = Server::start().await;
     let admin = server.admin();
-    let backend = Backend::start(None, |request| async {
+    let backend = backend::serve(None, |request| async {
         let mut response: Response<Full<Bytes>> = echo(request).await;
         for cookie in ["__Host-fairlead-console-1=x", "own=2"] {
             response
@@ -186,9 +186,8 @@ async fn pods_page_can_neither_see_nor_set_nor_use_the_cookie() {
                 .append(header::SET_COOKIE, cookie.parse().unwrap());
         }
         response
-    })
-    .await;
-    expose(&admin, "a", backend.port).await;
+    });
+    expose(&admin, "a", backend.port()).await;
     let page = format!("{PODS}/a/proxy/");
     let browser = Browser::sign_in(&server, &link_of(&admin).await).await;
     browser.send(&server, "GET", &page).await.expect(403);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{
-    backend::{Backend, Secured},
+    backend::{self, Secured},
     fixture::{Answer, Client, Server, TIMEOUT},
 };
 
@@ -124,7 +124,7 @@ async fn webhook_can_call_back_into_a_level_of_one_seat() {
 
     let (secured, authority) = Secured::named("127.0.0.1");
     let caller = jane.clone();
-    let webhook = Backend::start(Some(secured), move |request: Request<Incoming>| {
+    let webhook = backend::serve(Some(secured), move |request: Request<Incoming>| {
         let caller = caller.clone();
         async move {
             let review = request.collect().await.unwrap().to_bytes();
@@ -133,12 +133,11 @@ async fn webhook_can_call_back_into_a_level_of_one_seat() {
             review["response"] = json!({"uid": review["request"]["uid"], "allowed": allowed});
             Response::new(review.to_string().into())
         }
-    })
-    .await;
+    });
     let configuration = json!({"metadata": {"name": "a"}, "webhooks": [{
         "name": "a.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
         "clientConfig": {
-            "url": format!("https://127.0.0.1:{}/", webhook.port),
+            "url": format!("https://127.0.0.1:{}/", webhook.port()),
             "caBundle": BASE64_STANDARD.encode(authority),
         },
         "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],

@@ -8,14 +8,13 @@ use http::{Request, Response};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::{
     body::{Frame, Incoming},
-    client, server,
-    service::service_fn,
+    client,
     upgrade::{self, Upgraded},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use testkit::{Call, Deadline, Listener};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpListener,
     sync::{mpsc, oneshot},
     time::timeout,
 };
@@ -45,36 +44,28 @@ type Connection = TokioIo<Upgraded>;
 type Reply = oneshot::Sender<Response<Full<Bytes>>>;
 
 struct Members {
-    leader: Server,
+    _leader: Server,
     follower: Server,
-    listener: TcpListener,
+    in_the_leaders_place: testkit::Server<Call>,
 }
 
 impl Members {
     async fn start() -> Self {
         let (leader, follower) = leader_and_follower().await;
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        leader.advertise(listener.local_addr().unwrap());
+        let listener = Listener::loopback().tls(leader.tls.clone());
+        let in_the_leaders_place = listener.serve_calls();
+        leader.advertise(in_the_leaders_place.address());
         Self {
-            leader,
+            _leader: leader,
             follower,
-            listener,
+            in_the_leaders_place,
         }
     }
 
     /// Accepts the next request that the follower forwards.
     async fn forwarded(&self) -> (Request<Incoming>, Reply) {
-        let (socket, _) = within(self.listener.accept()).await.unwrap();
-        let socket = TokioIo::new(self.leader.tls.accept(socket).await.unwrap());
-        let (requests, mut received) = mpsc::unbounded_channel();
-        let service = service_fn(move |request| {
-            let (reply, response) = oneshot::channel();
-            requests.send((request, reply)).unwrap();
-            response
-        });
-        let connection = server::conn::http1::Builder::new().serve_connection(socket, service);
-        tokio::spawn(connection.with_upgrades());
-        within(received.recv()).await.unwrap()
+        let call = within(self.in_the_leaders_place.next()).await;
+        (call.request, call.reply)
     }
 
     /// Returns the client's and the leader's end of an upgraded connection. The leader echoes
@@ -120,7 +111,8 @@ impl Members {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    timeout(TIMEOUT, future).await.expect("in time")
+    let done = Deadline::after(TIMEOUT).within("the other end", future);
+    done.await.unwrap()
 }
 
 /// Writes `data`, half-closes, and returns everything that arrived at the other end.

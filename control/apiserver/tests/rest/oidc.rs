@@ -2,30 +2,23 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
+use bytes::Bytes;
 use fairlead_access::oidc::Provider;
-use fairlead_pki::{Authority, Clients, Subject, Usage};
-use http_body_util::BodyExt;
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
+use fairlead_pki::Clients;
 use ring::{
     digest::{SHA256, digest},
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair},
 };
 use serde_json::{Value, json};
-use tokio::{
-    net::TcpListener,
-    time::{interval, timeout},
-};
-use tokio_rustls::TlsAcceptor;
+use testkit::{Deadline, Listener, reply};
 
 use crate::{
+    backend::Secured,
     console::{Browser, post_as_page},
     fixture::{Server, Setting, TIMEOUT},
     rbac::WHOAMI,
@@ -59,62 +52,43 @@ fn token_with_nonce(key: &EcdsaKeyPair, issuer: &str, nonce: &str) -> String {
 
 /// Serves the discovery document, and `keys` at every other path. The token endpoint demands the client's secret, and
 /// returns a code as the ID token.
-async fn provider(keys: Arc<Mutex<Value>>) -> Provider {
+fn provider(keys: Arc<Mutex<Value>>) -> (Provider, testkit::Server) {
     fairlead_pki::install_crypto_provider();
-    let authority = Authority::generate("provider").unwrap();
-    let subject = Subject {
-        common_name: "provider",
-        organization: None,
-        names: &["127.0.0.1".to_owned()],
-    };
-    let leaf = authority.issue(&subject, Usage::Server).unwrap();
-    let clients = Clients::of_authority(authority.certificate_pem()).unwrap();
-    let mut tls = fairlead_pki::server_config(&leaf, clients.into()).unwrap();
+    let (secured, authority) = Secured::named("127.0.0.1");
+    let clients = Clients::of_authority(&authority).unwrap();
+    let mut tls = fairlead_pki::server_config(&secured.leaf, clients.into()).unwrap();
     tls.alpn_protocols.clear();
-    let acceptor = TlsAcceptor::from(Arc::new(tls));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let issuer = format!("https://{}/realm", listener.local_addr().unwrap());
+    let listener = Listener::loopback().tls(Arc::new(tls));
+    let issuer = format!("{}/realm", listener.url());
     let discovery = json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/keys"),
         "authorization_endpoint": format!("{issuer}/authorize"),
         "token_endpoint": format!("{issuer}/token"),
     });
-    let service = service_fn(move |request: http::Request<Incoming>| {
+    let server = listener.serve(move |request| {
         let document = match request.uri().path() {
             "/realm/.well-known/openid-configuration" => discovery.to_string(),
+            "/realm/token" => exchange(request),
             _ => keys.lock().unwrap().to_string(),
         };
-        async move {
-            let is_exchange = request.uri().path() == "/realm/token";
-            let document = if is_exchange {
-                exchange(request).await
-            } else {
-                document
-            };
-            Ok::<_, Infallible>(http::Response::new(document))
-        }
+        reply(200, document)
     });
-    tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            let socket = TokioIo::new(acceptor.accept(socket).await.unwrap());
-            tokio::spawn(http1::Builder::new().serve_connection(socket, service.clone()));
-        }
-    });
-    Provider {
-        authority_pem: Some(authority.certificate_pem().to_owned()),
+    let provider = Provider {
+        authority_pem: Some(authority),
         client_secret: Some("secret".to_owned()),
         username_prefix: Some("id:".to_owned()),
         groups_claim: Some("teams".to_owned()),
         algorithms: vec!["ES256".to_owned()],
         ..Provider::new(issuer, "k8s".to_owned())
-    }
+    };
+    (provider, server)
 }
 
-async fn exchange(request: http::Request<Incoming>) -> String {
+fn exchange(request: &http::Request<Bytes>) -> String {
     // k8s:secret
     assert_eq!(request.headers()["authorization"], "Basic azhzOnNlY3JldA==");
-    let form = fields(&request.into_body().collect().await.unwrap().to_bytes());
+    let form = fields(request.body());
     assert_eq!(form["grant_type"], "authorization_code");
     assert_eq!(form["code_verifier"].len(), 43);
     match form["code"].as_str() {
@@ -130,7 +104,7 @@ fn fields(form: &[u8]) -> BTreeMap<String, String> {
 #[tokio::test]
 async fn code_flow_signs_in_only_the_page_that_began_it() {
     let key = new_key();
-    let provider = provider(Arc::new(Mutex::new(key_set(&key)))).await;
+    let (provider, _serving) = provider(Arc::new(Mutex::new(key_set(&key))));
     let issuer = provider.issuer.clone();
     let setting = Setting {
         oidc: Some(provider),
@@ -173,7 +147,7 @@ async fn code_flow_signs_in_only_the_page_that_began_it() {
 async fn id_token_names_a_user_and_follows_the_providers_keys() {
     let [first, second] = [(); 2].map(|()| new_key());
     let keys = Arc::new(Mutex::new(key_set(&first)));
-    let provider = provider(Arc::clone(&keys)).await;
+    let (provider, _serving) = provider(Arc::clone(&keys));
     let [old, new] = [&first, &second].map(|key| token(key, &provider.issuer));
     let setting = Setting {
         oidc: Some(provider),
@@ -196,14 +170,9 @@ async fn id_token_names_a_user_and_follows_the_providers_keys() {
     }
 
     *keys.lock().unwrap() = key_set(&second);
-    let accepted = async {
-        let mut look = interval(Duration::from_millis(100));
-        while send(&server, &new, "GET", "/api").await.code != 200 {
-            look.tick().await;
-        }
-    };
-    timeout(TIMEOUT, accepted)
-        .await
-        .expect("the new key is fetched");
+    let is_accepted = async || send(&server, &new, "GET", "/api").await.code == 200;
+    let deadline = Deadline::after(TIMEOUT).every_ms(100);
+    let fetched = deadline.until_async("the new key", is_accepted);
+    fetched.await.unwrap();
     send(&server, &old, "GET", "/api").await.expect(401);
 }

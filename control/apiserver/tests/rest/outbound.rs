@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::{
-    backend::{Backend, Secured, expose},
+    backend::{self, Secured, expose},
     fixture::{Server, TIMEOUT},
     members::leader_and_follower,
 };
@@ -57,8 +57,8 @@ async fn post(server: &Server, config: &Value, body: &str, timeout: Duration) ->
 async fn every_member_reaches_a_service_and_reuses_connections() {
     let (leader, follower) = leader_and_follower().await;
     let (secured, authority) = Secured::named("hook.default.svc");
-    let backend = Backend::start(Some(secured), hook).await;
-    expose(&follower.admin(), "hook", backend.port).await;
+    let backend = backend::serve(Some(secured), hook);
+    expose(&follower.admin(), "hook", backend.port()).await;
     let config = service("hook", "/a", &authority);
     let body = "x".repeat(100_000);
     for server in [&leader, &follower] {
@@ -70,7 +70,7 @@ async fn every_member_reaches_a_service_and_reuses_connections() {
     let asked = leader.nodes.asked.lock().unwrap();
     // A request may begin before its predecessor's connection is back in the pool.
     assert!((2..=4).contains(&asked.len()), "{}", asked.len());
-    assert_eq!(asked[0].2["address"], crate::backend::POD_IP);
+    assert_eq!(asked[0].2["address"], backend::POD_IP);
     assert_eq!(asked[0].2["namespace"], "default");
     assert_eq!(asked[0].2["pod"], "hook");
     assert!(follower.nodes.asked.lock().unwrap().is_empty());
@@ -92,8 +92,8 @@ async fn call_through_a_leader_that_stops_is_repeated() {
             }
         }
     };
-    let backend = Backend::start(Some(secured), holds_the_first).await;
-    expose(&follower.admin(), "hook", backend.port).await;
+    let backend = backend::serve(Some(secured), holds_the_first);
+    expose(&follower.admin(), "hook", backend.port()).await;
     let config = service("hook", "/a", &authority);
     let restart = async {
         arrived.notified().await;
@@ -111,10 +111,10 @@ async fn url_is_dialled_directly() {
     // A bundle may list the server's own certificate instead of its authority's.
     let chain = secured.leaf.certificate_pem.clone();
     let own = chain.strip_suffix(&authority).unwrap();
-    let backend = Backend::start(Some(secured), hook).await;
+    let backend = backend::serve(Some(secured), hook);
     for bundle in [authority.as_str(), own] {
         let config = json!({
-            "url": format!("https://127.0.0.1:{}/b", backend.port),
+            "url": format!("https://127.0.0.1:{}/b", backend.port()),
             "caBundle": BASE64_STANDARD.encode(bundle),
         });
         let answer = post(&server, &config, "{}", TIMEOUT).await;
@@ -127,9 +127,9 @@ async fn url_is_dialled_directly() {
 async fn failed_call_names_the_url_and_the_cause() {
     let (_leader, server) = leader_and_follower().await;
     let (secured, authority) = Secured::named("hook.default.svc");
-    let backend = Backend::start(Some(secured), hook).await;
-    expose(&server.admin(), "hook", backend.port).await;
-    expose(&server.admin(), "other", backend.port).await;
+    let backend = backend::serve(Some(secured), hook);
+    expose(&server.admin(), "hook", backend.port()).await;
+    expose(&server.admin(), "other", backend.port()).await;
     let stranger = Secured::named("hook.default.svc").1;
 
     let config = service("hook", "/hang", &authority);
@@ -150,7 +150,7 @@ async fn failed_call_names_the_url_and_the_cause() {
         let error = post(&server, &config, "", TIMEOUT).await;
         assert!(error.contains(expected), "{error}");
     }
-    backend.stop().await;
+    drop(backend);
     let error = post(&server, &service("other", "/", &authority), "", TIMEOUT).await;
     assert!(error.contains("in the pod: Connection refused"), "{error}");
 

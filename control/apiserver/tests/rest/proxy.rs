@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use crate::{
-    backend::{Backend, Secured, echo, expose},
+    backend::{self, Secured, echo, expose},
     fixture::{Server, TIMEOUT},
     members::{bound_pod, leader_and_follower},
 };
@@ -46,8 +46,8 @@ async fn site(request: Request<Incoming>) -> Response<Full<Bytes>> {
 #[tokio::test]
 async fn every_method_reaches_the_pod_without_credentials() {
     let (_leader, follower) = leader_and_follower().await;
-    let (client, backend) = (follower.admin(), Backend::start(None, site).await);
-    expose(&client, "a", backend.port).await;
+    let (client, backend) = (follower.admin(), backend::serve(None, site));
+    expose(&client, "a", backend.port()).await;
     let headers = [("authorization", "Bearer t"), ("x-own", "1")];
     for object in ["pods/a", "services/a:web", "services/http:a:443"] {
         let path = format!("{CORE}/{object}/proxy/some//a%2Fb/?watch=it");
@@ -69,10 +69,10 @@ async fn every_method_reaches_the_pod_without_credentials() {
 #[tokio::test]
 async fn links_and_redirects_stay_inside_the_proxy() {
     let server = Server::start().await;
-    let backend = Backend::start(Some(Secured::named("any").0), site).await;
+    let backend = backend::serve(Some(Secured::named("any").0), site);
     let client = server.admin();
-    expose(&client, "a", backend.port).await;
-    let proxy = format!("{CORE}/pods/https:a:{}/proxy", backend.port);
+    expose(&client, "a", backend.port()).await;
+    let proxy = format!("{CORE}/pods/https:a:{}/proxy", backend.port());
     let page = client.get(&format!("{proxy}/page")).await;
     assert_eq!(
         page.text,
@@ -99,8 +99,8 @@ async fn links_and_redirects_stay_inside_the_proxy() {
 #[tokio::test]
 async fn upgrade_is_passed_through_a_follower() {
     let (_leader, follower) = leader_and_follower().await;
-    let (client, backend) = (follower.admin(), Backend::start(None, site).await);
-    expose(&client, "a", backend.port).await;
+    let (client, backend) = (follower.admin(), backend::serve(None, site));
+    expose(&client, "a", backend.port()).await;
     let headers = [("connection", "Upgrade"), ("upgrade", "echo")];
     let path = format!("{CORE}/services/a:web/proxy/chat");
     let response = client.request("GET", &path, &headers, "").await;
@@ -116,10 +116,10 @@ async fn upgrade_is_passed_through_a_follower() {
 #[tokio::test]
 async fn unreachable_target_is_explained() {
     let server = Server::start().await;
-    let (client, backend) = (server.admin(), Backend::start(None, site).await);
-    expose(&client, "a", backend.port).await;
-    expose(&client, "manual", backend.port).await;
-    backend.stop().await;
+    let (client, backend) = (server.admin(), backend::serve(None, site));
+    expose(&client, "a", backend.port()).await;
+    expose(&client, "manual", backend.port()).await;
+    drop(backend);
     let slice = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/manual";
     let without_pod = json!([{"op": "remove", "path": "/endpoints/0/targetRef"}]);
     client.patch(slice, "json", &without_pod).await.expect(200);

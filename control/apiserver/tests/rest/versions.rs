@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use crate::{
-    backend::{Backend, Secured},
+    backend::{self, Backend, Secured},
     custom_resources::{DEFINITION, define, listed},
     fixture::{Answer, Client, Server},
 };
@@ -27,11 +27,9 @@ fn version(name: &str, field: &str) -> Value {
 }
 
 /// Starts a webhook that turns a review's request into its response, and returns its `clientConfig`.
-async fn webhook(
-    respond: impl Fn(Value) -> Value + Clone + Send + Sync + 'static,
-) -> (Backend, Value) {
+fn webhook(respond: impl Fn(Value) -> Value + Clone + Send + Sync + 'static) -> (Backend, Value) {
     let (secured, authority) = Secured::named("127.0.0.1");
-    let backend = Backend::start(Some(secured), move |request: Request<Incoming>| {
+    let backend = backend::serve(Some(secured), move |request: Request<Incoming>| {
         let respond = respond.clone();
         async move {
             let body = request.collect().await.unwrap().to_bytes();
@@ -41,10 +39,9 @@ async fn webhook(
             review["response"]["uid"] = uid;
             Response::new(review.to_string().into())
         }
-    })
-    .await;
+    });
     let config = json!({
-        "url": format!("https://127.0.0.1:{}/", backend.port),
+        "url": format!("https://127.0.0.1:{}/", backend.port()),
         "caBundle": BASE64_STANDARD.encode(authority),
     });
     (backend, config)
@@ -72,8 +69,7 @@ impl Renaming {
                     (object["server"].take(), object["host"].take());
             }
             json!({"result": {"status": "Success"}, "convertedObjects": objects})
-        })
-        .await;
+        });
         let spec = json!({
             "versions": [version("v1", "host"), version("v2", "server")],
             "conversion": {"strategy": "Webhook", "webhook": {"clientConfig": config, "conversionReviewVersions": ["v1"]}},
@@ -198,7 +194,7 @@ async fn rewrite_moves_an_object_to_the_new_storage_version() {
     assert_eq!(listed(&client, V2).await, json!(["a", "b"]));
     assert_eq!(webhook.take_calls(), [1]);
 
-    webhook.backend.stop().await;
+    drop(webhook.backend);
     let untrusted = json!([{"op": "replace", "path": "/spec/conversion/webhook/clientConfig/caBundle", "value": "eA=="}]);
     client
         .patch(DEFINITION, "json", &untrusted)
@@ -265,8 +261,7 @@ async fn admission_webhook_sees_the_version_that_it_names() {
         let host = request["object"]["host"].take();
         let patch = json!([{"op": "add", "path": "/host", "value": format!("{}.test", host.as_str().unwrap())}]);
         json!({"allowed": true, "patchType": "JSONPatch", "patch": BASE64_STANDARD.encode(patch.to_string())})
-    })
-    .await;
+    });
     let configuration = json!({"metadata": {"name": "a"}, "webhooks": [{
         "name": "a.example.com", "clientConfig": config, "sideEffects": "None", "admissionReviewVersions": ["v1"],
         "rules": [{"operations": ["CREATE"], "apiGroups": ["example.com"], "apiVersions": ["v1"], "resources": ["widgets"]}],

@@ -15,7 +15,7 @@ use tokio::sync::Barrier;
 
 use crate::{
     audit::{audited, events_of},
-    backend::{Backend, Secured, expose},
+    backend::{self, Backend, Secured, expose},
     fixture::{Client, Server},
     members::leader_and_follower,
 };
@@ -49,7 +49,7 @@ impl Hooks {
         let (secured, authority) = Secured::named(name);
         let (calls, pair) = (Calls::default(), Arc::new(Barrier::new(2)));
         let noted = Arc::clone(&calls);
-        let backend = Backend::start(Some(secured), move |call: Request<Incoming>| {
+        let backend = backend::serve(Some(secured), move |call: Request<Incoming>| {
             let (noted, pair) = (Arc::clone(&noted), Arc::clone(&pair));
             async move {
                 let path = call.uri().path().to_owned();
@@ -78,8 +78,7 @@ impl Hooks {
                 let review = json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview", "response": response});
                 Response::new(Full::from(review.to_string()))
             }
-        })
-        .await;
+        });
         Self {
             backend,
             authority: BASE64_STANDARD.encode(authority),
@@ -92,7 +91,7 @@ impl Hooks {
         let mut webhook = json!({
             "name": format!("{}.example.com", path.replace('/', "-")),
             "clientConfig": {
-                "url": format!("https://127.0.0.1:{}/{path}", self.backend.port),
+                "url": format!("https://127.0.0.1:{}/{path}", self.backend.port()),
                 "caBundle": self.authority,
             },
             "rules": [{"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": resources}],
@@ -137,7 +136,7 @@ fn named(name: &str) -> Value {
 async fn configuration_applies_at_once_on_every_member() {
     let (leader, follower) = leader_and_follower().await;
     let hooks = Hooks::named("hook.default.svc", |_, _| json!([])).await;
-    expose(&leader.admin(), "hook", hooks.backend.port).await;
+    expose(&leader.admin(), "hook", hooks.backend.port()).await;
     let service = json!({"namespace": "default", "name": "hook", "path": "/deny"});
     let config = json!({"clientConfig": {"service": service, "caBundle": hooks.authority}});
     let webhook = hooks.webhook("deny", &["configmaps"], config);

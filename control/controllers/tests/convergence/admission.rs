@@ -31,7 +31,7 @@ impl Cluster {
         resource: &str,
         answer: Answer,
     ) -> mpsc::UnboundedReceiver<()> {
-        let (client_config, calls) = serve(answer).await;
+        let (client_config, calls) = serve(answer);
         let configuration = json!({"webhooks": [{
             "name": "test.example.com",
             "clientConfig": client_config,
@@ -87,13 +87,12 @@ impl Cluster {
     }
 }
 
-async fn serve(answer: Answer) -> (Value, mpsc::UnboundedReceiver<()>) {
+fn serve(answer: Answer) -> (Value, mpsc::UnboundedReceiver<()>) {
     let (called, calls) = mpsc::unbounded_channel();
     let (address, authority) = https::serve(move |_, review| {
         let _unheard = called.send(());
         Some(json!({"response": answer(&review["request"])?}))
-    })
-    .await;
+    });
     let client_config = json!({"url": format!("https://{address}/"), "caBundle": BASE64_STANDARD.encode(authority)});
     (client_config, calls)
 }

@@ -41,8 +41,7 @@ impl Cluster {
                 _ => json!([]),
             };
             Some(json!({"items": items}))
-        })
-        .await;
+        });
         let spec = json!({"type": "ExternalName", "externalName": "127.0.0.1"});
         self.create::<Service>(
             json!({"metadata": {"name": "adapter", "namespace": "default"}, "spec": spec}),

@@ -1,37 +1,26 @@
 use fairlead_api::notifier::{Notifier, TEST};
 use fairlead_objects::{Grace, Object, ObjectName, annotate};
 use fairlead_views::doctor::Severity::Warning;
+use http_body_util::BodyExt;
 use k8s_openapi::api::core::v1::Event;
 use serde_json::{Value, from_value, json};
-use testbed::Deadline;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::TcpListener,
-};
+use testkit::{Call, Deadline, Listener, Server, reply};
 
 use crate::Member;
 
-async fn listen() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/hidden-path", listener.local_addr().unwrap());
-    (listener, url)
+fn listen() -> (Server<Call>, String) {
+    let server = Listener::loopback().serve_calls();
+    let url = format!("{}/hidden-path", server.url());
+    (server, url)
 }
 
 /// Answers one request with `status` and the request's own head, and returns that head and the body.
-async fn answer(listener: &TcpListener, status: u16) -> (String, Value) {
-    let mut socket = BufReader::new(listener.accept().await.unwrap().0);
-    let mut head = String::new();
-    while socket.read_line(&mut head).await.unwrap() > 2 {}
-    let length = head
-        .lines()
-        .find_map(|it| it.strip_prefix("content-length: "));
-    let mut body = vec![0; length.unwrap().parse().unwrap()];
-    socket.read_exact(&mut body).await.unwrap();
-    let reply = format!(
-        "HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{head}",
-        head.len()
-    );
-    socket.write_all(reply.as_bytes()).await.unwrap();
+async fn answer(server: &Server<Call>, status: u16) -> (String, Value) {
+    let call = server.next().await;
+    let (head, body) = call.request.into_parts();
+    let head = format!("{} {} {:?}", head.method, head.uri, head.headers);
+    let body = body.collect().await.unwrap().to_bytes();
+    call.reply.send(reply(status, head.clone())).unwrap();
     (head, serde_json::from_slice(&body).unwrap())
 }
 
@@ -59,7 +48,7 @@ async fn warn_of(member: &Member, pod: &str) {
 #[tokio::test]
 async fn refusal_is_retried_and_shows_no_secret() {
     let member = Member::start().await;
-    let ((listener, url), (_mute, mute_url)) = (listen().await, listen().await);
+    let ((server, url), (_mute, mute_url)) = (listen(), listen());
     let key = |name: &str| json!({"namespace": "shop", "name": name, "key": "value"});
     let spec = json!({"findings": {}, "groupWaitSeconds": 0, "webhook": {"urlFrom": key("url")}, "bearerToken": key("token")});
     member.notifier("ops", spec).await;
@@ -78,7 +67,7 @@ async fn refusal_is_retried_and_shows_no_secret() {
 
     member.secret("url", &format!("{url}\n")).await;
     member.secret("token", "hidden-token").await;
-    let (head, _) = answer(&listener, 503).await;
+    let (head, _) = answer(&server, 503).await;
     assert!(
         head.starts_with("POST /hidden-path ") && head.contains("Bearer hidden-token"),
         "{head}"
@@ -91,7 +80,7 @@ async fn refusal_is_retried_and_shows_no_secret() {
     );
     assert!(!format!("{status:?}").contains("hidden"));
 
-    assert_eq!(names(&answer(&listener, 200).await.1)[0], ["a"]);
+    assert_eq!(names(&answer(&server, 200).await.1)[0], ["a"]);
     let status = member.status("ops", |it| it.sent_messages == 1).await;
     assert_eq!(
         (&*status.conditions[0].status, status.open_findings),
@@ -102,14 +91,14 @@ async fn refusal_is_retried_and_shows_no_secret() {
     let name = ObjectName::cluster("ops");
     let ask = |notifier: &mut Notifier| annotate(notifier, TEST, "now");
     member.writer.update(&name, None, ask).await.unwrap();
-    assert_eq!(answer(&listener, 204).await.1["test"], "now");
+    assert_eq!(answer(&server, 204).await.1["test"], "now");
     member.status("ops", |it| it.last_test == "now").await;
 }
 
 #[tokio::test]
 async fn new_leader_sends_just_what_the_old_one_missed() {
     let mut member = Member::start().await;
-    let (listener, url) = listen().await;
+    let (server, url) = listen();
     warn_of(&member, "before").await;
     member
         .notifier(
@@ -120,12 +109,12 @@ async fn new_leader_sends_just_what_the_old_one_missed() {
     member.status("ops", |it| !it.conditions.is_empty()).await;
     member.find(&["a", "b"], Warning);
     assert_eq!(
-        names(&answer(&listener, 200).await.1),
+        names(&answer(&server, 200).await.1),
         [vec!["a", "b"], vec![], vec![]]
     );
     warn_of(&member, "first").await;
     assert_eq!(
-        names(&answer(&listener, 200).await.1),
+        names(&answer(&server, 200).await.1),
         [vec![], vec![], vec!["first"]]
     );
     member.status("ops", |it| it.sent_messages == 2).await;
@@ -135,7 +124,7 @@ async fn new_leader_sends_just_what_the_old_one_missed() {
     warn_of(&member, "between").await;
     member.lead();
     assert_eq!(
-        names(&answer(&listener, 200).await.1),
+        names(&answer(&server, 200).await.1),
         [vec![], vec!["b"], vec!["between"]]
     );
 

@@ -51,7 +51,7 @@ fn search(url: &str, index: &str) -> log_output::Output {
 
 #[tokio::test]
 async fn only_failed_items_are_sent_again_in_their_order() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&search(&server.url, ""));
     let later = [
         "429 rejected",
@@ -81,7 +81,7 @@ async fn only_failed_items_are_sent_again_in_their_order() {
 
 #[tokio::test]
 async fn fields_that_the_index_refuses_are_stored_as_text() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&search(&server.url, "logs-{namespace}-{date}"));
     let lines = [r#"{"conflict":"é"}"#, r#"{"fine":1}"#];
     assert_eq!(send(&mut output, &lines).await, Ok(Answer::default()));
@@ -96,7 +96,7 @@ async fn fields_that_the_index_refuses_are_stored_as_text() {
 
 #[tokio::test]
 async fn success_without_results_is_no_success() {
-    let server = Server::<()>::start(None, |_, _| reply(200, "Welcome")).await;
+    let server = Server::<()>::start(None, |_, _| reply(200, "Welcome"));
     let mut output = open(&search(&server.url, ""));
     let failure = send(&mut output, &["one"]).await.unwrap_err();
     assert!(failure.reason.contains("no result"), "{failure:?}");

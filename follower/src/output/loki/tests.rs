@@ -92,7 +92,7 @@ fn loki(url: &str, label: &str) -> log_output::Output {
 
 #[tokio::test]
 async fn records_have_few_labels_and_the_rest_as_metadata() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&loki(&server.url, "cluster"));
     let (web, mut many) = (origin("web"), origin("many"));
     many.labels = Vec::from_iter((0..200).map(|n| (format!("k.{n}"), "v".to_owned())));
@@ -117,7 +117,7 @@ async fn records_have_few_labels_and_the_rest_as_metadata() {
 
 #[tokio::test]
 async fn only_the_lines_that_loki_refuses_are_counted() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&loki(&server.url, "cluster"));
     let (web, late, long) = (origin("web"), origin("late"), "x".repeat(300_000));
     let two_hours_ms = 7_200_000;
@@ -137,7 +137,7 @@ async fn only_the_lines_that_loki_refuses_are_counted() {
 
 #[tokio::test]
 async fn limits_and_settings_of_loki_lose_no_line() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&loki(&server.url, "cluster"));
     for planned in [
         (429, "Ingestion rate limit exceeded"),

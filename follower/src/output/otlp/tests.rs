@@ -89,7 +89,7 @@ fn pairs(attributes: &[KeyValue]) -> Vec<String> {
 
 #[tokio::test]
 async fn records_of_any_size_are_grouped_by_resource() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&otlp(&server.url));
     let (web, other) = (origin("web"), origin("other"));
     let texts = [0, 125, 126, 128, 16_384].map(|size| "x".repeat(size));
@@ -127,7 +127,7 @@ async fn records_of_any_size_are_grouped_by_resource() {
 
 #[tokio::test]
 async fn only_rejected_records_are_given_up() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let mut output = open(&otlp(&server.url));
     let message = "why".to_owned();
     let failure = Status { message }.encode_to_vec();

@@ -61,7 +61,7 @@ fn header(name: &str, value: &str) -> Header {
 
 #[tokio::test]
 async fn large_batch_is_split_and_the_limit_is_remembered() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let (mut output, lines) = (open(&http(&server.url)), numbered(500));
     assert_eq!(send(&mut output, &lines).await, Ok(Answer::default()));
     server.with(|sink| {
@@ -74,7 +74,7 @@ async fn large_batch_is_split_and_the_limit_is_remembered() {
 
 #[tokio::test]
 async fn refused_records_take_no_others_with_them() {
-    let server = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
     let (mut output, good) = (open(&http(&server.url)), numbered(40));
     let mut lines = good.clone();
     lines.insert(30, "x".repeat(30_000));
@@ -93,8 +93,8 @@ async fn refused_records_take_no_others_with_them() {
 
 #[tokio::test]
 async fn failure_keeps_the_batch_and_gives_the_servers_pause() {
-    let server = Server::start(None, handle).await;
-    let elsewhere = Server::start(None, handle).await;
+    let server = Server::start(None, handle);
+    let elsewhere = Server::start(None, handle);
     let mut output = open(&http(&server.url));
     for (planned, words, pause_s) in [
         (with_header(429, "retry-after", "7"), "429", Some(7)),
@@ -128,7 +128,7 @@ async fn wrong_setting_holds_back_the_records_of_every_format() {
         };
         with_header(*status, "content-type", kind)
     }
-    let server = Server::start(None, refuse).await;
+    let server = Server::start(None, refuse);
     let url = || server.url.clone();
     let loki = log_output::Loki {
         url: url(),
@@ -180,7 +180,7 @@ async fn credentials_are_sent_and_stay_out_of_errors() {
         (Credentials::BearerToken("hidden\n".into()), "Bearer hidden"),
         (Credentials::ApiKey("hidden".into()), "ApiKey hidden"),
     ] {
-        let server = Server::start(None, handle).await;
+        let server = Server::start(None, handle);
         let mut output = open(&log_output::Output {
             credentials: Some(credentials),
             headers: vec![header("X-Key", "Splunk second")],
@@ -202,7 +202,7 @@ async fn credentials_are_sent_and_stay_out_of_errors() {
 #[tokio::test]
 async fn both_ends_of_tls_are_checked() {
     let (ours, others) = (Certificates::new(), Certificates::new());
-    let server = Server::start(Some(ours.acceptor()), handle).await;
+    let server = Server::start(Some(ours.acceptor()), handle);
     let changed = |change: &dyn Fn(&mut Tls)| {
         let mut tls = ours.for_client();
         change(&mut tls);

@@ -1,23 +1,17 @@
 //! Kubeconfigs against a server on loopback that replies with what it has seen.
 
-use std::{convert::Infallible, error::Error as _, fs, net::SocketAddr, os::unix::fs::symlink};
+use std::{error::Error as _, fs, os::unix::fs::symlink};
 
 use fairlead_pki::{Authority, Clients, Subject, Usage};
-use http::{Request, Response};
-use http_body_util::Full;
-use hyper::{
-    body::{Bytes, Incoming},
-    server::conn::http1,
-    service::service_fn,
-};
-use hyper_util::rt::TokioIo;
+use http::Request;
+use hyper::body::Bytes;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use testkit::{ClientChain, Listener, Reply, reply};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::TcpListener,
 };
-use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::Client;
@@ -25,36 +19,25 @@ use crate::Client;
 struct Fixture {
     /// Holds `ca`, `crt`, `key`, `token`, and a link to the shell.
     directory: TempDir,
-    address: SocketAddr,
+    server: testkit::Server,
     user: Leaf,
 }
 
-async fn listen() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    (listener, address)
-}
-
 /// Replies with the path and the headers. The path `/401` is refused.
-async fn mirror(stream: impl Stream + 'static, has_certificate: bool) {
-    let service = service_fn(move |request: Request<Incoming>| async move {
-        let mut seen = json!({"path": request.uri().path(), "certificate": has_certificate});
-        for name in request.headers().keys() {
-            let values = request.headers().get_all(name).iter();
-            let values = Vec::from_iter(values.map(|value| value.to_str().unwrap()));
-            seen[name.as_str()] = values.join(",").into();
-        }
-        let reply = Response::builder().status(if seen["path"] == "/401" { 401 } else { 200 });
-        let reply = reply.body(Full::new(Bytes::from(seen.to_string())));
-        Ok::<_, Infallible>(reply.unwrap())
-    });
-    let _closed = http1::Builder::new()
-        .serve_connection(TokioIo::new(stream), service)
-        .await;
+fn mirror(request: &Request<Bytes>) -> Reply {
+    let has_certificate = request.extensions().get::<ClientChain>().is_some();
+    let mut seen = json!({"path": request.uri().path(), "certificate": has_certificate});
+    for name in request.headers().keys() {
+        let values = request.headers().get_all(name).iter();
+        let values = Vec::from_iter(values.map(|value| value.to_str().unwrap()));
+        seen[name.as_str()] = values.join(",").into();
+    }
+    let status = if seen["path"] == "/401" { 401 } else { 200 };
+    reply(status, seen.to_string())
 }
 
 impl Fixture {
-    async fn start() -> Self {
+    fn start() -> Self {
         fairlead_pki::install_crypto_provider();
         let authority = Authority::generate("test").unwrap();
         let subject = Subject {
@@ -65,19 +48,9 @@ impl Fixture {
         let leaf = authority.issue(&subject, Usage::Server).unwrap();
         let clients = Clients::of_authority(authority.certificate_pem()).unwrap();
         let tls = fairlead_pki::server_config(&leaf, Arc::new(clients)).unwrap();
-        let tls = TlsAcceptor::from(Arc::new(tls));
-        let (listener, address) = listen().await;
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                if let Ok(stream) = tls.accept(stream).await {
-                    let has_certificate = stream.get_ref().1.peer_certificates().is_some();
-                    tokio::spawn(mirror(stream, has_certificate));
-                }
-            }
-        });
         let fixture = Self {
             directory: tempfile::tempdir().unwrap(),
-            address,
+            server: Listener::loopback().tls(Arc::new(tls)).serve(mirror),
             user: authority.issue(&subject, Usage::Client).unwrap(),
         };
         fixture.write("ca", authority.certificate_pem());
@@ -95,7 +68,7 @@ impl Fixture {
     /// `more` changes the fields of a cluster that works.
     fn client(&self, more: &Value, user: &Value) -> Result<Client, Error> {
         let mut cluster = json!({
-            "server": format!("https://{}", self.address),
+            "server": self.server.url(),
             "certificate-authority": "ca", "tls-server-name": "api.test",
         });
         for (field, value) in more.as_object().unwrap() {
@@ -138,7 +111,7 @@ impl Fixture {
 
 #[tokio::test]
 async fn every_kind_of_user_reaches_the_server() {
-    let fixture = Fixture::start().await;
+    let fixture = Fixture::start();
     let Leaf {
         certificate_pem,
         key_pem,
@@ -185,7 +158,7 @@ async fn every_kind_of_user_reaches_the_server() {
 
 #[tokio::test]
 async fn plugin_runs_again_after_an_expiry_or_a_401() {
-    let fixture = Fixture::start().await;
+    let fixture = Fixture::start();
     let extension = json!({"name": "client.authentication.k8s.io/exec", "extension": {"a": 1}});
     let cluster = json!({"extensions": [extension]});
     let client = |expiry: &str| {
@@ -210,18 +183,17 @@ async fn plugin_runs_again_after_an_expiry_or_a_401() {
 
 #[tokio::test]
 async fn server_may_be_unverified_below_a_path_or_plain() {
-    let fixture = Fixture::start().await;
+    let fixture = Fixture::start();
     let user = json!({"token": "t"});
     let cluster = json!({
-        "server": format!("https://{}/k8s/c1/", fixture.address),
+        "server": format!("{}/k8s/c1/", fixture.server.url()),
         "certificate-authority": "", "tls-server-name": null, "insecure-skip-tls-verify": true,
     });
     let seen = fixture.ask(&cluster, &user).await.unwrap();
     assert_eq!(seen["path"], "/k8s/c1/a");
 
-    let (listener, address) = listen().await;
-    tokio::spawn(async move { mirror(listener.accept().await.unwrap().0, false).await });
-    let cluster = json!({"server": format!("http://{address}")});
+    let plain = Listener::loopback().serve(mirror);
+    let cluster = json!({"server": plain.url()});
     let seen = fixture.ask(&cluster, &user).await.unwrap();
     assert_eq!(seen["path"], "/a");
     assert_eq!(seen.get("authorization"), None);
@@ -229,7 +201,7 @@ async fn server_may_be_unverified_below_a_path_or_plain() {
 
 #[tokio::test]
 async fn proxy_gets_the_login_and_the_servers_name() {
-    let fixture = Fixture::start().await;
+    let fixture = Fixture::start();
     let connect = b"CONNECT api.test:443 HTTP/1.1\r\nhost: api.test:443\r\nproxy-authorization: Basic YTpi\r\n\r\n";
     let http: &[(&[u8], &[u8])] = &[(connect, b"HTTP/1.1 200 OK\r\n\r\n")];
     let socks: &[(&[u8], &[u8])] = &[
@@ -241,7 +213,8 @@ async fn proxy_gets_the_login_and_the_servers_name() {
         ),
     ];
     for (scheme, dialogue) in [("http", http), ("socks5", socks)] {
-        let (listener, address) = listen().await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let proxy = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             for (expected, reply) in dialogue {
@@ -250,7 +223,7 @@ async fn proxy_gets_the_login_and_the_servers_name() {
                 assert_eq!(read, *expected, "{scheme}");
                 stream.write_all(reply).await.unwrap();
             }
-            let mut server = TcpStream::connect(fixture.address).await.unwrap();
+            let mut server = TcpStream::connect(fixture.server.address()).await.unwrap();
             tokio::spawn(async move { copy_bidirectional(&mut stream, &mut server).await });
         };
         let url = format!("{scheme}://a:%62@{address}");
@@ -265,7 +238,7 @@ async fn proxy_gets_the_login_and_the_servers_name() {
 
 #[tokio::test]
 async fn unusable_kubeconfig_says_what_is_wrong() {
-    let fixture = Fixture::start().await;
+    let fixture = Fixture::start();
     let exec = |field: &str, value: Value| {
         let mut user = fixture.plugin(&json!({"token": "secret"}));
         user["exec"]["installHint"] = "get it".into();

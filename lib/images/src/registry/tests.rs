@@ -4,8 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use fairlead_oci::{Digest, Reference, architecture};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
+use testkit::{Listener, STALL};
 
 use crate::blobs::Blobs;
 use crate::credentials::basic;
@@ -14,41 +13,22 @@ use crate::{Images, Keyring, Progress, Proxies, PullSecret, Settings};
 
 const BLOB: &str = "0123456789";
 
-/// Answers each request with what its script returns, and then closes. An answer that ends in `…` stalls there.
+/// Some scripts break off or stall in the middle of an answer, so all write raw bytes.
 struct Server {
     host: String,
-    requests: Arc<Mutex<Vec<String>>>,
+    raw: testkit::Server<String>,
 }
 
 impl Server {
-    async fn start(script: impl Fn(&str) -> String + Send + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let host = listener.local_addr().unwrap().to_string();
-        let requests = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&requests);
-        tokio::spawn(async move {
-            let mut stalled = Vec::new();
-            while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, mut request) = (BufReader::new(stream), String::new());
-                while stream.read_line(&mut request).await.unwrap() > 2 {}
-                let length = header(&request, "content-length").parse().unwrap_or(0);
-                let mut body = (&mut stream).take(length);
-                body.read_to_string(&mut request).await.unwrap();
-                let answer = script(&request);
-                log.lock().unwrap().push(request);
-                let sent = answer.trim_end_matches('…');
-                stream.write_all(sent.as_bytes()).await.unwrap();
-                if sent != answer {
-                    stalled.push(stream);
-                }
-            }
-        });
-        Self { host, requests }
+    fn start(script: impl Fn(&str) -> String + Send + Sync + 'static) -> Self {
+        let raw = Listener::loopback().serve_raw(script);
+        let host = raw.address().to_string();
+        Self { host, raw }
     }
 
     /// One header of each request so far.
     fn headers(&self, name: &str) -> Vec<String> {
-        let requests = self.requests.lock().unwrap();
+        let requests = self.raw.requests();
         requests.iter().map(|one| header(one, name)).collect()
     }
 }
@@ -131,8 +111,7 @@ async fn broken_download_resumes_where_it_ended() {
         "" => answer("200 OK", BLOB).replace("456789", ""),
         "bytes=4-" => answer("206 Partial Content", "456789").replace("789", ""),
         _ => answer("206 Partial Content", "789"),
-    })
-    .await;
+    });
     assert_eq!(Node::new(&[&server.host]).blob().await.unwrap(), BLOB);
     assert_eq!(server.headers("range"), ["", "bytes=4-", "bytes=7-"]);
 }
@@ -145,7 +124,7 @@ async fn later_pull_restarts_if_the_server_ignores_ranges() {
         answer("200 OK", BLOB).replace("456789", ""),
     ];
     let answers = Mutex::new(answers.to_vec());
-    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap()).await;
+    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap());
     let node = Node::new(&[&server.host]);
     assert!(node.blob().await.unwrap_err().contains("503"));
     assert_eq!(node.blob().await.unwrap(), BLOB);
@@ -154,7 +133,7 @@ async fn later_pull_restarts_if_the_server_ignores_ranges() {
 
 #[tokio::test]
 async fn stalled_download_fails_and_says_so() {
-    let server = Server::start(|_| answer("200 OK", BLOB).replace(BLOB, "…")).await;
+    let server = Server::start(|_| answer("200 OK", BLOB).replace(BLOB, STALL));
     let mut node = Node::new(&[&server.host]);
     node.settings.stall_seconds = 1.try_into().unwrap();
     let error = node.blob().await.unwrap_err();
@@ -163,9 +142,9 @@ async fn stalled_download_fails_and_says_so() {
 
 #[tokio::test]
 async fn bad_blobs_are_refused_and_the_next_source_is_asked() {
-    let wrong = Server::start(|_| answer("200 OK", "9876543210")).await;
-    let long = Server::start(|_| answer("200 OK", "0123456789 and more")).await;
-    let good = Server::start(|_| answer("200 OK", BLOB)).await;
+    let wrong = Server::start(|_| answer("200 OK", "9876543210"));
+    let long = Server::start(|_| answer("200 OK", "0123456789 and more"));
+    let good = Server::start(|_| answer("200 OK", BLOB));
     let error = Node::new(&[&wrong.host, &long.host])
         .blob()
         .await
@@ -186,8 +165,7 @@ async fn index_leads_to_this_machines_manifest_by_digest() {
         _ if request.contains("/manifests/1 ") => answer("200 OK", &served),
         _ if request.contains("/manifests/2 ") => answer("200 OK", &foreign.to_string()),
         _ => answer("200 OK", &manifest()),
-    })
-    .await;
+    });
     let mut node = Node::new(&[&server.host]);
     let resolved = node.resolve().await.unwrap();
     assert_eq!(resolved.digest, Digest::of(index.to_string()));
@@ -210,10 +188,9 @@ async fn token_login_reaches_neither_mirrors_nor_storage() {
         } else {
             answer("401 Unauthorized", "")
         }
-    })
-    .await;
-    let storage = Server::start(|_| answer("200 OK", BLOB)).await;
-    let mirror = Server::start(|_| answer("401 Unauthorized\r\nwww-authenticate: Basic", "")).await;
+    });
+    let storage = Server::start(|_| answer("200 OK", BLOB));
+    let mirror = Server::start(|_| answer("401 Unauthorized\r\nwww-authenticate: Basic", ""));
     let challenge = format!(
         "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{}/token\",service=\"s\"",
         tokens.host
@@ -223,8 +200,7 @@ async fn token_login_reaches_neither_mirrors_nor_storage() {
         _ if header(request, "authorization") != "Bearer t" => answer(&challenge, ""),
         _ if request.contains("/blobs/") => answer(&redirect, ""),
         _ => answer("200 OK", &manifest()),
-    })
-    .await;
+    });
     let node = || Node::new(&[&mirror.host, &registry.host]);
     assert!(node().resolve().await.err().unwrap().contains("401"));
     for credential in [
@@ -242,13 +218,13 @@ async fn token_login_reaches_neither_mirrors_nor_storage() {
 
 #[tokio::test]
 async fn mirror_answers_first_and_learns_the_registry() {
-    let mirror = Server::start(|_| answer("200 OK", &manifest())).await;
-    let registry = Server::start(|_| answer("500 Error", "")).await;
+    let mirror = Server::start(|_| answer("200 OK", &manifest()));
+    let registry = Server::start(|_| answer("500 Error", ""));
     let mut node = Node::new(&[&mirror.host, &registry.host]);
     let own = node.settings.registries.get_mut(&registry.host).unwrap();
     own.mirrors[0].push_str("/cache");
     node.resolve().await.unwrap();
-    let request = mirror.requests.lock().unwrap().remove(0);
+    let request = mirror.raw.take().unwrap();
     let expected = "GET /v2/cache/team/app/manifests/1?ns=127.0.0.1%3A";
     assert!(request.starts_with(expected), "{request}");
     node.settings.allow = Some(vec!["other.example".to_owned()]);
@@ -265,8 +241,7 @@ async fn proxy_gets_the_request_or_a_connect_with_its_login() {
         _ if request.starts_with("GET http://registry.invalid/v2/") => answer("200 OK", BLOB),
         _ if request.starts_with("CONNECT registry.invalid:443 ") => answer("403 Forbidden", ""),
         _ => answer("400 Bad Request", ""),
-    })
-    .await;
+    });
     let url = format!("http://u:p%40@{}", proxy.host);
     let mut node = Node::new(&["registry.invalid"]);
     node.settings.proxies =
@@ -299,15 +274,14 @@ async fn unchanged_image_costs_one_head_request() {
             _ if request.contains("/manifests/") => answer("200 OK", &manifest),
             _ => answer("200 OK", &config),
         }
-    })
-    .await;
+    });
     let node = Node::new(&[&server.host]);
     let pull = async || {
         let (settings, unused) = (node.settings.clone(), Arc::new(|| Ok([].into())));
         let images = Images::open(node.dir.path(), settings, Vec::new(), unused).unwrap();
         let (name, progress) = (node.name.to_string(), Progress::default());
         images.pull(&name, &[], &progress).await.unwrap();
-        let requests = std::mem::take(&mut *server.requests.lock().unwrap());
+        let requests = server.raw.take_all();
         let methods = requests.iter().flat_map(|one| one.split(' ').next());
         Vec::from_iter(methods).join(" ")
     };
@@ -341,8 +315,7 @@ async fn server_behind_a_redirect_gets_its_challenge_answered() {
             answer("200 OK", r#"{"token": "t"}"#)
         }
         _ => answer("403 Forbidden", ""),
-    })
-    .await;
+    });
     let challenge = format!(
         "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{}/old\",scope=\"repository:real:pull\"",
         tokens.host
@@ -351,8 +324,8 @@ async fn server_behind_a_redirect_gets_its_challenge_answered() {
         _ if header(request, "authorization") != "Bearer t" => answer(&challenge, ""),
         _ if request.contains("/blobs/") => answer("200 OK", BLOB),
         _ => answer("200 OK", &manifest()),
-    })
-    .await;
+    });
+    let real_host = real.host.clone();
     let front = Server::start(move |request| {
         let path = request
             .split(' ')
@@ -360,11 +333,10 @@ async fn server_behind_a_redirect_gets_its_challenge_answered() {
             .unwrap()
             .replace("team/app", "real");
         answer(
-            &format!("307 Moved\r\nlocation: http://{}{path}", real.host),
+            &format!("307 Moved\r\nlocation: http://{real_host}{path}"),
             "",
         )
-    })
-    .await;
+    });
     let node = Node::new(&[&front.host]).with_secret(json!({"username": "u", "password": "p"}));
     node.resolve().await.unwrap();
     // This is another pull, in which the server is known only as a store of blobs.
@@ -383,7 +355,7 @@ async fn busy_server_is_asked_again() {
         answer("200 OK", BLOB),
         answer("429 Too Many Requests", ""),
     ]);
-    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap()).await;
+    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap());
     assert_eq!(Node::new(&[&server.host]).blob().await.unwrap(), BLOB);
 }
 
@@ -427,8 +399,7 @@ async fn remote_logs_in_and_reads_all_pages_of_tags() {
                 },
             )
         }
-    })
-    .await;
+    });
     let dial: crate::Dial = Arc::new(|host, port| {
         Box::pin(async move {
             let stream = tokio::net::TcpStream::connect((host, port)).await?;

@@ -179,10 +179,7 @@ fn finding(check: Check, severity: Severity, message: &str, remedy: &str) -> Fin
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tokio::{
-        io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-        net::UnixListener,
-    };
+    use testkit::{Listener, reply};
 
     use super::*;
 
@@ -190,15 +187,7 @@ mod tests {
     async fn leader_without_a_doctor_needs_no_person() {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("leader");
-        let listener = UnixListener::bind(&socket).unwrap();
-        tokio::spawn(async move {
-            while let Ok((mut stream, _)) = listener.accept().await {
-                let mut lines = BufReader::new(&mut stream).lines();
-                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
-                let reply = b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n";
-                stream.write_all(reply).await.unwrap();
-            }
-        });
+        let _leader = Listener::unix(&socket).unwrap().serve(|_| reply(404, ""));
         let found = findings(&Client::socket(&socket), None).await.unwrap();
         assert_eq!(found[0].check, "NotExamined");
         assert!(has_answered(&found) && !found[0].needs_person());

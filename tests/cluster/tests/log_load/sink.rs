@@ -10,7 +10,6 @@ use tempfile::TempDir;
 use testbed::by_suite;
 use testbed::cluster::{CLIENT, Cluster, Host};
 use testbed::receivers::OpenSearch;
-use tokio::runtime::{Builder, Runtime};
 
 use super::blocks::{self, Block, Pods, Sums};
 
@@ -20,7 +19,6 @@ const INDEX: &str = "lines";
 pub(super) enum Sink {
     Lines {
         receiver: Receiver,
-        _runtime: Runtime,
     },
     OpenSearch {
         /// `None` during an outage.
@@ -33,14 +31,8 @@ impl Sink {
     pub(super) fn start(cluster: &Cluster) -> Result<Self> {
         let host = cluster.netns(Host::Client)?;
         if by_suite(true, false) {
-            return host.run(|| {
-                let mut builder = Builder::new_multi_thread();
-                let runtime = builder.worker_threads(1).enable_all().build()?;
-                anyhow::Ok(Self::Lines {
-                    receiver: runtime.block_on(Receiver::start_at(ADDRESS)),
-                    _runtime: runtime,
-                })
-            })?;
+            let receiver = host.run(|| Receiver::start_at(ADDRESS))?;
+            return Ok(Self::Lines { receiver });
         }
         let folder = tempfile::tempdir()?;
         let server = OpenSearch::start(&host, ADDRESS, folder.path())?;
@@ -71,14 +63,14 @@ impl Sink {
     /// OpenSearch is killed, and the other server answers 503.
     pub(super) fn stop(&mut self) {
         match self {
-            Self::Lines { receiver, .. } => receiver.set_down(true),
+            Self::Lines { receiver } => receiver.set_down(true),
             Self::OpenSearch { server, .. } => *server = None,
         }
     }
 
     pub(super) fn resume(&mut self, cluster: &Cluster) -> Result<()> {
         match self {
-            Self::Lines { receiver, .. } => receiver.set_down(false),
+            Self::Lines { receiver } => receiver.set_down(false),
             Self::OpenSearch { server, folder } => {
                 let host = cluster.netns(Host::Client)?;
                 *server = Some(Box::new(OpenSearch::start(&host, ADDRESS, folder.path())?));
@@ -90,7 +82,7 @@ impl Sink {
     /// The number of its lines. OpenSearch shows new ones within 2 s.
     pub(super) fn taken(&self) -> Result<u64> {
         match self {
-            Self::Lines { receiver, .. } => Ok(first_copies(receiver).len() as u64),
+            Self::Lines { receiver } => Ok(first_copies(receiver).len() as u64),
             Self::OpenSearch { server, .. } => {
                 let server = server.as_ref().context("OpenSearch is down")?;
                 whole(&server.request("GET", &format!("/{INDEX}/_count"), None)?["count"])
@@ -101,7 +93,7 @@ impl Sink {
     /// The lines of the pods whose names begin with `prefix`.
     pub(super) fn blocks(&self, prefix: &str, block_lines: u64) -> Result<Pods> {
         match self {
-            Self::Lines { receiver, .. } => {
+            Self::Lines { receiver } => {
                 let (records, mut lines) = (first_copies(receiver), Vec::new());
                 for record in &records {
                     let text = |field: &str| record[field].as_str().unwrap_or_default();

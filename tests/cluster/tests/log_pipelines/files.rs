@@ -8,22 +8,18 @@ use follower_kit::Receiver;
 use serde_json::{Value, json};
 use testbed::Deadline;
 use testbed::cluster::{CLIENT, Cluster, Host};
-use tokio::runtime::{Builder, Runtime};
 
 use super::{OURS, apply, object, pod, wait_until};
 
 /// Starts a receiver, and the LogPipeline plain/`name` that sends to it.
-fn start(cluster: &Cluster, name: &str, port: u16, mut spec: Value) -> Result<(Receiver, Runtime)> {
+fn start(cluster: &Cluster, name: &str, port: u16, mut spec: Value) -> Result<Receiver> {
     let address = SocketAddr::new(IpAddr::V4(CLIENT), port);
-    let started = cluster.netns(Host::Client)?.run(|| {
-        let mut builder = Builder::new_multi_thread();
-        let runtime = builder.worker_threads(1).enable_all().build()?;
-        anyhow::Ok((runtime.block_on(Receiver::start_at(address)), runtime))
-    })??;
+    let host = cluster.netns(Host::Client)?;
+    let receiver = host.run(|| Receiver::start_at(address))?;
     spec["output"] = json!({"http": {"url": format!("http://{address}")}});
     let pipeline = object(OURS, "LogPipeline", Some("plain"), name, spec);
     apply(cluster, &[pipeline])?;
-    Ok(started)
+    Ok(receiver)
 }
 
 pub(super) fn volumes(cluster: &mut Cluster) -> Result<()> {
@@ -31,7 +27,7 @@ pub(super) fn volumes(cluster: &mut Cluster) -> Result<()> {
     let files = names.map(|name| json!({"volume": name, "path": "*.log"}));
     let selector = json!({"matchLabels": {"app": "writer"}});
     let spec = json!({"podSelector": selector, "containerLogs": false, "files": files});
-    let (receiver, _runtime) = start(cluster, "files", 9200, spec)?;
+    let receiver = start(cluster, "files", 9200, spec)?;
 
     let claim =
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "16Mi"}}});
@@ -84,7 +80,7 @@ pub(super) fn volumes(cluster: &mut Cluster) -> Result<()> {
 
 pub(super) fn node_records(cluster: &mut Cluster) -> Result<()> {
     let spec = json!({"accessLogs": true, "flows": true});
-    let (receiver, _runtime) = start(cluster, "records", 9201, spec)?;
+    let receiver = start(cluster, "records", 9201, spec)?;
     let service = json!({"selector": {"app": "web"}, "ports": [{"port": 8080}]});
     let backend = json!({"service": {"name": "web", "port": {"number": 8080}}});
     let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);

@@ -78,6 +78,15 @@ impl Listener {
         Self { tls, ..self }
     }
 
+    /// The server's [`url`](Server::url), for a handler that links to itself.
+    ///
+    /// # Panics
+    /// It is a Unix socket.
+    pub fn url(&self) -> String {
+        let address = self.address().expect("a TCP port");
+        format!("{}://{address}", self.scheme())
+    }
+
     /// Reads each request whole, answers it with `handle`, and keeps it.
     pub fn serve(
         self,
@@ -143,6 +152,17 @@ impl Listener {
         })
     }
 
+    fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    fn address(&self) -> Option<SocketAddr> {
+        match &self.socket {
+            Socket::Tcp(listener) => listener.local_addr().ok(),
+            Socket::Unix(_) => None,
+        }
+    }
+
     fn speak_http<R, F: Future<Output = hyper::Result<Reply>> + Send + 'static>(
         self,
         log: Arc<Log<R>>,
@@ -170,8 +190,8 @@ impl Listener {
         log: Arc<Log<R>>,
         converse: impl Fn(Box<dyn Stream>, Option<ClientChain>) -> F + Send + Sync + 'static,
     ) -> Server<R> {
+        let (scheme, address) = (self.scheme(), self.address());
         let Self { socket, tls } = self;
-        let scheme = if tls.is_some() { "https" } else { "http" };
         let converse = Arc::new(converse);
         let accepted = move |stream: Box<dyn Stream>| {
             let (tls, converse) = (tls.clone(), Arc::clone(&converse));
@@ -186,10 +206,6 @@ impl Listener {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a thread for the server");
-        let address = match &socket {
-            Socket::Tcp(listener) => listener.local_addr().ok(),
-            Socket::Unix(_) => None,
-        };
         runtime.spawn(async move {
             let accepting = socket.accept_all(accepted);
             accepting.await.expect("the server accepts connections");

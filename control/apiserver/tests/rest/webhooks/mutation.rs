@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Hooks, MAPS, MUTATING, PODS, VALIDATING, configure, named};
 use crate::{
-    backend::{Backend, expose},
+    backend::{self, expose},
     custom_resources::define,
     fixture::Server,
     objects::pod,
@@ -273,12 +273,11 @@ async fn custom_object_is_mutated_in_the_rules_version_and_pruned() {
 async fn proxy_asks_for_the_mutated_path() {
     let hooks = Hooks::patching(|_, _| add("/path", json!("/a b")));
     let (server, hooks) = (Server::start().await, hooks.await);
-    let backend = Backend::start(None, |request| {
+    let backend = backend::serve(None, |request| {
         std::future::ready(http::Response::new(request.uri().to_string().into()))
-    })
-    .await;
+    });
     let client = server.admin();
-    expose(&client, "web", backend.port).await;
+    expose(&client, "web", backend.port()).await;
     configure(
         &client,
         MUTATING,
