@@ -192,15 +192,9 @@ mod tests {
 
     /// Asks until the port is open.
     async fn until_answered(port: u16) -> String {
-        let asked = async {
-            loop {
-                if let Ok(answer) = ask(port).await {
-                    return answer;
-                }
-                tokio::task::yield_now().await;
-            }
-        };
-        timeout(LIMIT, asked).await.unwrap()
+        let deadline = testbed::Deadline::after(LIMIT).every_ms(1);
+        let answer = deadline.until_seen("an answer", async || ask(port).await, Result::is_ok);
+        answer.await.unwrap().unwrap()
     }
 
     #[tokio::test]

@@ -257,18 +257,12 @@ mod tests {
     /// The certificate that [`keep`] puts in the present one's place.
     async fn renewed(client: NodeClient<Channel>, layout: &Layout) -> String {
         let present = read(&layout.certificate()).unwrap();
-        let renewed = async {
-            loop {
-                let now = read(&layout.certificate()).unwrap();
-                if now != present {
-                    break now;
-                }
-                tokio::task::yield_now().await;
-            }
-        };
+        let deadline = testbed::Deadline::after(DEADLINE).every_ms(1);
+        let look = async || read(&layout.certificate()).unwrap();
+        let renewed = deadline.until_seen("a new certificate", look, |now| *now != present);
         tokio::select! {
             never = keep(client, layout, "n1") => match never {},
-            renewed = tokio::time::timeout(DEADLINE, renewed) => renewed.unwrap(),
+            renewed = renewed => renewed.unwrap(),
         }
     }
 

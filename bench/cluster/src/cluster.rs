@@ -201,12 +201,8 @@ pub fn revision(object: &Value) -> u64 {
 
 /// Waits until the condition holds. The error names `what`.
 pub async fn until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
-    let began = Instant::now();
-    while !holds() {
-        ensure!(began.elapsed() < TIMEOUT, "not in time: {what}");
-        sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
+    let deadline = testbed::Deadline::after(TIMEOUT);
+    deadline.until_async(what, async || holds()).await
 }
 
 fn namespace(service: u32) -> String {

@@ -98,7 +98,7 @@ fn shrink(file: &File) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use testkit::Deadline;
 
     use super::*;
 
@@ -128,13 +128,8 @@ mod tests {
         let [read, other] = ["read", "other"].map(|name| directory.path().join(name));
         let (reader, witness) = (large(&read), large(&other));
         reader.lock_shared().unwrap();
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let wait_until_freed = |file| {
-            while length(file) > 0 {
-                assert!(Instant::now() < deadline, "it is not freed");
-                thread::sleep(Duration::from_millis(5));
-            }
-        };
+        let deadline = Deadline::seconds(60).every_ms(5);
+        let wait_until_freed = |file| deadline.until("it is freed", || length(file) == 0).unwrap();
         for path in [&read, &other] {
             discard(path).unwrap();
             assert!(!path.exists());

@@ -8,6 +8,7 @@ mod container;
 mod receiver;
 
 use std::{
+    panic::Location,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
@@ -17,6 +18,7 @@ use fairlead_proto_follower::log_output::Output;
 use fairlead_proto_follower::{Configuration, Pipeline, PipelineStatus, Reply, Request};
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use tempfile::TempDir;
+use testkit::Deadline;
 use tokio::{
     net::UnixStream,
     process::{Child, Command},
@@ -106,14 +108,9 @@ impl Follower {
         key: &str,
         condition: impl Fn(&PipelineStatus) -> bool,
     ) -> PipelineStatus {
-        let mut last = None;
-        let is_met = within_deadline(async || {
-            last = self.status(key).await;
-            last.as_ref().is_some_and(&condition)
-        })
-        .await;
-        assert!(is_met, "the deadline has passed at {last:?}");
-        last.expect("it has met the condition")
+        let (deadline, look) = (deadline(), async || self.status(key).await);
+        let met = deadline.until_seen(key, look, |last| last.as_ref().is_some_and(&condition));
+        met.await.unwrap().expect("it has met the condition")
     }
 
     async fn ask(&mut self, request: &Request) -> Reply {
@@ -132,19 +129,15 @@ pub fn pipeline(key: &str, output: Output) -> Pipeline {
     }
 }
 
-/// Waits until the condition holds.
-pub async fn until(condition: impl AsyncFnMut() -> bool) {
-    assert!(within_deadline(condition).await, "the deadline has passed");
+/// Waits until the condition holds. A failure names the caller's line.
+#[track_caller]
+pub fn until(condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    let what = format!("the condition at {}", Location::caller());
+    async move { deadline().until_async(&what, condition).await.unwrap() }
 }
 
-async fn within_deadline(mut condition: impl AsyncFnMut() -> bool) -> bool {
-    let mut polls = tokio::time::interval(Duration::from_millis(10));
-    let met = async {
-        while !condition().await {
-            polls.tick().await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, met).await.is_ok()
+fn deadline() -> Deadline {
+    Deadline::after(DEADLINE).every_ms(10)
 }
 
 async fn launch(program: &Path, folder: &Path) -> (Child, Connection) {

@@ -5,6 +5,7 @@ mod pod;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    panic::Location,
     path::Path,
     process::Stdio,
     sync::atomic::{AtomicU8, Ordering::Relaxed},
@@ -17,6 +18,7 @@ use fairlead_proto_proxy::{
 };
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use tempfile::TempDir;
+use testkit::Deadline;
 use tokio::{net::TcpStream, process::Child};
 
 pub(crate) use self::{client::*, pod::*};
@@ -207,18 +209,22 @@ async fn launch(folder: &Path, address: Ipv4Addr, flags: &[String]) -> (Child, C
     (process, supervisor.connect().await.unwrap())
 }
 
-pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {
-    (tokio::time::timeout(DEADLINE, work).await).expect("the deadline has passed")
+/// Awaits `work`. A failure names the caller's line.
+#[track_caller]
+pub(crate) fn in_time<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+    let what = format!("the work at {}", Location::caller());
+    async move { deadline().within(&what, work).await.unwrap() }
 }
 
-pub(crate) async fn until(mut condition: impl AsyncFnMut() -> bool) {
-    let mut polls = tokio::time::interval(Duration::from_millis(10));
-    in_time(async {
-        while !condition().await {
-            polls.tick().await;
-        }
-    })
-    .await;
+/// Waits until the condition holds. A failure names the caller's line.
+#[track_caller]
+pub(crate) fn until(condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    let what = format!("the condition at {}", Location::caller());
+    async move { deadline().until_async(&what, condition).await.unwrap() }
+}
+
+fn deadline() -> Deadline {
+    Deadline::after(DEADLINE).every_ms(10)
 }
 
 /// A message that can be an item.

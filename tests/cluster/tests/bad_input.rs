@@ -347,11 +347,5 @@ fn apply(kubectl: &Kubectl, manifest: &str) -> Result<()> {
 
 /// Waits until what kubectl prints holds `text`.
 fn wait_for_text(cluster: &Cluster, command: &str, text: &str) -> Result<()> {
-    let kubectl = cluster.kubectl()?;
-    let what = format!("{text:?} in kubectl {command}");
-    cluster.wait_for(Deadline::seconds(40), &what, || {
-        let shown = kubectl.ok(command)?;
-        ensure!(shown.contains(text), "it shows {shown:?}");
-        Ok(Some(()))
-    })
+    cluster.wait_for_text(Deadline::seconds(40), command, text)
 }

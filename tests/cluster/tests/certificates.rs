@@ -177,13 +177,8 @@ fn publish(cluster: &Cluster, object: &str, pointer: &str, host: &str) -> Result
 }
 
 fn wait_for_event(cluster: &Cluster, reason: &str, text: &str) -> Result<()> {
-    let kubectl = cluster.kubectl()?;
-    let what = format!("an event {reason} says {text:?}");
-    cluster.wait_for(Deadline::seconds(90), &what, || {
-        let events = kubectl.ok(&format!("get events --field-selector reason={reason}"))?;
-        ensure!(events.contains(text), "{events}");
-        Ok(Some(()))
-    })
+    let events = format!("get events --field-selector reason={reason}");
+    cluster.wait_for_text(Deadline::seconds(90), &events, text)
 }
 
 fn objects() -> [Value; 4] {

@@ -137,11 +137,8 @@ fn change_everything(
 
 /// The node's slots move meanwhile, and its agent misses that. Afterwards no two nodes have the same history.
 fn wait_for_silence(cluster: &Cluster, node: Host) -> Result<()> {
-    let kubectl = cluster.kubectl()?;
-    cluster.wait_for(Deadline::seconds(60), "the node's silence", || {
-        let text = kubectl.ok(&format!("get node {node} -o yaml"))?;
-        Ok(text.contains("net.fairlead.io/silent-since").then_some(()))
-    })
+    let node = format!("get node {node} -o yaml");
+    cluster.wait_for_text(Deadline::seconds(60), &node, "net.fairlead.io/silent-since")
 }
 
 /// Replaces the proxy's file as a package manager does. Returns the agent's file beside it.

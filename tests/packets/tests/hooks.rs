@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use fairlead_dataplane::Tc;
 use fairlead_dataplane::loader::{Loaded, Place};
@@ -109,10 +108,9 @@ fn programs_stay_attached_without_a_loader_and_go_with_their_pins() {
     Loaded::remove(&node.place).expect("remove everything");
     assert!(!node.place.bpffs.exists());
     // The kernel releases a link asynchronously after its last pin is removed.
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while link().contains("prog/xdp") {
-        assert!(Instant::now() < deadline, "still attached: {}", link());
-    }
+    let detached =
+        testbed::Deadline::seconds(10).until("no program", || !link().contains("prog/xdp"));
+    assert!(detached.is_ok(), "still attached: {}", link());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane::loader::Loaded;
@@ -194,15 +194,11 @@ impl Sockets {
         let client = TcpStream::connect((name, PORT))?;
         assert_eq!(client.peer_addr()?, SocketAddr::from((name, PORT)));
         // Accept the connection, so that the next call does not find it.
-        let deadline = Instant::now() + Duration::from_secs(10);
-        loop {
-            for (slot, listener) in &self.tcp {
-                if listener.accept().is_ok() {
-                    return Ok(slot % V6);
-                }
-            }
-            assert!(Instant::now() < deadline, "no server accepts");
-        }
+        let accepted = deadline().wait_for("a server accepts", || {
+            let found = self.tcp.iter().find(|(_, one)| one.accept().is_ok());
+            Ok(found.map(|(slot, _)| slot % V6))
+        });
+        Ok(accepted.unwrap())
     }
 
     /// The numbers of the servers that accept so many connections in a row.
@@ -215,15 +211,12 @@ impl Sockets {
 
     /// The number of the server that a datagram has come to.
     fn received(&self) -> u32 {
-        let deadline = Instant::now() + Duration::from_secs(10);
-        loop {
-            for (slot, socket) in &self.udp {
-                if socket.recv_from(&mut [0; 16]).is_ok() {
-                    return slot % V6;
-                }
-            }
-            assert!(Instant::now() < deadline, "no server receives");
-        }
+        let received = deadline().wait_for("a server receives", || {
+            let mut sockets = self.udp.iter();
+            let found = sockets.find(|(_, one)| one.recv_from(&mut [0; 16]).is_ok());
+            Ok(found.map(|(slot, _)| slot % V6))
+        });
+        received.unwrap()
     }
 
     /// How many sockets were given a server.
@@ -245,6 +238,10 @@ fn refused(connected: io::Result<u32>) -> bool {
 /// The servers in turn, often enough for a table.
 fn hashed(servers: &[u32]) -> Vec<u32> {
     servers.iter().copied().cycle().take(101).collect()
+}
+
+fn deadline() -> testbed::Deadline {
+    testbed::Deadline::seconds(10).every_ms(0)
 }
 
 #[test]

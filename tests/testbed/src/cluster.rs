@@ -272,6 +272,19 @@ impl Cluster {
         })?
     }
 
+    /// Runs kubectl with `arguments` until its output contains `text`.
+    ///
+    /// # Errors
+    /// As [`Self::wait_for`]. The error shows the last output.
+    pub fn wait_for_text(&self, deadline: Deadline, arguments: &str, text: &str) -> Result<()> {
+        let (kubectl, what) = (self.kubectl()?, format!("{text:?} in kubectl {arguments}"));
+        self.wait_for(deadline, &what, || {
+            let shown = kubectl.ok(arguments)?;
+            ensure!(shown.contains(text), "it shows {shown:?}");
+            Ok(Some(()))
+        })
+    }
+
     /// Kills a host's process without warning, as `kill -9` does.
     ///
     /// # Errors

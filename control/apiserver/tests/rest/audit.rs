@@ -1,11 +1,11 @@
 //! The audit log of real requests.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use fairlead_access::audit::{AuditLog, Policy, Rotation};
 use http::HeaderName;
 use serde_json::{Value, json};
-use tokio::time::{interval, timeout};
+use testkit::Deadline;
 
 use crate::fixture::{Answer, Server, Setting, TIMEOUT};
 
@@ -41,21 +41,18 @@ pub(crate) async fn events(
     stage: &str,
     matches: impl Fn(&Value) -> bool,
 ) -> Vec<Value> {
-    let found = async {
-        let mut look = interval(Duration::from_millis(5));
-        loop {
-            look.tick().await;
-            let text = fs::read_to_string(path).unwrap();
-            let events = text
-                .lines()
-                .filter_map(|line| serde_json::from_str(line).ok());
-            let events: Vec<Value> = events.filter(&matches).collect();
-            if events.iter().any(|event| event["stage"] == stage) {
-                return events;
-            }
-        }
+    let read = async || {
+        let text = fs::read_to_string(path).unwrap();
+        let events = text
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok());
+        events.filter(&matches).collect::<Vec<Value>>()
     };
-    timeout(TIMEOUT, found).await.expect("the event is written")
+    let deadline = Deadline::after(TIMEOUT).every_ms(5);
+    let found = deadline.until_seen(stage, read, |events| {
+        events.iter().any(|event| event["stage"] == stage)
+    });
+    found.await.unwrap()
 }
 
 pub(crate) async fn events_of(path: &Path, answer: &Answer) -> Vec<Value> {

@@ -33,6 +33,7 @@ use fairlead_objects::{Grace, Informer, Object, ObjectName, WriteError, Writer};
 use fairlead_registry::Registry;
 use fairlead_store::{Key, MemberId, Store};
 use serde_json::{Value, json};
+use testkit::Deadline;
 
 /// The timeout of every wait, which allows for a busy machine.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -251,9 +252,10 @@ impl Cluster {
 }
 
 async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, future)
+    Deadline::after(DEADLINE)
+        .within(what, future)
         .await
-        .unwrap_or_else(|_| panic!("not in time: {what}"))
+        .unwrap()
 }
 
 fn deployment(replicas: i32, image: &str) -> Value {

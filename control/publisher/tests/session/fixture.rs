@@ -16,6 +16,7 @@ use fairlead_publisher::{Config, Enrollment, Publisher};
 use fairlead_store::{MemberId, Store};
 use fairlead_stream::tunnel;
 use serde_json::{Value, json};
+use testkit::Deadline;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
@@ -193,9 +194,10 @@ impl Control {
 }
 
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, future)
+    Deadline::after(DEADLINE)
+        .within(what, future)
         .await
-        .unwrap_or_else(|_| panic!("not in time: {what}"))
+        .unwrap()
 }
 
 /// The agent's half of a session.

@@ -1,30 +1,25 @@
 //! The nodes' progress, as Prometheus sees it.
 
-use std::time::Duration;
-
 use fairlead_api::k8s_openapi::api::core::v1::Node;
 use fairlead_metrics::Page;
 use serde_json::json;
+use testkit::Deadline;
 
-use crate::fixture::{Control, within};
+use crate::fixture::{Control, DEADLINE};
 
 /// Waits until a node's series has a value for which `holds` is true.
 async fn until(control: &Control, metric: &str, node: &str, holds: fn(f64) -> bool) {
     let series = format!("fairlead_publisher_node_{metric}{{node=\"{node}\"}} ");
-    let shown = async {
-        let mut looks = tokio::time::interval(Duration::from_millis(5));
-        loop {
-            looks.tick().await;
-            let mut page = Page::default();
-            control.publisher.write_metrics(&mut page);
-            let page = page.finish();
-            let value = page.lines().find_map(|line| line.strip_prefix(&series));
-            if value.is_some_and(|value| holds(value.parse().unwrap())) {
-                return;
-            }
-        }
+    let read = async || {
+        let mut page = Page::default();
+        control.publisher.write_metrics(&mut page);
+        let page = page.finish();
+        let value = page.lines().find_map(|line| line.strip_prefix(&series));
+        value.map(|value| value.parse::<f64>().unwrap())
     };
-    within(&series, shown).await;
+    let deadline = Deadline::after(DEADLINE).every_ms(5);
+    let shown = deadline.until_seen(&series, read, |value| value.is_some_and(holds));
+    shown.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

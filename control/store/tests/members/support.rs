@@ -15,12 +15,8 @@ use fairlead_store::{
 };
 use fairlead_types::Index;
 use tempfile::TempDir;
-use tokio::{
-    net::TcpListener,
-    sync::oneshot,
-    task::JoinHandle,
-    time::{Instant, sleep, timeout},
-};
+use testkit::Deadline;
+use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
 use tonic::transport::{Server, server::TcpIncoming};
 
 /// How long anything may take before a test fails.
@@ -203,19 +199,13 @@ impl Cluster {
 
     /// Which member leads, once one of those that run does.
     pub(crate) async fn leader(&self) -> usize {
-        let deadline = Instant::now() + TIMEOUT;
-        while Instant::now() < deadline {
-            for (i, member) in self.members.iter().enumerate() {
-                let Some(running) = &member.running else {
-                    continue;
-                };
-                if running.store.leadership().borrow().is_leader {
-                    return i;
-                }
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
-        panic!("nobody leads");
+        let leads = |member: &Member| {
+            let running = member.running.as_ref();
+            running.is_some_and(|running| running.store.leadership().borrow().is_leader)
+        };
+        let (deadline, look) = (deadline(), async || self.members.iter().position(leads));
+        let leader = deadline.until_seen("a leader", look, Option::is_some).await;
+        leader.unwrap().unwrap()
     }
 
     /// All members but one. A later election does not change the returned list.
@@ -268,16 +258,10 @@ fn new_address() -> SocketAddr {
 }
 
 async fn listen(address: SocketAddr) -> TcpListener {
-    let listener = timeout(TIMEOUT, async {
-        loop {
-            match TcpListener::bind(address).await {
-                Ok(listener) => return listener,
-                // The connections of the member's former life linger.
-                Err(_) => sleep(Duration::from_millis(20)).await,
-            }
-        }
-    });
-    listener.await.expect("the address is free in time")
+    // The connections of the member's former life linger.
+    let (deadline, bind) = (deadline(), async || TcpListener::bind(address).await);
+    let bound = deadline.until_seen("a free address", bind, Result::is_ok);
+    bound.await.unwrap().unwrap()
 }
 
 /// Waits until this member sees itself lead, or another.
@@ -298,11 +282,14 @@ pub(crate) async fn shows(store: &Store, key: &str) {
 
 /// Waits for a condition that a member reaches in the background.
 pub(crate) async fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        sleep(Duration::from_millis(10)).await;
-    }
+    deadline()
+        .until_async(what, async || holds())
+        .await
+        .unwrap();
+}
+
+fn deadline() -> Deadline {
+    Deadline::after(TIMEOUT).every_ms(10)
 }
 
 pub(crate) fn put(key: &str, expect: Expect, text: &str) -> Transaction {

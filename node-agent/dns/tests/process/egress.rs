@@ -1,6 +1,6 @@
 //! The process with a real map: the addresses that it opens for the names in egress rules.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Instant};
 
 use aya::maps::{HashMap, Map, MapData};
 use fairlead_dataplane_common::{
@@ -133,10 +133,9 @@ async fn tell(handle: &DnsHandle, patterns: &[&str]) {
 }
 
 async fn wait_for_process(handle: &DnsHandle) {
-    let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = handle.policy_names().await {
-        assert!(Instant::now() < deadline, "{error}");
-    }
+    let ask = async || handle.policy_names().await;
+    let answered = deadline().until_seen("an answer", ask, Result::is_ok).await;
+    answered.unwrap().unwrap();
 }
 
 /// Answers until the test's process ends. Each answer for a name that begins with `many` has new addresses.
@@ -267,7 +266,7 @@ async fn later_pattern_gets_an_expired_answer_as_expired() {
     let handle = site.agent_with(&["many.example.org"]).await;
     site.ask(POD, "short.example.com.");
     let asked = Instant::now();
-    let deadline = testbed::Deadline::after(TIMEOUT);
+    let deadline = Deadline::after(TIMEOUT);
     let has_expired = || asked.elapsed() > Duration::from_millis(2_100);
     deadline.until("the TTL and one tick", has_expired).unwrap();
     tell(&handle, &["many.example.org", "*.example.com"]).await;
@@ -290,7 +289,7 @@ async fn addresses_outlive_the_agent_the_process_and_the_map() {
         let kept = std::fs::read(site.node.config().state).unwrap_or_default();
         kept.windows(9).any(|part| part == b"b.example")
     };
-    let deadline = testbed::Deadline::after(TIMEOUT);
+    let deadline = Deadline::after(TIMEOUT);
     deadline.until("the patterns on disk", is_kept).unwrap();
     kill(site.node.pid().unwrap(), Signal::SIGKILL).unwrap();
     let handle = site.agent().await;

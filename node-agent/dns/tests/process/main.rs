@@ -7,7 +7,7 @@ use std::{
     io::{Read, Write},
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket},
     path::Path,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use fairlead_dns::{Changes, Config, DnsHandle, Listen};
@@ -23,11 +23,16 @@ use nix::{
     unistd::Pid,
 };
 use serde_json::json;
+use testbed::Deadline;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_fairlead-dns-process");
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a query waits if the process may not listen yet.
 const ATTEMPT: Duration = Duration::from_millis(500);
+
+fn deadline() -> Deadline {
+    Deadline::after(TIMEOUT).every_ms(20)
+}
 
 struct Node {
     folder: tempfile::TempDir,
@@ -116,27 +121,18 @@ impl Node {
     async fn end(&self, handle: DnsHandle) {
         drop(handle);
         DnsHandle::stop(&self.config().socket).await.unwrap();
-        let deadline = Instant::now() + TIMEOUT;
         // Its way in may be closed a moment after the connection.
-        while let Some(pid) = self.pid() {
-            assert!(Instant::now() < deadline, "{pid} still runs");
-            tokio::task::yield_now().await;
-        }
+        let has_ended = async || self.pid().is_none();
+        deadline().until_async("its end", has_ended).await.unwrap();
     }
 
     /// Asks until the answer has so many addresses, or none and `code`.
     async fn wait_for(&self, name: &str, count: usize, code: ResponseCode) -> Message {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let answer = self.try_udp(Ipv4Addr::LOCALHOST, &query(name), ATTEMPT);
-            if let Some(answer) = &answer
-                && (answer.answers.len(), answer.response_code) == (count, code)
-            {
-                return answer.clone();
-            }
-            assert!(Instant::now() < deadline, "{name}: {answer:?}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let ask = async || self.try_udp(Ipv4Addr::LOCALHOST, &query(name), ATTEMPT);
+        let fits = |answer: &Message| (answer.answers.len(), answer.response_code) == (count, code);
+        let deadline = deadline();
+        let answer = deadline.until_seen(name, ask, |answer| answer.as_ref().is_some_and(fits));
+        answer.await.unwrap().unwrap()
     }
 }
 
@@ -197,11 +193,8 @@ fn whole() -> Changes {
 }
 
 async fn wait_until_kept(path: &Path) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !path.exists() {
-        assert!(Instant::now() < deadline, "{} is not there", path.display());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let (what, exists) = (path.display().to_string(), async || path.exists());
+    deadline().until_async(&what, exists).await.unwrap();
 }
 
 const WEB: &str = "web.shop.svc.cluster.local.";
@@ -251,19 +244,13 @@ async fn client_of_another_vpc_is_told_the_names_there() {
         let clients = clients.iter().map(|client| (IpAddr::from(*client), 7));
         handle.set_clients(clients.collect());
         let expected = format!("{WEB} 5 IN A {}", Ipv4Addr::from(expected));
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let answer = node.try_udp(tenant, &query(WEB), ATTEMPT);
-            let answers = answer.map(|answer| answer.answers).unwrap_or_default();
-            if answers
-                .first()
-                .is_some_and(|one| one.to_string() == expected)
-            {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{answers:?} is not {expected}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let ask = async || {
+            let answer = node.try_udp(tenant, &query(WEB), ATTEMPT)?;
+            answer.answers.first().map(ToString::to_string)
+        };
+        let is_expected = |first: &Option<String>| first.as_ref() == Some(&expected);
+        let answered = deadline().until_seen(&expected, ask, is_expected).await;
+        answered.unwrap();
     };
     handle.set_clients([(tenant.into(), 7)].into());
     // All names are told anew with each session of the agent; who is where is not.
@@ -321,14 +308,10 @@ async fn metrics_outlive_the_agent() {
     node.exchange_tcp(&[query(API), query("example.org.")]);
     drop(first);
     let second = node.handle();
-    let deadline = Instant::now() + TIMEOUT;
-    let page = loop {
-        let page = second.metrics().await;
-        if page.contains("\nfairlead_dns_up 1\n") {
-            break page;
-        }
-        assert!(Instant::now() < deadline, "{page}");
-    };
+    let scrape = async || second.metrics().await;
+    let is_up = |page: &String| page.contains("\nfairlead_dns_up 1\n");
+    let page = deadline().until_seen("the process", scrape, is_up).await;
+    let page = page.unwrap();
     for line in [
         r#"fairlead_dns_queries_total{protocol="tcp"} 2"#,
         r#"fairlead_dns_responses_total{type="A",rcode="NXDOMAIN"} 1"#,
@@ -353,15 +336,17 @@ async fn cut_answers_have_all_addresses_in_turn() {
     let handle = node.handle();
     handle.update(whole()).unwrap();
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
-    let deadline = Instant::now() + TIMEOUT;
     let mut told = BTreeSet::new();
-    while told.len() < 300 {
-        assert!(Instant::now() < deadline, "only {} were told", told.len());
+    let ask = async || {
         let cut = node.exchange_udp(&query(MANY));
         // 512 bytes: the header, the question and 16 for each.
         assert!(cut.truncation && cut.answers.len() == 29, "{cut:?}");
         told.extend(cut.answers.iter().map(ToString::to_string));
-    }
+        told.len()
+    };
+    let deadline = deadline().every_ms(0);
+    let all = deadline.until_seen("all addresses", ask, |told| *told >= 300);
+    all.await.unwrap();
     node.end(handle).await;
 }
 
@@ -391,10 +376,8 @@ async fn process_outlives_its_agent_and_is_adopted_by_the_next() {
     let next = node.handle();
     // What it has not been told yet it has found.
     assert_eq!(next.cluster().unwrap().domain, "cluster.local");
-    let deadline = Instant::now() + TIMEOUT;
-    while next.view(&json!({})).await.is_err() {
-        assert!(Instant::now() < deadline);
-    }
+    let answers = async || next.view(&json!({})).await.is_ok();
+    deadline().until_async("a view", answers).await.unwrap();
     assert_eq!(node.pid(), pid);
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     node.end(next).await;
@@ -412,13 +395,15 @@ async fn process_of_another_program_is_replaced_by_one_of_this() {
     let upgraded = node.folder.path().join("upgraded");
     std::fs::copy(env!("CARGO_BIN_EXE_fairlead-dns-process"), &upgraded).unwrap();
     let handle = DnsHandle::start(upgraded.into(), node.config());
-    let deadline = Instant::now() + TIMEOUT;
     // Somebody always answers, and at last it is the new one alone.
-    while kill(former, None).is_ok() {
+    let has_ended = async || {
+        let has_ended = kill(former, None).is_err();
         node.wait_for(WEB, 1, ResponseCode::NoError).await;
-        assert!(Instant::now() < deadline, "{former} still runs");
-    }
-    node.wait_for(WEB, 1, ResponseCode::NoError).await;
+        has_ended
+    };
+    let deadline = deadline().every_ms(0);
+    let ended = deadline.until_async("the former's end", has_ended);
+    ended.await.unwrap();
     assert_ne!(node.pid(), Some(former));
     node.end(handle).await;
 }

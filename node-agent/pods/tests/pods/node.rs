@@ -29,6 +29,10 @@ use crate::tokens::Issuer;
 pub(crate) const IMAGE: &str = "test/program:1";
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
+pub(crate) fn deadline() -> testkit::Deadline {
+    testkit::Deadline::after(DEADLINE).every_ms(10)
+}
+
 /// A node under test.
 pub(crate) struct Node {
     pub(crate) config: Config,
@@ -280,13 +284,13 @@ impl Node {
 
     /// Waits until the pod's log is this: a container's output arrives a moment after it.
     pub(crate) async fn wait_for_log(&self, pod: &Pod, expected: &str) {
-        tokio::time::timeout(DEADLINE, async {
-            while self.logs(pod, |_| {}).await != expected {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        })
-        .await
-        .unwrap_or_else(|_| panic!("the log never was {expected:?}"));
+        let (what, read) = (format!("the log {expected:?}"), async || {
+            self.logs(pod, |_| {}).await
+        });
+        let found = deadline()
+            .until_seen(&what, read, |log| log == expected)
+            .await;
+        found.unwrap();
     }
 
     pub(crate) async fn logs(&self, pod: &Pod, change: impl FnOnce(&mut LogRequest)) -> String {

@@ -1,14 +1,13 @@
 //! A command that fails or loses its step leaves no zombie, which would keep its container from ending.
 
 use std::fs;
-use std::time::Duration;
 
 use futures::future::join_all;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 
-use crate::node::{DEADLINE, container, on_node, pod};
+use crate::node::{container, deadline, on_node, pod};
 use crate::pod_fields::{run, status_line};
 use crate::streams::converse_with;
 
@@ -58,17 +57,12 @@ fn container_ends_after_a_command_has_lost_its_step() {
         let spec = json!({"containers": [{"name": "a", "livenessProbe": probe}]});
         let pod = run(&mut node, "p", spec).await;
         let shim = node.shim_pid(&pod);
-        let found = tokio::time::timeout(DEADLINE, async {
-            loop {
-                let mut steps = children(shim).into_iter();
-                if let Some(step) = steps.find(|step| children(*step).into_iter().any(runs_program))
-                {
-                    return step;
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        });
-        kill(Pid::from_raw(found.await.unwrap()), Signal::SIGKILL).unwrap();
+        let find = async || {
+            let mut steps = children(shim).into_iter();
+            steps.find(|step| children(*step).into_iter().any(runs_program))
+        };
+        let step = deadline().until_seen("a step", find, Option::is_some).await;
+        kill(Pid::from_raw(step.unwrap().unwrap()), Signal::SIGKILL).unwrap();
         // The probe has failed, and its command is the shim's child now.
         node.wait_for_event("Unhealthy", "Liveness probe failed")
             .await;

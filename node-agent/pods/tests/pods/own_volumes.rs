@@ -3,7 +3,6 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use fairlead_pods::Objects;
 use k8s_openapi::api::core::v1::Pod;
@@ -14,7 +13,7 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::node::{DEADLINE, Node, container, on_node, pod};
+use crate::node::{Node, container, deadline, on_node, pod};
 use crate::pod_fields::run;
 
 /// The ConfigMap and the Secret `m`, each with the key `key`.
@@ -53,14 +52,12 @@ fn is_in_memory(path: &Path) -> bool {
 }
 
 async fn wait_for_text(path: &Path, expected: &str) {
-    let arrived = async {
-        let mut look = tokio::time::interval(Duration::from_millis(10));
-        while fs::read_to_string(path).unwrap_or_default() != expected {
-            look.tick().await;
-        }
-    };
-    let arrived = tokio::time::timeout(DEADLINE, arrived).await;
-    arrived.unwrap_or_else(|_| panic!("{} never held {expected:?}", path.display()));
+    let what = format!("{expected:?} in {}", path.display());
+    let read = async || fs::read_to_string(path).unwrap_or_default();
+    let arrived = deadline()
+        .until_seen(&what, read, |text| text == expected)
+        .await;
+    arrived.unwrap();
 }
 
 async fn wait_for_restart(node: &mut Node, pod: &Pod, count: i32) {

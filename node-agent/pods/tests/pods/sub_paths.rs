@@ -6,7 +6,6 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use fairlead_pods::Objects;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -14,18 +13,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::node::{DEADLINE, container, on_node, pod, waiting};
+use crate::node::{container, deadline, on_node, pod, waiting};
 use crate::pod_fields::run;
 
 async fn wait_for_file(path: &Path) {
-    let appeared = tokio::time::timeout(DEADLINE, async {
-        while !path.exists() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    });
-    appeared
-        .await
-        .unwrap_or_else(|_| panic!("{path:?} never appeared"));
+    let (what, exists) = (path.display().to_string(), async || path.exists());
+    deadline().until_async(&what, exists).await.unwrap();
 }
 
 fn write(dir: &Path, content: &str) {

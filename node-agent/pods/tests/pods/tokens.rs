@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::node::{container, on_node, pod};
+use crate::node::{container, deadline, on_node, pod};
 
 const DIRECTORY: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
@@ -104,14 +104,9 @@ fn running_container_sees_its_renewed_token() {
         node.wait_until_ready(&pod).await;
         let path = format!("/proc/{}/root{DIRECTORY}/token", node.pid(&pod, "a-0"));
         let first = std::fs::read(&path).unwrap();
-        let renewed = async {
-            let mut look = tokio::time::interval(std::time::Duration::from_millis(20));
-            while std::fs::read(&path).unwrap() == first {
-                look.tick().await;
-            }
-        };
-        let renewed = tokio::time::timeout(crate::node::DEADLINE, renewed);
-        renewed.await.expect("the token is renewed");
+        let is_renewed = async || std::fs::read(&path).unwrap() != first;
+        let renewed = deadline().until_async("a new token", is_renewed).await;
+        renewed.unwrap();
     });
 }
 

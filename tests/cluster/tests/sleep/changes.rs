@@ -49,12 +49,8 @@ fn replicas(cluster: &Cluster) -> Result<String> {
 }
 
 fn wait_for_event(cluster: &Cluster, service: &str, text: &str) -> Result<()> {
-    cluster.wait_for(Deadline::seconds(60), text, || {
-        let described = cluster
-            .kubectl()?
-            .ok(&format!("describe service {service}"))?;
-        Ok(described.contains(text).then_some(()))
-    })
+    let described = format!("describe service {service}");
+    cluster.wait_for_text(Deadline::seconds(60), &described, text)
 }
 
 fn two_services(cluster: &mut Cluster) -> Result<()> {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -13,7 +12,7 @@ use super::{Cluster, Host, run_to_end};
 use crate::{Deadline, traffic};
 
 /// The pause between two looks at a proxy, which limits the precision of a change's time.
-const LOOK_PAUSE: Duration = Duration::from_millis(2);
+const LOOK_PAUSE_MS: u64 = 2;
 
 /// A self-signed certificate.
 #[derive(Clone, Debug)]
@@ -133,20 +132,18 @@ impl Cluster {
     /// # Errors
     /// Not in time.
     pub fn wait_for_route(&self, proxies: &[SocketAddr], path: &str) -> Result<()> {
-        let (mut behind, deadline) = (proxies.to_vec(), Deadline::seconds(60));
+        let mut behind = proxies.to_vec();
+        let deadline = Deadline::seconds(60).every_ms(LOOK_PAUSE_MS);
         let is_live = |proxy: SocketAddr| {
             traffic::get(proxy, path, Duration::from_secs(5)).is_ok_and(|seen| seen.status == 200)
         };
         // On the client, a look could get the source port of a connection to the VIP. The node would take both for one.
         self.netns(Host::Control(1))?.run(|| {
-            loop {
+            deadline.wait_for(path, || {
                 behind.retain(|proxy| !is_live(*proxy));
-                if behind.is_empty() {
-                    return Ok(());
-                }
-                ensure!(!deadline.has_passed(), "{behind:?} do not serve {path}");
-                thread::sleep(LOOK_PAUSE);
-            }
+                ensure!(behind.is_empty(), "{behind:?} do not serve it");
+                Ok(Some(()))
+            })
         })?
     }
 
