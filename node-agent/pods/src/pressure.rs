@@ -6,6 +6,9 @@ use fairlead_api::quantity::Quantity;
 use fairlead_runtime::{Eviction, binary};
 use fairlead_usage::{Filesystem, MachineSample};
 
+/// The message of a pod that a shortage has evicted begins with this.
+pub(crate) const SHORTAGE: &str = "The node was low on resource";
+
 /// What a node is short of, or was a short time ago.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
@@ -48,7 +51,7 @@ impl Shortage {
             EvictionSignal::Processes => ("pids", |count| count.to_string()),
         };
         format!(
-            "The node was low on resource: {name}. Threshold quantity: {}, available: {}.",
+            "{SHORTAGE}: {name}. Threshold quantity: {}, available: {}.",
             show(self.threshold),
             show(self.available)
         )

@@ -6,15 +6,24 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::View;
 use super::completion::ended;
-
-/// The message of a rejected pod begins with this.
-const REJECTED: &str = "Pod was rejected: ";
+use crate::pressure::SHORTAGE;
 
 /// Why a pod has failed, for its status and its events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) reason: &'static str,
     pub(crate) message: String,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    /// The node has never taken the pod.
+    Rejection,
+    /// The node is short of a resource, or shuts down.
+    Node,
+    /// The pod has exceeded a limit of its own.
+    Pod,
 }
 
 impl Failure {
@@ -29,6 +38,32 @@ impl Failure {
         Self {
             reason: Self::EVICTED,
             message,
+            cause: Cause::Node,
+        }
+    }
+
+    /// The pod has written more than its limit.
+    pub(crate) fn overuse(message: String) -> Self {
+        Self {
+            reason: Self::EVICTED,
+            message,
+            cause: Cause::Pod,
+        }
+    }
+
+    /// What an earlier agent has written into the pod's status. Any other `reason` than those above is a rejection.
+    pub(crate) fn reported(reason: &'static str, message: String) -> Self {
+        let cause = match reason {
+            Self::TERMINATED => Cause::Node,
+            // Both kinds of eviction have kubelet's reason, so only the message tells them apart.
+            Self::EVICTED if message.starts_with(SHORTAGE) => Cause::Node,
+            Self::EVICTED | Self::DEADLINE_EXCEEDED => Cause::Pod,
+            _ => Cause::Rejection,
+        };
+        Self {
+            reason,
+            message,
+            cause,
         }
     }
 
@@ -36,24 +71,26 @@ impl Failure {
     pub(crate) fn rejection(reason: &'static str, why: &str) -> Self {
         Self {
             reason,
-            message: format!("{REJECTED}{why}"),
+            message: format!("Pod was rejected: {why}"),
+            cause: Cause::Rejection,
         }
     }
 
     pub(crate) fn is_rejection(&self) -> bool {
-        self.message.starts_with(REJECTED)
+        self.cause == Cause::Rejection
     }
 
     pub(crate) fn shutdown() -> Self {
         Self {
             reason: Self::TERMINATED,
             message: "Pod was terminated in response to imminent node shutdown.".to_owned(),
+            cause: Cause::Node,
         }
     }
 
     /// Whether the node is to blame, and not the pod. A Job need not count such a failure.
     pub(super) fn is_disruption(&self) -> bool {
-        self.reason == Self::TERMINATED || self.message.starts_with("The node was low")
+        self.cause == Cause::Node
     }
 }
 
@@ -65,6 +102,7 @@ pub(crate) fn failure(view: &View<'_>) -> Option<Failure> {
         (!had_ended).then(|| Failure {
             reason: Failure::DEADLINE_EXCEEDED,
             message: "Pod was active on the node longer than the specified deadline".to_owned(),
+            cause: Cause::Pod,
         })
     })
 }
@@ -87,4 +125,22 @@ fn last_exit(view: &View<'_>) -> Option<Timestamp> {
         },
     );
     exits.max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_agent_finds_the_cause_in_the_status() {
+        for failure in [
+            Failure::pressure("The node was low on resource: memory.".to_owned()),
+            Failure::overuse("Usage of EmptyDir volume exceeds the limit.".to_owned()),
+            Failure::rejection("OutOfcpu", "Node didn't have enough resource"),
+            Failure::shutdown(),
+        ] {
+            let reported = Failure::reported(failure.reason, failure.message.clone());
+            assert_eq!(reported, failure);
+        }
+    }
 }

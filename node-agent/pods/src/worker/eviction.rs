@@ -90,10 +90,8 @@ impl Eviction {
             })
         });
         // An error is the runtime's end.
-        self.failure = exceeded.await.ok().flatten().map(|limit| Failure {
-            reason: Failure::EVICTED,
-            message: limit.message,
-        });
+        let exceeded = exceeded.await.ok().flatten();
+        self.failure = exceeded.map(|limit| Failure::overuse(limit.message));
         self.usage_check_at = now + PERIOD;
         Some(self.usage_check_at)
     }
@@ -105,10 +103,9 @@ fn known_eviction(pod: &Pod) -> Option<Failure> {
     let mut reasons = [Failure::EVICTED, Failure::TERMINATED]
         .into_iter()
         .chain(admission::reasons());
-    Some(Failure {
-        reason: reasons.find(|reason| status.reason.as_deref() == Some(reason))?,
-        message: status.message.clone().unwrap_or_default(),
-    })
+    let reason = reasons.find(|reason| status.reason.as_deref() == Some(reason))?;
+    let message = status.message.clone().unwrap_or_default();
+    Some(Failure::reported(reason, message))
 }
 
 fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limit> {

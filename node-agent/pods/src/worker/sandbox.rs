@@ -26,6 +26,12 @@ const HOST_PORT_TRIES: u32 = 3;
 /// A controller replaces a rejected pod at once, and its next pod may fare no better. This wait paces it.
 const REJECTION_DELAY: SignedDuration = SignedDuration::from_secs(3);
 
+/// Why one attempt has failed, for an event.
+struct SetupFailure {
+    reason: &'static str,
+    message: String,
+}
+
 /// The attempts to start a pod's sandbox.
 pub(super) struct SandboxSetup {
     /// Why the pod cannot start, if the node lacks the runtime that it asks for.
@@ -91,7 +97,7 @@ impl SandboxSetup {
         Some(Failure::rejection(HOST_PORT_TAKEN, &taken.to_string()))
     }
 
-    async fn back_off(&mut self, cx: &Context, Failure { reason, message }: Failure) {
+    async fn back_off(&mut self, cx: &Context, SetupFailure { reason, message }: SetupFailure) {
         // The event tells the pod's owner.
         let (pod, namespace) = (&cx.name, &cx.namespace);
         tracing::info!(pod, namespace, reason, message, "cannot start the pod");
@@ -112,7 +118,7 @@ async fn start(
     desired: &Desired,
     network: &mut Network,
     volumes: &mut PodVolumes,
-) -> Result<(), Failure> {
+) -> Result<(), SetupFailure> {
     let pod = &desired.pod;
     for dir in [cx.run_dir(), cx.data_dir()] {
         fs::create_dir_all(dir).map_err(failed)?;
@@ -182,15 +188,15 @@ fn describe(cx: &Context, desired: &Desired, names: &Names) -> std::io::Result<S
     })
 }
 
-fn failed(error: impl Display) -> Failure {
-    Failure {
+fn failed(error: impl Display) -> SetupFailure {
+    SetupFailure {
         reason: "FailedCreatePodSandBox",
         message: format!("Failed to create pod sandbox: {error}"),
     }
 }
 
-fn failed_mount(message: String) -> Failure {
-    Failure {
+fn failed_mount(message: String) -> SetupFailure {
+    SetupFailure {
         reason: "FailedMount",
         message,
     }
