@@ -7,6 +7,7 @@ mod probe;
 mod restore;
 mod sizes;
 mod status;
+mod wait;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,12 +24,10 @@ pub(crate) use probe::{ProbeCounter, ProbeKind};
 pub(crate) use restore::restore;
 pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
 pub(crate) use status::{StatusContext, status};
+pub(crate) use wait::{Wait, WaitReason};
 
 /// The wait between two tries of anything: crash loops and images.
 pub(crate) const BACK_OFF: BackOff = BackOff::from_secs(10, 300);
-
-/// The reason of a [`Wait`] for the first pull of an image.
-pub(crate) const PULLING: &str = "ContainerCreating";
 
 /// An attempt of each container, by its name.
 pub(crate) type Attempts = BTreeMap<String, u32>;
@@ -38,17 +37,6 @@ pub(crate) type Attempts = BTreeMap<String, u32>;
 pub(crate) enum PostStart {
     Running,
     Failed,
-}
-
-/// Why a container could not be started, and when that is tried again.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Wait {
-    /// `ErrImagePull`, `CreateContainerConfigError` …
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
-    pub(crate) failed_at: Timestamp,
-    pub(crate) retry_at: Timestamp,
-    pub(crate) delay_s: u32,
 }
 
 /// What probes have found about one run of a container.

@@ -37,7 +37,7 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use tokio::sync::watch;
 
 use self::context::Context;
-use self::creation::{Creation, NO_TARGET};
+use self::creation::Creation;
 pub(crate) use self::desired::{Desired, Termination};
 use self::eviction::Eviction;
 use self::log_links::LogLinks;
@@ -53,7 +53,7 @@ pub(crate) use self::status::has_ended;
 use self::stop::Stops;
 use self::superseded::Superseded;
 use self::volumes::PodVolumes;
-use crate::pod::{Action, Failure, View, failure, plan};
+use crate::pod::{Action, Failure, View, WaitReason, failure, plan};
 use crate::probes::{ProbeCounts, Probes, Target};
 
 /// A pod is synced this often even if nothing happens.
@@ -352,7 +352,7 @@ impl Worker {
         }
         self.post_starts.forget_ended(&seen.state.containers);
         if seen.has_changed {
-            self.starts.retry(|reason| reason == NO_TARGET);
+            self.starts.retry(|reason| reason == WaitReason::NoTarget);
         }
         self.stops.forget_ended(&seen.state.containers);
         self.probe(desired, &seen.state);
@@ -457,7 +457,8 @@ impl Worker {
 
     /// Ends the back-off of everything that lacked an object or a token.
     fn retry_creation(&mut self) {
-        self.starts.retry(|reason| reason.starts_with("Create"));
+        self.starts
+            .retry(|reason| matches!(reason, WaitReason::Unusable | WaitReason::NotCreated));
         if self.volumes.has_failed {
             self.sandbox.retry_at = None;
         }

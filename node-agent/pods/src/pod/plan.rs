@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Container;
 
 use super::completion::{Outcome, ended, restarts, restarts_all};
 use super::failure::{deadline, failure};
-use super::{PULLING, PostStart, View, next_backoff_s};
+use super::{PostStart, View, WaitReason, next_backoff_s};
 
 /// A run this long ends a crash loop.
 const HEALTHY_RUN: SignedDuration = SignedDuration::from_mins(10);
@@ -329,7 +329,8 @@ fn is_hook_pending(view: &View<'_>, container: &Container, is_due: bool) -> bool
     }
     if is_due {
         let wait = view.waits.get(&container.name);
-        return wait.is_none_or(|wait| wait.reason == PULLING || wait.retry_at <= view.now);
+        return wait
+            .is_none_or(|wait| wait.reason == WaitReason::Pulling || wait.retry_at <= view.now);
     }
     let run = view.latest(&container.name);
     run.is_some_and(|run| view.is_starting(run))

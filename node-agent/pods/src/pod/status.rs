@@ -17,10 +17,10 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::View;
 use super::completion::{Outcome, RESTART_ALL, restarts};
 use super::failure::failure;
 use super::plan::{any_running, outcome, restart_due};
+use super::{View, WaitReason};
 use crate::ledger::Refusal;
 
 /// For this long a failed image is `ErrImagePull`; then it is `ImagePullBackOff`.
@@ -312,10 +312,10 @@ fn begins(view: &View<'_>) -> &'static str {
 
 fn wait_reason(wait: &super::Wait, now: Timestamp) -> &'static str {
     let shown = now.duration_since(wait.failed_at) < PULL_ERROR_SHOWN;
-    if wait.reason == "ErrImagePull" && !shown {
+    if wait.reason == WaitReason::PullFailed && !shown {
         "ImagePullBackOff"
     } else {
-        wait.reason
+        wait.reason.name()
     }
 }
 

@@ -22,13 +22,12 @@ use super::volumes::{PodVolumes, sub_paths};
 use super::waits::StartFailure;
 use super::{Context, Desired, env_files};
 use crate::logs;
+use crate::pod::WaitReason;
 
 /// Below the node's data directory: profiles that pods may name.
 const SECCOMP_DIR: &str = "seccomp";
 /// The default of `terminationMessagePath`.
 const TERMINATION_MESSAGE_PATH: &str = "/dev/termination-log";
-/// The reason of an ephemeral container that waits for the container that it targets.
-pub(super) const NO_TARGET: &str = "TargetNotRunning";
 
 /// The states of a worker that a new run is made from.
 pub(super) struct Creation<'a> {
@@ -80,7 +79,7 @@ impl Creation<'_> {
         {
             Some((id, Phase::Running { pid, .. })) => Ok(Processes::Targets { id, pid }),
             _ => Err(StartFailure {
-                reason: NO_TARGET,
+                reason: WaitReason::NoTarget,
                 message: format!("target container {target:?} is not running"),
             }),
         }
@@ -238,14 +237,14 @@ impl Creation<'_> {
 
 fn unusable(error: impl ToString) -> StartFailure {
     StartFailure {
-        reason: "CreateContainerConfigError",
+        reason: WaitReason::Unusable,
         message: error.to_string(),
     }
 }
 
 fn not_created(error: impl ToString) -> StartFailure {
     StartFailure {
-        reason: "CreateContainerError",
+        reason: WaitReason::NotCreated,
         message: error.to_string(),
     }
 }

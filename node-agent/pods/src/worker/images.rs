@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 use super::events::Events;
 use super::waits::{StartFailure, Waits};
 use super::{Context, Desired};
-use crate::pod::{BACK_OFF, PULLING, Wait, next_backoff_s};
+use crate::pod::{BACK_OFF, Wait, WaitReason, next_backoff_s};
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -54,13 +54,13 @@ impl Attempt {
     async fn back_off(&mut self, failure: StartFailure) -> Wait {
         let StartFailure { reason, message } = failure;
         let event = match reason {
-            "InvalidImageName" => "InspectFailed",
-            "ErrImageNeverPull" => reason,
+            WaitReason::InvalidImageName => "InspectFailed",
+            WaitReason::NeverPulled => reason.name(),
             _ => "Failed",
         };
         self.events.warning(event, message.as_str()).await;
         self.events
-            .warning("Failed", format!("Error: {reason}"))
+            .warning("Failed", format!("Error: {}", reason.name()))
             .await;
         if self.pull.take().is_some() {
             let message = format!("Back-off pulling image {:?}", self.request.name);
@@ -110,7 +110,7 @@ impl Pulls {
                 continue;
             };
             let unusable = |why: &dyn Display| StartFailure {
-                reason: "CreateContainerError",
+                reason: WaitReason::NotCreated,
                 message: format!("image volume {:?}: {why}", mount.name),
             };
             let dir = cx.data_dir().join("volumes").join(&mount.name);
@@ -192,7 +192,7 @@ impl Pulls {
         let now = Timestamp::now();
         // During a retry, the container keeps showing the last failure.
         let wait = waits.entry(container.to_owned()).or_insert(Wait {
-            reason: PULLING,
+            reason: WaitReason::Pulling,
             message: String::new(),
             failed_at: now,
             retry_at: now,
@@ -225,7 +225,7 @@ impl Pulls {
             };
             if let Some(outcome) = outcome {
                 return outcome.map(Some).map_err(|why| StartFailure {
-                    reason: "ErrImagePull",
+                    reason: WaitReason::PullFailed,
                     message: format!("Failed to pull image {name:?}: {why}"),
                 });
             }
@@ -242,11 +242,11 @@ impl Pulls {
             }
             _ if attempt.pull.is_some() || attempt.retry_at > Timestamp::now() => Ok(None),
             Err(error) => Err(StartFailure {
-                reason: "InvalidImageName",
+                reason: WaitReason::InvalidImageName,
                 message: format!("Failed to apply default image tag {name:?}: {error}"),
             }),
             Ok(None) if request.policy == Policy::Never => Err(StartFailure {
-                reason: "ErrImageNeverPull",
+                reason: WaitReason::NeverPulled,
                 message: format!(
                     "Container image {name:?} is not present with pull policy of Never"
                 ),

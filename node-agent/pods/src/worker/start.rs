@@ -10,7 +10,7 @@ use super::Context;
 use super::creation::Creation;
 use super::images::Pulls;
 use super::waits::{StartFailure, Waits};
-use crate::pod::{Wait, next_backoff_s};
+use crate::pod::{Wait, WaitReason, next_backoff_s};
 
 /// The containers that wait for an image, an object or a device.
 #[derive(Default)]
@@ -72,7 +72,7 @@ impl Starts {
     }
 
     /// Ends the back-off of the containers that wait for a matching reason.
-    pub(super) fn retry(&mut self, matches: impl Fn(&str) -> bool) {
+    pub(super) fn retry(&mut self, matches: impl Fn(WaitReason) -> bool) {
         let now = Timestamp::now();
         for wait in self.waits.values_mut().filter(|wait| matches(wait.reason)) {
             wait.retry_at = now;

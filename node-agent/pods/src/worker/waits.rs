@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::pod::Wait;
+use crate::pod::{Wait, WaitReason};
 
 /// By container name.
 pub(super) type Waits = BTreeMap<String, Wait>;
 
 /// Why a container cannot be started now.
 pub(super) struct StartFailure {
-    pub(super) reason: &'static str,
+    pub(super) reason: WaitReason,
     pub(super) message: String,
 }

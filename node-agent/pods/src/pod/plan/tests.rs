@@ -10,7 +10,7 @@ use fairlead_shim::protocol::ContainerRecord;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-use super::super::{ProbeFailure, ProbeKind, ProbeResult, Sizes, Wait};
+use super::super::{ProbeFailure, ProbeKind, ProbeResult, Sizes, Wait, WaitReason};
 use super::*;
 
 fn at(second: i64) -> Timestamp {
@@ -314,7 +314,7 @@ fn healthy_run_resets_the_crash_loop() {
 fn container_that_could_not_start_waits() {
     let mut waiting = case(one("Always"));
     let wait = Wait {
-        reason: "ErrImagePull",
+        reason: WaitReason::PullFailed,
         message: String::new(),
         failed_at: at(0),
         retry_at: at(10),

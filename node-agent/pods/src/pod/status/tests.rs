@@ -166,7 +166,7 @@ fn container_that_was_not_probed_yet_is_not_taken_to_be_ready() {
 #[test]
 fn missing_image_is_an_error_first_and_a_back_off_then() {
     let wait = |failed_at| Wait {
-        reason: "ErrImagePull",
+        reason: WaitReason::PullFailed,
         message: "put it there".to_owned(),
         failed_at,
         retry_at: at(60),

@@ -30,7 +30,10 @@ fn hook_delays_the_containers_that_follow() {
 
 #[test]
 fn pull_delays_the_following_containers_until_it_fails() {
-    for (reason, expected) in [(PULLING, vec![]), ("ErrImagePull", vec![start("b", 0, 0)])] {
+    for (reason, expected) in [
+        (WaitReason::Pulling, vec![]),
+        (WaitReason::PullFailed, vec![start("b", 0, 0)]),
+    ] {
         let mut case = meshed().running("a");
         let wait = Wait {
             reason,
