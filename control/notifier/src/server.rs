@@ -1,7 +1,10 @@
 //! A receiver's host and login, and the words for a failure to reach it.
 
+use std::{error::Error, io, iter};
+
 use fairlead_api::error_chain;
 use fairlead_outbound::{Cause, Destination, Tls, Trust};
+use rustls::{CertificateError, InvalidMessage};
 
 /// A user and a password.
 pub(crate) type Login = (String, String);
@@ -37,7 +40,7 @@ pub(crate) fn explain(cause: &Cause) -> String {
             let why = why
                 .split_once(" \"")
                 .map_or(why.as_str(), |(start, _)| start);
-            advised(format!("cannot connect to the receiver: {why}"))
+            advised(format!("cannot connect to the receiver: {why}"), error)
         }
         Cause::Status { code, .. } => format!("the receiver answered with status {code}"),
         Cause::Malformed(_) | Cause::Exchange(_) | Cause::Deadline | Cause::TooLarge => {
@@ -46,23 +49,28 @@ pub(crate) fn explain(cause: &Cause) -> String {
     }
 }
 
-/// Adds the remedy to a failure of TLS. lettre gives rustls' errors only as text.
-pub(crate) fn advised(failure: String) -> String {
-    if failure.contains("UnknownIssuer") {
-        format!("{failure}: name the receiver's authority in spec.ca")
-    } else if failure.contains("InvalidContentType") {
-        format!(
-            "{failure}: the port does not begin with TLS: check the URL's scheme, or spec.email.security"
-        )
-    } else {
-        failure
-    }
+/// Adds the remedy to `failure`, if `error` is one of TLS.
+pub(crate) fn advised(failure: String, error: &(dyn Error + 'static)) -> String {
+    let mut causes = iter::successors(Some(error), |error| (*error).source());
+    // The `source` of an `io::Error` skips the error that it wraps.
+    let of_tls = causes.find_map(|cause| {
+        let wrapped = cause.downcast_ref::<io::Error>()?.get_ref()?;
+        wrapped.downcast_ref::<rustls::Error>()
+    });
+    let remedy = match of_tls {
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            "name the receiver's authority in spec.ca"
+        }
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
+            "the port does not begin with TLS: check the URL's scheme, or spec.email.security"
+        }
+        _ => return failure,
+    };
+    format!("{failure}: {remedy}")
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-
     use super::*;
 
     #[test]
@@ -86,15 +94,15 @@ mod tests {
     #[test]
     fn failure_of_tls_names_the_field() {
         for (why, field) in [
-            ("invalid peer certificate: UnknownIssuer", "spec.ca"),
             (
-                "received corrupt message of type InvalidContentType",
-                "scheme",
+                rustls::Error::from(CertificateError::UnknownIssuer),
+                "spec.ca",
             ),
+            (InvalidMessage::InvalidContentType.into(), "scheme"),
         ] {
             let cause = Cause::Connect {
                 endpoint: "h:443".to_owned(),
-                error: io::Error::other(why),
+                error: io::Error::other(why.clone()),
             };
             assert!(explain(&cause).contains(field), "{why}");
         }

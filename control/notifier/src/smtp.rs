@@ -59,7 +59,7 @@ impl Mailer {
     pub(crate) async fn send(&self, outbound: &Outbound, message: &Message) -> Outcome {
         let mail = mail::compose(&self.from, &self.to, message);
         let mail = mail.map_err(|error| format!("spec.email: {error}"))?;
-        let mut session = self.open(outbound).await.map_err(advised)?;
+        let mut session = self.open(outbound).await?;
         let sender = Mail::new(Some(self.from.clone()), Vec::new());
         step("spec.email.from", session.command(sender).await)?;
         let mut refused = Vec::new();
@@ -84,7 +84,8 @@ impl Mailer {
         // lettre cannot begin with TLS on a connection that it is given.
         if self.security == "TLS" {
             let secured = tls.start(socket).await;
-            socket = secured.map_err(|error| format!("TLS failed: {}", error_chain(&error)))?;
+            socket = secured
+                .map_err(|error| advised(format!("TLS failed: {}", error_chain(&error)), &error))?;
         }
         let hello = ClientId::Domain(self.from.domain().to_owned());
         let transport = Box::new(Transport::new(socket));
@@ -120,7 +121,9 @@ fn parameters(tls: &Tls) -> Result<TlsParameters, Error> {
 fn step<T>(what: &str, result: Result<T, Error>) -> Result<T, String> {
     result.map_err(|error| match (error.status(), error.source()) {
         (Some(code), _) => format!("the mail server refused {what} with code {code}"),
-        (None, Some(cause)) if !error.is_response() => format!("{what} failed: {cause}"),
+        (None, Some(cause)) if !error.is_response() => {
+            advised(format!("{what} failed: {cause}"), cause)
+        }
         (None, _) => "the mail server closed the connection, or does not speak SMTP".to_owned(),
     })
 }
