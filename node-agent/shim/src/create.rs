@@ -1,12 +1,14 @@
 //! The step that creates and starts one container, then ends: the container becomes the shim's
 //! child, because the shim is a subreaper.
 
-use std::fs;
-use std::io;
+use std::error::Error;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::{fs, io, iter};
 
-use libcgroups::common::{CgroupConfig, CgroupManager, ControllerOpt, create_cgroup_manager};
+use libcgroups::common::{
+    CgroupConfig, CgroupManager, ControllerOpt, WrappedIoError, create_cgroup_manager,
+};
 use libcontainer::container::Container;
 use libcontainer::namespaces::Namespaces;
 use libcontainer::oci_spec::runtime::{Linux, LinuxNamespaceType, Spec};
@@ -131,15 +133,16 @@ fn join_cgroups(sandbox: &Sandbox, id: &str, linux: &Linux, pid: i32) -> Result<
     let manager = manager.cannot("find the node's cgroups")?;
     // libcgroups takes the `Pid` of another version of nix, which only this getter offers.
     let pid = Container::default().set_pid(pid).pid();
-    manager
-        .add_task(pid.expect("it has just been set"))
+    let joined = manager.add_task(pid.expect("it has just been set"));
+    let hint = match &joined {
+        Err(error) if is_out_of_memory(error) => {
+            "is the pod's memory limit too low, or without a unit such as Mi? "
+        }
+        _ => "",
+    };
+    joined
         .cannot(format_args!("join the cgroup {}", path.display()))
-        .map_err(|why| match why.contains("Cannot allocate memory") {
-            true => {
-                format!("is the pod's memory limit too low, or without a unit such as Mi? {why}")
-            }
-            false => why,
-        })?;
+        .map_err(|why| format!("{hint}{why}"))?;
     let Some(resources) = linux.resources() else {
         return Ok(());
     };
@@ -154,6 +157,13 @@ fn join_cgroups(sandbox: &Sandbox, id: &str, linux: &Linux, pid: i32) -> Result<
         .cannot(format_args!("limit the cgroup {}", path.display()))
 }
 
+/// The kernel charges a new group's own memory to its parent, which is the pod's group.
+fn is_out_of_memory(error: &(dyn Error + 'static)) -> bool {
+    iter::successors(Some(error), |error| (*error).source())
+        .filter_map(|cause| cause.downcast_ref::<WrappedIoError>())
+        .any(|cause| cause.inner().raw_os_error() == Some(libc::ENOMEM))
+}
+
 /// Reads what the agent and the shim wrote about a container and its pod.
 pub(super) fn load(container_dir: &Path) -> Result<(Sandbox, ContainerRecord), String> {
     let pod_dir = container_dir
@@ -164,4 +174,29 @@ pub(super) fn load(container_dir: &Path) -> Result<(Sandbox, ContainerRecord), S
         read(&pod_dir.join(SANDBOX_FILE))?,
         read(&container_dir.join(RECORD_FILE))?,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use libcgroups::common::AnyManagerError;
+    use libcgroups::v1::manager::V1ManagerError;
+    use libcgroups::v2::manager::V2ManagerError;
+
+    use super::*;
+
+    #[test]
+    fn lack_of_memory_is_found_in_both_versions_of_cgroups() {
+        for (errno, expected) in [(libc::ENOMEM, true), (libc::EACCES, false)] {
+            let cause = || WrappedIoError::CreateDir {
+                err: io::Error::from_raw_os_error(errno),
+                path: "pod/container".into(),
+            };
+            for error in [
+                AnyManagerError::V1(V1ManagerError::MemoryController(cause().into())),
+                AnyManagerError::V2(V2ManagerError::WrappedIo(cause())),
+            ] {
+                assert_eq!(is_out_of_memory(&error), expected, "{error}");
+            }
+        }
+    }
 }
