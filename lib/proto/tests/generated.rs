@@ -1,6 +1,6 @@
 //! The checked-in bindings are what `protoc` makes of the `.proto` files today.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use tonic_prost_build::{Builder, configure};
 
@@ -95,21 +95,25 @@ fn statements(text: &str) -> Vec<String> {
     statements
 }
 
-/// Members and agents of the last release must understand this one, and the other way round.
+/// Programs of the last release must understand this one, and the other way round. Their saved states use these messages too.
 #[test]
 fn released_fields_keep_their_numbers_and_types() {
-    let node = statements(concat!(
-        include_str!("../node/node.proto"),
-        include_str!("../join.proto"),
-        include_str!("../tunnel.proto")
-    ));
-    let raft = statements(include_str!("../raft/raft.proto"));
+    let mut current = BTreeSet::new();
+    for (protocol, file) in [
+        ("bgp", "bgp/bgp"),
+        ("follower", "follower/follower"),
+        ("log_output", "follower/log_output"),
+        ("node", "join"),
+        ("node", "node/node"),
+        ("node", "tunnel"),
+        ("proxy", "proxy/proxy"),
+        ("raft", "raft/raft"),
+    ] {
+        let text = fs::read_to_string(root().join(file).with_extension("proto")).expect(file);
+        let own = statements(&text).into_iter();
+        current.extend(own.map(|statement| format!("{protocol}: {statement}")));
+    }
     for line in include_str!("released.txt").lines() {
-        let (file, statement) = line.split_once(": ").expect("a line names its file");
-        let current = if file == "node" { &node } else { &raft };
-        assert!(
-            current.iter().any(|own| own == statement),
-            "changed or gone: {line}"
-        );
+        assert!(current.contains(line), "changed or gone: {line}");
     }
 }
