@@ -187,13 +187,14 @@ fn append(
     Ok(kind.is_dir())
 }
 
-/// Replaces `path` at once, so that a node never imports half of it.
+/// Replaces `path` at once, so that a node never imports half of it. A durable write also removes the large copies that
+/// interrupted ones have left.
 fn write_archive(
     path: &Path,
     documents: &[(String, String)],
     layers: Vec<Layer>,
 ) -> io::Result<()> {
-    AtomicFile::new(path, Survives::ProcessCrash).write_with(|file| {
+    AtomicFile::new(path, Survives::PowerLossOldOrNew).write_with(|file| {
         let mut tar = Builder::new(BufWriter::new(file));
         for (name, text) in documents {
             tar.append_data(&mut header(0o644, text.len() as u64), name, text.as_bytes())?;
