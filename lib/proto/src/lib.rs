@@ -1,4 +1,4 @@
-//! What the protocols share: the form of addresses, and the calls that programs make without knowing a node's state.
+//! The parts that all protocols share: the form of addresses, and the calls that programs make without knowing a node's state.
 //!
 //! Each protocol has a crate in a folder beside this one, so that an edit rebuilds only its users. Conversions live
 //! with the types they convert to.

@@ -14,7 +14,7 @@ pub enum Failure {
     /// It answers with an unexpected status.
     #[error("HTTP status {0}")]
     Status(u16),
-    /// What answers does not speak HTTP.
+    /// The server does not speak HTTP.
     #[error("an answer that is no HTTP")]
     Malformed,
     /// The reply lacks the expected pattern.

@@ -102,7 +102,7 @@ impl Revocations {
         Ok(())
     }
 
-    /// What keeps some valid certificates out: an expired list, or an authority without one.
+    /// The reason why some valid certificates are refused: an expired list, or an authority without one.
     pub(super) fn fault(&self, now: UnixTime) -> Option<Unknown> {
         let names = self.strict.iter().chain(self.lists.keys());
         names

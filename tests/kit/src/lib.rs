@@ -1,4 +1,4 @@
-//! What the tests of all crates share: one way to wait, and one HTTP server.
+//! Tools for the tests of all crates: one way to wait, and one HTTP server.
 //!
 //! Refuses to know the product. It depends on no other crate of the workspace, so any crate's tests can use it.
 
