@@ -69,6 +69,10 @@ pub(super) fn run(parts: &[Part], only_due: bool, runner: &mut Runner) -> Result
 
 fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
     let (workspace, progress, name) = (runner.workspace, runner.progress, &part.name());
+    ensure!(
+        runner.step.is_none() || !part.is_one_program(),
+        "this part has no steps: leave `--step` out"
+    );
     // Only tests that need a part's own tools are ignored, so the others' filters match none of them.
     let mut at_full_size = |filter| {
         let arguments = [

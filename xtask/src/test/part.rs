@@ -56,6 +56,12 @@ impl Part {
         value.get_name().to_owned()
     }
 
+    /// Whether the part runs as a whole, and not as tests of nextest.
+    pub(super) fn is_one_program(self) -> bool {
+        use Part::{Arm64, Chaos, Churn, Debian, Kernels, Skew};
+        matches!(self, Kernels | Debian | Skew | Chaos | Churn | Arm64)
+    }
+
     /// The code that a part tests, and its own tests, as git's pathspecs. A `*` also matches `/`.
     pub(super) fn subject(self) -> &'static str {
         match self {
