@@ -1,4 +1,4 @@
-//! What the node knows about the use of each Service that may sleep.
+//! The node's record of the use of each Service that may sleep.
 
 use std::{collections::BTreeMap, time::Duration};
 

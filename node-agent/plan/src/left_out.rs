@@ -1,4 +1,4 @@
-//! What becomes of a desired state that fits no size of the maps.
+//! The handling of a desired state that fits no size of the maps.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -26,7 +26,7 @@ const RANGE_FILE: &str = "first-id";
 /// The argument of the step that holds new namespaces.
 pub(crate) const STEP: &str = "user-namespace";
 
-/// What the step prints once it is in the new namespace.
+/// The text that the step prints once it is in the new namespace.
 const HOLDING: &str = "ready";
 
 /// A pod's user namespace.

@@ -1,4 +1,4 @@
-//! What follows from the file's `node` section: the dataplane's configuration, paths, and the seed.
+//! The values that follow from the file's `node` section: the dataplane's configuration, paths, and the seed.
 
 use std::path::PathBuf;
 

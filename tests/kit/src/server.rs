@@ -22,7 +22,7 @@ pub use self::raw::STALL;
 /// How long a dropped server waits for a handler that blocks.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
-/// What a handler returns.
+/// A handler's answer.
 pub type Reply = Response<Full<Bytes>>;
 
 /// A reply without headers.

@@ -1,4 +1,4 @@
-//! What an agent needs of the Container Storage Interface.
+//! The part that an agent needs of the Container Storage Interface.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! What an agent needs of Kubernetes' device plugin API.
+//! The part that an agent needs of Kubernetes' device plugin API.
 
 #![forbid(unsafe_code)]
 

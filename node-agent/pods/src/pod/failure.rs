@@ -51,7 +51,7 @@ impl Failure {
         }
     }
 
-    /// What an earlier agent has written into the pod's status. Any other `reason` than those above is a rejection.
+    /// The failure that an earlier agent has written into the pod's status. Any other `reason` than those above is a rejection.
     pub(crate) fn reported(reason: &'static str, message: String) -> Self {
         let cause = match reason {
             Self::TERMINATED => Cause::Node,
