@@ -16,7 +16,9 @@ use aya_ebpf::cty::c_long;
 use aya_ebpf::helpers::bpf_xdp_adjust_head;
 use aya_ebpf::programs::{TcContext, XdpContext};
 use core::mem;
-use fairlead_dataplane_common::{Config, Counter, DropReason, FlowKey, mac, protocol};
+use fairlead_dataplane_common::{
+    CONFIG_OWN_SERVER, Config, Counter, DropReason, FlowKey, mac, protocol,
+};
 
 use crate::encap::{overhead, set_ethertype};
 use crate::frame::{Frame, pull, read};
@@ -176,7 +178,10 @@ fn foreign_payload<F: Frame>(
     // A reference into the packet would keep all of it on the stack.
     let sender = outer.flow.source;
     if !lookup::may_tunnel(&sender) {
-        return Err(DropReason::UnknownPeer);
+        return match config::get()?.more_flags & CONFIG_OWN_SERVER {
+            0 => Err(DropReason::UnknownPeer),
+            _ => Ok(None),
+        };
     }
     Ok(Some((family, transport - NETWORK + behind)))
 }

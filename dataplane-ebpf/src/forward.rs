@@ -4,7 +4,8 @@
 use aya_ebpf::bindings::xdp_action::XDP_PASS;
 use aya_ebpf::programs::{TcContext, XdpContext};
 use fairlead_dataplane_common::{
-    Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry, SERVICE_NAT, ServiceEntry, mac,
+    BACKEND_HAS_VIPS, Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry, SERVICE_NAT,
+    ServiceEntry, mac,
 };
 
 use crate::encap::{self, Label};
@@ -86,6 +87,9 @@ pub fn send_skb(
         count(packet, pick);
     }
     if came_by_dr || backend.node == NODE_LOCAL {
+        if backend.flags & BACKEND_HAS_VIPS != 0 {
+            return Ok(Next::PASS);
+        }
         let stage = match packet.shape {
             Shape::Error => Stage::DeliverError,
             _ => Stage::Deliver,

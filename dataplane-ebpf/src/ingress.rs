@@ -210,9 +210,12 @@ fn for_node(
         return decap::strip_vxlan(ctx.ctx).unpack();
     }
     guard::check_node::<XdpContext>(config, packet)?;
-    let is_reply = nat::is_port(flow.destination_port_be);
+    let mut is_reply = nat::is_port(flow.destination_port_be);
     if !is_reply && !decap::is_gue(flow) || !config.is_own(&flow.destination) {
-        return Ok(XDP_PASS);
+        if !nat::is_gateway(config) {
+            return Ok(XDP_PASS);
+        }
+        is_reply = true;
     }
     if is_reply {
         nat::prepare_reply(flow)?;

@@ -1,7 +1,8 @@
 //! Full NAT: IPVS's NAT with the source translated too, for networks that drop asymmetric traffic.
 //!
 //! A request goes to the backend from the node's address and an allocated port. The reply returns
-//! to that port and goes to the client from the VIP.
+//! to that port and goes to the client from the VIP. If the node is its real servers' gateway, the
+//! client's address takes the place of the node's, as in IPVS.
 //!
 //! - [`request`] and [`reply`] handle the two directions.
 //! - [`port`] allocates ports.
@@ -20,20 +21,33 @@ mod reply;
 mod request;
 
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
-use fairlead_dataplane_common::{DropReason, FlowKey};
+use fairlead_dataplane_common::{CONFIG_SERVERS_GATEWAY, Config, DropReason, FlowKey};
 
 pub use self::established::{NEEDS_SLOW_PATH, fast_reply_xdp, fast_request_xdp, may_use_fast_path};
 pub use self::reply::{reply_skb, reply_xdp};
 pub use self::request::{send_skb, send_xdp};
 use crate::pick::Pick;
-use crate::scratch;
 use crate::scratch::translation::Translation;
 use crate::vlan::Tags;
+use crate::{lookup, scratch};
 
 /// Whether `port_be` lies in the range that nat allocates from.
 #[inline(always)]
 pub fn is_port(port_be: u16) -> bool {
     (NAT_PORT_MIN..=NAT_PORT_MAX).contains(&u16::from_be(port_be))
+}
+
+/// Whether real servers route their replies through this node.
+#[inline(always)]
+pub fn is_gateway(config: &Config) -> bool {
+    config.more_flags & CONFIG_SERVERS_GATEWAY != 0
+}
+
+/// Whether `flow` may be a reply, although it is not for one of the node's primary addresses.
+#[inline(always)]
+pub fn may_be_other_reply(config: &Config, flow: &FlowKey) -> bool {
+    is_gateway(config)
+        || is_port(flow.destination_port_be) && lookup::is_here(config, &flow.destination)
 }
 
 /// This CPU's translation.

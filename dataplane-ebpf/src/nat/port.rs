@@ -6,7 +6,10 @@ use aya_ebpf::helpers::bpf_loop;
 use core::ptr;
 use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN};
 use fairlead_dataplane_common::masquerade::{HELD, after_reply, after_request, claim, has_ended};
-use fairlead_dataplane_common::{Address, DropReason, NatEntry, hash, protocol};
+use fairlead_dataplane_common::{
+    Address, CONFIG_ADDRESSES, ClientPath, DropReason, NODE_SERVER, NatEntry, SOURCES_VPC, hash,
+    protocol,
+};
 
 use super::translation;
 use crate::header::Tcp;
@@ -14,7 +17,7 @@ use crate::maps::{NAT, PORT_PLAN, SNAT_IN, SOURCE_PORTS};
 use crate::parse::{Packet, Shape};
 use crate::scratch::translation::{Search, Translation};
 use crate::snat::Turns;
-use crate::{config, flow_table, kernel, node_port, scratch, server, stats};
+use crate::{config, flow_table, kernel, lookup, node_port, scratch, server, stats};
 
 /// The number of consecutive ports that are tried first. The flow's hash chooses the start, so a
 /// flow that lost its flow entry finds its port again.
@@ -33,7 +36,8 @@ const WHOLE_RANGE: u32 = u32::MAX;
 
 /// Finds or allocates the flow's port towards its backend, and completes the translation. The
 /// search starts at the flow's hash and takes the first free port. The flow entry stores the
-/// result, because earlier ports may become free later.
+/// result, because earlier ports may become free later. A client that keeps its address keeps its
+/// port too, unless it uses that for the same server at another VIP or port.
 ///
 /// An ICMP error or a reset never allocates. It is dropped if its flow has no port.
 #[inline(always)]
@@ -48,7 +52,12 @@ pub fn find(packet: &Packet) -> Result<(), DropReason> {
     translation.tcp_flags = packet.tcp_flags.into();
     let is_error = packet.shape == Shape::Error;
     translation.reply.destination_port_be = translation.port_be;
-    if translation.port_be != 0 && translation.has_entry(is_error) {
+    // An open flow keeps the node's own address, whatever the routes say now.
+    let mut is_known = translation.has_entry(is_error);
+    if !is_known && config.has(CONFIG_ADDRESSES) && use_source_of_route() {
+        is_known = translation.has_entry(is_error);
+    }
+    if is_known {
         if !is_error {
             save_in_flow_entry(translation.port_be.into());
         }
@@ -70,6 +79,30 @@ pub fn find(packet: &Packet) -> Result<(), DropReason> {
     } else {
         Err(refusal)
     }
+}
+
+/// If a real server lies behind another uplink than the first, gives the translation the address
+/// that the host would use there. The server may have no route to the node's own. Returns whether
+/// it has done so.
+#[inline(never)]
+#[unsafe(export_name = "nat_use_source_of_route")]
+extern "C" fn use_source_of_route() -> bool {
+    try_use_source_of_route().is_some()
+}
+
+#[inline(always)]
+fn try_use_source_of_route() -> Option<()> {
+    let (config, translation) = (config::get().ok()?, translation().ok()?);
+    let backend = &translation.backend;
+    let node = lookup::node(backend.node)?;
+    let is_behind = node.flags & NODE_SERVER != 0 && node.ifindex != config.uplink_ifindex;
+    if !is_behind || backend.sees_clients() || !backend.address.is_v4() {
+        return None;
+    }
+    let way = lookup::route(SOURCES_VPC | node.ifindex, backend.address)?;
+    let source = Address::from_v4_word(way.node);
+    // The programs know only so many of the host's addresses, and would miss replies to another.
+    lookup::is_here(config, &source).then(|| translation.reply.destination = source)
 }
 
 /// Searches for the current flow's port or, if `may_begin`, for a free one. It is a global
@@ -143,7 +176,9 @@ unsafe extern "C" fn attempt(count: u32, _: *mut c_void) -> i64 {
     } else if offset >= search.length {
         offset -= search.length;
     }
-    let port = if search.offset == WHOLE_RANGE {
+    let port = if count == 0 && translation.backend.sees_clients() {
+        u16::from_be(translation.old.source_port_be).into()
+    } else if search.offset == WHOLE_RANGE {
         u32::from(NAT_PORT_MIN) + offset
     } else {
         match SOURCE_PORTS.get(search.offset + offset) {
@@ -234,7 +269,12 @@ extern "C" fn save_in_flow_entry(port_be: u32) -> bool {
     if tracked.flow.difference(&translation.old) != 0 {
         return false;
     }
-    tracked.place = translation.entry.place;
+    // The fast path knows only the node's own address as a source. Without a place, it leaves the flow alone.
+    if config::get().is_ok_and(|config| config.is_own(&translation.reply.destination)) {
+        tracked.place = translation.entry.place;
+    } else {
+        tracked.place = ClientPath::default();
+    }
     tracked.nat_port_be = port_be as u16;
     true
 }
@@ -265,7 +305,12 @@ impl Translation {
         // As one value, the key would be copied through the stack.
         let reply = &mut self.reply;
         reply.source = backend.address;
-        reply.destination = *node;
+        let source = if backend.sees_clients() {
+            &old.source
+        } else {
+            node
+        };
+        reply.destination = *source;
         reply.vpc = old.vpc;
         reply.source_port_be = backend.port_be;
         reply.destination_port_be = 0;
@@ -309,11 +354,13 @@ impl Translation {
         true
     }
 
-    /// Whether `nat` has an entry for this flow at the current port.
+    /// Whether `nat` has an entry for this flow at the port that the flow entry names.
     #[inline(always)]
     fn has_entry(&self, is_error: bool) -> bool {
-        NAT.get_ptr_mut(&self.reply)
-            .is_some_and(|entry| self.is_own(entry, is_error))
+        self.port_be != 0
+            && NAT
+                .get_ptr_mut(&self.reply)
+                .is_some_and(|entry| self.is_own(entry, is_error))
     }
 
     /// Whether `entry` belongs to this flow. If so, updates the client's location, except for an

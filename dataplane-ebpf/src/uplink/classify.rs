@@ -37,7 +37,12 @@ fn try_find_flow(ctx: &TcContext, packet: &Packet, flow: &mut FlowKey) -> Result
     let role = lookup::address_role(config, packet.flow.vpc, packet.flow.destination);
     let is_vip = role & FRONTEND_ADDRESS != 0;
     let is_for_node = role & FRONTEND_HERE != 0 || config.is_own(&packet.flow.destination);
-    if !is_vip && !is_for_node {
+    let is_in_transit = nat::is_gateway(config)
+        && matches!(
+            packet.shape,
+            Shape::FirstFragment | Shape::LaterFragment | Shape::Error
+        );
+    if !is_vip && !is_for_node && !is_in_transit {
         return to_pod(ctx, &packet.flow);
     }
     match packet.shape {
@@ -98,6 +103,8 @@ fn try_without_service(ctx: &TcContext) -> Result<Next, DropReason> {
             Ok(Stage::SnatReply.into())
         } else if lookup::is_vip(config, flow.vpc, flow.destination) {
             Err(DropReason::UnknownPort)
+        } else if nat::may_be_other_reply(config, flow) {
+            nat::prepare_reply(flow).map(|()| Stage::NatReply.into())
         } else {
             to_pod(ctx, flow)
         };

@@ -13,6 +13,10 @@ pub const BACKEND_SERVER: u8 = 1;
 /// The backend's node is silent and may be dead. This is only a hint: a node that looks for the
 /// owner of a connection tries other backends first.
 pub const BACKEND_SILENT: u8 = 1 << 1;
+/// Nat keeps the client's address, because the real server routes its replies through this node.
+pub const BACKEND_SEES_CLIENTS: u8 = 1 << 4;
+/// The real server is this node's host, and has the VIP. The host's stack gets its packets unchanged.
+pub const BACKEND_HAS_VIPS: u8 = 1 << 5;
 
 /// The location of one backend. `backends` is an array of these, indexed by backend slot.
 ///
@@ -34,12 +38,18 @@ pub struct BackendEntry {
     pub port_be: u16,
     /// [`BACKEND_EMPTY`], [`BACKEND_ACTIVE`] or [`BACKEND_DRAINING`].
     pub state: u8,
-    /// [`BACKEND_SERVER`], [`BACKEND_SILENT`].
+    /// [`BACKEND_SERVER`], [`BACKEND_SILENT`], [`BACKEND_SEES_CLIENTS`], [`BACKEND_HAS_VIPS`].
     pub flags: u8,
 }
 map_struct!(BackendEntry, 32);
 
 impl BackendEntry {
+    /// Whether it has [`BACKEND_SEES_CLIENTS`].
+    #[inline(always)]
+    pub const fn sees_clients(&self) -> bool {
+        self.flags & BACKEND_SEES_CLIENTS != 0
+    }
+
     /// The backend's port for a flow to `asked_be`, both in network order.
     #[inline(always)]
     pub const fn port_for(&self, asked_be: u16) -> u16 {

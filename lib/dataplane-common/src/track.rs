@@ -42,7 +42,8 @@ pub struct TrackEntry {
     pub packets: u64,
     /// Their bytes, with the Ethernet header.
     pub bytes: u64,
-    /// A copy of [`NatEntry::place`]. Zero if [`Self::nat_port_be`] is zero.
+    /// A copy of [`NatEntry::place`]. Zero if [`Self::nat_port_be`] is zero, or if the flow is
+    /// translated to a secondary address of the node.
     pub place: ClientPath,
     /// The flow as the client sends it. While this entry exists, another flow with the same hash
     /// stays untracked.
@@ -71,7 +72,7 @@ pub struct ClientPath {
 map_struct!(ClientPath, 16);
 
 /// The translation of a real server's replies. `nat` finds it by the reply's [`FlowKey`], real
-/// server → node.
+/// server → node, or real server → client if nat keeps the client's address.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct NatEntry {

@@ -99,6 +99,10 @@ pub struct Desired {
     pub vip_prefixes: OrdMap<(VpcId, IpNetwork), u32>,
     /// The number of frontends that are blocks of ports.
     pub port_blocks: usize,
+    /// The services with [`Service::keeps_client_address`].
+    pub keeping_clients: OrdSet<ServiceId>,
+    /// The services with [`Service::is_own_server`].
+    pub self_served: OrdSet<ServiceId>,
     /// The service that owns each node port. A node port applies at every node's addresses.
     pub node_ports: OrdMap<NodePortAt, ServiceId>,
     /// The service that owns each backend.
@@ -362,6 +366,13 @@ impl Desired {
     pub fn announces(&self, vip: IpAddr) -> bool {
         let holder = self.announcements.get(&vip);
         holder.is_some_and(|name| self.is_here(name))
+    }
+
+    /// The frontends of the services for which this node is a real server with the VIPs.
+    pub(crate) fn self_served_frontends(&self) -> impl Iterator<Item = FrontendAt> {
+        let services = self.self_served.iter();
+        let services = services.filter_map(|id| self.services.get(id));
+        services.flat_map(|service| service.places())
     }
 
     /// This node, with its name.

@@ -26,10 +26,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    Address, CONFIG_ADDRESSES, CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, CONFIG_SOURCE_RANGES,
-    CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS,
-    FRONTEND_ANNOUNCED, FRONTEND_HERE, FRONTEND_TRANSLATED, FrontendEntry, FrontendKey,
-    ServiceEntry, VPC_MASQUERADE, maps,
+    Address, CONFIG_ADDRESSES, CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, CONFIG_OWN_SERVER,
+    CONFIG_SERVERS_GATEWAY, CONFIG_SOURCE_RANGES, CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES,
+    CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_ANNOUNCED, FRONTEND_HERE, FRONTEND_TRANSLATED,
+    FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
 };
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
@@ -364,6 +364,16 @@ impl Planner<'_> {
         set.fold(self.local.config_flags(), |all, (flag, _)| all | flag)
     }
 
+    /// The flags of `Config::more_flags` that concern real servers.
+    fn server_flags(&self) -> u32 {
+        let flags = [
+            (CONFIG_SERVERS_GATEWAY, &self.desired.keeping_clients),
+            (CONFIG_OWN_SERVER, &self.desired.self_served),
+        ];
+        let set = flags.iter().filter(|(_, services)| !services.is_empty());
+        set.fold(0, |all, (flag, _)| all | flag)
+    }
+
     fn plan_config(&mut self, bank: usize) {
         let config = Config {
             seed: self.desired.seed,
@@ -379,7 +389,9 @@ impl Planner<'_> {
             ..self.local.in_config(self.observed.config)
         };
         let config = Config {
-            more_flags: config.more_flags | crate::encryption::config_flags(self.desired),
+            more_flags: config.more_flags
+                | crate::encryption::config_flags(self.desired)
+                | self.server_flags(),
             ..config
         };
         if config != self.observed.config {

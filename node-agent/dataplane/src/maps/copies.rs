@@ -36,18 +36,21 @@ pub(crate) struct Copies<'a> {
     pub(crate) now: u64,
 }
 
-/// The entries of `nat`, by the client's flow and the translated port.
-type Replies = HashMap<(FlowKey, u16), NatEntry>;
+/// An entry of `nat`, with the address that its flow is translated to.
+type Reply = (Address, NatEntry);
+
+/// The entries of `nat`, by the client's flow, the backend's id and the translated port.
+type Replies = HashMap<(FlowKey, u32, u16), Reply>;
 
 impl Copies<'_> {
     pub(crate) fn read(&self, mut visit: impl FnMut(&Sighting)) -> io::Result<()> {
         // Only a balancer with translated flows reads `nat`.
         let mut replies: Option<io::Result<Replies>> = None;
         self.maps.flows.for_each(|_, entry| {
-            let mut reply = NatEntry::default();
+            let mut reply = Reply::default();
             if entry.nat_port_be != 0 {
                 let all = replies.get_or_insert_with(|| self.replies()).as_ref().ok();
-                match all.and_then(|all| all.get(&(entry.flow, entry.nat_port_be))) {
+                match all.and_then(|all| all.get(&(entry.flow, entry.backend, entry.nat_port_be))) {
                     Some(found) => reply = *found,
                     // The flow is newer than the reading of `nat`.
                     None => return,
@@ -55,7 +58,7 @@ impl Copies<'_> {
             }
             visit(&Sighting {
                 record: self.flow_record(entry, &reply),
-                activity: entry.packets + reply.packets,
+                activity: entry.packets + reply.1.packets,
                 lifetime: self.rules.lifetime(entry),
             });
         })?;
@@ -106,16 +109,17 @@ impl Copies<'_> {
         let mut replies = Replies::new();
         self.maps.nat.for_each_batch(|batch| {
             for (key, entry) in batch {
-                replies.insert((flow_of(key, entry), key.destination_port_be), *entry);
+                let owner = (flow_of(key, entry), entry.backend, key.destination_port_be);
+                replies.insert(owner, (key.destination, *entry));
             }
         })?;
         Ok(replies)
     }
 
-    fn flow_record(&self, entry: &TrackEntry, reply: &NatEntry) -> Record {
+    fn flow_record(&self, entry: &TrackEntry, (source, reply): &Reply) -> Record {
         let seen = entry.seen_jiffies.max(reply.seen_jiffies);
         let translation = Translation {
-            source: self.config.own(entry.flow.source.is_v4()),
+            source: *source,
             port_be: entry.nat_port_be,
             marks: reply.marks,
         };
@@ -141,7 +145,11 @@ impl Copies<'_> {
         slot: u32,
         backend: &BackendEntry,
     ) -> io::Result<()> {
-        let source = self.config.own(flow.key.source.is_v4());
+        let source = if backend.sees_clients() {
+            flow.key.source
+        } else {
+            self.config.own(flow.key.source.is_v4())
+        };
         flow.translation = flow.translation.filter(|one| one.source == source);
         let record = Record {
             subject: Subject::Flow(flow),
@@ -150,7 +158,7 @@ impl Copies<'_> {
         let key = hash::wide(&self.config.seed, &flow.key);
         if let Some(held) = self.maps.flows.get(key)?
             && !(held.flow == flow.key
-                && record.replaces(&self.flow_record(&held, &NatEntry::default())))
+                && record.replaces(&self.flow_record(&held, &Reply::default())))
         {
             return Ok(());
         }

@@ -66,6 +66,12 @@ impl Desired {
         for vpc in service.networks() {
             count_up(&mut self.networks, vpc);
         }
+        if service.keeps_client_address {
+            self.keeping_clients.insert(id);
+        }
+        if service.is_own_server {
+            self.self_served.insert(id);
+        }
         for (place, frontend) in service.places().zip(&service.frontends) {
             let owner = FrontendOwner {
                 service: id,
@@ -131,6 +137,8 @@ impl Desired {
         for vpc in service.networks() {
             count_down(&mut self.networks, vpc);
         }
+        self.keeping_clients.remove(&id);
+        self.self_served.remove(&id);
         for (place, frontend) in service.places().zip(&service.frontends) {
             self.release_frontend(place, id);
             self.port_blocks -= usize::from(frontend.is_block);

@@ -35,6 +35,10 @@ pub struct Service {
     pub scheduler: Scheduler,
     /// How its packets reach backends on other nodes.
     pub forwarding: Forwarding,
+    /// Whether nat leaves the client's address as the source.
+    pub keeps_client_address: bool,
+    /// Whether this node is one of its real servers, and has the VIPs.
+    pub is_own_server: bool,
     /// The encapsulation towards real servers.
     pub tunnel: Tunnel,
     /// Whether every flow is tracked, even if the table alone would determine its backend.
@@ -248,6 +252,8 @@ impl Service {
             backends: BTreeMap::new(),
             scheduler: choice_or_default(at, "scheduler", &service.scheduler)?,
             forwarding: choice_or_default(at, "forwarding", &service.forwarding)?,
+            keeps_client_address: service.keeps_client_address,
+            is_own_server: service.is_own_server,
             tunnel: choice_or_default(at, "tunnel", &service.tunnel)?,
             is_always_tracked: match choice_or_default(at, "tracking", &service.tracking)? {
                 Tracking::Auto => false,

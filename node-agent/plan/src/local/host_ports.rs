@@ -180,6 +180,8 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         backends: BTreeMap::new(),
         scheduler: Scheduler::Maglev,
         forwarding: Forwarding::Tun,
+        keeps_client_address: false,
+        is_own_server: false,
         tunnel: Tunnel::default(),
         is_always_tracked: false,
         timeouts: Timeouts::default(),

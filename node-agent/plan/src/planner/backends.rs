@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_SERVER, BACKEND_SILENT, BackendEntry, NODE_LOCAL,
-    maps,
+    BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_HAS_VIPS, BACKEND_SEES_CLIENTS, BACKEND_SERVER,
+    BACKEND_SILENT, BackendEntry, NODE_LOCAL, maps,
 };
 use fairlead_types::{BackendId, ServiceId};
 
@@ -228,6 +228,14 @@ impl Planner<'_> {
                 BACKEND_ACTIVE
             },
             flags: match self.desired.place(backend) {
+                Place::Server(address)
+                    if service.is_own_server && self.is_node_address(address) =>
+                {
+                    BACKEND_SERVER | BACKEND_HAS_VIPS
+                }
+                Place::Server(_) if service.keeps_client_address => {
+                    BACKEND_SERVER | BACKEND_SEES_CLIENTS
+                }
                 Place::Server(_) => BACKEND_SERVER,
                 Place::Node(node) if node.silent => BACKEND_SILENT,
                 Place::Here | Place::Node(_) | Place::Elsewhere => 0,

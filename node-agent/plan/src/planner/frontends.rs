@@ -34,7 +34,7 @@ impl Planner<'_> {
         }
         let mut addresses = touched.addresses.clone();
         addresses.extend(touched.frontends.iter().map(|place| (place.0, place.1)));
-        let wanted: BTreeMap<FrontendAt, Option<FrontendEntry>> = places
+        let mut wanted: BTreeMap<FrontendAt, Option<FrontendEntry>> = places
             .into_iter()
             .map(|place| (place, self.frontend_entry(place, &slots)))
             .chain(
@@ -43,6 +43,7 @@ impl Planner<'_> {
                     .map(|(vpc, vip)| ((vpc, vip, 0, 0), self.address_entry(vpc, vip))),
             )
             .collect();
+        self.leave_to_host(&mut wanted, &slots);
         let mut table = self.observed.frontends(self.observed.active()).clone();
         let mut writes = Vec::new();
         // Remove entries first, to free space for the inserts.
@@ -66,6 +67,26 @@ impl Planner<'_> {
             self.leave_out(&range_text(range_of_key(&entry.key)), full)?;
         }
         Ok(writes)
+    }
+
+    /// Removes the frontends of which this node is a real server, while it does not announce their
+    /// VIP. The master sends their packets here for the host, and a second pick could send them back.
+    fn leave_to_host(
+        &self,
+        wanted: &mut BTreeMap<FrontendAt, Option<FrontendEntry>>,
+        slots: &HashMap<ServiceId, u32>,
+    ) {
+        for place in self.desired.self_served_frontends() {
+            let Some(address) = wanted.get_mut(&(place.0, place.1, 0, 0)) else {
+                continue;
+            };
+            if self.desired.announces(place.1.ip()) {
+                wanted.insert(place, self.frontend_entry(place, slots));
+            } else {
+                *address = None;
+                wanted.insert(place, None);
+            }
+        }
     }
 
     /// Plans `vip_prefixes`, in which the programs find the prefix that contains a destination.

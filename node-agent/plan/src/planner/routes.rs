@@ -86,7 +86,9 @@ impl Planner<'_> {
                 wanted.insert(Prefix::new(vpc.0, range), hops);
             }
         }
-        let sources = self.local.sources.entries();
+        // Nat must stay with a shared address, which moves with its flows.
+        let is_shared = self.local.shared_addresses.iter().any(IpAddr::is_ipv4);
+        let sources = self.local.sources.entries().filter(|_| !is_shared);
         wanted.extend(sources.map(|(prefix, entry)| (prefix, Wanted::Entry(entry))));
         let observed = &self.observed.routes;
         let gone = observed

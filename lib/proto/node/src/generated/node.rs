@@ -1052,6 +1052,13 @@ pub struct Service {
     /// The quorum is lost below quorum - hysteresis, and regained at quorum + hysteresis.
     #[prost(uint32, tag = "33")]
     pub hysteresis: u32,
+    /// With "nat": real servers see the client's address, and route their replies through the node.
+    #[prost(bool, tag = "34")]
+    pub keeps_client_address: bool,
+    /// The node itself is a real server that has the VIPs. It balances a VIP only while it announces it, and
+    /// otherwise takes the packets as any such server does.
+    #[prost(bool, tag = "35")]
+    pub is_own_server: bool,
     /// For packets from outside. Absent: only the node's guard applies.
     #[prost(message, optional, tag = "60")]
     pub guard: ::core::option::Option<Guard>,

@@ -21,8 +21,14 @@ impl Explanation<'_> {
             return Ok(None);
         };
         let node = facts::node(self.live, backend.node)?;
-        let mode = self.mode();
-        let asks = if service.flags & SERVICE_NAT != 0 {
+        let keeps_source = backend.sees_clients() && backend.node != NODE_LOCAL;
+        let mode = match self.mode() {
+            "local" if keeps_source => "nat",
+            mode => mode,
+        };
+        let asks = if keeps_source {
+            "the service asks for nat that keeps the client's address"
+        } else if service.flags & SERVICE_NAT != 0 {
             "the service asks for nat"
         } else if self.is_at_node_port() && node.is_some_and(|node| node.flags & NODE_SERVER != 0) {
             "a server outside does not have the address that the node port is at"

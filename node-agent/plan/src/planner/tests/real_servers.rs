@@ -1,7 +1,8 @@
 //! Port ranges, quorums and limits of services with real servers.
 
 use fairlead_dataplane_common::{
-    CONFIG_VIP_PREFIXES, SERVICE_LIMITED, SERVICE_NAT, SERVICE_TRACK, TrackEntry,
+    BACKEND_HAS_VIPS, CONFIG_SERVERS_GATEWAY, CONFIG_VIP_PREFIXES, SERVICE_LIMITED, SERVICE_NAT,
+    SERVICE_TRACK, TrackEntry,
 };
 
 use super::*;
@@ -132,4 +133,56 @@ fn sweep_hashes_clients_under_the_affinity_prefix() {
     let hashes = swept.hashes_since(ServiceId(1), 0).unwrap();
     assert_eq!(hashes[0], hashes[1]);
     assert_ne!(hashes[0], hashes[2]);
+}
+
+#[test]
+fn node_looks_for_replies_in_transit_only_while_servers_see_their_clients() {
+    let (mut state, mut maps) = (with_servers(), Maps::default());
+    state.services[0].forwarding = "nat".to_owned();
+    for keeps in [false, true, false] {
+        state.services[0].keeps_client_address = keeps;
+        enter(&mut maps, &state, &local());
+        let backend = maps.observed.backends.get(maps.slot(11)).unwrap();
+        assert_eq!(backend.sees_clients(), keeps);
+        let flags = maps.observed.config.more_flags;
+        assert_eq!(flags & CONFIG_SERVERS_GATEWAY != 0, keeps);
+    }
+}
+
+#[test]
+fn own_server_balances_a_vip_only_while_it_announces_it() {
+    let (mut state, mut maps) = (with_servers(), Maps::default());
+    state.services[0].is_own_server = true;
+    state.services[0].backends[0].address = vec![198, 18, 0, 101].into();
+    state.announcements.clear();
+    enter(&mut maps, &state, &local());
+    let own_server = maps.observed.backends.get(maps.slot(11)).unwrap();
+    assert_ne!(own_server.flags & BACKEND_HAS_VIPS, 0);
+
+    let entries = |maps: &Maps| {
+        let table = maps.observed.frontends(maps.observed.active());
+        let key = |protocol, port: u16| {
+            FrontendKey::new(0, IpAddr::from(HELLO_VIP).into(), protocol, port.to_be())
+        };
+        [key(0, 0), key(6, 80)].map(|key| table.get(&key).is_some())
+    };
+    assert_eq!(entries(&maps), [false; 2]);
+    let mut held = desired(&state);
+    for is_master in [true, false] {
+        let announcement = proto::Announcement {
+            address: HELLO_VIP.to_vec().into(),
+            node: own().as_str().to_owned(),
+        };
+        let mut changes = Changes::default();
+        let vip = announcement.address.clone();
+        changes
+            .announcements
+            .insert(vip, is_master.then_some(announcement));
+        let (next, scope) = held.advance(&changes, &own()).unwrap();
+        for action in actions(&maps, &next, &scope, &local(), 1) {
+            maps.execute(&action);
+        }
+        assert_eq!(entries(&maps), [is_master; 2]);
+        held = next;
+    }
 }
