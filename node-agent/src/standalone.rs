@@ -189,6 +189,9 @@ impl Balancer {
             return Err(file.invalid_node(problem).into());
         }
         file.try_scripts()?;
+        for lack in file.unlisted_uplinks() {
+            tracing::warn!(%lack, "clients of these servers get no answer");
+        }
         let before = self.metrics_port.address();
         let taken = match self.move_metrics_port(file).await {
             Ok(()) => self.apply(file).await,

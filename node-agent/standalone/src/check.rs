@@ -19,6 +19,7 @@ use ipnetwork::{IpNetwork, Ipv4Network, Ipv6Network};
 use serde_saphyr::{Location, Spanned};
 
 use crate::field::{Interval, Ports};
+use crate::file::failover::VirtualRouter;
 use crate::file::{File, Invalid, Node, Protocol, Service};
 
 /// What no prefix may have addresses of: those that are nobody's, the machine's own ones, those that are
@@ -71,6 +72,14 @@ impl<'a> Checker<'a> {
             let at = format!("services[{index}]");
             self.check_names(&at, service)?;
             self.check_places(&at, service)?;
+            if let Some(keeps) = &service.keep_client_address
+                && keeps.value
+                && service.forwarding != Forwarding::Nat
+            {
+                let field = format!("{at}.keep_client_address");
+                let problem = "needs `forwarding: nat`; dr and tun always keep the address";
+                return Err(self.invalid(field, keeps.referenced, problem));
+            }
             self.check_backends(&at, service)?;
             for (index, range) in service.source_ranges.iter().enumerate() {
                 let field = format!("{at}.source_ranges[{index}]");
@@ -247,14 +256,10 @@ impl<'a> Checker<'a> {
             if !is_host(address) {
                 return Err(wrong(&format!("{address} is nobody's address")));
             }
-            // With dr or tun, a partner that is a server too would balance the packets again.
-            if self.is_own(address) && service.forwarding != Forwarding::Nat {
-                return Err(wrong("is this node itself, which needs `forwarding: nat`"));
-            }
-            if self.is_own(address) && service.is_grouped() && port.is_none() {
-                return Err(wrong(
-                    "is this node itself, which needs a `port` if ports are grouped",
-                ));
+            if self.is_own(address)
+                && let Some(need) = self.need_of_own_server(service, port.is_some())
+            {
+                return Err(wrong(&format!("is this node itself, which needs {need}")));
             }
             let mut vips = service.vips.value.iter().map(|vip| vip.value);
             // The node's own address may be the VIP at one port, and a server at another.
@@ -305,6 +310,30 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
+    /// What the service lacks for this node to be one of its servers.
+    fn need_of_own_server(&self, service: &Service, has_port: bool) -> Option<&'static str> {
+        if service.forwarding == Forwarding::Nat {
+            (service.is_grouped() && !has_port).then_some("a `port` if ports are grouped")
+        } else if is_translated(service) {
+            Some("`forwarding: nat` if a server has another port")
+        } else {
+            let need = "`forwarding: nat`, `announce: true`, or a virtual router for each VIP";
+            (!self.has_one_holder(service)).then_some(need)
+        }
+    }
+
+    /// Whether only one balancer at a time holds each of the service's VIPs. Otherwise two that are
+    /// servers too could send a packet to each other for ever.
+    fn has_one_holder(&self, service: &Service) -> bool {
+        let is_moved = |vip: &Spanned<IpNetwork>| {
+            let routers = self.file.failover.iter().flat_map(|one| &one.value.routers);
+            let mut moved = routers.flat_map(VirtualRouter::addresses);
+            moved.any(|one| Some(one.address.ip()) == single(vip.value))
+        };
+        service.announce.as_ref().is_some_and(|one| one.value)
+            || service.vips.value.iter().all(is_moved)
+    }
+
     /// Whether this node has an address of the family of `address`.
     fn has_family(&self, address: IpAddr) -> bool {
         let node = &self.file.node.value;
@@ -312,8 +341,7 @@ impl<'a> Checker<'a> {
     }
 
     fn is_own(&self, address: IpAddr) -> bool {
-        let node = &self.file.node.value;
-        node.address == address || node.other_address == Some(address)
+        self.file.node.value.has(address)
     }
 
     fn check_range(&self, field: String, range: &Spanned<IpNetwork>) -> Result<(), Invalid> {
@@ -344,7 +372,7 @@ impl<'a> Checker<'a> {
 
 /// Whether a service, or one of its ports, leads to its servers by nat: it says so, or leaves it open
 /// and has a server at another port than its own.
-fn is_translated(service: &Service) -> bool {
+pub(crate) fn is_translated(service: &Service) -> bool {
     match service.forwarding {
         Forwarding::Nat => true,
         Forwarding::Auto => {

@@ -69,7 +69,14 @@ impl CheckedFile {
             return Err(self.lacking(lacks.remove(0)));
         }
         lacks.extend(machine::missing_router_interfaces(&self.file));
+        lacks.extend(machine::unlisted_uplinks(&self.file));
         Ok(lacks.into_iter().map(|lack| self.lacking(lack)).collect())
+    }
+
+    /// Warnings about the interfaces that lead to servers of nat, and are no uplinks.
+    pub fn unlisted_uplinks(&self) -> Vec<Invalid> {
+        let lacks = machine::unlisted_uplinks(&self.file).into_iter();
+        lacks.map(|lack| self.lacking(lack)).collect()
     }
 
     /// Looks for the programs and users of the routers' scripts.

@@ -12,6 +12,7 @@ use serde_saphyr::Spanned;
 
 use crate::{
     bgp,
+    check::is_translated,
     field::{Interval, Ports, Seconds, Seed},
     file::{Backend, File, Health, Protocol, Service, Sorry},
     floods, ids,
@@ -114,7 +115,18 @@ impl<'a> Port<'a> {
     }
 
     fn backend_key(&self, address: &Spanned<IpAddr>, port: Option<&Spanned<u16>>) -> String {
-        format!("{}/{}/{}", self.key(), address.value, self.port_of(port))
+        // No flow can change its source, so such a change makes new backends.
+        let source = if self.service.keeps_client_address() {
+            "/client"
+        } else {
+            ""
+        };
+        format!(
+            "{}/{}/{}{source}",
+            self.key(),
+            address.value,
+            self.port_of(port)
+        )
     }
 
     /// A server's port. In a group, 0 stands for the port that the client used.
@@ -163,6 +175,13 @@ impl<'a> Port<'a> {
             })
     }
 
+    /// Whether this machine is one of the servers, and gets their packets with the VIP as the destination.
+    fn is_own_server(&self) -> bool {
+        let mut servers = self.service.servers();
+        servers.any(|(address, _)| self.file.node.value.has(address.value))
+            && !is_translated(self.service)
+    }
+
     fn compile(&self, id: u32, backends: &BTreeMap<&str, u32>) -> proto::Service {
         let service = self.service;
         let prefix = service.affinity_prefix.as_ref().map(|prefix| prefix.value);
@@ -190,6 +209,8 @@ impl<'a> Port<'a> {
             backends: servers.chain(sorry).collect(),
             scheduler: service.scheduler.to_string(),
             forwarding: service.forwarding.to_string(),
+            keeps_client_address: service.keeps_client_address(),
+            is_own_server: self.is_own_server(),
             tunnel: service.tunnel.to_string(),
             tracking: service.tracking.to_string(),
             timeouts: Some(proto::Timeouts {

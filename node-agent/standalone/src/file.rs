@@ -150,6 +150,10 @@ pub(crate) struct Service {
     /// How packets reach the servers.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) forwarding: Forwarding,
+    /// With `nat`, servers see the client's address, as with the NAT of IPVS. They must route their
+    /// replies through this machine [default: `false`].
+    #[serde(default)]
+    pub(crate) keep_client_address: Option<Spanned<bool>>,
     /// The encapsulation of `tun`. `gue` is variant 1, on UDP port 6080.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tunnel: Tunnel,
@@ -198,6 +202,12 @@ impl Service {
     /// Whether the dataplane gets one service for all ports, instead of one for each.
     pub(crate) fn is_grouped(&self) -> bool {
         self.group_ports.as_ref().is_some_and(|group| group.value) || self.has_range()
+    }
+
+    pub(crate) fn keeps_client_address(&self) -> bool {
+        self.keep_client_address
+            .as_ref()
+            .is_some_and(|one| one.value)
     }
 
     /// Whether `ports` has a range or `all`.

@@ -39,9 +39,14 @@ use clap::Args;
 use self::{
     draft::Item,
     frontends::Mark,
+    services::Balancer,
     statement::{Note, Statement},
 };
-use crate::{field::Seed, file::host_name, machine};
+use crate::{
+    field::Seed,
+    file::{Service, host_name},
+    machine,
+};
 
 /// The arguments of `fairlead-agent standalone import`.
 #[derive(Args)]
@@ -134,8 +139,12 @@ fn translate(
     seed: Seed,
     hints: &mut Vec<String>,
 ) -> anyhow::Result<Option<String>> {
-    let drafts = services::translate(root, &options.marks, &options.addresses);
     let failover = routers::translate(root, &options.addresses);
+    let balancer = Balancer {
+        addresses: &options.addresses,
+        moved: failover.iter().flat_map(moved_addresses).collect(),
+    };
+    let drafts = services::translate(root, &options.marks, &balancer);
     let mut node = node(root, options, !drafts.is_empty());
     if drafts.is_empty() && failover.is_none() {
         return Ok(None);
@@ -147,6 +156,12 @@ fn translate(
     // Each repair reads its file again, so most of them happen in files of one service.
     let mut services = Vec::new();
     for service in drafts {
+        // Only the routers show whether this machine may be one of the servers.
+        let servers = [service.addresses("backends"), service.addresses("sorry")].concat();
+        if servers.iter().any(|one| options.addresses.contains(one)) {
+            services.push(service);
+            continue;
+        }
         let mut alone = file(root, node.clone(), None, vec![service]);
         alone.repair()?;
         services.extend_from_slice(alone.entries("services"));
@@ -155,7 +170,24 @@ fn translate(
         node.set("hash_seed", Item::text(root, &seed.to_text()));
     }
     let mut whole = file(root, node, failover, services);
-    let lacks = machine::missing_scripts(&whole.repair()?).into_iter();
+    let repaired = whole.repair()?;
+    let unheard = machine::unheard_interfaces(&repaired);
+    if repaired.services.iter().any(Service::keeps_client_address) {
+        hints.push(
+            "with nat, servers must route their replies through this machine, as with IPVS"
+                .to_owned(),
+        );
+        if unheard.is_none() {
+            hints.push(
+                "check that node.uplinks has the interfaces that lead to the servers of nat"
+                    .to_owned(),
+            );
+        }
+    }
+    for name in unheard.unwrap_or_default().keys() {
+        whole.push_at(&["node", "uplinks"], Item::text(root, name));
+    }
+    let lacks = machine::missing_scripts(&repaired).into_iter();
     let lacks = lacks.map(|lack| {
         format!(
             "{}; the agent refuses the file until it exists",
@@ -208,6 +240,17 @@ fn file<'a>(
     file
 }
 
+/// The addresses of all virtual routers.
+fn moved_addresses(failover: &Item<'_>) -> Vec<IpAddr> {
+    let of_router =
+        |router: &Item<'_>| [router.addresses("vips"), router.addresses("unlisted")].concat();
+    failover
+        .entries("routers")
+        .iter()
+        .flat_map(of_router)
+        .collect()
+}
+
 fn hints_for(file: &Item<'_>) -> Vec<String> {
     let mut hints = Vec::new();
     for service in file.entries("services") {
@@ -223,15 +266,9 @@ fn hints_for(file: &Item<'_>) -> Vec<String> {
     let mut unmoved: BTreeSet<_> = services.flat_map(|one| one.addresses("vips")).collect();
     if let Some(failover) = file.get("failover").filter(|_| !unmoved.is_empty()) {
         hints.push("node.hash_seed is new; give all balancers the same one".to_owned());
-        hints.push(
-            "to keep connections in a takeover, add `failover.sync`, and for nat \
-             `node.shared_addresses`"
-                .to_owned(),
-        );
-        for router in failover.entries("routers") {
-            for address in [router.addresses("vips"), router.addresses("unlisted")].concat() {
-                unmoved.remove(&address);
-            }
+        hints.push("to keep connections in a takeover, add `failover.sync`".to_owned());
+        for address in moved_addresses(failover) {
+            unmoved.remove(&address);
         }
     }
     if let Some(first) = unmoved.first() {

@@ -1,7 +1,12 @@
 //! Finds the interfaces, programs and users that a file names and this machine lacks. They are no
 //! part of the file's own rules, because a file may be checked or imported on another machine.
 
-use std::{collections::BTreeSet, env, net::IpAddr, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    env,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket},
+    path::Path,
+};
 
 use nix::{
     ifaddrs::{InterfaceAddress, getifaddrs},
@@ -10,7 +15,10 @@ use nix::{
 };
 use serde_saphyr::Location;
 
-use crate::file::File;
+use crate::{
+    check::is_translated,
+    file::{File, Service},
+};
 
 /// The C library searches these folders if `PATH` is not set.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
@@ -24,12 +32,71 @@ pub(crate) struct Lack {
 
 /// Whether an interface of this machine has `address`.
 pub(crate) fn has_address(address: IpAddr) -> bool {
-    let has_it = |one: InterfaceAddress| match (address, one.address) {
-        (IpAddr::V4(own), Some(it)) => it.as_sockaddr_in().is_some_and(|it| it.ip() == own),
-        (IpAddr::V6(own), Some(it)) => it.as_sockaddr_in6().is_some_and(|it| it.ip() == own),
-        (_, None) => false,
+    interfaces().contains_key(&address)
+}
+
+/// The interface of each address of this machine.
+fn interfaces() -> HashMap<IpAddr, String> {
+    let read = |one: InterfaceAddress| {
+        let socket = one.address?;
+        let v4 = socket.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+        let address = v4.or_else(|| socket.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))?;
+        // An address with a label is listed under that, as in `eth0:1`.
+        Some((address, one.interface_name.split(':').next()?.to_owned()))
     };
-    getifaddrs().is_ok_and(|mut all| all.any(has_it))
+    getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(read)
+        .collect()
+}
+
+/// The address that this machine would send from. No packet is sent.
+fn source_towards(server: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr = match server {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((server, 0)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// The interfaces on which replies of nat arrive although they are no uplinks, each with one of its
+/// servers. `None` if this machine is not the file's own.
+pub(crate) fn unheard_interfaces(file: &File) -> Option<BTreeMap<String, IpAddr>> {
+    let (node, interfaces) = (&file.node.value, interfaces());
+    interfaces.get(&node.address)?;
+    let services = file.services.iter().filter(|one| is_translated(one));
+    let servers = services.flat_map(Service::servers);
+    let servers = BTreeSet::from_iter(servers.map(|(address, _)| address.value));
+    // An uplink's programs also see the frames of its VLANs.
+    let is_heard = |name: &str| {
+        let parent = name.split('.').next();
+        node.uplinks
+            .iter()
+            .any(|uplink| uplink == name || Some(uplink.as_str()) == parent)
+    };
+    let unheard = |server: IpAddr| {
+        let name = interfaces.get(&source_towards(server)?)?;
+        let is_lost = name != "lo" && !is_heard(name) && !interfaces.contains_key(&server);
+        is_lost.then(|| (name.clone(), server))
+    };
+    Some(servers.into_iter().filter_map(unheard).collect())
+}
+
+/// Their servers pass the health checks, and answer no client.
+pub(crate) fn unlisted_uplinks(file: &File) -> Vec<Lack> {
+    let lack = |(name, server): (String, IpAddr)| Lack {
+        field: "node.uplinks".to_owned(),
+        place: file.node.referenced,
+        problem: format!("lacks {name:?}, so nat misses the replies of {server}; add it"),
+    };
+    unheard_interfaces(file)
+        .into_iter()
+        .flatten()
+        .map(lack)
+        .collect()
 }
 
 /// The agent does not start without these.

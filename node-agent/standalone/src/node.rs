@@ -1,6 +1,6 @@
 //! The values that follow from the file's `node` section: the dataplane's configuration, paths, and the seed.
 
-use std::path::PathBuf;
+use std::{net::IpAddr, path::PathBuf};
 
 use anyhow::Context;
 use fairlead_api::NodeName;
@@ -10,6 +10,11 @@ use fairlead_plan::capacity::Capacities;
 use crate::{field::Seed, file::Node, ids};
 
 impl Node {
+    /// Whether `address` is this machine's `address` or `other_address`.
+    pub(crate) fn has(&self, address: IpAddr) -> bool {
+        self.address == address || self.other_address == Some(address)
+    }
+
     /// The configuration of the balancer's dataplane.
     pub fn dataplane(&self) -> fairlead_dataplane::Config {
         fairlead_dataplane::Config {

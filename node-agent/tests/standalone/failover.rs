@@ -1,6 +1,7 @@
 //! Two balancers that share their VIPs by VRRP and copy their flows to each other.
 
 mod keepalived;
+mod own_servers;
 mod partner;
 mod plain;
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use testbed::Deadline;
+use testbed::{Deadline, NetNs};
 
 use crate::client::{Conversation, Datagrams, Load};
 use crate::server::Serving;
@@ -21,6 +21,7 @@ struct Mode {
     tunnel: &'static str,
     /// Of the servers' addresses; nothing if they are the VIP's family's.
     servers: Option<Family>,
+    keeps_client_address: bool,
 }
 
 /// Bytes of a line that takes many packets as large as they may be.
@@ -35,6 +36,12 @@ const MODES: [Mode; 6] = [
     mode(85, "nat", "ipip", None),
 ];
 
+/// The NAT of IPVS.
+const AS_GATEWAY: Mode = Mode {
+    keeps_client_address: true,
+    ..mode(86, "nat", "ipip", None)
+};
+
 const fn mode(
     port: u16,
     forwarding: &'static str,
@@ -46,6 +53,7 @@ const fn mode(
         forwarding,
         tunnel,
         servers,
+        keeps_client_address: false,
     }
 }
 
@@ -55,8 +63,12 @@ impl Mode {
     }
 
     /// As which address the servers see the client.
-    fn seen_as(&self, family: Family) -> IpAddr {
-        family.host(if self.is_nat() { BALANCER } else { CLIENT })
+    fn seen_as(&self, site: &Site, family: Family) -> IpAddr {
+        match family {
+            _ if !self.is_nat() || self.keeps_client_address => family.host(CLIENT),
+            Family::V4 => family.host_on(site.segment, BALANCER),
+            Family::V6 => family.host(BALANCER),
+        }
     }
 
     /// The services of this mode: one for each protocol and family of VIPs.
@@ -67,12 +79,14 @@ impl Mode {
                 let servers = self.servers.unwrap_or(family);
                 text.push_str(&format!(
                     "- name: {protocol}-{family:?}-{}\n  vips: [\"{}\"]\n  ports: [{}]\n  protocol: \
-                     {protocol}\n  forwarding: {}\n  tunnel: {}\n  announce: true\n  backends:\n",
+                     {protocol}\n  forwarding: {}\n  tunnel: {}\n  keep_client_address: {}\n  \
+                     announce: true\n  backends:\n",
                     self.port,
                     family.vip(),
                     self.port,
                     self.forwarding,
-                    self.tunnel
+                    self.tunnel,
+ self.keeps_client_address
                 ));
                 for (number, weight) in SERVERS.into_iter().zip(weights) {
                     let address = servers.host_on(segment, number);
@@ -139,7 +153,7 @@ fn check(site: &Site, mode: &Mode, family: Family) {
         let conversation = site.connect_to(to);
         let mut conversation =
             conversation.unwrap_or_else(|error| panic!("{mode:?}, {family:?}: {error}"));
-        assert_eq!(conversation.seen_as, mode.seen_as(family), "{mode:?}");
+        assert_eq!(conversation.seen_as, mode.seen_as(site, family), "{mode:?}");
         if attempt < 2 {
             let exchanged = conversation.exchange(LINE);
             exchanged.unwrap_or_else(|error| {
@@ -153,7 +167,7 @@ fn check(site: &Site, mode: &Mode, family: Family) {
     for data in [&data[..5], &data] {
         let (server, seen_as) = ask(site, to, data);
         assert!(answered.contains(&server), "{server}");
-        assert_eq!(seen_as, mode.seen_as(family), "{mode:?}");
+        assert_eq!(seen_as, mode.seen_as(site, family), "{mode:?}");
     }
 }
 
@@ -215,13 +229,62 @@ fn servers_behind_another_interface_are_reached_by_nat() {
         return;
     }
     let mut site = Site::with_servers_behind();
-    let mode = MODES[5];
-    let _serving = serve(&site, &[mode]);
-    site.write(&mode.services(1, [1, 1]));
+    let modes = [MODES[5], AS_GATEWAY];
+    let serving = serve(&site, &modes);
+    site.write(&all(&modes, 1, [1, 1]));
+    site.start_and_wait();
+    site.route_servers(Family::V6.host(BALANCER), BALANCER);
+    for family in Family::BOTH {
+        check(&site, &modes[0], family);
+        site.route_servers(family.host(CLIENT), BALANCER);
+        check(&site, &AS_GATEWAY, family);
+    }
+    drop(serving);
+    site.reload(&AS_GATEWAY.services(1, [1, 0]));
+    check_errors(&site, &AS_GATEWAY);
+}
+
+#[test]
+fn servers_whose_gateway_has_one_leg_see_their_clients() {
+    if skip() {
+        return;
+    }
+    let mut site = Site::new();
+    let serving = serve(&site, &[AS_GATEWAY]);
+    site.write(&AS_GATEWAY.services(0, [1, 1]));
     site.start_and_wait();
     for family in Family::BOTH {
-        check(&site, &mode, family);
+        site.route_servers(family.host(CLIENT), BALANCER);
+        check(&site, &AS_GATEWAY, family);
     }
+    drop(serving);
+
+    // A client uses one port for two ports of the VIP, which lead to the same port of a server.
+    let (vip, server) = (Family::V4.vip(), &site.servers[0]);
+    let place: SocketAddr = (server.address(Family::V4), 53).into();
+    site.reload(&format!(
+        "{}- {{name: dns, vips: [{vip}], ports: [53, 54], protocol: udp, forwarding: nat, \
+         keep_client_address: true, backends: [{{address: {}, port: 53}}]}}\n",
+        AS_GATEWAY.services(0, [1, 0]),
+        place.ip()
+    ));
+    let bind = |host: &NetNs, place: SocketAddr| {
+        let socket = host.run(|| UdpSocket::bind(place)).unwrap().unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket
+    };
+    let own: SocketAddr = (Family::V4.host(CLIENT), 5353).into();
+    let (client, socket) = (bind(&site.client, own), bind(&server.host, place));
+    for port in [53, 54, 53, 54] {
+        client.send_to(b"?", (vip, port)).unwrap();
+        let (_, seen_as) = socket.recv_from(&mut [0; 9]).unwrap();
+        assert_eq!(seen_as.ip(), own.ip());
+        assert_eq!(seen_as.port() == own.port(), port == 53, "{seen_as}");
+        socket.send_to(b"!", seen_as).unwrap();
+        let (_, from) = client.recv_from(&mut [0; 9]).unwrap();
+        assert_eq!(from, SocketAddr::new(vip, port));
+    }
+    check_errors(&site, &AS_GATEWAY);
 }
 
 #[test]
@@ -244,7 +307,7 @@ fn server_may_be_a_client_of_itself_by_nat() {
             Ok::<_, std::io::Error>((own.server, own.seen_as))
         });
         let name = format!("server {}", SERVERS[0]);
-        assert_eq!(own.unwrap().unwrap(), (name, mode.seen_as(family)));
+        assert_eq!(own.unwrap().unwrap(), (name, mode.seen_as(&site, family)));
     }
 }
 
@@ -257,6 +320,11 @@ fn errors_reach_clients_and_servers_through_nat() {
     let mode = MODES[5];
     site.write(&mode.services(0, [1, 0]));
     site.start_and_wait();
+    check_errors(&site, &mode);
+}
+
+/// Only the first server may take flows, and it must not listen.
+fn check_errors(site: &Site, mode: &Mode) {
     for family in Family::BOTH {
         let to: SocketAddr = (family.vip(), mode.port).into();
         // Nobody listens: the server's kernel says so, and the client hears it of the VIP.
@@ -277,7 +345,7 @@ fn errors_reach_clients_and_servers_through_nat() {
         flow.ask(b"x").expect_err("the socket does not answer");
         drop(flow);
         let (_, client) = socket.recv_from(&mut [0; 100]).unwrap();
-        assert_eq!(client.ip(), mode.seen_as(family));
+        assert_eq!(client.ip(), mode.seen_as(site, family));
         socket.connect(client).unwrap();
         socket.send(b"too late").unwrap();
         let heard = socket.recv(&mut [0; 100]).unwrap_err();

@@ -80,14 +80,16 @@ impl Site {
     pub(crate) fn with_servers_behind() -> Self {
         let site = Self::with_servers_on(1);
         attach(&site.switch, &site.balancer, 1, BALANCER);
-        for server in &site.servers {
-            for family in Family::BOTH {
-                let (to, via) = (family.host(BALANCER), family.host_on(1, BALANCER));
-                let route = format!("route add {to} via {via}");
-                server.host.ip(&route).unwrap();
-            }
-        }
         site
+    }
+
+    /// Makes the servers send their packets for `to` through the host of number `via`.
+    pub(crate) fn route_servers(&self, to: IpAddr, via: u8) {
+        let family = if to.is_ipv4() { Family::V4 } else { Family::V6 };
+        let route = format!("route add {to} via {}", family.host_on(self.segment, via));
+        for server in &self.servers {
+            server.host.ip(&route).unwrap();
+        }
     }
 
     fn with_servers_on(segment: u8) -> Self {

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use nix::sys::socket::{
-    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, SockaddrIn6, recv,
-    sendto, setsockopt, socket, sockopt,
+    AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, SockaddrIn6,
+    recvfrom, sendto, setsockopt, socket, sockopt,
 };
 use nix::sys::time::TimeVal;
 use testbed::{NetNs, NetNsHandle};
@@ -18,6 +18,8 @@ use testbed::{NetNs, NetNsHandle};
 const IPV4_IN_IP: u8 = 4;
 const IPV6_IN_IP: u8 = 41;
 const UDP: u8 = 17;
+/// From `linux/if_packet.h`. A balancer that is a server also sends into tunnels.
+const PACKET_OUTGOING: u8 = 4;
 const GUE_PORT: [u8; 2] = 6080_u16.to_be_bytes();
 
 /// Ends with the value.
@@ -57,10 +59,12 @@ impl Tunnels {
             let mut packet = vec![0; 1 << 16];
             while !over.load(Ordering::Relaxed) {
                 // Nothing for a while.
-                let Ok(length) = recv(received.as_raw_fd(), &mut packet, MsgFlags::empty()) else {
+                let Ok((length, from)) = recvfrom::<LinkAddr>(received.as_raw_fd(), &mut packet)
+                else {
                     continue;
                 };
-                if let Some(inner) = inner(&packet[..length]) {
+                let is_sent = from.is_some_and(|from| from.pkttype() == PACKET_OUTGOING);
+                if let Some(inner) = inner(&packet[..length]).filter(|_| !is_sent) {
                     give(inner, &v4, &v6);
                 }
             }

@@ -179,7 +179,8 @@ impl Checker<'_> {
                     }
                     // The servers' replies go to the router's master, so the requests must too.
                     let owner = single(vip).and_then(|vip| owners.get(&vip));
-                    if is_translated(service) && owner != Some(router) {
+                    let uses_it = is_translated(service) && !service.keeps_client_address();
+                    if uses_it && owner != Some(router) {
                         let name = &service.name.value;
                         return wrong(&format!(
                             "must be in the same router as {}, which \"{name}\" serves by nat",

@@ -39,9 +39,9 @@ fn every_mistake_is_told_with_its_line_and_field() {
         (
             "  backend: []\n",
             "9: services[0].backend: unknown field `backend`, expected one of name, vips, \
-                 ports, group_ports, protocol, scheduler, forwarding, tunnel, tracking, affinity, \
-                 affinity_prefix, timeouts, drain, source_ranges, floods, announce, health, quorum, \
-                 hysteresis, sorry, backends",
+                 ports, group_ports, protocol, scheduler, forwarding, keep_client_address, tunnel, \
+                 tracking, affinity, affinity_prefix, timeouts, drain, source_ranges, floods, \
+                 announce, health, quorum, hysteresis, sorry, backends",
         ),
         (
             "  backends:\n  - address: 192.0.2.256\n",
@@ -58,7 +58,16 @@ fn every_mistake_is_told_with_its_line_and_field() {
         (
             "  backends:\n  - address: 192.0.2.11\n",
             "10: services[0].backends[0].address: is this node itself, which needs \
-                 `forwarding: nat`",
+                 `forwarding: nat`, `announce: true`, or a virtual router for each VIP",
+        ),
+        (
+            "  announce: true\n  backends:\n  - address: 192.0.2.11\n",
+            "fine",
+        ),
+        (
+            "  keep_client_address: true\n  backends: []\n",
+            "9: services[0].keep_client_address: needs `forwarding: nat`; dr and tun always keep \
+                 the address",
         ),
         (
             "  forwarding: dr\n  backends:\n  - address: 192.0.2.21\n    port: 8080\n",

@@ -87,6 +87,19 @@ impl<'a> Item<'a> {
         }
     }
 
+    /// Appends to the list that these keys of nested maps lead to.
+    pub(super) fn push_at(&mut self, keys: &[&str], item: Self) {
+        match (&mut self.value, keys) {
+            (Value::List(items), []) => items.push(item),
+            (Value::Map(entries), [key, rest @ ..]) => {
+                if let Some((_, inner)) = entries.iter_mut().find(|(other, _)| other == key) {
+                    inner.push_at(rest, item);
+                }
+            }
+            _ => {}
+        }
+    }
+
     pub(super) fn with(mut self, key: &'static str, item: Self) -> Self {
         self.set(key, item);
         self
@@ -108,13 +121,14 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// The addresses in the list at `key`, without their prefix lengths.
+    /// The addresses in the list or the map at `key`, without their prefix lengths.
     pub(super) fn addresses(&self, key: &str) -> Vec<IpAddr> {
         let parse = |item: &Self| {
             let text = item.get("address").unwrap_or(item).inline();
             text.trim_matches('"').split('/').next()?.parse().ok()
         };
-        self.entries(key).iter().filter_map(parse).collect()
+        let all = self.entries(key).iter().chain(self.get(key));
+        all.filter_map(parse).collect()
     }
 
     /// Removes values from a whole file until the agent accepts it, and notes each one. Returns the

@@ -19,8 +19,19 @@ const METHOD: &str = "lb_kind|lvs_method";
 /// keepalived's default for `persistence_timeout`.
 const PERSISTENCE_SECONDS: u32 = 360;
 
-/// `own` are this machine's addresses.
-pub(super) fn translate<'a>(root: &'a Statement, marks: &[Mark], own: &[IpAddr]) -> Vec<Item<'a>> {
+/// The machine that gets the file.
+pub(super) struct Balancer<'a> {
+    /// Its own addresses.
+    pub(super) addresses: &'a [IpAddr],
+    /// The addresses of its virtual routers.
+    pub(super) moved: Vec<IpAddr>,
+}
+
+pub(super) fn translate<'a>(
+    root: &'a Statement,
+    marks: &[Mark],
+    balancer: &Balancer<'_>,
+) -> Vec<Item<'a>> {
     let timeouts = root.global("lvs_timeouts").map(timeouts);
     let (mut services, mut names) = (Vec::new(), HashSet::new());
     for block in root.all("virtual_server") {
@@ -49,7 +60,7 @@ pub(super) fn translate<'a>(root: &'a Statement, marks: &[Mark], own: &[IpAddr])
                 service.set("timeouts", timeouts.clone());
             }
             add_affinity(&mut service, block, frontend.is_ipv4());
-            add_servers(&mut service, root, block, &frontend, own);
+            add_servers(&mut service, root, block, &frontend, balancer);
             services.push(service);
         }
     }
@@ -138,7 +149,7 @@ fn add_servers<'a>(
     root: &'a Statement,
     block: &'a Statement,
     frontend: &Frontend<'a>,
-    own: &[IpAddr],
+    balancer: &Balancer<'_>,
 ) {
     let default = method(block.last(METHOD)).unwrap_or((Forwarding::Nat, Tunnel::Ipip));
     let read = |line: &'a Statement, own: Option<&Statement>| {
@@ -157,17 +168,27 @@ fn add_servers<'a>(
         block.change("a service has one forwarding method, so `auto` chooses for each server");
         forwarding = Forwarding::Auto;
     }
-    let is_own = |server: &Server<'_>| own.contains(&server.address) && server.port.is_some();
-    if let Some(server) = servers.iter().chain(&sorry).find(|one| is_own(one))
-        && std::mem::replace(&mut forwarding, Forwarding::Nat) != Forwarding::Nat
+    let is_masqueraded = forwarding == Forwarding::Nat;
+    let is_own =
+        |one: &&Server<'_>| balancer.addresses.contains(&one.address) && one.port.is_some();
+    let is_moved = frontend
+        .vips
+        .iter()
+        .all(|(_, vip)| balancer.moved.contains(vip));
+    if !is_masqueraded
+        && !is_moved
+        && let Some(server) = servers.iter().chain(&sorry).find(is_own)
     {
-        server.line.change("it is this machine, so the service uses nat, and its servers must listen at their own addresses");
-    }
-    let is_local = !servers.is_empty() && servers.iter().chain(&sorry).all(is_own);
-    if forwarding == Forwarding::Nat && !is_local {
-        block.change("with nat, servers see the balancer's address instead of the client's");
+        server.line.change(
+            "it is this machine, and no VRRP instance has the VIP, so the service uses nat: its \
+             servers must listen at their own addresses, and the others see this machine as the client",
+        );
+        forwarding = Forwarding::Nat;
     }
     service.set("forwarding", Item::plain(block, forwarding));
+    if is_masqueraded {
+        service.set("keep_client_address", Item::plain(block, true));
+    }
     if tunnel != Tunnel::Ipip {
         service.set("tunnel", Item::plain(block, tunnel));
     }

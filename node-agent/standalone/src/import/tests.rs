@@ -183,13 +183,13 @@ fn rules_of_ipvsadm_become_services() {
             "affinity: 30s\n    affinity_prefix:\n      ipv6: 64\n    forwarding: tun",
             "{address: \"2001:db8::21\", weight: 3, max_connections: 100, resume_below: 80}",
             "ports: [21, 30000-31000]",
+            "forwarding: nat\n    keep_client_address: true",
             "{address: 192.0.2.21, weight: 0}",
         ],
         &[
             "k:1: -o: left out",
             "k:3: -A: left out: it needs a numeric address",
             "k:4: -a: left out: see k:3",
-            "k:5: -A: changed: with nat",
             "k:5: -s: changed: there is no scheduler",
             "k:7: -a: left out: no earlier line",
         ],
@@ -258,18 +258,14 @@ fn values_that_the_agent_refuses_are_named() {
 }
 
 #[test]
-fn balancer_that_is_its_own_server_uses_nat() {
+fn balancer_that_is_its_own_server_keeps_dr_only_for_a_vip_of_vrrp() {
     let own = "virtual_server 192.0.2.1 80 {\nlb_kind DR\nreal_server 192.0.2.11 80\n";
-    let pieces = ["forwarding: nat", "- {address: 192.0.2.11}"];
+    let pieces = ["forwarding: nat\n    backends:\n      - {address: 192.0.2.11}"];
     let changed = "k:3: real_server: changed: it is this machine";
     check(&format!("{own}}}"), "", &pieces, &[changed]);
-    let notes = ["k:1: virtual_server: changed: with nat", changed];
-    check(
-        &format!("{own}real_server 192.0.2.12 80\n}}"),
-        "",
-        &pieces,
-        &notes,
-    );
+    let instance = "vrrp_instance a {\nvirtual_router_id 1\nvirtual_ipaddress { 192.0.2.1 }\n}";
+    let pieces = ["forwarding: dr\n    backends:\n      - {address: 192.0.2.11}"];
+    check(&format!("{own}}}\n{instance}"), "", &pieces, &[]);
 }
 
 #[test]
