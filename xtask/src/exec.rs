@@ -14,7 +14,7 @@ pub(crate) struct Options {
     /// The cluster's name.
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
-    /// The host: client, router, switch, control-1…, node-1…; or NAMESPACE/POD
+    /// The host: client, neighbour, router, switch, control-1…, node-1…; or NAMESPACE/POD
     place: Place,
     /// The command and its arguments.
     #[arg(last = true, required = true)]

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use anyhow::{Context, Result};
 use fairlead_types::terminal::{self, Layout};
 use testbed::Workspace;
-use testbed::cluster::{Cluster, Host, Remains, address};
+use testbed::cluster::{Cluster, Host, Remains};
 
 /// Prints every cluster.
 ///
@@ -42,9 +42,12 @@ fn describe(cluster: &Cluster) -> String {
         .hosts()
         .into_iter()
         .map(|host| {
+            let addresses = cluster.spec().network.addresses(host);
             vec![
                 host.to_string(),
-                address(host).map_or_else(|| "-".to_owned(), |ip| ip.to_string()),
+                addresses
+                    .first()
+                    .map_or_else(|| "-".to_owned(), ToString::to_string),
                 program(cluster, host),
             ]
         })
@@ -56,8 +59,9 @@ fn describe(cluster: &Cluster) -> String {
     });
     let objects = answered.unwrap_or_else(|error| format!("the API does not answer: {error:#}\n"));
     format!(
-        "cluster {}\n{}\n{objects}\n",
+        "cluster {}, in the layout {}\n{}\n{objects}\n",
         cluster.spec().name,
+        cluster.spec().network,
         terminal::table(Layout::TEXT, ["HOST", "ADDRESS", "PROGRAM"], &rows),
     )
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use fairlead_types::terminal::{self, Layout};
 use serde_json::Value;
 use testbed::cluster::{
-    Certificate, Cluster, DEFAULT_NAME, Host, Published, Remains, Spec, client_of,
+    Certificate, Cluster, DEFAULT_NAME, Host, NetworkLayout, Published, Remains, Spec, client_of,
 };
 use testbed::traffic::Report;
 use testbed::{Progress, RouterKind, Workspace};
@@ -29,6 +29,9 @@ pub(crate) struct Options {
     /// How many hosts run the control plane: 1, 3 or 5.
     #[arg(long, default_value_t = 1)]
     controls: u8,
+    /// How the hosts are connected.
+    #[arg(long, value_enum, default_value_t, conflicts_with = "bgp")]
+    layout: NetworkLayout,
     /// How many requests the client sends to the example.
     #[arg(long, default_value_t = 100)]
     requests: u64,
@@ -45,7 +48,8 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
     let spec = Spec::named(&options.name)
         .nodes(options.nodes)
-        .controls(options.controls);
+        .controls(options.controls)
+        .network(options.layout);
     spec.validate()?;
     let name = &options.name;
     let remains = Remains::of(&Cluster::layout_of(workspace, name)?);
@@ -96,10 +100,11 @@ fn bring_up(
         );
         let is_foreign = |seen: &str| seen != client.to_string();
         ensure!(
-            !report
-                .answers
-                .iter()
-                .any(|answer| is_foreign(&answer.client)),
+            options.layout.filters_sources()
+                || !report
+                    .answers
+                    .iter()
+                    .any(|answer| is_foreign(&answer.client)),
             "a pod saw another address than the client's own, {client}"
         );
         progress.step(format!("up: {} of {requests} answered at {vip}", report.ok));
@@ -204,6 +209,13 @@ fn what_next(
         Ok(below) => format!("$PWD/{}", below.display()),
         Err(_) => path.display().to_string(),
     };
+    let in_url = |address: &str| {
+        if address.contains(':') {
+            format!("[{address}]")
+        } else {
+            address.to_owned()
+        }
+    };
     let name = match cluster.spec().name.as_str() {
         DEFAULT_NAME => String::new(),
         name => format!(" --name {name}"),
@@ -222,7 +234,8 @@ fn what_next(
         kubeconfig = relative(&kubeconfig),
         tools = relative(&workspace.tools()),
         binaries = relative(workspace.binaries()),
-        vip = published.vip,
+        vip = in_url(&published.vip),
+        ingress_vip = in_url(ingress_vip),
         certificate = relative(&certificate.file),
     )
 }

@@ -3,10 +3,13 @@
 mod application;
 mod baseline;
 mod bgp;
+mod cables;
 mod fixture;
 mod https;
+mod interface;
 mod layout;
 mod network;
+mod network_layout;
 mod node;
 mod pod;
 mod remains;
@@ -28,7 +31,9 @@ pub use application::Published;
 pub use baseline::Baseline;
 pub use fixture::TestCluster;
 pub use https::Certificate;
+pub use interface::{Interface, Medium};
 pub use layout::{CLIENT, CLIENT_V6, Layout, address, address_v6, client_of};
+pub use network_layout::NetworkLayout;
 pub use pod::PodProcess;
 pub use remains::Remains;
 pub use spec::{Host, Spec, VIP_POOL, VIP_POOL_V6, validate_name};
@@ -312,7 +317,9 @@ impl Cluster {
         match host {
             Host::Control(_) => self.start_control(host),
             Host::Node(_) => self.start_agent(host),
-            Host::Switch | Host::Router | Host::Client => bail!("nothing runs on {host}"),
+            Host::Switch | Host::Router | Host::Client | Host::Neighbour => {
+                bail!("nothing runs on {host}")
+            }
         }
     }
 

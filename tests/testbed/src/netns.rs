@@ -253,7 +253,15 @@ impl NetNsHandle {
         for links in ["all", "default"] {
             self.sysctl(&format!("net.ipv4.conf.{links}.rp_filter"), "1")?;
         }
-        run(self.command("nft")?.arg(FIREWALL))
+        self.nft(FIREWALL)
+    }
+
+    /// Loads rules into the namespace's nftables.
+    ///
+    /// # Errors
+    /// `nft` is missing, or refuses them.
+    pub fn nft(&self, rules: &str) -> Result<()> {
+        run(self.command("nft")?.arg(rules))
             .with_context(|| format!("set up a firewall in {}", self.path.display()))
     }
 

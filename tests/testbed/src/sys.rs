@@ -107,6 +107,28 @@ pub fn forbid_fragments(socket: &UdpSocket) -> io::Result<()> {
     }
 }
 
+/// Opens the tun device `name` of this thread's network namespace. Each read or write is one IP packet.
+pub(crate) fn open_tun(name: &str) -> io::Result<File> {
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .open("/dev/net/tun")?;
+    // SAFETY: the struct holds only numbers and a raw pointer, for which zeros are valid.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    let letters = name.bytes().take(libc::IFNAMSIZ - 1);
+    for (place, letter) in request.ifr_name.iter_mut().zip(letters) {
+        *place = libc::c_char::from_ne_bytes([letter]);
+    }
+    request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
+    // SAFETY: the kernel reads and writes the request, which lives as long as the call.
+    let done = unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
+    if done == 0 {
+        Ok(file)
+    } else {
+        Err(io::Error::last_os_error())
+    }
+}
+
 /// Loads a module into the kernel, compressed as distributions ship it or not.
 ///
 /// # Errors

@@ -1,5 +1,6 @@
 //! Traffic that is counted: HTTP requests, connections that are kept, numbered datagrams that are
-//! answered, one whose answer is looked at, a flood of datagrams, and large transfers both ways.
+//! answered, one whose answer is looked at, a flood of datagrams, large transfers both ways, and
+//! probes of many paths at once. Also the relay of a VPN.
 
 mod ask;
 mod datagrams;
@@ -9,7 +10,9 @@ mod load;
 mod marked;
 mod mixed;
 mod ping;
+mod probe;
 mod rate;
+mod relay;
 mod report;
 mod transfer;
 mod udp;
@@ -22,7 +25,9 @@ pub use load::Load;
 pub use marked::{MARKER, Tally, send_marked};
 pub use mixed::{Mixed, MixedReport};
 pub use ping::{Ping, Pong};
+pub use probe::{Exchange, Probe, Probed, Reached};
 pub use rate::{Rate, Transport};
+pub use relay::relay;
 pub use report::{Answer, Report};
 pub use transfer::{Transfer, TransferReport, echo};
 pub use udp::{Flood, FloodReport, Sink, SinkReport};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use testbed::traffic::{
-    Ask, Datagrams, Flood, Kept, Load, Mixed, Ping, Sink, Transfer, echo, send_marked,
+    Ask, Datagrams, Flood, Kept, Load, Mixed, Ping, Probe, Sink, Transfer, echo, relay, send_marked,
 };
 
 /// Sends traffic and prints what became of it, as JSON.
@@ -156,6 +156,20 @@ enum Kind {
         /// The address to listen on, as ADDRESS:PORT.
         address: SocketAddr,
     },
+    /// Many short exchanges with `hello` at once.
+    Probe {
+        /// The probes, as a list in JSON.
+        probes: String,
+    },
+    /// Copy packets between two tun devices, until one is deleted.
+    Relay {
+        /// The device in this network namespace.
+        near: String,
+        /// The name of the other namespace.
+        netns: String,
+        /// The device there.
+        far: String,
+    },
 }
 
 fn named_target(text: &str) -> Result<(String, SocketAddr)> {
@@ -292,6 +306,11 @@ fn main() -> Result<()> {
             echo(address, || eprintln!("ready"))?;
             return Ok(());
         }
+        Kind::Probe { probes } => {
+            let probes: Vec<Probe> = serde_json::from_str(&probes).context("read the probes")?;
+            serde_json::to_string(&Probe::run_all(&probes))
+        }
+        Kind::Relay { near, netns, far } => return relay(&near, &netns, &far),
     }?;
     writeln!(std::io::stdout(), "{report}")?;
     Ok(())

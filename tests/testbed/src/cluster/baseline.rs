@@ -162,7 +162,7 @@ impl Drop for Baseline {
 fn number(node: Host) -> u8 {
     match node {
         Host::Node(number) => number,
-        Host::Switch | Host::Router | Host::Client | Host::Control(_) => 0,
+        Host::Switch | Host::Router | Host::Client | Host::Neighbour | Host::Control(_) => 0,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Every name, address and path of a cluster, computed from its [`Spec`].
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -10,22 +10,14 @@ use crate::cgroup::Hierarchies;
 /// The router's address on the cluster's segment, which is everyone's default route there.
 pub(super) const ROUTER: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 
-/// The router's address on the client's segment.
-pub(super) const ROUTER_OUTSIDE: Ipv4Addr = Ipv4Addr::new(198, 18, 1, 1);
-
 /// The client's address.
 pub const CLIENT: Ipv4Addr = Ipv4Addr::new(198, 18, 1, 10);
 
-/// The router's IPv6 addresses on both segments.
-pub(super) const ROUTER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
-pub(super) const ROUTER_OUTSIDE_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 1);
+/// The router's IPv6 address on the cluster's segment.
+const ROUTER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1);
 
 /// The client's IPv6 address.
 pub const CLIENT_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x10);
-
-/// The lengths of the prefixes of both segments.
-pub(super) const PREFIX_LENGTH: u8 = 24;
-pub(super) const PREFIX_LENGTH_V6: u8 = 64;
 
 /// The port that agents dial on a control host.
 pub(super) const NODES_PORT: u16 = 6444;
@@ -188,12 +180,13 @@ fn tree(clusters: &Path) -> String {
     format!("{:04x}", hash >> 16)
 }
 
-/// The address of a host on the segment it is reached on; the switch has none.
+/// The address of a host in the plain layout; the switch has none.
 pub fn address(host: Host) -> Option<Ipv4Addr> {
     match host {
         Host::Switch => None,
         Host::Router => Some(ROUTER),
         Host::Client => Some(CLIENT),
+        Host::Neighbour => Some(Ipv4Addr::new(198, 18, 0, 20)),
         Host::Control(number) => Some(Ipv4Addr::new(198, 18, 0, 10 + number)),
         Host::Node(number) => Some(Ipv4Addr::new(198, 18, 0, 100 + number)),
     }
@@ -206,6 +199,7 @@ pub fn address_v6(host: Host) -> Option<Ipv6Addr> {
         Host::Switch => None,
         Host::Router => Some(ROUTER_V6),
         Host::Client => Some(CLIENT_V6),
+        Host::Neighbour => Some(number(0x20)),
         Host::Control(control) => Some(number(0x10 + u16::from(control))),
         Host::Node(node) => Some(number(0x100 + u16::from(node))),
     }
@@ -222,8 +216,7 @@ pub fn client_of(other: IpAddr) -> IpAddr {
 /// The endpoints that agents and joining control hosts dial: `IP:6444,IP:6444`.
 pub(super) fn node_endpoints(spec: &Spec) -> String {
     spec.control_hosts()
-        .filter_map(address)
-        .map(|ip| format!("{ip}:{NODES_PORT}"))
+        .map(|control| SocketAddr::new(spec.network.addresses(control)[0], NODES_PORT).to_string())
         .collect::<Vec<_>>()
         .join(",")
 }

@@ -1,39 +1,45 @@
-//! The test network: a switch, the hosts plugged into it, and a client behind a router.
+//! The test network: a switch, the hosts plugged into it, and a client behind a router. In the plain layout:
 //!
 //! ```text
 //!   control-N 198.18.0.1N ─┐
 //!      node-N 198.18.0.10N ┼─ switch ─ 198.18.0.1 router 198.18.1.1 ─ 198.18.1.10 client
 //! ```
 //! Each has an IPv6 address too: `2001:db8::1N`, `2001:db8::10N`, `2001:db8::1` and
-//! `2001:db8:1::1`, `2001:db8:1::10`.
+//! `2001:db8:1::1`, `2001:db8:1::10`. Other [layouts](NetworkLayout) have more segments, each a bridge of the switch.
 //!
 //! The router sends the virtual addresses to all nodes, each flow to one of them, as a router
 //! that learned the same route from several neighbours does.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use anyhow::Result;
 
-use super::layout::{
-    CLIENT, CLIENT_V6, Layout, PREFIX_LENGTH, PREFIX_LENGTH_V6, ROUTER, ROUTER_OUTSIDE,
-    ROUTER_OUTSIDE_V6, ROUTER_V6, address, address_v6,
-};
-use super::spec::{Host, Spec, VIP_POOL, VIP_POOL_V6};
+use super::interface::{Interface, Medium};
+use super::layout::Layout;
+use super::network_layout::NetworkLayout;
+use super::spec::{Host, Spec};
 use crate::NetNs;
 
-/// What is done in one host's namespace once all namespaces are there.
+/// What is done in a host's namespace.
 #[derive(Debug, PartialEq, Eq)]
-struct Step {
-    host: Host,
-    /// `ip` commands.
-    ip: Vec<String>,
-    /// Devices that must behave as ends of a wire.
-    wires: Vec<String>,
-    sysctls: Vec<(&'static str, &'static str)>,
+pub(super) enum Action {
+    /// Runs `ip` commands.
+    Ip(Vec<String>),
+    /// Makes a device behave as the end of a wire.
+    Wire(String),
+    Sysctls(&'static [(&'static str, &'static str)]),
+    /// Loads rules into nftables.
+    Rules(String),
 }
 
+/// Actions in their order, each with its host.
+pub(super) type Plan = Vec<(Host, Action)>;
+
+/// The MTU that WireGuard chooses over Ethernet.
+const VPN_MTU: u16 = 1420;
+
 /// Settings of a router, which sends some packets back by where they came from.
-const FORWARDING: [(&str, &str); 5] = [
+const FORWARDING: &[(&str, &str)] = &[
     ("net.ipv4.ip_forward", "1"),
     ("net.ipv4.conf.all.rp_filter", "0"),
     ("net.ipv4.conf.default.rp_filter", "0"),
@@ -41,14 +47,37 @@ const FORWARDING: [(&str, &str); 5] = [
     ("net.ipv4.conf.all.send_redirects", "0"),
 ];
 
-/// Makes every host's namespace, and the links between them. Nodes are [hardened](crate::NetNsHandle::harden) hosts.
+const ROUTER_SETTINGS: &[(&str, &str)] = &[
+    ("net.ipv4.conf.eth1.rp_filter", "0"),
+    ("net.ipv6.conf.all.forwarding", "1"),
+    // Addresses and ports choose the next hop, so that a client's flows are spread.
+    ("net.ipv4.fib_multipath_hash_policy", "1"),
+    ("net.ipv6.fib_multipath_hash_policy", "1"),
+];
+
+/// A load generator opens connections faster than closed ones are forgotten.
+const CLIENT_SETTINGS: &[(&str, &str)] = &[
+    ("net.ipv4.ip_local_port_range", "1024 65535"),
+    ("net.ipv4.tcp_tw_reuse", "1"),
+];
+
+/// Settings of a VPN's hub, and of a host with Docker.
+const BOTH_FAMILIES_FORWARDED: &[(&str, &str)] = &[
+    ("net.ipv4.ip_forward", "1"),
+    ("net.ipv6.conf.all.forwarding", "1"),
+];
+
+/// Makes every host's namespace, and the links between them. Nodes are [hardened](crate::NetNsHandle::harden) hosts,
+/// unless Docker's rules decide what they forward. A VPN's devices have no relay yet.
 ///
 /// # Errors
 /// A namespace of the same name exists, or a command failed.
 pub(super) fn build(spec: &Spec, layout: &Layout) -> Result<()> {
     connect(spec, layout)?;
-    for node in spec.node_hosts() {
-        NetNs::open(&layout.netns(node))?.harden()?;
+    if spec.network != NetworkLayout::Docker {
+        for node in spec.node_hosts() {
+            NetNs::open(&layout.netns(node))?.harden()?;
+        }
     }
     Ok(())
 }
@@ -59,29 +88,19 @@ pub(super) fn build(spec: &Spec, layout: &Layout) -> Result<()> {
 /// As [`build`].
 pub(super) fn build_forwarding(spec: &Spec, layout: &Layout) -> Result<()> {
     connect(spec, layout)?;
-    for node in spec.node_hosts() {
-        let netns = NetNs::open(&layout.netns(node))?;
-        for (key, value) in FORWARDING {
-            netns.sysctl(key, value)?;
-        }
-    }
-    Ok(())
+    let forward = |node| (node, Action::Sysctls(FORWARDING));
+    apply(spec.node_hosts().map(forward).collect(), layout)
 }
 
-/// Plugs one more node into the running network. The router gets no static route through it.
+/// Plugs one more node into the running plain network. The router gets no static route through it.
 ///
 /// # Errors
 /// As [`build`].
 pub(super) fn add_node(node: Host, layout: &Layout) -> Result<()> {
     NetNs::create(&layout.netns(node))?.keep();
-    let port = Step {
-        host: Host::Switch,
-        ip: plug(node, layout).to_vec(),
-        wires: vec![node.to_string()],
-        sysctls: Vec::new(),
-    };
-    take(&port, layout)?;
-    take(&plugged_in(node), layout)?;
+    for interface in NetworkLayout::Plain.interfaces(node) {
+        apply(plug(&interface, layout), layout)?;
+    }
     NetNs::open(&layout.netns(node))?.harden()
 }
 
@@ -89,138 +108,183 @@ fn connect(spec: &Spec, layout: &Layout) -> Result<()> {
     for host in spec.hosts() {
         NetNs::create(&layout.netns(host))?.keep();
     }
-    plan(spec, layout)
-        .iter()
-        .try_for_each(|step| take(step, layout))
+    apply(plan(spec, layout), layout)
 }
 
-fn take(step: &Step, layout: &Layout) -> Result<()> {
-    let netns = NetNs::open(&layout.netns(step.host))?;
-    netns.ip_batch(&step.ip)?;
-    for device in &step.wires {
-        netns.make_wire_like(device)?;
-        if step.host == Host::Switch {
-            netns.take_xdp_frames(device)?;
+pub(super) fn apply(plan: Plan, layout: &Layout) -> Result<()> {
+    for (host, action) in plan {
+        let netns = NetNs::open(&layout.netns(host))?;
+        match action {
+            Action::Ip(lines) => netns.ip_batch(&lines)?,
+            Action::Wire(device) => {
+                netns.make_wire_like(&device)?;
+                if host == Host::Switch {
+                    netns.take_xdp_frames(&device)?;
+                }
+            }
+            Action::Sysctls(settings) => {
+                for (key, value) in settings {
+                    netns.sysctl(key, value)?;
+                }
+            }
+            Action::Rules(rules) => netns.nft(&rules)?,
         }
-    }
-    for (key, value) in &step.sysctls {
-        netns.sysctl(key, value)?;
     }
     Ok(())
 }
 
-fn plan(spec: &Spec, layout: &Layout) -> Vec<Step> {
-    let mut steps = vec![switch(spec, layout), router(spec, layout), client()];
-    steps.extend(spec.control_hosts().map(plugged_in));
-    steps.extend(spec.node_hosts().map(plugged_in));
-    steps
-}
-
-/// The switch makes the links: a veth for each host, one end a port here, the other its eth0.
-fn switch(spec: &Spec, layout: &Layout) -> Step {
-    let mut ip = vec![
-        "link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0".to_owned(),
-        "link set br0 up".to_owned(),
-    ];
-    let ports: Vec<_> = spec
-        .hosts()
-        .into_iter()
-        .filter(|host| !matches!(host, Host::Switch | Host::Client))
-        .collect();
-    ip.extend(ports.iter().flat_map(|host| plug(*host, layout)));
-    Step {
-        host: Host::Switch,
-        ip,
-        wires: ports.iter().map(Host::to_string).collect(),
-        sysctls: Vec::new(),
-    }
-}
-
-fn plug(host: Host, layout: &Layout) -> [String; 2] {
-    let netns = layout.netns(host);
-    // A random MAC address may begin like a node's mark, and nodes would drop the host's packets.
-    let [.., number] = address(host).expect("only the switch has none").octets();
-    let mac = format!("02:00:c6:12:00:{number:02x}");
-    [
-        format!("link add {host} type veth peer name eth0 address {mac} netns {netns}"),
-        format!("link set {host} master br0 up"),
-    ]
-}
-
-/// Gives a device its addresses and brings it up. Nobody waits to learn whether an address is a
-/// duplicate.
-fn addressed(device: &str, v4: Ipv4Addr, v6: Ipv6Addr) -> [String; 3] {
-    [
-        format!("addr add {v4}/{PREFIX_LENGTH} dev {device}"),
-        format!("addr add {v6}/{PREFIX_LENGTH_V6} dev {device} nodad"),
-        format!("link set {device} up"),
-    ]
-}
-
-fn router(spec: &Spec, layout: &Layout) -> Step {
-    let client = layout.netns(Host::Client);
-    let nodes = || spec.node_hosts();
-    let next_hop = |ip: IpAddr| format!(" nexthop via {ip}");
-    let next_hops: String = nodes()
-        .filter_map(address)
-        .map(|ip| next_hop(ip.into()))
-        .collect();
-    let next_hops_v6: String = nodes()
-        .filter_map(address_v6)
-        .map(|ip| next_hop(ip.into()))
-        .collect();
-    let mut sysctls = FORWARDING.to_vec();
-    sysctls.extend([
-        ("net.ipv4.conf.eth1.rp_filter", "0"),
-        ("net.ipv6.conf.all.forwarding", "1"),
-        // Addresses and ports choose the next hop, so that a client's flows are spread.
-        ("net.ipv4.fib_multipath_hash_policy", "1"),
-        ("net.ipv6.fib_multipath_hash_policy", "1"),
-    ]);
-    let mut ip = addressed("eth0", ROUTER, ROUTER_V6).to_vec();
-    ip.push(format!(
-        "link add eth1 type veth peer name eth0 netns {client}"
-    ));
-    ip.extend(addressed("eth1", ROUTER_OUTSIDE, ROUTER_OUTSIDE_V6));
-    ip.push(format!("route add {VIP_POOL}{next_hops}"));
-    ip.push(format!("route add {VIP_POOL_V6}{next_hops_v6}"));
-    Step {
-        host: Host::Router,
-        ip,
-        wires: vec!["eth0".to_owned(), "eth1".to_owned()],
-        sysctls,
-    }
-}
-
-fn client() -> Step {
-    let mut ip = addressed("eth0", CLIENT, CLIENT_V6).to_vec();
-    ip.push(format!("route add default via {ROUTER_OUTSIDE}"));
-    ip.push(format!("route add default via {ROUTER_OUTSIDE_V6}"));
-    Step {
-        host: Host::Client,
-        ip,
-        wires: vec!["eth0".to_owned()],
-        // A load generator opens connections faster than closed ones are forgotten.
-        sysctls: vec![
-            ("net.ipv4.ip_local_port_range", "1024 65535"),
-            ("net.ipv4.tcp_tw_reuse", "1"),
-        ],
-    }
-}
-
-fn plugged_in(host: Host) -> Step {
-    let (Some(v4), Some(v6)) = (address(host), address_v6(host)) else {
-        unreachable!("every host but the switch has addresses");
+fn plan(spec: &Spec, layout: &Layout) -> Plan {
+    let interfaces = spec.interfaces();
+    let is_wired = |interface: &&Interface| {
+        interface.host != Host::Client && matches!(interface.medium, Medium::Card | Medium::Bridge)
     };
-    let mut ip = addressed("eth0", v4, v6).to_vec();
-    ip.push(format!("route add default via {ROUTER}"));
-    ip.push(format!("route add default via {ROUTER_V6}"));
-    Step {
-        host,
-        ip,
-        wires: vec!["eth0".to_owned()],
-        sysctls: Vec::new(),
+    let mut segments = Vec::from_iter(interfaces.iter().filter(is_wired).map(|i| i.segment));
+    segments.sort_unstable();
+    segments.dedup();
+    let mut plan = Vec::from_iter(segments.into_iter().map(segment));
+    plan.extend(interfaces.iter().flat_map(|each| plug(each, layout)));
+    plan.push((Host::Router, Action::Sysctls(FORWARDING)));
+    plan.push((Host::Router, Action::Sysctls(ROUTER_SETTINGS)));
+    plan.push((Host::Client, Action::Sysctls(CLIENT_SETTINGS)));
+    plan.push(route_vips(spec.network, &interfaces));
+    for interface in &interfaces {
+        let host = match interface.medium {
+            Medium::Vpn => Host::Switch,
+            Medium::Gateway => interface.host,
+            Medium::Card | Medium::Bridge | Medium::Container => continue,
+        };
+        plan.push((host, Action::Sysctls(BOTH_FAMILIES_FORWARDED)));
     }
+    for host in spec.hosts() {
+        let rules = spec.network.rules(host, spec.node_hosts());
+        plan.extend(rules.map(|rules| (host, Action::Rules(rules))));
+    }
+    plan
+}
+
+/// Makes a segment's bridge in the switch.
+pub(super) fn segment(number: u8) -> (Host, Action) {
+    (Host::Switch, Action::Ip(bridge(&format!("br{number}"))))
+}
+
+fn bridge(name: &str) -> Vec<String> {
+    vec![
+        format!("link add {name} type bridge stp_state 0 forward_delay 0 mcast_snooping 0"),
+        format!("link set {name} up"),
+    ]
+}
+
+/// Makes an interface with its cable, and configures it.
+pub(super) fn plug(interface: &Interface, layout: &Layout) -> Plan {
+    let (host, name) = (interface.host, interface.name.as_str());
+    let (port, mac) = (interface.port(), interface.mac());
+    let netns = layout.netns(host);
+    let cable = |far: Host, bridge: &str, card: &str| {
+        let lines = vec![
+            format!("link add {port} type veth peer name {card} address {mac} netns {netns}"),
+            format!("link set {port} master {bridge} up"),
+        ];
+        vec![(far, Action::Ip(lines)), (far, Action::Wire(port.clone()))]
+    };
+    let tun = |device: &str| {
+        Action::Ip(vec![
+            format!("tuntap add dev {device} mode tun"),
+            format!("link set {device} mtu {VPN_MTU} up"),
+        ])
+    };
+    let switch = format!("br{}", interface.segment);
+    let mut plan = match interface.medium {
+        Medium::Card if host == Host::Client => {
+            let outside = Interface {
+                has_ipv4: interface.has_ipv4,
+                ..Interface::card(Host::Router, "eth1", interface.segment)
+            };
+            let veth = format!("link add eth1 type veth peer name {name} netns {netns}");
+            let mut plan = vec![(Host::Router, Action::Ip(vec![veth]))];
+            plan.extend(configure(&outside));
+            plan.push((Host::Router, Action::Wire(outside.name)));
+            plan
+        }
+        Medium::Card => cable(Host::Switch, &switch, name),
+        Medium::Bridge => {
+            let mut lines = bridge(name);
+            lines.push(format!("link set eth0 master {name} up"));
+            let mut plan = cable(Host::Switch, &switch, "eth0");
+            plan.push((host, Action::Ip(lines)));
+            plan.push((host, Action::Wire("eth0".to_owned())));
+            plan
+        }
+        Medium::Vpn => vec![(Host::Switch, tun(&port)), (host, tun(name))],
+        Medium::Gateway => vec![(host, Action::Ip(bridge(name)))],
+        Medium::Container => cable(Host::Node(1), "docker0", name),
+    };
+    plan.extend(configure(interface));
+    if matches!(interface.medium, Medium::Card | Medium::Container) {
+        plan.push((host, Action::Wire(name.to_owned())));
+    }
+    plan
+}
+
+/// Brings an interface up, with its addresses and routes. Nobody waits to learn whether an address is a duplicate.
+pub(super) fn configure(interface: &Interface) -> Plan {
+    let name = &interface.name;
+    let mut lines = Vec::new();
+    for prefix in interface.prefixes() {
+        let at_once = if prefix.contains(':') { " nodad" } else { "" };
+        lines.push(format!("addr replace {prefix} dev {name}{at_once}"));
+    }
+    lines.push(format!("link set {name} up"));
+    if interface.has_default_route {
+        let route = |gateway: IpAddr| format!("route replace default via {gateway}");
+        lines.extend(interface.gateways().into_iter().map(route));
+    }
+    let mut plan = vec![(interface.host, Action::Ip(lines))];
+    if interface.medium == Medium::Vpn {
+        let route = |own: IpAddr| format!("route replace {own} dev {}", interface.port());
+        let lines = interface.addresses().into_iter().map(route).collect();
+        plan.push((Host::Switch, Action::Ip(lines)));
+    }
+    plan
+}
+
+/// Gives the router its static routes to the VIPs.
+pub(super) fn route_vips(network: NetworkLayout, interfaces: &[Interface]) -> (Host, Action) {
+    let takes_vips = |interface: &&Interface| {
+        matches!(interface.host, Host::Node(_)) && interface.segment == network.vip_segment()
+    };
+    let route = |pool: &&str| {
+        let hops = interfaces.iter().filter(takes_vips);
+        let hops = hops.flat_map(Interface::addresses);
+        let hops = hops.filter(|hop| hop.is_ipv6() == pool.contains(':'));
+        let hops = String::from_iter(hops.map(|hop| format!(" nexthop via {hop}")));
+        format!("route replace {pool}{hops}")
+    };
+    let lines = network.routed_vips().iter().map(route).collect();
+    (Host::Router, Action::Ip(lines))
+}
+
+/// Tells the machines beside a node that its pods have the IPv6 addresses of `range`.
+pub(super) fn route_pods(node: Host, range: &str, interfaces: &[Interface]) -> Plan {
+    let neighbour = interfaces.iter().find(|each| each.host == Host::Neighbour);
+    let mut plan = Plan::new();
+    let mut route = |host: Host, way: &str| {
+        let line = format!("route replace {range} {way}");
+        plan.push((host, Action::Ip(vec![line])));
+    };
+    for interface in interfaces.iter().filter(|each| each.host == node) {
+        let own = interface.addresses().pop().expect("all have IPv6");
+        let via = format!("via {own}");
+        if interface.has_default_route {
+            route(Host::Router, &via);
+        }
+        if neighbour.is_some_and(|neighbour| neighbour.segment == interface.segment) {
+            route(Host::Neighbour, &via);
+        }
+        if interface.medium == Medium::Vpn {
+            route(Host::Switch, &format!("dev {}", interface.port()));
+        }
+    }
+    plan
 }
 
 #[cfg(test)]
@@ -230,7 +294,7 @@ mod tests {
 
     use super::*;
     use crate::cgroup::Hierarchies;
-    use crate::cluster::Remains;
+    use crate::cluster::{Remains, address, address_v6};
 
     fn layout(name: &str, folder: &Path) -> Layout {
         let hierarchies = Hierarchies::mounted().unwrap_or(Hierarchies {
@@ -243,22 +307,25 @@ mod tests {
     #[test]
     fn the_router_spreads_virtual_addresses_over_all_nodes() {
         let spec = Spec::named("a").nodes(2);
-        let step = router(&spec, &layout("a", Path::new("/t")));
-        for route in [
-            "route add 198.18.100.0/24 nexthop via 198.18.0.101 nexthop via 198.18.0.102",
-            "route add 2001:db8:100::/120 nexthop via 2001:db8::101 nexthop via 2001:db8::102",
-        ] {
-            assert!(step.ip.contains(&route.to_owned()), "{:#?}", step.ip);
-        }
+        let routes = [
+            "route replace 198.18.100.0/24 nexthop via 198.18.0.101 nexthop via 198.18.0.102",
+            "route replace 2001:db8:100::/120 nexthop via 2001:db8::101 nexthop via 2001:db8::102",
+        ];
+        assert_eq!(
+            route_vips(spec.network, &spec.interfaces()),
+            (Host::Router, Action::Ip(routes.map(str::to_owned).to_vec()))
+        );
     }
 
     #[test]
     fn only_the_router_forwards() {
-        let spec = Spec::named("a");
-        for step in plan(&spec, &layout("a", Path::new("/t"))) {
-            let forwards = step.sysctls.contains(&("net.ipv4.ip_forward", "1"));
-            assert_eq!(forwards, step.host == Host::Router, "{}", step.host);
-        }
+        let plan = plan(&Spec::named("a"), &layout("a", Path::new("/t")));
+        let forwards = |action: &Action| match action {
+            Action::Sysctls(settings) => settings.contains(&("net.ipv4.ip_forward", "1")),
+            _ => false,
+        };
+        let hosts = plan.iter().filter(|(_, action)| forwards(action));
+        assert_eq!(Vec::from_iter(hosts.map(|(host, _)| *host)), [Host::Router]);
     }
 
     #[test]

@@ -6,6 +6,9 @@ use std::str::FromStr;
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use super::interface::Interface;
+use super::network_layout::NetworkLayout;
+
 /// What a cluster consists of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -18,6 +21,9 @@ pub struct Spec {
     pub controls: u8,
     /// The ranges Services of type LoadBalancer get their addresses from, separated by commas.
     pub vip_pool: String,
+    /// How the hosts are connected.
+    #[serde(default)]
+    pub network: NetworkLayout,
 }
 
 /// The IPv4 range of virtual addresses that the router sends to the nodes.
@@ -25,9 +31,14 @@ pub const VIP_POOL: &str = "198.18.100.0/24";
 /// The IPv6 range of such addresses.
 pub const VIP_POOL_V6: &str = "2001:db8:100::/120";
 
-/// The ranges of pods and of ClusterIPs, as the control plane is given them.
-pub(super) const CLUSTER_RANGES: &str = "10.244.0.0/16,2001:db8:a::/48";
-pub(super) const SERVICE_RANGES: &str = "10.96.0.0/16,2001:db8:b::/112";
+/// The ranges of pods and of ClusterIPs.
+const PODS: &str = "10.244.0.0/16";
+pub(super) const PODS_V6: &str = "2001:db8:a::/48";
+const SERVICES: &str = "10.96.0.0/16";
+const SERVICES_V6: &str = "2001:db8:b::/112";
+
+/// Outside the plain layout, a node's addresses end in 10N or 20N, with one digit for N.
+const UNTIDY_NODES_MAX: u8 = 9;
 
 /// The longest name of a cluster: with the longest host name and its prefixes it must fit into
 /// the path of a unix socket, which has 107 bytes.
@@ -40,7 +51,8 @@ impl Spec {
             name: name.to_owned(),
             nodes: 3,
             controls: 1,
-            vip_pool: format!("{VIP_POOL},{VIP_POOL_V6}"),
+            vip_pool: NetworkLayout::Plain.vip_pool(),
+            network: NetworkLayout::Plain,
         }
     }
 
@@ -53,6 +65,13 @@ impl Spec {
     /// With another number of control hosts.
     pub fn controls(mut self, controls: u8) -> Self {
         self.controls = controls;
+        self
+    }
+
+    /// In another layout, with that layout's pool of VIPs.
+    pub fn network(mut self, network: NetworkLayout) -> Self {
+        self.network = network;
+        self.vip_pool = network.vip_pool();
         self
     }
 
@@ -78,6 +97,12 @@ impl Spec {
             "a cluster has 1, 3 or 5 control hosts, not {}",
             self.controls
         );
+        ensure!(
+            self.network == NetworkLayout::Plain || self.nodes <= UNTIDY_NODES_MAX,
+            "the layout {} has at most {UNTIDY_NODES_MAX} nodes, not {}",
+            self.network,
+            self.nodes
+        );
         Ok(())
     }
 
@@ -86,7 +111,29 @@ impl Spec {
         let mut hosts = vec![Host::Switch, Host::Router, Host::Client];
         hosts.extend(self.control_hosts());
         hosts.extend(self.node_hosts());
+        if self.network != NetworkLayout::Plain {
+            hosts.push(Host::Neighbour);
+        }
         hosts
+    }
+
+    /// The interfaces with which all hosts start, except the router's towards the client.
+    pub fn interfaces(&self) -> Vec<Interface> {
+        let hosts = self.hosts().into_iter();
+        hosts
+            .flat_map(|host| self.network.interfaces(host))
+            .collect()
+    }
+
+    /// The ranges of pods and of ClusterIPs, as the control plane is given them.
+    pub(super) fn ranges(&self) -> [String; 2] {
+        [[PODS, PODS_V6], [SERVICES, SERVICES_V6]].map(|[v4, v6]| {
+            if self.network.has_ipv4() {
+                format!("{v4},{v6}")
+            } else {
+                v6.to_owned()
+            }
+        })
     }
 
     /// The hosts of the control plane.
@@ -134,6 +181,8 @@ pub enum Host {
     Control(u8),
     /// A host that runs pods, from 1.
     Node(u8),
+    /// A machine outside the cluster that shares a network with nodes. The plain layout has none.
+    Neighbour,
 }
 
 impl fmt::Display for Host {
@@ -142,6 +191,7 @@ impl fmt::Display for Host {
             Self::Switch => f.write_str("switch"),
             Self::Router => f.write_str("router"),
             Self::Client => f.write_str("client"),
+            Self::Neighbour => f.write_str("neighbour"),
             Self::Control(number) => write!(f, "control-{number}"),
             Self::Node(number) => write!(f, "node-{number}"),
         }
@@ -157,6 +207,7 @@ impl FromStr for Host {
             "switch" => Some(Self::Switch),
             "router" => Some(Self::Router),
             "client" => Some(Self::Client),
+            "neighbour" => Some(Self::Neighbour),
             _ => match text.split_once('-') {
                 Some(("control", digits)) => number(digits).map(Self::Control),
                 Some(("node", digits)) => number(digits).map(Self::Node),
@@ -167,7 +218,9 @@ impl FromStr for Host {
             // A number is written one way only, so that a name and its host are the same thing.
             Some(host) if host.to_string() == text => Ok(host),
             _ => {
-                bail!("{text:?} is no host: hosts are client, router, switch, control-1…, node-1…")
+                bail!(
+                    "{text:?} is no host: hosts are client, neighbour, router, switch, control-1…, node-1…"
+                )
             }
         }
     }
@@ -200,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_host_is_read_from_its_own_name_and_from_no_other() {
-        for host in Spec::named("a").controls(3).hosts() {
+        for host in Spec::named("a").network(NetworkLayout::Office).hosts() {
             assert_eq!(host.to_string().parse::<Host>().expect("its name"), host);
         }
         for name in [

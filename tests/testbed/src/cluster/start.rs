@@ -2,13 +2,13 @@
 //! join, run.
 
 use std::fs;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::layout::{CLIENT, NODES_PORT, address, address_v6, node_endpoints};
-use super::spec::{CLUSTER_RANGES, SERVICE_RANGES};
-use super::{Cluster, Host, Remains, Spec, State, network};
+use super::layout::{NODES_PORT, node_endpoints};
+use super::{Cluster, Host, NetworkLayout, Remains, Spec, State, network};
 use crate::{Deadline, Progress, Workspace, mounts};
 
 /// How long a member of the control plane may take until it answers: it makes keys and elects.
@@ -42,7 +42,7 @@ impl Cluster {
             cluster.make_node(node)?;
         }
         cluster.wait_for_nodes(progress)?;
-        cluster.route_pods()?;
+        cluster.route_pods(&cluster.spec().interfaces())?;
         Ok(cluster)
     }
 
@@ -51,13 +51,17 @@ impl Cluster {
     /// # Errors
     /// A step failed.
     pub fn add_node(&mut self) -> Result<()> {
+        ensure!(
+            self.spec().network == NetworkLayout::Plain,
+            "only a cluster in the plain layout can grow"
+        );
         self.state.spec.nodes += 1;
         self.save()?;
         let node = Host::Node(self.spec().nodes);
         network::add_node(node, &self.layout)?;
         self.make_node(node)?;
         self.wait_for_nodes(&Progress::quiet())?;
-        self.route_pods()
+        self.route_pods(&self.spec().interfaces())
     }
 
     /// Makes the hosts, their network and their empty data directories. Starts no program.
@@ -103,32 +107,18 @@ impl Cluster {
         } else {
             network::build(cluster.spec(), &cluster.layout)?;
         }
+        for interface in cluster.spec().interfaces() {
+            cluster.start_relay(&interface)?;
+        }
         Ok(cluster)
     }
 
     /// The nodes ask the client's host for names that are not the cluster's; a test may answer there.
     fn write_resolv_conf(&self) -> Result<()> {
         let path = self.layout.resolv_conf();
-        fs::write(&path, format!("nameserver {CLIENT}\n"))
+        let client = self.spec().network.addresses(Host::Client)[0];
+        fs::write(&path, format!("nameserver {client}\n"))
             .with_context(|| format!("write {}", path.display()))
-    }
-
-    /// Tells the router which node has which pods, as the network of a real cluster is told or
-    /// learns: pods' IPv6 addresses are not masqueraded.
-    fn route_pods(&self) -> Result<()> {
-        let router = self.netns(Host::Router)?;
-        let nodes = self.kubectl()?.json("get nodes -o json")?;
-        for node in nodes["items"].as_array().into_iter().flatten() {
-            let name = node["metadata"]["name"].as_str().unwrap_or_default();
-            let via = address_v6(name.parse()?).context("a node has an address")?;
-            let ranges = node["spec"]["podCIDRs"].as_array().into_iter().flatten();
-            for range in ranges.filter_map(|range| range.as_str()) {
-                if range.contains(':') {
-                    router.ip(&format!("route replace {range} via {via}"))?;
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Prints a token that lets one more host join.
@@ -158,14 +148,14 @@ impl Cluster {
     /// The control plane refuses, or the node has joined already.
     pub fn join_node(&self, node: Host, token: &str, server: &str) -> Result<()> {
         let layout = &self.layout;
-        let v4 = address(node).context("a node has an address")?;
-        let v6 = address_v6(node).context("a node has an address")?;
+        let network = self.spec().network;
+        let addresses = Vec::from_iter(network.addresses(node).iter().map(IpAddr::to_string));
+        let uplinks = network.uplinks(node);
         let path = |path: std::path::PathBuf| path.to_string_lossy().into_owned();
         let options = [
             ("--data-dir", path(layout.data(node))),
             ("--node-name", node.to_string()),
-            ("--address", format!("{v4},{v6}")),
-            ("--uplink", "eth0".to_owned()),
+            ("--address", addresses.join(",")),
             ("--token", token.to_owned()),
             ("--server", server.to_owned()),
             ("--bpffs", path(layout.node_pins(node))),
@@ -178,6 +168,9 @@ impl Cluster {
         let mut arguments = vec!["join"];
         for (name, value) in &options {
             arguments.extend([*name, value.as_str()]);
+        }
+        for uplink in &uplinks {
+            arguments.extend(["--uplink", uplink.as_str()]);
         }
         let agent = self.workspace.binary("fairlead-agent")?;
         if self.workspace.is_first_release() {
@@ -192,22 +185,22 @@ impl Cluster {
     fn make_control(&mut self, control: Host) -> Result<()> {
         let data = self.layout.data(control).to_string_lossy().into_owned();
         let name = control.to_string();
-        let ip = address(control)
-            .context("a control host has an address")?
-            .to_string();
+        let network = self.spec().network;
+        let ip = network.addresses(control)[0].to_string();
         let program = self.workspace.binary("fairlead-control")?;
         let common = ["--data-dir", &data, "--name", &name, "--advertise", &ip];
         if control == Host::Control(1) {
+            let [pods, services] = self.spec().ranges();
             let mut arguments = vec!["init"];
             arguments.extend(common);
-            arguments.extend(["--cluster-cidr", CLUSTER_RANGES]);
-            arguments.extend(["--service-cidr", SERVICE_RANGES]);
+            arguments.extend(["--cluster-cidr", &pods]);
+            arguments.extend(["--service-cidr", &services]);
             arguments.extend(["--vip-pool", &self.state.spec.vip_pool]);
             self.exec(control, &program, &arguments)?;
         } else {
             let token = self.token("control")?;
-            let first = address(Host::Control(1)).expect("a control host has an address");
-            let server = format!("{first}:{NODES_PORT}");
+            let first = network.addresses(Host::Control(1))[0];
+            let server = SocketAddr::new(first, NODES_PORT).to_string();
             let mut arguments = vec!["join"];
             arguments.extend(common);
             arguments.extend(["--token", &token, "--server", &server]);
