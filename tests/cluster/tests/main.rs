@@ -22,6 +22,7 @@ mod ingress_networks;
 mod inside;
 mod installer;
 mod kubectl;
+mod layouts;
 mod log_load;
 mod log_pipelines;
 mod log_search;

@@ -24,7 +24,7 @@ const COMBINATIONS: &str = "package(cluster-tests) & test(/^(matrix|survival|sle
 pub(super) fn own_tests() -> String {
     format!(
         "({TAKEOVERS}) | ({COMBINATIONS}) | package(bench-*) \
-         | (package(cluster-tests) & test(/^(console|datagrams|packages)::/))"
+         | (package(cluster-tests) & test(/^(console|datagrams|layouts|packages)::/))"
     )
 }
 
@@ -91,6 +91,7 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         Part::Bgp => at_full_size("package(cluster-tests) & test(/^bgp::/)"),
         Part::Ingress => at_full_size("package(cluster-tests) & test(/^ingress_load::/)"),
         Part::Combinations => at_full_size(COMBINATIONS),
+        Part::Layouts => at_full_size("package(cluster-tests) & test(/^layouts::/)"),
         Part::Takeovers => at_full_size(TAKEOVERS),
         Part::Sizes => at_full_size(
             "(package(fairlead-dataplane) & (test(thousands_of_services) | test(/^mtu::/))) \

@@ -17,6 +17,8 @@ pub(super) enum Part {
     Bgp,
     /// Every path between pods of four VPCs, kept connections and sleeping Services through failures, and the example shop.
     Combinations,
+    /// One table of paths in each layout of the network, and again after each disturbance.
+    Layouts,
     /// Interrupted and reversed takeovers and growths of the maps, and the use of the maps that an upgrade adds.
     Takeovers,
     /// 10,000 Services in the maps, many lengths of packets, and more histories of plans.
@@ -91,6 +93,10 @@ impl Part {
              control/publisher dataplane-ebpf deploy/examples/shop* node-agent/dataplane node-agent/plan \
              tests/cluster/tests/matrix.rs tests/cluster/tests/shop.rs tests/cluster/tests/sleep* \
              tests/cluster/tests/survival.rs"
+            }
+            Self::Layouts => {
+                "control/publisher/src/announcements* dataplane-ebpf node-agent/dataplane node-agent/plan \
+             tests/cluster/tests/layouts* tests/testbed/src/cluster/network*"
             }
             Self::Takeovers => {
                 "dataplane-ebpf/src/maps.rs dataplane-ebpf/src/tail.rs lib/dataplane-common node-agent/dataplane \
