@@ -47,7 +47,9 @@ impl State {
     /// Adds this node's addresses and current host port services to `desired`, which must hold only
     /// the control plane's state.
     pub(super) fn add_own(&self, desired: &mut Desired) {
-        desired.set_host_addresses(&self.local.addresses);
+        // A standalone balancer, which has no pods, keeps its VIPs' other ports closed.
+        let has_pods = !self.local.pod_ranges.is_empty();
+        desired.set_host_addresses(&self.local.addresses, has_pods);
         let Some((node, _)) = desired.own() else {
             return;
         };

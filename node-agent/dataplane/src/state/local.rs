@@ -27,7 +27,8 @@ impl State {
         self.local.pod_ranges = ranges;
         // Have the next sweep log the masquerade ports, which matter once the node has pods.
         self.local_ports = None;
-        self.follow_local()
+        self.follow_local()?;
+        self.follow_host_ports()
     }
 
     /// Records the host's sources and writes them to the maps. Returns whether they have changed.

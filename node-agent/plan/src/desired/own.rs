@@ -14,18 +14,20 @@ use super::{DEFAULT_NETWORK, Desired, Node, Service, Touched};
 const FURTHER_MAX: usize = 16;
 
 impl Desired {
-    /// Records the host's addresses. A VIP that is also configured on the host stays a VIP. Call
-    /// this only while the node has no [own services](Self::set_own_services), because their
-    /// frontends would make the host's addresses count as VIPs.
-    pub fn set_host_addresses(&mut self, addresses: &BTreeSet<IpAddr>) {
+    /// Records the host's addresses. One that is also a VIP counts only `with_vips`, and after all others. Its
+    /// other ports then belong to the host.
+    ///
+    /// Call this only while the node has no [own services](Self::set_own_services), because their frontends would make
+    /// the host's addresses count as VIPs.
+    pub fn set_host_addresses(&mut self, addresses: &BTreeSet<IpAddr>, with_vips: bool) {
         let known: Vec<IpAddr> = self.nodes.values().flat_map(Node::addresses).collect();
-        let is_further = |address: &&IpAddr| {
-            let is_vip = self.vips.contains_key(&(DEFAULT_NETWORK, **address));
-            !address.is_loopback() && !known.contains(address) && !is_vip
-        };
         let translated: BTreeSet<IpAddr> = self.translated().collect();
-        let further = addresses.difference(&translated).filter(is_further);
-        let further: BTreeSet<IpAddr> = further.copied().take(FURTHER_MAX).collect();
+        let further = addresses.difference(&translated).copied();
+        let (vips, plain): (Vec<IpAddr>, Vec<IpAddr>) = further
+            .filter(|address| !address.is_loopback() && !known.contains(address))
+            .partition(|address| self.vips.contains_key(&(DEFAULT_NETWORK, *address)));
+        let vips = vips.into_iter().filter(|_| with_vips);
+        let further: BTreeSet<IpAddr> = plain.into_iter().chain(vips).take(FURTHER_MAX).collect();
         if *self.further != further {
             self.further = further.into();
         }
@@ -34,6 +36,11 @@ impl Desired {
     /// This node's addresses other than those that the cluster knows it by.
     pub fn further_addresses(&self) -> &BTreeSet<IpAddr> {
         &self.further
+    }
+
+    /// Whether a service is one of [this node's own](Self::set_own_services).
+    pub(crate) fn is_own_service(&self, id: ServiceId) -> bool {
+        self.own_services.contains(&id)
     }
 
     /// Replaces this node's own services. A frontend is left out if a service from the control

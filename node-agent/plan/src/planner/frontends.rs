@@ -118,8 +118,13 @@ impl Planner<'_> {
         let (vpc, range, protocol, port) = place;
         // The node's own addresses are shared with the host's processes.
         let is_own = vpc == DEFAULT_NETWORK && single(range).is_some_and(|own| self.is_own(own));
+        // Other nodes serve a VIP too, and its source ranges hold, even if this host has the address.
+        let is_vip = |service| {
+            self.desired.further_addresses().contains(&range.ip())
+                && !self.desired.is_own_service(service)
+        };
         let (service, flags) = match self.desired.frontends.get(&place) {
-            Some(owner) if owner.external && is_own => {
+            Some(owner) if owner.external && is_own && !is_vip(owner.service) => {
                 (owner.service, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT)
             }
             Some(owner) if owner.external => (owner.service, FRONTEND_EXTERNAL),
@@ -148,10 +153,14 @@ impl Planner<'_> {
         let is_default = vpc == DEFAULT_NETWORK;
         let further = self.desired.further_addresses();
         if is_default && single(vip).is_some_and(|address| further.contains(&address)) {
+            let role = match self.desired.announces(vip.ip()) {
+                true => FRONTEND_HERE | FRONTEND_ANNOUNCED,
+                false => FRONTEND_HERE,
+            };
             return Some(FrontendEntry {
                 key: key_of(&(vpc, vip, 0, 0)),
                 service: 0,
-                flags: FRONTEND_USED | FRONTEND_HERE,
+                flags: FRONTEND_USED | role,
             });
         }
         if is_default && single(vip).is_some_and(|address| self.translated.contains(&address)) {

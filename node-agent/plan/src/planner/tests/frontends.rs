@@ -1,6 +1,6 @@
 //! Node ports, external addresses, announcements.
 
-use fairlead_dataplane_common::{FRONTEND_EVERY_NODE, VipPrefix};
+use fairlead_dataplane_common::{FRONTEND_EVERY_NODE, FRONTEND_HERE, VipPrefix};
 
 use super::*;
 
@@ -90,6 +90,22 @@ fn external_address_of_the_node_itself_leaves_its_other_ports_alone() {
     let (_, flags) = entry_at(&maps, "198.18.0.101", 6, 80).unwrap();
     assert_eq!(flags, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT);
     assert_eq!(entry_at(&maps, "198.18.0.101", 0, 0), None);
+}
+
+#[test]
+fn vip_on_an_interface_of_a_node_leaves_its_other_ports_to_the_host() {
+    let mut state = state();
+    state.services[1].node_port = 30_080;
+    let vip = "198.18.100.1";
+    for (has_pods, role) in [(true, FRONTEND_HERE), (false, FRONTEND_ADDRESS)] {
+        let (mut maps, mut desired) = (Maps::default(), desired(&state));
+        desired.set_host_addresses(&[vip.parse().unwrap()].into(), has_pods);
+        let actions = actions(&maps, &desired, &Scope::Everything, &local(), 1);
+        execute(&mut maps, &actions);
+        assert_eq!(entry_at(&maps, vip, 0, 0), Some((0, role)));
+        assert_eq!(entry_at(&maps, vip, 6, 80).unwrap().1, FRONTEND_EXTERNAL);
+        assert_eq!(entry_at(&maps, vip, 6, 30_080).is_some(), has_pods);
+    }
 }
 
 #[test]
