@@ -5,7 +5,7 @@
 //! through the veth. A firewall, such as Docker's, may also block all forwarding.
 //!
 //! The stack still gets a packet that is for the node itself, has no route, leaves through an
-//! interface other than an uplink, or needs an ICMP error.
+//! interface without our programs, or needs an ICMP error.
 
 use aya_ebpf::bindings::{
     __sk_buff, BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH, BPF_FIB_LKUP_RET_SUCCESS,
@@ -100,10 +100,15 @@ fn route(
     let mut parameters: FibLookup = unsafe { mem::zeroed() };
     let found = look_up(ctx, packet, source, destination, length, &mut parameters);
     // The kernel resolves an unknown neighbour when the packet is sent.
-    if found != BPF_FIB_LKUP_RET_SUCCESS && found != BPF_FIB_LKUP_RET_NO_NEIGH {
+    let is_found = found == BPF_FIB_LKUP_RET_SUCCESS || found == BPF_FIB_LKUP_RET_NO_NEIGH;
+    if !is_found && (found != BPF_FIB_LKUP_RET_FRAG_NEEDED || length != 0) {
         return None;
     }
     let uplink = lookup::uplink(&parameters.ifindex)?;
+    // Without a length, the kernel counts the frame's Ethernet header against the MTU of a device that has none.
+    if !is_found && ctx.length() > uplink.mtu + NETWORK as u32 {
+        return None;
+    }
     // An IPv4 route may have an IPv6 next hop.
     let next_hop = if u32::from(parameters.family) == INET {
         // SAFETY: the kernel has written an address of the family that it names.

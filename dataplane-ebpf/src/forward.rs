@@ -97,9 +97,9 @@ pub fn send_skb(
         return reply::prepare_delivery(flow, pick::local(pick)?, stage);
     }
     let node = lookup::node(backend.node).ok_or(DropReason::NoBackend)?;
-    if is_server_or_nat(pick.service, node) {
+    if is_server_or_nat(pick.service, node) || ctx.is_from_side() {
         let (skb, flags) = (ctx.skb.skb, pick.service.flags);
-        return if is_translated(pick) {
+        return if is_translated(pick) || ctx.is_from_side() {
             nat::prepare_request(flow, pick)?;
             Ok(Stage::NatRequest.into())
         } else {

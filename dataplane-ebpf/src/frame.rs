@@ -4,8 +4,8 @@ use aya_ebpf::EbpfContext;
 use aya_ebpf::bindings::xdp_action::{XDP_DROP, XDP_PASS, XDP_TX};
 use aya_ebpf::bindings::{__sk_buff, TC_ACT_OK, TC_ACT_SHOT, xdp_md};
 use aya_ebpf::helpers::{
-    bpf_skb_change_tail, bpf_skb_load_bytes, bpf_xdp_adjust_tail, bpf_xdp_get_buff_len,
-    bpf_xdp_load_bytes,
+    bpf_skb_change_head, bpf_skb_change_tail, bpf_skb_load_bytes, bpf_xdp_adjust_tail,
+    bpf_xdp_get_buff_len, bpf_xdp_load_bytes,
 };
 use aya_ebpf::programs::{TcContext, XdpContext};
 use core::arch::asm;
@@ -63,6 +63,12 @@ pub trait Frame: EbpfContext {
 
     /// The interface that received the packet.
     fn ifindex(&self) -> u32;
+
+    /// Whether a client's packet came in by a [side](crate::side) interface. Other nodes may have no way to that client.
+    #[inline(always)]
+    fn is_from_side(&self) -> bool {
+        false
+    }
 
     /// Sends the packet out through the interface that received it.
     fn send_back(&self) -> u32;
@@ -254,6 +260,12 @@ impl Frame for TcContext {
     }
 
     #[inline(always)]
+    fn is_from_side(&self) -> bool {
+        // SAFETY: the context is the program's own.
+        unsafe { (*self.skb.skb).tc_index == FROM_SIDE }
+    }
+
+    #[inline(always)]
     fn send_back(&self) -> u32 {
         kernel::redirect(self.ifindex()).bits()
     }
@@ -315,6 +327,9 @@ pub fn is_pod_frame<F: Frame>(frame: &F) -> Result<bool, DropReason> {
     Ok(mac::pods_of(ethernet.source).is_some())
 }
 
+/// The `tc_index` of a packet that came in by a [side](crate::side) interface.
+pub const FROM_SIDE: u32 = 0xfa10;
+
 /// Whether the skb is a GSO packet. Each of its segments gets a copy of the headers.
 #[inline(always)]
 pub fn is_segmented_later(ctx: &TcContext) -> bool {
@@ -355,6 +370,20 @@ pub fn pull(ctx: &TcContext, wanted: u32) -> Result<(), DropReason> {
     }
     let wanted = if wanted < length { wanted } else { length };
     ctx.pull_data(wanted).map_err(|_| DropReason::Malformed)
+}
+
+/// Puts an Ethernet header without addresses in front of an IP packet.
+#[inline(always)]
+pub fn add_header(ctx: &TcContext) -> Result<(), DropReason> {
+    let skb = ctx.skb.skb;
+    // SAFETY: the context is the program's own.
+    if unsafe { bpf_skb_change_head(skb, size_of::<Ethernet>() as u32, 0) } != 0 {
+        return Err(DropReason::EncapsulationFailed);
+    }
+    let ethernet: *mut Ethernet = ctx.header(0)?;
+    // SAFETY: `header` checked the bounds.
+    unsafe { (*ethernet).ethertype_be = (*skb).protocol as u16 };
+    Ok(())
 }
 
 /// The uplink to which `port` belongs. On a bond, XDP runs on the ports.

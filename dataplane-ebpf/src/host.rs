@@ -1,4 +1,5 @@
-//! Backends in the node's own network: pods with `hostNetwork`, and the cluster's DNS.
+//! The host's stack as a party: backends in the node's own network, such as pods with `hostNetwork`
+//! and the cluster's DNS, and flows that the stack gives to pods.
 //!
 //! [`reply`] records and translates a request as for any pod, and then passes it to the host's
 //! stack. Such a backend has no veth, so its replies are translated where they leave the stack: at
@@ -6,14 +7,14 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::{DropReason, FlowKey, protocol};
+use fairlead_dataplane_common::{DropReason, FlowKey, PodEntry, protocol};
 
 use crate::frame::{Frame, is_forwarded, pull, read};
 use crate::header::Tcp;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
-use crate::{config, reply, sctp};
+use crate::{config, lookup, reply, sctp};
 
 /// Handles a packet whose `flow` addresses the host itself and no service. If it may begin a flow,
 /// removes the entry that an earlier flow from the same port has left by way of a service.
@@ -37,6 +38,35 @@ fn has_syn(ctx: &TcContext) -> Result<bool, DropReason> {
     };
     let tcp: Tcp = read!(ctx, family.transport(), else return Ok(false));
     Ok(tcp.flags & Tcp::SYN != 0)
+}
+
+/// Notes a flow that the host's stack gives to `pod` from an address outside the node and the cluster. The stack has
+/// forwarded it, or a firewall rule has changed its source. The replies must pass its connection tracking too.
+#[inline(always)]
+pub fn note_foreign_source(ctx: &TcContext, pod: Option<&PodEntry>) {
+    if pod.is_some_and(|pod| pod.vpc == 0) {
+        note_source(ctx.skb.skb);
+    }
+}
+
+#[inline(never)]
+#[unsafe(export_name = "host_note_source")]
+extern "C" fn note_source(skb: *mut __sk_buff) -> Packed {
+    try_note_source(&TcContext::new(skb)).pack()
+}
+
+#[inline(always)]
+fn try_note_source(ctx: &TcContext) -> Result<Next, DropReason> {
+    pull(ctx, HEADERS)?;
+    let packet = &parse::of(ctx, 0)?;
+    let flow = &packet.flow;
+    if packet.shape == Shape::Ports
+        && !lookup::is_here(config::get()?, &flow.source)
+        && lookup::route(0, flow.source).is_none()
+    {
+        reply::record_from_stack(ctx, flow, packet.tcp_flags);
+    }
+    Ok(Next::PASS)
 }
 
 /// If the host's stack replies to a service's client, restores the service's address as the source.

@@ -5,7 +5,7 @@
 //!
 //! | layer | role | modules |
 //! |---|---|---|
-//! | programs | entry points, by hook | `ingress` (XDP), `uplink` and `pod` (TC), `socket` (cgroup); `tail` continues in another program |
+//! | programs | entry points, by hook | `ingress` (XDP), `uplink`, `side` and `pod` (TC), `socket` (cgroup); `tail` continues in another program |
 //! | stages | floods | `guard`, `cookie` |
 //! | | sleeping services | `hold` |
 //! | | choosing a backend | `pick`, `track`, `schedule` |
@@ -93,6 +93,7 @@ mod search;
 mod second_chance;
 mod server;
 mod shortcut;
+pub mod side;
 mod snat;
 pub mod socket;
 mod source_ranges;

@@ -6,7 +6,8 @@
 
 use aya_ebpf::Global;
 use aya_ebpf::bindings::{
-    __sk_buff, BPF_FIB_LKUP_RET_NO_NEIGH, BPF_FIB_LKUP_RET_SUCCESS, bpf_fib_lookup as FibLookup,
+    __sk_buff, BPF_FIB_LKUP_RET_FRAG_NEEDED, BPF_FIB_LKUP_RET_NO_NEIGH, BPF_FIB_LKUP_RET_SUCCESS,
+    bpf_fib_lookup as FibLookup,
 };
 use aya_ebpf::helpers::bpf_fib_lookup;
 use aya_ebpf::programs::TcContext;
@@ -93,7 +94,10 @@ fn try_send_reply(ctx: &TcContext) -> Result<Next, DropReason> {
     // SAFETY: `route` is `size` bytes long, and the context is the program's own.
     let found = unsafe { bpf_fib_lookup(ctx.skb.skb.cast(), &mut route, size, 0) };
     let out = match found as u32 {
-        BPF_FIB_LKUP_RET_SUCCESS | BPF_FIB_LKUP_RET_NO_NEIGH => route.ifindex,
+        // The kernel counts the frame's Ethernet header against the MTU of a device that has none.
+        BPF_FIB_LKUP_RET_SUCCESS | BPF_FIB_LKUP_RET_NO_NEIGH | BPF_FIB_LKUP_RET_FRAG_NEEDED => {
+            route.ifindex
+        }
         _ => uplink,
     };
     Ok(kernel::redirect_by_route(out))

@@ -20,7 +20,7 @@ use crate::maps::{BACKENDS, SERVICES};
 use crate::packed::Refusal;
 use crate::parse::{Packet, Shape};
 use crate::scratch::query::{
-    QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_VIP, QUERY_XDP,
+    QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_SIDE, QUERY_VIP, QUERY_XDP,
 };
 use crate::stage::{Next, Stage};
 use crate::track::{self, SocketQuery};
@@ -326,6 +326,9 @@ fn traits<F: Frame>(frame: &F, frontend: Frontend, packet: &Packet) -> Result<u3
     }
     if F::IS_XDP {
         traits |= QUERY_XDP;
+    }
+    if frame.is_from_side() {
+        traits |= QUERY_SIDE;
     }
     Ok(traits)
 }

@@ -64,6 +64,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         next = hop::forward(skb, false)?;
     }
     let next = match next.stage()? {
+        Stage::ToStack => return Ok(Next::PASS),
         Stage::LeaveVpc => leave_vpc(skb)?,
         Stage::SnatReply => snat::translate_reply(skb).unpack_skb()?,
         Stage::NodePortReply => node_port::send_reply(skb).unpack_skb()?,
@@ -151,6 +152,10 @@ fn try_check_and_route(
         Shape::Error => return Ok(Stage::ReplyError.into()),
         _ => true,
     };
+    // Only the entry of a flow from the stack leaves the source as it is.
+    if !is_as_sent && pod.owns(&packet.flow.source) {
+        return Ok(Stage::ToStack.into());
+    }
     // A shortcut would lead past the pod's queue.
     let may_cache =
         is_as_sent && shortcut::applies_to(&packet) && pod.flags & POD_LIMITS_EGRESS == 0;

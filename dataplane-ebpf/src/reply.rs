@@ -330,9 +330,24 @@ pub fn record_flow(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8, backend: &Bac
 #[inline(always)]
 pub fn forget(reply: &FlowKey) {
     // A lookup takes no lock, and most flows have no entry.
-    if REPLIES.get_ptr(reply).is_some() || NEWCOMERS.get_ptr(reply).is_some() {
+    if has_entry(reply) {
         let _ = REPLIES.remove(reply);
         let _ = NEWCOMERS.remove(reply);
+    }
+}
+
+/// Whether a `reply` flow has an entry.
+#[inline(always)]
+pub fn has_entry(reply: &FlowKey) -> bool {
+    REPLIES.get_ptr(reply).is_some() || NEWCOMERS.get_ptr(reply).is_some()
+}
+
+/// Records that the host's stack has given `flow` to a pod. The entry names the pod's own address, and no backend.
+#[inline(always)]
+pub fn record_from_stack(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8) {
+    let reply = flow.reversed();
+    if !is_known(ctx, &reply, flow, tcp_flags, false) && tcp_flags & Tcp::RST == 0 {
+        insert(ctx, &reply, flow, 0, 0);
     }
 }
 
@@ -393,15 +408,21 @@ fn is_for(entry: &FlowEntry, flow: &FlowKey) -> bool {
 
 #[inline(always)]
 fn insert_newcomer(ctx: &TcContext, reply: &FlowKey, flow: &FlowKey, backend: &BackendEntry) {
+    let marks = if flow.vpc == backend.vpc {
+        0
+    } else {
+        FLOW_OUTSIDE
+    };
+    insert(ctx, reply, flow, marks, backend.id);
+}
+
+#[inline(always)]
+fn insert(ctx: &TcContext, reply: &FlowKey, flow: &FlowKey, marks: u16, backend: u32) {
     let entry = FlowEntry {
         address: flow.destination,
         port_be: flow.destination_port_be,
-        marks: if flow.vpc == backend.vpc {
-            0
-        } else {
-            FLOW_OUTSIDE
-        },
-        backend: backend.id,
+        marks,
+        backend,
         seen_jiffies: kernel::jiffies(),
         packets: 1,
         bytes: u64::from(ctx.length()),

@@ -106,6 +106,8 @@ pub enum Stage {
     Masquerade,
     /// The packet leaves through the uplink, or re-enters there if its destination is local.
     ToUplink,
+    /// A pod replies in a flow that the host's stack has given it.
+    ToStack,
 }
 
 /// The reason for dropping a packet whose next stage no program runs.

@@ -27,7 +27,8 @@ const TAIL_CALL: u32 = 12;
 
 /// The programs, by [`Tail`]. The loader fills it.
 #[map(name = "tails")]
-static TAILS: ProgramArray = ProgramArray::with_max_entries(Tail::ALL.len() as u32, 0);
+static TAILS: ProgramArray =
+    ProgramArray::with_max_entries((Tail::ALL.len() + Tail::OF_SIDES.len()) as u32, 0);
 
 /// `tc_uplink_in`.
 #[inline(always)]
@@ -230,6 +231,7 @@ fn call_for(ctx: &TcContext, stage: Stage) {
         | Stage::HairpinReply
         | Stage::LeaveVpc
         | Stage::ToHost
+        | Stage::ToStack
         | Stage::Masquerade
         | Stage::ToUplink => call::<{ Tail::Refuse as u32 }>(ctx),
     }
@@ -240,7 +242,7 @@ fn call_for(ctx: &TcContext, stage: Stage) {
 /// The kernel compiles a tail call to a direct jump only if its index is a constant. The compiler
 /// would merge plain calls with different indexes into one, so the instructions are written out.
 #[inline(always)]
-fn call<const INDEX: u32>(ctx: &TcContext) {
+pub(crate) fn call<const INDEX: u32>(ctx: &TcContext) {
     #[cfg(not(target_arch = "bpf"))]
     // SAFETY: no caller holds a value that must be dropped.
     unsafe {

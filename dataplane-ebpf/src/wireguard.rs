@@ -2,15 +2,13 @@
 //!
 //! Sending needs no code here: a node's entry names the WireGuard device as its interface.
 
-use aya_ebpf::helpers::bpf_skb_change_head;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, wireguard_mtu};
 use fairlead_dataplane_common::{
     CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, Config, DropReason, NODE_ENCRYPTED, NodeEntry,
 };
 
-use crate::frame::Frame;
-use crate::header::{Ethernet, NETWORK};
+use crate::frame::{Frame, add_header};
 use crate::stage::Next;
 use crate::{config, kernel, lookup};
 
@@ -21,21 +19,10 @@ pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
     let ifindex = config::get()?.uplink_ifindex;
     let uplink = lookup::uplink(ifindex).ok_or(DropReason::NoRoute)?;
+    add_header(ctx)?;
+    ctx.set_macs(uplink.mac, uplink.mac)?;
     // SAFETY: the context is the program's own.
-    if unsafe { bpf_skb_change_head(skb, NETWORK as u32, 0) } != 0 {
-        return Err(DropReason::EncapsulationFailed);
-    }
-    // SAFETY: as above.
-    let ethertype_be = unsafe {
-        (*skb).mark = DECRYPTED_MARK;
-        (*skb).protocol as u16
-    };
-    let ethernet = Ethernet {
-        destination: uplink.mac,
-        source: uplink.mac,
-        ethertype_be,
-    };
-    ctx.write(0, ethernet)?;
+    unsafe { (*skb).mark = DECRYPTED_MARK };
     Ok(kernel::redirect_to_ingress(ifindex))
 }
 

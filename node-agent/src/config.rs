@@ -35,8 +35,12 @@ pub(crate) struct Config {
     /// The node's address of the other family, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) other_address: Option<IpAddr>,
-    /// The interfaces on which packets for VIPs arrive, and by which pods' packets leave.
+    /// The interfaces that lead to the other nodes, and those on which VIPs are announced.
     pub(crate) uplinks: Vec<String>,
+    /// Interfaces that the agent leaves alone although they have an address, such as `virbr*`. A final `*` matches any
+    /// ending. Node ports, masquerading and NodePolicies do not hold there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ignored_interfaces: Vec<String>,
     /// Members of the control plane. The agent keeps a session with the one that leads. It learns of further members
     /// from the leader, and keeps those in `members.toml`.
     pub(crate) control_endpoints: Vec<SocketAddr>,
@@ -187,6 +191,7 @@ impl Config {
             address: self.address,
             other_address: self.other_address,
             uplinks: self.uplinks.clone(),
+            ignored_interfaces: self.ignored_interfaces.clone(),
             bpffs: self.bpffs.clone(),
             cgroup: self.cgroup.clone(),
             tc: Tc::of_kernel(),

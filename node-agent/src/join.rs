@@ -46,6 +46,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         kubelet_port: default_kubelet_port(),
         node_logs_dir: default_node_logs_dir(),
         tunnel_sources: Vec::new(),
+        ignored_interfaces: Vec::new(),
         flows: Flows::default(),
         xdp: default_xdp(),
         flow_history: default_flow_history(),

@@ -121,6 +121,7 @@ impl Node {
             tc: Tc::of_kernel(),
             xdp: true,
             tunnel_sources: Vec::new(),
+            ignored_interfaces: Vec::new(),
             shared_addresses: Vec::new(),
         };
         fs::create_dir(&config.cgroup).context("make a cgroup")?;

@@ -6,8 +6,8 @@
 use aya_ebpf::macros::{cgroup_sock_addr, classifier, xdp};
 use aya_ebpf::programs::{SockAddrContext, TcContext, XdpContext};
 use fairlead_dataplane_ebpf::{
-    Family, alias, bandwidth, hold, host, ingress, pod_behind, policy, receiver, socket, tail,
-    uplink, verdict, wireguard,
+    Family, alias, bandwidth, hold, host, ingress, pod_behind, policy, receiver, side, socket,
+    tail, uplink, verdict, wireguard,
 };
 
 /// Runs on every packet that an uplink receives, before the kernel allocates an skb. `frags` lets
@@ -27,7 +27,20 @@ pub fn tc_uplink_in(ctx: TcContext) -> i32 {
 /// Runs at an uplink's egress: routes the node's packets to remote pods, and masquerades.
 #[classifier]
 pub fn tc_uplink_out(ctx: TcContext) -> i32 {
-    verdict::of_skb(&ctx, uplink::send(&ctx).map_err(Into::into))
+    let next = uplink::send(&ctx).map(|next| side::finish(&ctx, next));
+    verdict::of_skb(&ctx, next.map_err(Into::into))
+}
+
+/// Runs on the packets that a side interface receives, and continues in `tc_uplink_in`.
+#[classifier]
+pub fn tc_side_in(ctx: TcContext) -> i32 {
+    verdict::of_skb(&ctx, side::receive(&ctx).map_err(Into::into))
+}
+
+/// Runs at a side interface's egress, and continues in `tc_uplink_out`.
+#[classifier]
+pub fn tc_side_out(ctx: TcContext) -> i32 {
+    verdict::of_skb(&ctx, side::send(&ctx).map_err(Into::into))
 }
 
 /// Runs on every packet that a pod sends, on the host end of its veth.
@@ -71,6 +84,7 @@ pub fn tc_release(ctx: TcContext) -> i32 {
 pub fn tc_to_pod(ctx: TcContext) -> i32 {
     receiver::set_to_attached_pod(&ctx);
     let pod = pod_behind(receiver::ifindex(&ctx));
+    host::note_foreign_source(&ctx, pod);
     let next = alias::receive(&ctx, pod)
         .and_then(|_| host::send(&ctx))
         .and_then(|next| policy::from_host(&ctx, pod, next))

@@ -31,6 +31,8 @@ pub const QUERY_REMOTE: u32 = 1 << 9;
 pub const QUERY_HANDED_ON: u32 = 1 << 10;
 /// The segment returns a valid [`cookie`](crate::cookie).
 pub const QUERY_COOKIE: u32 = 1 << 11;
+/// The packet [came by a side interface](crate::frame::Frame::is_from_side), so it reaches a remote backend by nat.
+pub const QUERY_SIDE: u32 = 1 << 15;
 
 /// The current packet's flow and, later, its backend. It is too large for the stack.
 #[repr(C)]

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::{
 use crate::header::Tcp;
 use crate::scratch::query::{
     QUERY_COLLISION, QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_HANDED_ON, QUERY_POD,
-    QUERY_REMOTE, QUERY_STALE, QUERY_VIP, Query,
+    QUERY_REMOTE, QUERY_SIDE, QUERY_STALE, QUERY_VIP, Query,
 };
 
 impl Query {
@@ -62,6 +62,7 @@ impl Query {
     #[inline(always)]
     pub(super) fn may_be_translated(&self, service: &ServiceEntry) -> bool {
         service.flags & SERVICE_NAT != 0
+            || self.has(QUERY_SIDE)
             || service.flags & SERVICE_SERVERS != 0 && !self.has(QUERY_VIP)
     }
 

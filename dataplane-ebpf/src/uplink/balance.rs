@@ -3,6 +3,7 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 
+use crate::frame::Frame;
 use crate::packed::{Pack, Packed, Refusal};
 use crate::parse::{self, Packet};
 use crate::pick::{self, Choice, Decision};
@@ -30,7 +31,10 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;
-    let decision = table.decide(ctx, config, frontend, packet, &flow)?;
+    let decision = match table.decide(ctx, config, frontend, packet, &flow)? {
+        Decision::Found(_) if ctx.is_from_side() => Decision::Query,
+        decision => decision,
+    };
     let Decision::Found(found) = decision else {
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
         if table.has_cookies() {

@@ -4,8 +4,8 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    Address, CONFIG_TRANSLATED, CONFIG_VPCS, Config, DropReason, ROUTE_LOCAL, ROUTE_PODS,
-    ROUTE_SERVICES, ROUTE_UNREACHABLE,
+    CONFIG_TRANSLATED, CONFIG_VPCS, DropReason, ROUTE_LOCAL, ROUTE_PODS, ROUTE_SERVICES,
+    ROUTE_UNREACHABLE,
 };
 
 use crate::frame::{Frame, is_dr_frame, is_forwarded, is_pod_frame, pull};
@@ -86,7 +86,7 @@ fn try_route_egress(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropRea
             _ => Ok(Next::PASS),
         };
     }
-    if packet.family == Family::V4 && is_from_pod(config, flow.source) {
+    if packet.family == Family::V4 && config.is_pod(&flow.source) {
         return Ok(Stage::Masquerade.into());
     }
     // A local packet for an address that this node announces for tenants' pods must re-enter here.
@@ -107,10 +107,4 @@ fn came_by_uplink(ctx: &TcContext) -> bool {
     // SAFETY: the context is the program's own.
     let ifindex = unsafe { (*ctx.skb.skb).ingress_ifindex };
     UPLINKS.get_ptr(ifindex).is_some()
-}
-
-/// Whether `address` is in this node's pod range.
-#[inline(always)]
-fn is_from_pod(config: &Config, address: Address) -> bool {
-    !config.pod_prefix.is_unspecified() && address.masked(&config.pod_mask) == config.pod_prefix
 }

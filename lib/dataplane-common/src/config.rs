@@ -101,6 +101,12 @@ impl Config {
         let second = self.other_address.difference(address) as u64;
         first * second == 0
     }
+
+    /// Whether `address` is in this node's IPv4 range of pods.
+    #[inline(always)]
+    pub fn is_pod(&self, address: &Address) -> bool {
+        !self.pod_prefix.is_unspecified() && address.masked(&self.pod_mask) == self.pod_prefix
+    }
 }
 
 /// Describes the pinned maps to the agent that adopts them; the only element of `meta`.

@@ -136,6 +136,7 @@ pub use tail::Tail;
 pub use track::{
     AffinityEntry, AffinityKey, ClientPath, ConflictEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
     FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_MOVABLE, FLOW_OPENING, FlowCount, FragmentKey,
-    FragmentPorts, LoadEntry, NatEntry, SourceRangeKey, TrackEntry, UplinkEntry,
+    FragmentPorts, LoadEntry, NatEntry, SourceRangeKey, TrackEntry, UPLINK_BARE, UPLINK_SIDE,
+    UPLINK_STACKED, UplinkEntry,
 };
 pub use vpc::VPC_MASQUERADE;

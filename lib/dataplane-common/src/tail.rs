@@ -1,5 +1,4 @@
-/// A program that `tc_uplink_in` and `tc_from_pod` reach by a tail call. Its number is its index in
-/// the map [`Self::MAP`].
+/// A program that others reach by a tail call. Its number is its index in the map [`Self::MAP`].
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
@@ -11,16 +10,23 @@ pub enum Tail {
     Admit,
     /// Drops, resets and errors about the MTU.
     Refuse,
+    /// An uplink's program for received packets, which side interfaces use too.
+    Receive,
+    /// The same for outgoing packets.
+    Send,
 }
 
 impl Tail {
     /// The name of the array of programs. Each loaded instance of the programs has its own.
     pub const MAP: &str = "tails";
 
-    /// Every tail.
+    /// The tails of [`Self::CALLERS`].
     pub const ALL: [Self; 4] = [Self::Balance, Self::Nat, Self::Admit, Self::Refuse];
 
-    /// The programs at hooks that make tail calls.
+    /// The tails of the programs on side interfaces.
+    pub const OF_SIDES: [Self; 2] = [Self::Receive, Self::Send];
+
+    /// The programs at uplinks and pods that make tail calls.
     pub const CALLERS: [&str; 2] = ["tc_uplink_in", "tc_from_pod"];
 
     /// The name of its program.
@@ -30,6 +36,8 @@ impl Tail {
             Self::Nat => "tc_nat",
             Self::Admit => "tc_admit",
             Self::Refuse => "tc_refuse",
+            Self::Receive => "tc_uplink_in",
+            Self::Send => "tc_uplink_out",
         }
     }
 }

@@ -258,9 +258,16 @@ map_struct!(ConflictEntry, 16);
 pub struct UplinkEntry {
     /// The interface's MAC address.
     pub mac: [u8; 6],
-    /// None defined.
+    /// `UPLINK_*`. An uplink with Ethernet has none of [`UPLINK_SIDE`], [`UPLINK_BARE`] and [`UPLINK_STACKED`].
     pub flags: u16,
     /// The interface's MTU.
     pub mtu: u32,
 }
 map_struct!(UplinkEntry, 12);
+
+/// The node's settings do not list the interface as an uplink.
+pub const UPLINK_SIDE: u16 = 1 << 8;
+/// The interface's packets have no Ethernet header.
+pub const UPLINK_BARE: u16 = 1 << 9;
+/// The interface's frames also pass another one that has programs, as those of an uplink's VLAN do.
+pub const UPLINK_STACKED: u16 = 1 << 10;

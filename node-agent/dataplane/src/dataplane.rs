@@ -33,9 +33,10 @@ use self::viewer::Viewer;
 use crate::Error;
 use crate::hooks::links::Tc;
 use crate::host::monitor::Monitor;
+use crate::host::sides::Names;
 use crate::host::{sources, uplinks};
 use crate::kernel::jiffies::Jiffies;
-use crate::kernel::netlink::Netlink;
+use crate::kernel::netlink::{Framing, Netlink};
 use crate::kernel::packet_socket::PacketSocket;
 use crate::loader::{Loaded, Place};
 use crate::maps::HistoryMaps;
@@ -71,6 +72,8 @@ pub struct Config {
     pub shared_addresses: Vec<IpAddr>,
     /// Interfaces that lead to other nodes and to clients, the one with `address` first.
     pub uplinks: Vec<String>,
+    /// Other interfaces that get no programs although they have an address. A final `*` matches any ending.
+    pub ignored_interfaces: Vec<String>,
     /// The node's own directory on a bpffs. The agent mounts a bpffs if necessary.
     pub bpffs: PathBuf,
     /// The cgroup v2 directory of the node's processes and pods. The programs translate service
@@ -107,6 +110,13 @@ impl Config {
             IpAddr::V4(address) => Some(address),
             IpAddr::V6(_) => None,
         })
+    }
+
+    fn names(&self) -> Names {
+        Names {
+            uplinks: self.uplinks.clone(),
+            ignored: self.ignored_interfaces.clone(),
+        }
     }
 
     /// The pin directory and hooks for the current schema version.
@@ -209,7 +219,7 @@ impl Dataplane {
         Box::pin(Self::open_at(config, place))
     }
 
-    async fn open_at(config: Config, place: Place) -> Result<Self, Error> {
+    async fn open_at(config: Config, mut place: Place) -> Result<Self, Error> {
         std::fs::create_dir_all(&config.state_dir).map_err(|source| Error::Directory {
             path: config.state_dir.clone(),
             source,
@@ -219,13 +229,19 @@ impl Dataplane {
         let monitor = Monitor::open().map_err(Error::Socket)?;
         let routes = Monitor::open().map_err(Error::Socket)?;
         let (uplink, mtu) = inspect_uplinks(&netlink, &config.uplinks).await?;
+        for link in netlink.links().await? {
+            // Such an uplink gets a side's programs.
+            if link.framing == Framing::Bare {
+                place.uplinks.retain(|name| *name != link.name);
+            }
+        }
         let loaded = Loaded::open(&place)?;
         let maps_bytes = loaded.bytes();
         let history = loaded.history()?.map(Mutex::new);
         let addresses = (config.address, config.other_address);
         let local = Local {
             shared_addresses: config.shared_addresses.clone(),
-            sources: sources::read(&netlink, config.ipv4_address(), &config.uplinks).await?,
+            sources: sources::read(&netlink, config.ipv4_address(), &config.names()).await?,
             flow_limits: config.flow_limits,
             tunnel_sources: config.tunnel_sources.clone(),
             has_one_uplink: config.uplinks.len() == 1,
@@ -238,7 +254,7 @@ impl Dataplane {
         let pods = PodNetwork::open(netlink.clone(), addresses, pod_mtu, &config.state_dir)?;
         state.local.pod_ranges = pods.ranges();
         state.refresh_local()?;
-        let known_uplinks = uplinks::read(&netlink, &config.uplinks).await?;
+        let known_uplinks = uplinks::read(&netlink, &config.names()).await?;
         state.set_uplinks(&known_uplinks)?;
         state.set_addresses(netlink.addresses().await?)?;
         recover_pods(&pods, &mut state).await?;
@@ -259,7 +275,7 @@ impl Dataplane {
             Arc::clone(&state),
         ));
         announcer.set_uplinks(known_uplinks.entries);
-        let names = config.uplinks.clone();
+        let names = config.names();
         let (announcing, written) = (Arc::clone(&announcer), Arc::clone(&state));
         let uplinks = tokio::spawn(follow_uplinks(netlink.clone(), names, written, announcing));
         let pod_changes = Arc::new(tokio::sync::Mutex::new(()));
@@ -289,7 +305,7 @@ impl Dataplane {
         let encryption = tokio::spawn(keeper.keep(Arc::clone(&to_encrypt)));
         let addresses = follow_addresses(netlink.clone(), Arc::clone(&state));
         let addresses = tokio::spawn(addresses);
-        let (own, names) = (config.ipv4_address(), config.uplinks.clone());
+        let (own, names) = (config.ipv4_address(), config.names());
         let sources = follow_sources(netlink.clone(), routes, own, names, Arc::clone(&state));
         let sources = tokio::spawn(sources);
         let heartbeat = tokio::spawn(heartbeat::keep(netlink.clone(), Arc::clone(&state)));

@@ -4,5 +4,6 @@ pub(crate) mod addresses;
 pub(crate) mod monitor;
 pub(crate) mod neighbours;
 pub(crate) mod sctp;
+pub(crate) mod sides;
 pub(crate) mod sources;
 pub(crate) mod uplinks;

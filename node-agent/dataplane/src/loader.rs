@@ -15,13 +15,14 @@ mod maps_only;
 mod open_maps;
 mod pins;
 mod programs;
+mod sides;
 mod sizes;
 mod source_ports;
 mod succession;
 mod tails;
 mod uplinks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -58,7 +59,7 @@ pub(crate) use source_ports::local_ports;
 pub struct Place {
     /// The node's own directory on a bpffs. The loader mounts a bpffs if necessary.
     pub bpffs: PathBuf,
-    /// Names of the uplinks.
+    /// Names of the uplinks that have Ethernet.
     pub uplinks: Vec<String>,
     /// The cgroup v2 directory whose sockets are translated.
     pub cgroup: PathBuf,
@@ -98,6 +99,8 @@ pub struct Loaded {
     links: Links,
     /// Each uplink's name and XDP status, by index.
     xdp: BTreeMap<u32, (String, Xdp)>,
+    /// The side interfaces, once they are known.
+    sides: Option<BTreeSet<u32>>,
     /// The folder of another schema version, while its programs are still attached.
     predecessor: Option<Folder>,
     sizes: Sizes,
@@ -179,6 +182,7 @@ impl Loaded {
             programs,
             links: Links::new(own.links(), place.tc),
             xdp: BTreeMap::new(),
+            sides: None,
             predecessor,
             sizes,
             bytes: watch::Sender::new(bytes),
@@ -236,10 +240,12 @@ impl Loaded {
         Ok(())
     }
 
-    /// Puts the programs at the hooks of `uplinks`, pods and sockets. Tries XDP only on the uplinks in `with_xdp`.
+    /// Puts the programs at the hooks of `uplinks`, sides, pods and sockets. Tries XDP only on those in `with_xdp`.
     fn attach(&mut self, uplinks: &[String], with_xdp: &[String]) -> Result<(), Error> {
+        tails::pin(&self.programs.ebpf, &self.place.folder().programs())?;
+        // An interface that has become an uplink must first lose a side's filters.
+        self.attach_sides()?;
         let programs = &self.programs;
-        tails::pin(&programs.ebpf, &self.place.folder().programs())?;
         let cgroup = File::open(&self.place.cgroup).map_err(files("open", &self.place.cgroup))?;
         let mut hooks = Vec::new();
         for uplink in uplinks {

@@ -23,6 +23,8 @@ impl Node {
             other_address: self.other_address,
             shared_addresses: self.shared_addresses.clone(),
             uplinks: self.uplinks.clone(),
+            // A balancer serves only where its file says.
+            ignored_interfaces: vec!["*".to_owned()],
             bpffs: self.bpffs.clone(),
             cgroup: self.cgroup.clone(),
             tc: Tc::of_kernel(),

@@ -123,6 +123,7 @@ impl Host {
             capacities: Capacities::SMALL,
             flow_limits: FlowLimits::default(),
             tunnel_sources: Vec::new(),
+            ignored_interfaces: Vec::new(),
         };
         fs::create_dir(&config.cgroup).context("make a cgroup")?;
         self.dataplane = Some(config.clone());

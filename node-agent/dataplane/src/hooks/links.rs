@@ -88,6 +88,16 @@ pub enum Hook<'a> {
         /// The uplink.
         ifindex: u32,
     },
+    /// TC ingress on a [side interface](crate::host::sides).
+    SideIn {
+        /// The interface.
+        ifindex: u32,
+    },
+    /// TC egress on a side interface.
+    SideOut {
+        /// The interface.
+        ifindex: u32,
+    },
     /// TC ingress on a pod's veth: packets from the pod.
     Pod {
         /// The host's end of its veth.
@@ -148,12 +158,19 @@ const MARK: &str = "-off";
 const FILTER: &str = "filter-";
 
 impl Hook<'_> {
+    /// The hooks of a side interface.
+    pub(crate) fn of_side(ifindex: u32) -> [Self; 2] {
+        [Self::SideIn { ifindex }, Self::SideOut { ifindex }]
+    }
+
     /// The file name of the link's pin.
     fn file_name(&self) -> String {
         match self {
             Self::Xdp { ifindex } => format!("xdp-{ifindex}"),
             Self::Ingress { ifindex } => format!("ingress-{ifindex}"),
             Self::Egress { ifindex } => format!("egress-{ifindex}"),
+            Self::SideIn { ifindex } => format!("side-in-{ifindex}"),
+            Self::SideOut { ifindex } => format!("side-out-{ifindex}"),
             Self::Pod { ifindex } => format!("{POD}{ifindex}"),
             Self::ToPod { ifindex } => format!("to-pod-{ifindex}"),
             Self::Decrypted { ifindex } => format!("{DECRYPTED}{ifindex}"),
@@ -167,6 +184,8 @@ impl Hook<'_> {
             Self::Xdp { .. } => "xdp_ingress",
             Self::Ingress { .. } => "tc_uplink_in",
             Self::Egress { .. } => "tc_uplink_out",
+            Self::SideIn { .. } => "tc_side_in",
+            Self::SideOut { .. } => "tc_side_out",
             Self::Pod { .. } => "tc_from_pod",
             Self::ToPod { .. } => "tc_to_pod",
             Self::Decrypted { .. } => "tc_decrypted",
@@ -179,7 +198,10 @@ impl Hook<'_> {
         match *self {
             Self::Ingress { ifindex } | Self::Pod { ifindex } => Some((ifindex, Side::Ingress)),
             Self::Egress { ifindex } | Self::ToPod { ifindex } => Some((ifindex, Side::Egress)),
-            Self::Decrypted { ifindex } => Some((ifindex, Side::Ingress)),
+            Self::Decrypted { ifindex } | Self::SideIn { ifindex } => {
+                Some((ifindex, Side::Ingress))
+            }
+            Self::SideOut { ifindex } => Some((ifindex, Side::Egress)),
             Self::Xdp { .. } | Self::Cgroup { .. } => None,
         }
     }
@@ -192,6 +214,8 @@ impl Hook<'_> {
             "xdp" => Some(Self::Xdp { ifindex }),
             "ingress" => Some(Self::Ingress { ifindex }),
             "egress" => Some(Self::Egress { ifindex }),
+            "side-in" => Some(Self::SideIn { ifindex }),
+            "side-out" => Some(Self::SideOut { ifindex }),
             "pod" => Some(Self::Pod { ifindex }),
             "to-pod" => Some(Self::ToPod { ifindex }),
             "decrypted" => Some(Self::Decrypted { ifindex }),
@@ -204,6 +228,8 @@ impl Hook<'_> {
             Self::Xdp { ifindex }
             | Self::Ingress { ifindex }
             | Self::Egress { ifindex }
+            | Self::SideIn { ifindex }
+            | Self::SideOut { ifindex }
             | Self::Decrypted { ifindex }
             | Self::Pod { ifindex }
             | Self::ToPod { ifindex } => Target::Interface(ifindex),
@@ -215,8 +241,8 @@ impl Hook<'_> {
         match *self {
             Self::Xdp { .. } => sys::XDP,
             Self::Ingress { .. } | Self::Pod { .. } => sys::TCX_INGRESS,
-            Self::Egress { .. } | Self::ToPod { .. } => sys::TCX_EGRESS,
-            Self::Decrypted { .. } => sys::TCX_INGRESS,
+            Self::Egress { .. } | Self::ToPod { .. } | Self::SideOut { .. } => sys::TCX_EGRESS,
+            Self::Decrypted { .. } | Self::SideIn { .. } => sys::TCX_INGRESS,
             Self::Cgroup { attach_type, .. } => attach_type,
         }
     }
@@ -388,6 +414,15 @@ impl Links {
         Ok(())
     }
 
+    /// The interfaces that have a pin for a side's hook.
+    pub fn sides(&self) -> Result<BTreeSet<u32>, Error> {
+        let side = |name: &String| match Hook::of_pin(name.strip_prefix(FILTER).unwrap_or(name))? {
+            Hook::SideIn { ifindex } | Hook::SideOut { ifindex } => Some(ifindex),
+            _ => None,
+        };
+        Ok(self.names()?.iter().filter_map(side).collect())
+    }
+
     /// Whether any agent has called [`Self::give_up_xdp`] for the interface since boot.
     pub fn has_given_up_xdp(&self, ifindex: u32) -> bool {
         self.mark_of(ifindex).exists()
@@ -484,6 +519,8 @@ fn create(hook: &Hook<'_>, program: BorrowedFd<'_>) -> io::Result<OwnedFd> {
         Hook::Cgroup { .. }
         | Hook::Ingress { .. }
         | Hook::Egress { .. }
+        | Hook::SideIn { .. }
+        | Hook::SideOut { .. }
         | Hook::Decrypted { .. }
         | Hook::Pod { .. }
         | Hook::ToPod { .. } => link(0),

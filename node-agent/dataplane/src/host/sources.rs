@@ -5,26 +5,27 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use fairlead_plan::local::sources::{Source, Sources, samples};
 
+use super::sides::Names;
+use super::uplinks;
 use crate::kernel::netlink::{Error, Netlink};
 
 /// A host with a router's full table has a million ranges. The widest ones count.
 const RANGES_MAX: usize = 1024;
 
-/// The sources of a node with the address `own`, whose uplinks have these `names`.
+/// The sources of a node with the address `own`, whose interfaces have these `names`.
 pub(crate) async fn read(
     netlink: &Netlink,
     own: Option<Ipv4Addr>,
-    names: &[String],
+    names: &Names,
 ) -> Result<Sources, Error> {
     let (mut sources, addresses) = (Sources::default(), netlink.addresses().await?);
     let has_choice = addresses.iter().filter(|one| one.is_ipv4()).count() > 1;
     let Some(own) = own.filter(|_| has_choice) else {
         return Ok(sources);
     };
-    let links = netlink.links().await?;
-    let index = |name: &String| Some(links.iter().find(|link| link.name == *name)?.index);
-    let uplinks = Vec::from_iter(names.iter().filter_map(index));
-    let Some(&first) = uplinks.first() else {
+    let found = uplinks::read(netlink, names).await?;
+    let uplinks = Vec::from_iter(found.entries.into_keys().chain(found.sides.into_keys()));
+    let Some(first) = found.first.or(uplinks.first().copied()) else {
         return Ok(sources);
     };
     let destinations = netlink.destinations().await?;
@@ -39,7 +40,7 @@ pub(crate) async fn read(
         };
         let mut answers = BTreeMap::new();
         for (&range, &sample) in &samples {
-            // Only an uplink's programs translate the replies.
+            // An interface without our programs would not translate the replies.
             let found = netlink.source(sample, by).await.filter(|found| {
                 uplinks.contains(&found.uplink) && addresses.contains(&IpAddr::V4(found.address))
             });

@@ -2,36 +2,49 @@
 //! change: a bond takes its first port's address, or a virtual machine moves.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use fairlead_dataplane_common::UplinkEntry;
 use futures::StreamExt;
 
-use crate::kernel::netlink::{self, Link, Netlink};
+use super::sides::{self, Names};
+use crate::kernel::netlink::{self, Framing, Link, Netlink};
 
 /// The uplinks of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Uplinks {
     /// The index of the first uplink, if that exists.
     pub(crate) first: Option<u32>,
-    /// Each uplink's MAC address and MTU, by index.
+    /// The MAC address and MTU of each uplink with Ethernet, by index.
     pub(crate) entries: BTreeMap<u32, UplinkEntry>,
+    /// The same for the [`sides`].
+    pub(crate) sides: BTreeMap<u32, UplinkEntry>,
     /// Maps each bond port's index to its bond's index. XDP runs on the ports, not on the bond.
     pub(crate) ports: BTreeMap<u32, u32>,
     /// The names of the links by which packets reach the host without passing an uplink, by index.
     pub(crate) bypasses: BTreeMap<u32, String>,
 }
 
-/// Reads the uplinks called `names`, skipping any that do not exist.
-pub(crate) async fn read(netlink: &Netlink, names: &[String]) -> Result<Uplinks, netlink::Error> {
+/// Reads the uplinks and the sides, skipping any uplink that does not exist.
+pub(crate) async fn read(netlink: &Netlink, names: &Names) -> Result<Uplinks, netlink::Error> {
     let links = netlink.links().await?;
-    let mut uplinks = Uplinks::default();
+    let mut addresses = netlink.link_addresses().await?;
+    addresses.retain(|at| !matches!(at.address.ip(), IpAddr::V6(v6) if v6.is_unicast_link_local()));
+    let addressed = addresses.iter().map(|at| at.link).collect();
+    let mut uplinks = Uplinks {
+        sides: sides::choose(&links, &addressed, names),
+        ..Uplinks::default()
+    };
+    let names = &names.uplinks;
     for link in links.iter().filter(|link| names.contains(&link.name)) {
         let entry = UplinkEntry {
             mac: link.mac,
             flags: 0,
             mtu: link.mtu,
         };
-        uplinks.entries.insert(link.index, entry);
+        if link.framing != Framing::Bare {
+            uplinks.entries.insert(link.index, entry);
+        }
         if names.first() == Some(&link.name) {
             uplinks.first = Some(link.index);
         }
@@ -64,13 +77,14 @@ fn bypasses(links: &[Link], uplinks: &BTreeMap<u32, UplinkEntry>) -> BTreeMap<u3
         .collect()
 }
 
-/// Calls `found` with the uplinks, now and after each link change. Returns when the socket fails.
+/// Calls `found` with the uplinks, now and after each change of a link or an address. Returns when a socket fails.
 pub(crate) async fn follow(
     netlink: Netlink,
-    names: Vec<String>,
+    names: Names,
     found: impl Fn(Uplinks) + Send,
 ) -> Result<(), std::io::Error> {
-    let mut changes = netlink::link_changes()?;
+    let mut links = netlink::link_changes()?;
+    let mut addresses = netlink::address_changes()?;
     // Read before waiting: links may have changed before the subscription began.
     loop {
         match read(&netlink, &names).await {
@@ -80,8 +94,12 @@ pub(crate) async fn follow(
                 tracing::warn!(error, "reading the uplinks failed");
             }
         }
-        if changes.next().await.is_none() {
-            return Err(std::io::Error::other("the link socket was closed"));
+        let change = tokio::select! {
+            change = links.next() => change,
+            change = addresses.next() => change,
+        };
+        if change.is_none() {
+            return Err(std::io::Error::other("the netlink socket was closed"));
         }
     }
 }

@@ -19,7 +19,7 @@ use rtnetlink::packet_core::{
 };
 
 pub use addresses::{LinkAddress, address_changes};
-pub use links::{Link, link_changes};
+pub use links::{Framing, Link, link_changes};
 pub use neighbours::{Neighbour, neighbour_changes};
 pub use routes::{NextHop, ROUTE_PROTOCOL, Route};
 

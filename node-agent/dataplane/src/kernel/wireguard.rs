@@ -11,6 +11,9 @@ use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
 
 use super::messages;
 
+/// The start of the names of the agent's own devices. The generation follows.
+pub(crate) const PREFIX: &str = "flwg";
+
 /// `struct genlmsghdr` for each command: the command, the version, and two reserved bytes.
 const GET_FAMILY: [u8; 4] = [libc::CTRL_CMD_GETFAMILY as u8, 1, 0, 0];
 const GET_DEVICE: [u8; 4] = [0, 1, 0, 0];

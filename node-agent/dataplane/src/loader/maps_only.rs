@@ -71,6 +71,7 @@ impl Loaded {
             programs: Programs { ebpf },
             links: Links::new(shared.to_owned(), Tc::Links),
             xdp: BTreeMap::new(),
+            sides: None,
             predecessor: None,
             // The object declares these sizes, and they never grow.
             sizes: Sizes::of(Capacities {

@@ -25,7 +25,7 @@ use super::tails;
 use crate::maps::{EventMaps, HistoryMaps, Tables, held};
 
 /// All programs, ordered by verification time, slowest first.
-const PROGRAMS: [&str; 20] = [
+const PROGRAMS: [&str; 22] = [
     "tc_from_pod",
     "tc_uplink_in",
     "xdp_ingress",
@@ -35,6 +35,8 @@ const PROGRAMS: [&str; 20] = [
     "tc_to_pod",
     Tail::Admit.program(),
     Tail::Refuse.program(),
+    "tc_side_in",
+    "tc_side_out",
     "tc_decrypted",
     "sock_connect4",
     "sock_connect6",

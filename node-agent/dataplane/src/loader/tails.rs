@@ -18,9 +18,14 @@ use super::error::{Error, files, of};
 use super::succession::names;
 use crate::kernel::sys;
 
-/// Puts the tails of `ebpf` into its array. They must be loaded.
+/// Puts the tails of `ebpf` into its array. All but those of sides must be loaded.
 pub(super) fn fill(ebpf: &mut Ebpf) -> Result<(), Error> {
-    for tail in Tail::ALL {
+    let mut of_sides = Vec::from(Tail::OF_SIDES);
+    of_sides.retain(|tail| {
+        let program = ebpf.program(tail.program());
+        program.is_some_and(|program| program.fd().is_ok())
+    });
+    for tail in Tail::ALL.into_iter().chain(of_sides) {
         let name = tail.program();
         let program = ebpf.program(name).ok_or(Error::Absent { name })?;
         let program = program.fd().map_err(|source| Error::Program {

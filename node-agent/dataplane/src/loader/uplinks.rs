@@ -46,7 +46,7 @@ impl Loaded {
         Ok(present)
     }
 
-    fn put_all(&self, hooks: &[Hook<'_>]) -> Result<(), Error> {
+    pub(super) fn put_all(&self, hooks: &[Hook<'_>]) -> Result<(), Error> {
         for hook in hooks {
             self.links.put(hook, self.programs.fd(hook.program())?)?;
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::{NODE_SERVER, SourceRangeKey};
+use fairlead_dataplane_common::{NODE_SERVER, SourceRangeKey, UPLINK_STACKED};
 use fairlead_plan::Mac;
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::Scope;
@@ -121,11 +121,20 @@ impl State {
         Ok(())
     }
 
-    /// Writes the uplinks to the maps, and removes former ones.
+    /// Gives the sides their programs. Writes them and the uplinks to the maps, and removes former ones.
     pub(crate) fn set_uplinks(&mut self, uplinks: &Uplinks) -> Result<(), Error> {
         self.uplinks.clone_from(&uplinks.entries);
         self.bypasses.clone_from(&uplinks.bypasses);
-        self.loaded.tables.set_uplinks(&uplinks.entries)?;
+        let mut entries = uplinks.entries.clone();
+        let sides = uplinks.sides.keys().copied().collect();
+        for ifindex in self.loaded.follow_sides(sides)? {
+            let entry = uplinks.sides[&ifindex];
+            entries.insert(ifindex, entry);
+            if entry.flags & UPLINK_STACKED == 0 {
+                self.bypasses.remove(&ifindex);
+            }
+        }
+        self.loaded.tables.set_uplinks(&entries)?;
         self.loaded.tables.set_ports(&uplinks.ports)?;
         self.local.uplink = uplinks.first.unwrap_or(self.local.uplink);
         self.local.has_ports = !uplinks.ports.is_empty();

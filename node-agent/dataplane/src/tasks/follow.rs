@@ -10,6 +10,7 @@ use super::announce::Announcer;
 use super::upkeep::Upkeep;
 use crate::Error;
 use crate::host::monitor::{Change, Monitor};
+use crate::host::sides::Names;
 use crate::host::{addresses, neighbours, sources, uplinks};
 use crate::kernel::netlink::Netlink;
 use crate::state::State;
@@ -26,7 +27,7 @@ pub(crate) async fn keep_up(upkeep: Upkeep, monitor: Monitor) {
 
 pub(crate) async fn follow_uplinks(
     netlink: Netlink,
-    names: Vec<String>,
+    names: Names,
     state: Arc<Mutex<State>>,
     announcer: Arc<Announcer>,
 ) {
@@ -66,7 +67,7 @@ pub(crate) async fn follow_sources(
     netlink: Netlink,
     mut monitor: Monitor,
     own: Option<Ipv4Addr>,
-    uplinks: Vec<String>,
+    names: Names,
     state: Arc<Mutex<State>>,
 ) {
     let error = loop {
@@ -76,7 +77,7 @@ pub(crate) async fn follow_sources(
             Err(error) => break error,
         }
         let begun = Instant::now();
-        let written = match sources::read(&netlink, own, &uplinks).await {
+        let written = match sources::read(&netlink, own, &names).await {
             Ok(found) => with_state(Arc::clone(&state), |state| state.set_sources(found)).await,
             Err(error) => Err(Error::from(error)),
         };

@@ -1,6 +1,6 @@
 //! The view `status`.
 
-use fairlead_dataplane_common::{DropReason, NODE_RESOLVED, maps};
+use fairlead_dataplane_common::{DropReason, NODE_RESOLVED, UPLINK_SIDE, maps};
 use fairlead_plan::entries::range_of;
 use fairlead_views::status::{AgentStatus, Attachments, Maps, Uplink, Usage};
 
@@ -37,7 +37,8 @@ pub(crate) fn status(
         .values()
         .filter(|n| n.flags & NODE_RESOLVED != 0)
         .count();
-    let uplinks = state.loaded.tables.known_uplinks()?;
+    let mut uplinks = state.loaded.tables.known_uplinks()?;
+    uplinks.retain(|_, entry| entry.flags & UPLINK_SIDE == 0);
     let uplinks = uplinks.iter().map(|(interface, entry)| {
         let xdp = state.loaded.xdp().get(interface);
         Uplink {

@@ -48,6 +48,7 @@ impl Node {
             capacities: Capacities::SMALL,
             flow_limits: FlowLimits::default(),
             tunnel_sources: Vec::new(),
+            ignored_interfaces: Vec::new(),
             shared_addresses: Vec::new(),
         };
         fs::create_dir(&config.cgroup).unwrap();

@@ -7,7 +7,7 @@ use fairlead_plan::Mac;
 use futures::{Stream, StreamExt, TryStreamExt};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
-    InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+    InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType, LinkMessage,
 };
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, MulticastGroup};
 
@@ -15,6 +15,18 @@ use super::{Error, Netlink, absent_is_fine, is};
 
 /// The kernel notices a carrier within a second. After a longer wait, a lost packet is the smaller harm.
 const CARRIER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// What precedes a packet's IP header on a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Framing {
+    /// An Ethernet header.
+    Ethernet,
+    /// Nothing, as on the devices of WireGuard, Tailscale and OpenVPN.
+    Bare,
+    /// Anything else. The loopback, a dummy and a VRF count too, because they lead to no other machine.
+    #[default]
+    Other,
+}
 
 /// A network interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +45,10 @@ pub struct Link {
     pub can_receive: bool,
     /// The index of the link whose tagged frames it takes, if it is a VLAN's interface.
     pub vlan_of: Option<u32>,
+    /// The index of the link that it lies on, such as a VLAN's or a macvlan's.
+    pub parent: Option<u32>,
+    /// Its packets' outermost header.
+    pub framing: Framing,
     /// Whether it is one end of a veth pair.
     pub is_veth: bool,
     /// The id (nsid) that this namespace uses for the peer's network namespace.
@@ -201,6 +217,12 @@ fn link(message: LinkMessage) -> Link {
         is_up: flags.contains(LinkFlags::Up),
         can_receive: flags.contains(LinkFlags::LowerUp) && !flags.contains(LinkFlags::Loopback),
         vlan_of: None,
+        parent: None,
+        framing: match message.header.link_layer_type {
+            LinkLayerType::Ether => Framing::Ethernet,
+            LinkLayerType::None => Framing::Bare,
+            _ => Framing::Other,
+        },
         is_veth: false,
         peer_namespace: None,
         is_bond: false,
@@ -225,12 +247,18 @@ fn link(message: LinkMessage) -> Link {
                 link.is_veth = kind == Some(&InfoKind::Veth);
                 link.is_bond = kind == Some(&InfoKind::Bond);
                 link.can_receive &= kind != Some(&InfoKind::Dummy);
+                if matches!(kind, Some(InfoKind::Dummy | InfoKind::Vrf)) {
+                    link.framing = Framing::Other;
+                }
                 is_vlan = kind == Some(&InfoKind::Vlan);
             }
             // The other attributes are not needed.
             _ => {}
         }
     }
-    link.vlan_of = parent.filter(|_| is_vlan && link.peer_namespace.is_none());
+    // A veth names its peer there.
+    let is_below = |index: &u32| *index != link.index && !link.is_veth;
+    link.parent = parent.filter(|index| is_below(index) && link.peer_namespace.is_none());
+    link.vlan_of = link.parent.filter(|_| is_vlan);
     link
 }

@@ -13,12 +13,9 @@ use fairlead_types::NodeName;
 use super::Keeper;
 use crate::Error;
 use crate::kernel::netlink::{Link, Netlink};
-use crate::kernel::wireguard::WireGuard;
+use crate::kernel::wireguard::{PREFIX, WireGuard};
 use crate::state::State;
 use crate::state::shared::with_state;
-
-/// The generation follows.
-const PREFIX: &str = "flwg";
 
 /// The devices, by generation.
 pub(super) async fn list(netlink: &Netlink) -> Result<BTreeMap<u64, Link>, Error> {
