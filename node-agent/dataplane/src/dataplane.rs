@@ -32,6 +32,7 @@ pub use self::sleep::{Listeners, SleeperTraffic};
 use self::viewer::Viewer;
 use crate::Error;
 use crate::hooks::links::Tc;
+use crate::host::cluster_routes::ClusterRoutes;
 use crate::host::monitor::Monitor;
 use crate::host::sides::Names;
 use crate::host::{sources, uplinks};
@@ -119,6 +120,14 @@ impl Config {
         }
     }
 
+    fn cluster_routes(&self, netlink: &Netlink) -> ClusterRoutes {
+        ClusterRoutes {
+            netlink: netlink.clone(),
+            uplink: self.uplinks.first().cloned().unwrap_or_default(),
+            own: self.addresses().collect(),
+        }
+    }
+
     /// The pin directory and hooks for the current schema version.
     fn place(&self) -> Place {
         Place {
@@ -153,6 +162,7 @@ pub struct Dataplane {
     /// One pod is connected or disconnected at a time.
     pod_changes: Arc<tokio::sync::Mutex<()>>,
     upkeep: JoinHandle<()>,
+    cluster_routes: ClusterRoutes,
     trouble: watch::Receiver<Option<String>>,
     nodes: watch::Sender<Arc<BTreeSet<IpAddr>>>,
     neighbours: JoinHandle<()>,
@@ -280,7 +290,9 @@ impl Dataplane {
         let uplinks = tokio::spawn(follow_uplinks(netlink.clone(), names, written, announcing));
         let pod_changes = Arc::new(tokio::sync::Mutex::new(()));
         let (told, trouble) = watch::channel(None);
+        let cluster_routes = config.cluster_routes(&netlink);
         let upkeep = Upkeep {
+            cluster_routes: cluster_routes.clone(),
             netlink: netlink.clone(),
             pods: Arc::clone(&pods),
             state: Arc::clone(&state),
@@ -331,6 +343,7 @@ impl Dataplane {
             subnets: Mutex::default(),
             pod_changes,
             upkeep,
+            cluster_routes,
             trouble,
             nodes,
             neighbours,
@@ -371,7 +384,8 @@ impl Dataplane {
     ) -> Result<Applied, Error> {
         let concerns_nodes =
             changes.is_whole || !changes.nodes.is_empty() || !changes.services.is_empty();
-        let concerns_keys = changes.parameters.is_some() || !changes.nodes.is_empty();
+        let has_parameters = changes.parameters.is_some();
+        let concerns_keys = has_parameters || !changes.nodes.is_empty();
         let own = self.config.node_name.clone();
         let actions = apply(Arc::clone(&self.state), changes, own, generation).await?;
         if concerns_nodes {
@@ -379,6 +393,10 @@ impl Dataplane {
         }
         if concerns_keys {
             self.to_encrypt.notify_one();
+        }
+        if has_parameters {
+            let ranges = self.desired().cluster_ranges;
+            self.cluster_routes.follow(&ranges).await;
         }
         self.announcer.set_vips(self.state().announced());
         settle_soon(&self.state);
@@ -521,6 +539,8 @@ impl Dataplane {
         Loaded::remove(&config.place())?;
         let netlink = Netlink::open().map_err(Error::Socket)?;
         encryption::remove_all(&netlink).await?;
+        let routes = config.cluster_routes(&netlink);
+        routes.follow(&BTreeSet::new()).await;
         Ok(pod_network::remove_all(&netlink, &config.state_dir).await?)
     }
 

@@ -1,6 +1,7 @@
 //! Watches the host's network: its addresses, uplinks, routes and neighbours. Sets its offloads for SCTP.
 
 pub(crate) mod addresses;
+pub(crate) mod cluster_routes;
 pub(crate) mod monitor;
 pub(crate) mod neighbours;
 pub(crate) mod sctp;

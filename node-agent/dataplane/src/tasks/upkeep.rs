@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::announce::Announcer;
 use crate::Error;
+use crate::host::cluster_routes::ClusterRoutes;
 use crate::host::monitor::{Change, Monitor};
 use crate::kernel::netlink::{Link, Netlink};
 use crate::kernel::netns;
@@ -41,6 +42,7 @@ pub(crate) struct Upkeep {
     /// Held while checking pods, so that none is connected or disconnected meanwhile.
     pub(crate) pod_changes: Arc<tokio::sync::Mutex<()>>,
     pub(crate) announcer: Arc<Announcer>,
+    pub(crate) cluster_routes: ClusterRoutes,
     /// The node's addresses.
     pub(crate) addresses: Vec<IpAddr>,
     /// The uplinks' names.
@@ -116,6 +118,10 @@ impl Upkeep {
             format!("an uplink lacks its programs: {error}; restart the agent if that lasts")
         });
         self.announcer.restore_vip_neighbours();
+        let desired = lock(&self.state).desired.clone();
+        if let Some(desired) = desired {
+            self.cluster_routes.follow(&desired.cluster_ranges).await;
+        }
         let mut failures = BTreeMap::new();
         let pods;
         {

@@ -10,7 +10,7 @@ use netlink_packet_route::route::{
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
 
-use super::{Error, Netlink};
+use super::{Error, Netlink, absent_is_fine, is};
 
 /// Marks routes as ours (`rtm_protocol`), so that they can be found and removed again. Unassigned
 /// in linux/rtnetlink.h and in iproute2's rt_protos.
@@ -51,6 +51,23 @@ impl Netlink {
             .execute()
             .await;
         done.map_err(Error::of(format!("add route to {}", route.destination)))
+    }
+
+    /// Adds a route of ours that yields to any other route to the same prefix.
+    pub async fn add_fallback_route(&self, route: &Route) -> Result<(), Error> {
+        let mut message = route.message();
+        message.attributes.push(RouteAttribute::Priority(1 << 30));
+        match self.handle.route().add(message).execute().await {
+            Err(error) if is(&error, libc::EEXIST) => Ok(()),
+            done => done.map_err(Error::of(format!("add route to {}", route.destination))),
+        }
+    }
+
+    /// Removes a route of ours, if it is still there.
+    pub async fn remove_route(&self, route: &Route) -> Result<(), Error> {
+        let done = self.handle.route().del(route.message()).execute().await;
+        let operation = format!("remove route to {}", route.destination);
+        absent_is_fine(done, libc::ESRCH).map_err(Error::of(operation))
     }
 
     /// The routes of both families that this crate has made.

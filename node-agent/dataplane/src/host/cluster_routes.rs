@@ -1,0 +1,94 @@
+//! Routes the cluster's ranges of pods through the first uplink, on a host with several addresses.
+//!
+//! Without such a route, the default route would decide. If that leads through another card, the host's connections to
+//! other nodes' pods would have a source that the cluster does not know, and a strict `rp_filter` would drop those
+//! pods' packets.
+
+use std::collections::{BTreeSet, HashSet};
+use std::net::IpAddr;
+
+use fairlead_plan::Mac;
+use ipnetwork::IpNetwork;
+
+use crate::kernel::netlink::{Error, Framing, Netlink, NextHop, Route};
+
+/// The routes' gateway does not exist. The uplink's programs address each of its frames anew.
+const NOBODY: Mac = [2, 0, 0, 0, 0, 0];
+
+/// Keeps those routes in the kernel.
+#[derive(Clone)]
+pub(crate) struct ClusterRoutes {
+    pub(crate) netlink: Netlink,
+    /// The first uplink's name.
+    pub(crate) uplink: String,
+    /// The addresses that the cluster knows the node by.
+    pub(crate) own: Vec<IpAddr>,
+}
+
+impl ClusterRoutes {
+    /// Adds the routes that `ranges` need, and removes former ones. A failure is logged, and the upkeep tries again.
+    pub(crate) async fn follow(&self, ranges: &BTreeSet<IpNetwork>) {
+        if let Err(error) = self.try_follow(ranges).await {
+            let error = &error as &dyn std::error::Error;
+            tracing::warn!(
+                error,
+                "the node's processes may not reach other nodes' pods"
+            );
+        }
+    }
+
+    async fn try_follow(&self, ranges: &BTreeSet<IpNetwork>) -> Result<(), Error> {
+        let netlink = &self.netlink;
+        let uplink = netlink.link(&self.uplink).await?.filter(|link| link.is_up);
+        let mut routes = HashSet::new();
+        if let Some(uplink) = &uplink {
+            routes = wanted(ranges, &self.own, &netlink.addresses().await?, uplink.index);
+        }
+        // The routes to local pods have no gateway.
+        let mut held = netlink.own_routes().await?;
+        held.retain(|route| route.gateway.is_some());
+        for route in held.iter().filter(|route| !routes.contains(route)) {
+            netlink.remove_route(route).await?;
+            netlink.remove_neighbour(hop(route)).await?;
+        }
+        let has_ethernet = uplink.is_some_and(|link| link.framing == Framing::Ethernet);
+        for route in &routes {
+            if has_ethernet {
+                netlink.set_neighbour(hop(route), NOBODY).await?;
+            }
+            if !held.contains(route) {
+                netlink.add_fallback_route(route).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn hop(route: &Route) -> NextHop {
+    NextHop {
+        interface: route.interface,
+        address: route.destination.network(),
+    }
+}
+
+/// A range's gateway is its first address, which no pod gets.
+fn wanted(
+    ranges: &BTreeSet<IpNetwork>,
+    own: &[IpAddr],
+    present: &BTreeSet<IpAddr>,
+    interface: u32,
+) -> HashSet<Route> {
+    let route = |range: &IpNetwork| {
+        let is_of_family = |address: &&IpAddr| address.is_ipv4() == range.is_ipv4();
+        let source = own.iter().find(is_of_family)?;
+        let has_choice = present.iter().filter(is_of_family).count() > 1;
+        (has_choice && present.contains(source)).then_some(Route {
+            destination: *range,
+            interface,
+            gateway: Some(range.network()),
+            source: Some(*source),
+            mtu: None,
+        })
+    };
+    ranges.iter().filter_map(route).collect()
+}
