@@ -15,15 +15,28 @@ pub enum Error {
     Number,
 }
 
-/// Parses a whole number followed by `ms`, `s`, `m`, `h` or `d`. The result saturates at
-/// `u64::MAX` milliseconds.
+/// Parses a whole number followed by `ms`, `s`, `m`, `h` or `d`, or a sum of those such as `1h30m`.
+/// The result saturates at `u64::MAX` milliseconds.
 ///
 /// # Errors
 /// The text has another form.
 pub fn parse(text: &str) -> Result<Duration, Error> {
-    let text = text.strip_prefix('+').unwrap_or(text);
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
+    let mut sum_ms = 0_u64;
+    loop {
+        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+        let (number, after) = rest.split_at(digits);
+        let letters = after.bytes().take_while(|it| !it.is_ascii_digit()).count();
+        let (unit, next) = after.split_at(letters);
+        sum_ms = sum_ms.saturating_add(milliseconds(number, unit)?);
+        if next.is_empty() {
+            return Ok(Duration::from_millis(sum_ms));
+        }
+        rest = next;
+    }
+}
+
+fn milliseconds(number: &str, unit: &str) -> Result<u64, Error> {
     let unit_ms = match unit {
         "ms" => 1,
         "s" => 1000,
@@ -33,7 +46,7 @@ pub fn parse(text: &str) -> Result<Duration, Error> {
         _ => return Err(Error::Unit),
     };
     let number: u64 = number.parse().map_err(|_| Error::Number)?;
-    Ok(Duration::from_millis(number.saturating_mul(unit_ms)))
+    Ok(number.saturating_mul(unit_ms))
 }
 
 #[cfg(test)]
@@ -49,6 +62,9 @@ mod tests {
             ("2m", Ok(120_000)),
             ("1h", Ok(3_600_000)),
             ("7d", Ok(604_800_000)),
+            ("1h30m", Ok(5_400_000)),
+            ("1m0s5ms", Ok(60_005)),
+            ("1h30", Err(Error::Unit)),
             ("9999999999999999999d", Ok(u64::MAX)),
             ("99999999999999999999d", Err(Error::Number)),
             ("s", Err(Error::Number)),

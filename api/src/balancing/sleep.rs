@@ -127,6 +127,7 @@ mod tests {
     fn bad_time_is_refused_by_its_field() {
         for (text, has_cluster_ip, expected) in [
             ("15m", true, None),
+            ("1h30m", true, None),
             ("", false, None),
             ("0s", true, Some("must be at least 1s")),
             ("1500ms", true, Some("must be whole seconds")),
