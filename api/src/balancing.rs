@@ -23,7 +23,8 @@ pub use slow_start::{
     slow_start_errors,
 };
 pub use wish::{
-    ADDRESS_POOL, LOAD_BALANCER_IPS, named_addresses, named_pool, sharing_key, wish_errors,
+    ADDRESS_POOL, CILIUM_AND_KUBE_VIP_KEYS, LOAD_BALANCER_IPS, named_addresses, named_pool,
+    sharing_key, wish_errors,
 };
 
 use crate::status::FieldError;
@@ -66,6 +67,12 @@ pub const SHARED_ADDRESS: &str = "net.fairlead.io/shared-address";
 
 /// The load balancer class of Services that are ours to serve; so are those that name none.
 pub const LOAD_BALANCER_CLASS: &str = "net.fairlead.io/xdp";
+
+/// Whether a `loadBalancerClass` is that of a product that Fairlead replaces, so that most likely nobody serves it.
+pub fn is_replaced_class(class: &str) -> bool {
+    let products = ["cilium", "kube-vip", "metallb"];
+    products.into_iter().any(|product| class.contains(product))
+}
 
 /// The largest weight; as in IPVS.
 pub const WEIGHT_MAX: u32 = 65_535;

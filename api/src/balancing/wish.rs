@@ -1,4 +1,4 @@
-//! The annotations by which a Service chooses its VIPs: ours, and MetalLB's under both of its prefixes.
+//! The annotations by which a Service chooses its VIPs: ours, and those of MetalLB, Cilium and kube-vip.
 
 use std::net::IpAddr;
 
@@ -16,15 +16,26 @@ const POOL_KEYS: [&str; 3] = [
     "metallb.io/address-pool",
     "metallb.universe.tf/address-pool",
 ];
-const ADDRESS_KEYS: [&str; 3] = [
+const ADDRESS_KEYS: [&str; 6] = [
     LOAD_BALANCER_IPS,
     "metallb.io/loadBalancerIPs",
     "metallb.universe.tf/loadBalancerIPs",
+    CILIUM_AND_KUBE_VIP_KEYS[0],
+    CILIUM_AND_KUBE_VIP_KEYS[1],
+    CILIUM_AND_KUBE_VIP_KEYS[2],
 ];
-const SHARING_KEYS: [&str; 3] = [
+/// The annotations for addresses that 0.2.0 ignored.
+pub const CILIUM_AND_KUBE_VIP_KEYS: [&str; 3] = [
+    "lbipam.cilium.io/ips",
+    "io.cilium/lb-ipam-ips",
+    "kube-vip.io/loadbalancerIPs",
+];
+const SHARING_KEYS: [&str; 5] = [
     SHARED_ADDRESS,
     "metallb.io/allow-shared-ip",
     "metallb.universe.tf/allow-shared-ip",
+    "lbipam.cilium.io/sharing-key",
+    "io.cilium/lb-ipam-sharing-key",
 ];
 
 /// The key by which a Service agrees to share its address, if it does.
@@ -48,7 +59,7 @@ pub fn named_addresses(annotations: Option<&Annotations>) -> Result<Vec<IpAddr>,
     }
 }
 
-/// Checks our annotations. As with MetalLB, a fault in one of MetalLB's shows only in the Service's events.
+/// Checks our annotations. As with MetalLB, a fault in another product's shows only in the Service's events.
 pub fn wish_errors(annotations: Option<&Annotations>) -> Vec<FieldError> {
     let mut reader = Reader {
         annotations,
@@ -59,9 +70,9 @@ pub fn wish_errors(annotations: Option<&Annotations>) -> Vec<FieldError> {
     reader.errors
 }
 
-fn first<'a>(
+fn first<'a, const COUNT: usize>(
     annotations: Option<&'a Annotations>,
-    keys: [&'a str; 3],
+    keys: [&'a str; COUNT],
 ) -> Option<(&'a str, &'a str)> {
     let given = |key: &'a str| Some((key, annotations?.get(key)?.trim()));
     let mut given = keys.into_iter().filter_map(given);

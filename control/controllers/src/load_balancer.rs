@@ -26,7 +26,7 @@ use k8s_openapi::{
 use tracing::{info, warn};
 
 use self::{
-    demand::{CONDITION, Shortfall, external_ips, is_concerned},
+    demand::{CONDITION, Shortfall, external_ips, is_concerned, orphaned_class},
     plan::{Action, Allocation, plan},
     pools::Pools,
 };
@@ -48,6 +48,13 @@ impl Controller for LoadBalancerController {
             Changed::Service(delta) if delta.sides().any(|service| matters(service)) => {
                 everything()
             }
+            Changed::Service(delta) => {
+                let orphans = delta
+                    .current
+                    .iter()
+                    .filter(|it| orphaned_class(it).is_some());
+                orphans.map(|service| service.object_name()).collect()
+            }
             // One of their addresses may be free now.
             Changed::NatGateway(_) | Changed::FloatingIp(_) => everything(),
             Changed::AddressPool(_) => everything(),
@@ -56,8 +63,14 @@ impl Controller for LoadBalancerController {
         }
     }
 
-    async fn reconcile(&self, context: &Context, _: &ObjectName) -> Result<Outcome, WriteError> {
+    async fn reconcile(&self, context: &Context, key: &ObjectName) -> Result<Outcome, WriteError> {
         let cache = context.cache();
+        if *key != ObjectName::default() {
+            if let Some(service) = cache.services.get(key) {
+                warn_of_class(context, service).await;
+            }
+            return Ok(Outcome::default());
+        }
         let mut services: Vec<&Service> = cache.services.iter().map(|service| &**service).collect();
         let mut outcome = Outcome::default();
         let reserved = reserved(&cache);
@@ -90,6 +103,21 @@ impl Controller for LoadBalancerController {
         }
         Ok(outcome)
     }
+}
+
+/// Tells a Service that waits for a replaced product what to do. Its status stays that product's.
+async fn warn_of_class(context: &Context, service: &Service) {
+    let Some(class) = orphaned_class(service) else {
+        return;
+    };
+    let message = format!(
+        "Fairlead gives no address to the loadBalancerClass {class}: unless that controller runs here, delete the \
+         Service and create it without the class"
+    );
+    let about = About::object(service);
+    recorder(context)
+        .record(&about, EventType::Warning, "AllocationFailed", message)
+        .await;
 }
 
 fn selects_namespaces(cache: &Cache) -> bool {

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use fairlead_api::{
     balancing::{
-        ADDRESS_POOL, LOAD_BALANCER_CLASS, LOAD_BALANCER_IPS, named_addresses, named_pool,
+        ADDRESS_POOL, CILIUM_AND_KUBE_VIP_KEYS, LOAD_BALANCER_CLASS, LOAD_BALANCER_IPS,
+        is_replaced_class, named_addresses, named_pool,
     },
     network,
 };
@@ -40,17 +41,17 @@ impl<'a> Wish<'a> {
         Self::read(service, true)
     }
 
-    /// The wish without MetalLB's annotations.
+    /// The wish without other products' annotations.
     pub(super) fn own(service: &'a Service) -> Result<Self, Shortfall> {
         Self::read(service, false)
     }
 
-    fn read(service: &'a Service, with_metallb: bool) -> Result<Self, Shortfall> {
+    fn read(service: &'a Service, with_foreign: bool) -> Result<Self, Shortfall> {
         let invalid = |message: String| Shortfall::new("InvalidAddress", message);
         let annotations = service.metadata.annotations.as_ref();
         let source = |ours: &str| {
             annotations
-                .filter(|all| with_metallb || all.get(ours).is_some_and(|it| !it.trim().is_empty()))
+                .filter(|all| with_foreign || all.get(ours).is_some_and(|it| !it.trim().is_empty()))
         };
         let mut addresses = named_addresses(source(LOAD_BALANCER_IPS)).map_err(invalid)?;
         if let Some(text) = requested(service) {
@@ -89,11 +90,18 @@ impl<'a> Wish<'a> {
     }
 }
 
-/// The values of MetalLB's annotations for pools and addresses. It is empty if the Service has none.
-pub(super) fn metallb_text(service: &Service) -> String {
+/// Whether a Service names addresses in the way of Cilium or kube-vip.
+pub(super) fn is_pinned_like_cilium(service: &Service) -> bool {
+    let mut all = service.metadata.annotations.iter().flatten();
+    all.any(|(key, _)| CILIUM_AND_KUBE_VIP_KEYS.contains(&key.as_str()))
+}
+
+/// The values of other products' annotations for pools and addresses. It is empty if the Service has none.
+pub(super) fn foreign_text(service: &Service) -> String {
     let is_wish = |key: &str| {
-        key.starts_with("metallb.")
-            && (key.ends_with("/address-pool") || key.ends_with("/loadBalancerIPs"))
+        let is_metallbs = key.starts_with("metallb.")
+            && (key.ends_with("/address-pool") || key.ends_with("/loadBalancerIPs"));
+        is_metallbs || CILIUM_AND_KUBE_VIP_KEYS.contains(&key)
     };
     let all = service.metadata.annotations.iter().flatten();
     let values = all.filter_map(|(key, value)| is_wish(key).then_some(value.as_str()));
@@ -156,6 +164,12 @@ pub(super) fn is_load_balancer(service: &Service) -> bool {
         && spec
             .and_then(|spec| spec.load_balancer_class.as_deref())
             .is_none_or(|class| class == LOAD_BALANCER_CLASS)
+}
+
+/// The class of a Service that waits for an address from a product that Fairlead replaces.
+pub(super) fn orphaned_class(service: &Service) -> Option<&str> {
+    let class = service.spec.as_ref()?.load_balancer_class.as_deref()?;
+    (is_replaced_class(class) && ingress(service).is_empty()).then_some(class)
 }
 
 /// Whether addresses depend on a Service.

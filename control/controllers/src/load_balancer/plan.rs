@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     choice::Taken,
     demand::{
-        Family, Shortfall, Wish, families, ingress, is_balanced, is_lacking, is_load_balancer,
-        is_told, metallb_text, prefers, requested,
+        Family, Shortfall, Wish, families, foreign_text, ingress, is_balanced, is_lacking,
+        is_load_balancer, is_pinned_like_cilium, is_told, prefers, requested,
     },
     pools::Pools,
     sharing::Terms,
@@ -28,10 +28,13 @@ pub(super) struct Holder {
     /// changed loses the address.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) terms: String,
-    /// MetalLB's annotations that were ignored when it got the address, and do not move it until they change. The
+    /// Other products' annotations that were ignored when it got the address, and do not move it until they change. The
     /// versions that ignored them all wrote no such field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ignored: Option<String>,
+    /// Whether `ignored` covers the annotations of Cilium and kube-vip. 0.2.0 ignored those, and wrote no such field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) knows_cilium: bool,
 }
 
 /// [`Holder::ignored`] by address and Service, where it is not empty.
@@ -56,6 +59,7 @@ impl Holder {
             uid: service.uid().to_owned(),
             terms: String::new(),
             ignored: Some(String::new()),
+            knows_cilium: true,
         }
     }
 
@@ -166,8 +170,10 @@ pub(super) fn plan(
         let mut now = None;
         for (holder, service) in holders {
             if now.is_none() || taken.obstacle(address, service).is_none() {
-                let text = metallb_text(service);
-                if !text.is_empty() && holder.ignored.as_ref().is_none_or(|it| *it == text) {
+                let text = foreign_text(service);
+                let was_ignored = holder.ignored.as_ref().is_none_or(|it| *it == text)
+                    || (!holder.knows_cilium && is_pinned_like_cilium(service));
+                if !text.is_empty() && was_ignored {
                     ignored.insert((address, holder.service()), text);
                 }
                 now = Some(give(&mut taken, address, service, &ignored));
@@ -271,7 +277,7 @@ fn settle<'a>(
         let chosen = wish.as_ref().map_err(Shortfall::clone).and_then(|wish| match kept {
             Some(kept) if fulfils(wish, kept) => Ok(kept),
             Some(kept) if stays(kept) => Err(Shortfall::new("AddressKept", format!(
-                "{kept} dates from a version that ignored MetalLB's annotations: remove them, or use those of net.fairlead.io to move"
+                "{kept} dates from a version that ignored the annotations of MetalLB, Cilium or kube-vip: remove them, or use those of net.fairlead.io to move"
             ))),
             _ => taken.choose(service, wish, family, pools),
         });

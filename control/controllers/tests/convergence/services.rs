@@ -3,7 +3,7 @@
 use fairlead_api::{
     address_pool::AddressPool,
     k8s_openapi::api::{
-        core::v1::{Namespace, Node, Pod, Service},
+        core::v1::{Event, Namespace, Node, Pod, Service},
         discovery::v1::EndpointSlice,
         networking::v1::ServiceCIDR,
     },
@@ -42,6 +42,26 @@ async fn load_balancer_has_its_finalizer_as_long_as_its_address() {
     cluster
         .until("it is gone", || stored().is_none().then_some(()))
         .await;
+}
+
+#[tokio::test]
+async fn service_with_the_class_of_a_replaced_product_is_told_what_to_do() {
+    let cluster = Cluster::start().await;
+    let metadata = json!({"name": "web", "namespace": "default"});
+    let class = "io.cilium/l2-announcer";
+    let spec = json!({"type": "LoadBalancer", "loadBalancerClass": class, "ports": [{"port": 80}]});
+    cluster
+        .create::<Service>(json!({"metadata": metadata, "spec": spec}))
+        .await;
+    let told = || {
+        let snapshot = cluster.writer.store().snapshot();
+        let all = snapshot.range("/registry/core/events/default/", None);
+        let events = all.filter_map(|entry| serde_json::from_slice::<Event>(&entry.value).ok());
+        events
+            .filter_map(|event| event.message)
+            .find(|message| message.contains(class) && message.contains("without the class"))
+    };
+    cluster.until("an event", told).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use fairlead_api::{
-    balancing::{LOAD_BALANCER_CLASS, sleep::Phase},
+    balancing::{LOAD_BALANCER_CLASS, is_replaced_class, sleep::Phase},
     doctor::Check,
 };
 use fairlead_objects::{Cache, Object};
@@ -105,16 +105,19 @@ fn without_address(service: &Service, spec: &ServiceSpec) -> Option<Symptom> {
         .and_then(|it| it.ingress.as_deref())
         .unwrap_or_default();
     if spec.type_.as_deref() != Some("LoadBalancer")
-        || class.is_some_and(|class| class != LOAD_BALANCER_CLASS)
+        || class.is_some_and(|class| class != LOAD_BALANCER_CLASS && !is_replaced_class(class))
         || !addresses.is_empty()
     {
         return None;
     }
     let subject = subject_of(service);
-    let remedy = format!(
-        "Read the event `AllocationFailed` in {}.",
-        describe(&subject)
-    );
+    let remedy = match class.filter(|class| is_replaced_class(class)) {
+        Some(class) => format!("Create it anew without the loadBalancerClass {class}."),
+        None => format!(
+            "Read the event `AllocationFailed` in {}.",
+            describe(&subject)
+        ),
+    };
     let message = "It has no external address.";
     Some(Symptom::new(
         Check::ServiceWithoutAddress,

@@ -30,6 +30,7 @@ fn holds(address: &str, name: &str) -> (IpAddr, Allocation) {
         uid,
         terms: String::new(),
         ignored: Some(String::new()),
+        knows_cilium: true,
     };
     let others = Vec::new();
     (address.parse().unwrap(), Allocation { first, others })
@@ -310,10 +311,48 @@ fn encoded_allocation_reads_back_and_so_does_one_of_before() {
     }
     let before = r#"{"resourceVersion":"7","namespace":"shop","name":"a","uid":"a"}"#;
     let mut alone = alone;
-    alone.first.ignored = None;
+    (alone.first.ignored, alone.first.knows_cilium) = (None, false);
     assert_eq!(serde_json::from_str::<Allocation>(before).unwrap(), alone);
     let bytes = alone.encode().stamp(fairlead_api::Revision(7));
     assert_eq!(bytes, before.as_bytes());
+}
+
+#[test]
+fn pin_of_cilium_or_kube_vip_moves_no_address_that_dates_from_before() {
+    let (pool, old, pinned) = ("198.18.100.0/24", "198.18.100.1", "198.18.100.9");
+    for key in [
+        "lbipam.cilium.io/ips",
+        "io.cilium/lb-ipam-ips",
+        "kube-vip.io/loadbalancerIPs",
+    ] {
+        let mut web = service("a", json!({}));
+        web.metadata.annotations = Some([(key.to_owned(), pinned.to_owned())].into());
+        let new = check(std::slice::from_ref(&web), &[], pool);
+        assert_eq!(new, [assign("a", pinned)], "{key}");
+
+        let mut held = holds(old, "a");
+        held.1.first.knows_cilium = false;
+        let services = [with_ingress(web, old)];
+        // The first plan notes the annotation as ignored, and the second goes by that note.
+        for _ in 0..2 {
+            let actions = check(&services, std::slice::from_ref(&held), pool);
+            for action in actions {
+                match action {
+                    Action::Hold { allocation, .. } => held.1 = allocation,
+                    Action::Assign {
+                        addresses,
+                        shortfall,
+                        ..
+                    } => {
+                        assert_eq!(addresses, [held.0], "{key}");
+                        assert_eq!(shortfall.unwrap().reason, "AddressKept");
+                    }
+                    other => panic!("{other:?}"),
+                }
+            }
+            assert!(held.1.first.knows_cilium);
+        }
+    }
 }
 
 /// A Service that shares by the key "dns".
