@@ -7,6 +7,7 @@
 
 pub mod acme;
 pub mod address_pool;
+pub mod announcement;
 pub mod balancing;
 pub mod bandwidth;
 pub mod bgp;

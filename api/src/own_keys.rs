@@ -3,7 +3,9 @@
 
 use serde_json::Value;
 
-use crate::{balancing, bandwidth, decode::REPORTED_FIELDS_MAX, network, traffic_policy};
+use crate::{
+    announcement, balancing, bandwidth, decode::REPORTED_FIELDS_MAX, network, traffic_policy,
+};
 
 const PREFIX: &str = "net.fairlead.io/";
 
@@ -41,6 +43,7 @@ const ANNOTATIONS: Keys = &[
     balancing::RATE_LIMIT,
     balancing::SYN_COOKIES,
     balancing::SYN_COOKIE_THRESHOLD,
+    announcement::UPLINKS,
     network::SILENT_SINCE,
     network::REDIRECTS_TRAFFIC,
     crate::ingress::ADDRESSES,
@@ -54,15 +57,25 @@ const ANNOTATIONS: Keys = &[
     traffic_policy::MODE,
     traffic_policy::EGRESS_NAMES,
 ];
+/// The control plane writes these on the Leases of VIPs. On another kind they are mistakes.
+const OF_LEASES: Keys = &[
+    announcement::LEASE_LABEL,
+    announcement::LEASE_ADDRESS,
+    announcement::LEASE_SERVICE,
+];
 /// How alike two names are that may be meant for each other, of 1.
 const ALIKE: f64 = 0.6;
 
 /// What to warn of in an object's labels and annotations.
 pub(crate) fn warnings(object: &Value) -> Vec<String> {
+    let is_lease = object["kind"] == "Lease";
+    let written: Keys = if is_lease { OF_LEASES } else { &[] };
     let of = |member, [noun, other]: [&'static str; 2], known: Keys, others: Keys| {
         let keys = object["metadata"][member].as_object().into_iter().flatten();
         let own = keys.filter(|(key, _)| key.starts_with(PREFIX));
-        let unknown = own.filter(|(key, _)| !known.contains(&key.as_str()));
+        let unknown = own.filter(move |(key, _)| {
+            !known.contains(&key.as_str()) && !written.contains(&key.as_str())
+        });
         unknown.map(move |(key, _)| {
             let hint = if others.contains(&key.as_str()) {
                 format!("no {noun} has that name: it is {other}")
@@ -93,12 +106,13 @@ pub(crate) fn warnings(object: &Value) -> Vec<String> {
 fn misplaced(object: &Value) -> impl Iterator<Item = String> {
     const POLICIES: Keys = &["NetworkPolicy", "ClusterNetworkPolicy", "NodePolicy"];
     const POD: &str = "a pod, or on a workload's pod template";
-    const HOMES: [(&str, Keys, &str); 5] = [
+    const HOMES: [(&str, Keys, &str); 6] = [
         (traffic_policy::MODE, POLICIES, "a policy"),
         (traffic_policy::EGRESS_NAMES, POLICIES, "a policy"),
         (bandwidth::INGRESS, &["Pod"], POD),
         (bandwidth::EGRESS, &["Pod"], POD),
         (balancing::SLOW_START, &["Service"], "the Service"),
+        (balancing::sleep::SLEEP_AFTER, &["Service"], "the Service"),
     ];
     HOMES.into_iter().filter_map(move |(key, kinds, home)| {
         let is_other = !kinds.contains(&object["kind"].as_str()?);
@@ -171,16 +185,27 @@ mod tests {
     }
 
     #[test]
-    fn limit_or_slow_start_on_a_deployment_gets_a_warning() {
+    fn misplaced_annotation_on_a_deployment_gets_a_warning() {
         for (key, kind, home) in [
             (bandwidth::INGRESS, "Pod", "pod template"),
             (bandwidth::EGRESS, "Pod", "pod template"),
             (balancing::SLOW_START, "Service", "the Service"),
+            (balancing::sleep::SLEEP_AFTER, "Service", "the Service"),
         ] {
             let metadata = json!({"annotations": {key: "10"}});
             let told = |kind: &str| warnings(&json!({"kind": kind, "metadata": metadata})).concat();
             assert!(told("Deployment").ends_with(home), "{key}");
             assert_eq!(told(kind), "");
         }
+    }
+
+    #[test]
+    fn keys_of_a_vips_lease_get_a_warning_only_elsewhere() {
+        let metadata = json!({
+            "labels": {announcement::LEASE_LABEL: ""},
+            "annotations": {announcement::LEASE_ADDRESS: "192.0.2.1", announcement::LEASE_SERVICE: "shop/web"},
+        });
+        let count = |kind: &str| warnings(&json!({"kind": kind, "metadata": metadata})).len();
+        assert_eq!((count("Lease"), count("Service")), (0, 3));
     }
 }
