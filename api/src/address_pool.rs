@@ -44,6 +44,22 @@ pub struct AddressPoolSpec {
     /// The labels of the Services that may use it. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub service_selector: Option<LabelSelector>,
+    /// The nodes and interfaces that may answer ARP and neighbour discovery for its addresses. Each item adds some.
+    /// Defaults to all that are in an address's subnet. It has no effect on BGP.
+    #[serde(skip_serializing_if = "is_default")]
+    pub announcers: Vec<Announcer>,
+}
+
+/// Nodes that may announce a pool's addresses.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Announcer {
+    /// The labels of the nodes. Defaults to all.
+    #[serde(skip_serializing_if = "is_default")]
+    pub node_selector: Option<LabelSelector>,
+    /// The names of uplinks, which then need no address in the pool's subnet. Defaults to the uplinks that have one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub interfaces: Vec<String>,
 }
 
 /// The pool's use.

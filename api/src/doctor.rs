@@ -65,6 +65,8 @@ checks! {
     PacketsDropped,
     /// A node's MTU differs from that of the others.
     MtuDiffers,
+    /// An uplink of a node has no carrier.
+    CarrierLost,
     /// A node cannot encrypt, or a phase of encryption does not end.
     EncryptionFailing,
     /// A BGP session is down, or an advertisement has no effect.
@@ -75,6 +77,8 @@ checks! {
     ServiceWithoutAddress,
     /// A part of a Service is not published.
     ServiceSetAside,
+    /// No node can announce a VIP of a Service.
+    VipUnannounced,
     /// A container keeps ending.
     CrashLoop,
     /// A pod does not become ready, or does not end.

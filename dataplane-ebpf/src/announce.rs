@@ -74,12 +74,12 @@ fn try_arp<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     }
     // A host that sends from a VIP holds it or is about to claim it (RFC 5227 §2.4).
     let sender = Address::from_v4_word(request.sender);
-    if lookup::is_announced(config, sender) {
+    if lookup::is_announced_on(config, sender, uplink) {
         record_conflict::<F>(sender, request.sender_mac);
         return Ok(F::PASS);
     }
     if request.operation_be != Arp::REQUEST_BE
-        || !lookup::is_announced(config, Address::from_v4_word(request.target))
+        || !lookup::is_announced_on(config, Address::from_v4_word(request.target), uplink)
     {
         return Ok(F::PASS);
     }
@@ -133,7 +133,7 @@ fn try_discovery<F: Frame>(frame: &F) -> Result<u32, DropReason> {
     let target = Address { words };
     let is_ours =
         neighbour.kind == Neighbour::SOLICITATION || neighbour.kind == Neighbour::ADVERTISEMENT;
-    if !is_ours || !lookup::is_announced(config, target) {
+    if !is_ours || !lookup::is_announced_on(config, target, uplink) {
         return Ok(F::PASS);
     }
     // SAFETY: as above. Read after the lookups, the header takes no stack.

@@ -68,6 +68,13 @@ pub fn is_announced(config: &Config, address: Address) -> bool {
     address_flags(config, address) & FRONTEND_ANNOUNCED != 0
 }
 
+/// Whether this node answers for `address` on the segment of `uplink`.
+#[inline(always)]
+pub fn is_announced_on(config: &Config, address: Address, uplink: &UplinkEntry) -> bool {
+    let flags = address_flags(config, address);
+    flags & FRONTEND_ANNOUNCED != 0 && flags & uplink.muting_flag() == 0
+}
+
 /// Whether `address` is a VIP or lies in a VIP prefix.
 #[inline(always)]
 pub fn is_vip(config: &Config, vpc: u32, address: Address) -> bool {

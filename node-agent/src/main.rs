@@ -44,6 +44,7 @@ mod static_pods;
 mod tokens;
 mod trouble;
 mod tunnel;
+mod uplink_report;
 mod view;
 mod vitals;
 mod work;

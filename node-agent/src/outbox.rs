@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use fairlead_proto_node::{
     Acknowledgement, AgentMessage, EncryptionReport, Event, LogReport, NodeStatus, NodeStorage,
-    PodGone, PodStatus, ProxyStatus, StaticPods, VolumeStatus, Wake, agent_message::Message,
+    PodGone, PodStatus, ProxyStatus, StaticPods, UplinkReport, VolumeStatus, Wake,
+    agent_message::Message,
 };
 
 /// Events kept while no session takes them; the oldest go first.
@@ -44,6 +45,7 @@ pub(crate) struct Outbox {
     node_storage: Option<NodeStorage>,
     proxy_status: Option<ProxyStatus>,
     encryption: Option<EncryptionReport>,
+    uplinks: Option<UplinkReport>,
     /// Its counts of lines are sent once.
     log_report: Option<LogReport>,
     /// Sent once, and put again until their mirrors exist.
@@ -66,6 +68,7 @@ enum Unsent {
     NodeStorage,
     ProxyStatus,
     Encryption,
+    Uplinks,
     LogReport,
     Acknowledgement,
 }
@@ -107,6 +110,13 @@ impl Outbox {
     pub(crate) fn put_encryption(&mut self, report: EncryptionReport) {
         self.encryption = Some(report);
         self.mark(Unsent::Encryption);
+    }
+
+    /// The latest carriers and subnets. They go first, because a VIP may wait for them.
+    pub(crate) fn put_uplinks(&mut self, report: UplinkReport) {
+        self.uplinks = Some(report);
+        self.unsent.retain(|unsent| *unsent != Unsent::Uplinks);
+        self.unsent.push_front(Unsent::Uplinks);
     }
 
     /// The latest state of the node's log pipelines.
@@ -164,6 +174,9 @@ impl Outbox {
         if self.log_report.is_some() {
             self.unsent.push_back(Unsent::LogReport);
         }
+        if self.uplinks.is_some() {
+            self.unsent.push_back(Unsent::Uplinks);
+        }
         if self.node_status.is_some() {
             self.unsent.push_back(Unsent::NodeStatus);
         }
@@ -199,6 +212,7 @@ impl Outbox {
                 Unsent::NodeStorage => self.node_storage.clone().map(Message::NodeStorage),
                 Unsent::ProxyStatus => self.proxy_status.clone().map(Message::ProxyStatus),
                 Unsent::Encryption => self.encryption.clone().map(Message::EncryptionReport),
+                Unsent::Uplinks => self.uplinks.clone().map(Message::UplinkReport),
                 Unsent::LogReport => self.log_report.as_mut().map(|report| {
                     let message = Message::LogReport(report.clone());
                     for status in &mut report.pipelines {

@@ -151,6 +151,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.acknowledge(unacknowledged) => {}
         () = node.watch_proxy() => {}
         () = node.watch_encryption() => {}
+        () = node.watch_uplinks() => {}
         () = node.keep_sleepers() => {}
         () = node.bgp.keep() => {}
         () = node.keep_log_pipelines() => {}

@@ -375,6 +375,7 @@ impl Session {
             runs_proxy: true,
             follows_logs: true,
             checks_revocations: true,
+            reports_uplinks: true,
             authorities: fairlead_pki::subjects(
                 &read(&self.layout.authority()).unwrap_or_default(),
             ),

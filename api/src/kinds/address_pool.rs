@@ -60,7 +60,22 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     for selector in each!(spec: namespace_selector, service_selector) {
         selector.selector(&mut errors);
     }
+    errors.extend(at!(spec.announcers).items_at_most(ITEMS_MAX));
+    for announcer in at!(spec.announcers).items() {
+        at!(announcer.node_selector).selector(&mut errors);
+        errors.extend(at!(announcer.interfaces).items_at_most(ITEMS_MAX));
+        for interface in at!(announcer.interfaces).items() {
+            errors.extend(interface.required_name(interface_name));
+        }
+    }
     errors
+}
+
+/// The kernel's `dev_valid_name`. It also refuses patterns, which would match nothing.
+fn interface_name(name: &str) -> Option<String> {
+    let is_foreign = |letter: char| letter.is_whitespace() || "/:,*^$[".contains(letter);
+    (name.len() > 15 || name.contains(is_foreign))
+        .then(|| "must be the name of one interface, such as eth1 or bond0.100".to_owned())
 }
 
 fn check_addresses(addresses: &Part<'_, Vec<String>>, errors: &mut Vec<FieldError>) {
@@ -101,6 +116,8 @@ mod tests {
             (json!({"addresses": ["127.0.0.1"]}), "addresses[0]", "loopback"),
             (json!({"addresses": ["203.0.113.1"], "namespaces": ["A"]}), "namespaces[0]", "Invalid"),
             (json!({"addresses": ["203.0.113.1"], "priority": -1}), "priority", "Invalid"),
+            (json!({"addresses": ["203.0.113.1"], "announcers": [{"interfaces": ["bond0.100"]}, {"nodeSelector": {}}]}), "", ""),
+            (json!({"addresses": ["203.0.113.1"], "announcers": [{"interfaces": ["eth*"]}]}), "announcers[0].interfaces[0]", "one interface"),
         ];
         for (spec, field, rule) in cases {
             let errors = errors_of(&ADDRESS_POOL, "a", &spec, None);

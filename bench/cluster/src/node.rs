@@ -197,6 +197,7 @@ impl Node {
             runs_proxy: false,
             follows_logs: false,
             checks_revocations: false,
+            reports_uplinks: false,
             authorities: Vec::new(),
         };
         let (sender, receiver) = mpsc::channel(64);

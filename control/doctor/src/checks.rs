@@ -7,6 +7,7 @@ mod members;
 mod nodes;
 mod pods;
 mod rollouts;
+mod segments;
 mod senders;
 mod services;
 #[cfg(test)]
@@ -20,7 +21,7 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 10] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 11] = [
         members::check,
         machines::check,
         versions::check,
@@ -28,6 +29,7 @@ pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
         encryption::check,
         bgp::check,
         services::check,
+        segments::check,
         pods::check,
         rollouts::check,
         senders::check,

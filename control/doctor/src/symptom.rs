@@ -69,6 +69,8 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
     use Check::*;
     SignedDuration::from_mins(match check {
         ControlPlaneUnreachable | NoQuorum | NotExamined => 0,
+        VipUnannounced => 0,
+        CarrierLost => 1,
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,

@@ -1,10 +1,13 @@
-//! Chooses the node that announces each VIP. A VIP has one holder at a time, which stays while it lives.
+//! Chooses the node that announces each VIP. A VIP has one holder at a time, which stays while it lives and has a
+//! carrier in the VIP's segment.
 //!
 //! The holder is stored in a Lease in `kube-system`, so it survives a change of leader and users can see it
 //! (`kubectl -n kube-system get leases`). Editing the holder there moves the VIP. The nodes' announcements are
 //! compiled only from these Leases.
 
 mod plan;
+mod reach;
+mod segments;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,6 +16,7 @@ use std::{
 
 use fairlead_api::{
     Revision,
+    announcement::{LEASE_ADDRESS, LEASE_LABEL, LEASE_SERVICE},
     balancing::{Balancing, LOAD_BALANCER_CLASS},
     kinds,
 };
@@ -32,14 +36,13 @@ use k8s_openapi::{
 use tracing::{info, warn};
 
 use self::plan::plan;
-pub(crate) use self::plan::{Move, Vip};
+pub(crate) use self::{
+    plan::{Move, Vip},
+    segments::{Reaches, Segments},
+};
 use crate::{addresses::is_usable, balancing::has_other_proxy, liveness::Standing};
 
 const NAMESPACE: &str = "kube-system";
-/// Marks the Leases that are about VIPs.
-const LABEL: &str = "net.fairlead.io/announcement";
-const ADDRESS: &str = "net.fairlead.io/address";
-const SERVICE: &str = "net.fairlead.io/service";
 /// Upstream's way to keep load balancers away from a node.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// How many Leases are written at a time; the store gathers them into few commits.
@@ -138,31 +141,40 @@ pub(crate) fn holders(cache: &Cache) -> BTreeMap<IpAddr, String> {
 pub(crate) fn is_announcement(lease: &Lease) -> bool {
     let labels = lease.metadata.labels.as_ref();
     lease.metadata.namespace.as_deref() == Some(NAMESPACE)
-        && labels.is_some_and(|labels| labels.contains_key(LABEL))
+        && labels.is_some_and(|labels| labels.contains_key(LEASE_LABEL))
 }
 
 fn holder(lease: &Lease) -> Option<(IpAddr, String)> {
     if !is_announcement(lease) {
         return None;
     }
-    let address = lease.metadata.annotations.as_ref()?.get(ADDRESS)?;
+    let address = lease.metadata.annotations.as_ref()?.get(LEASE_ADDRESS)?;
     let holder = lease.spec.as_ref()?.holder_identity.clone()?;
     Some((address.parse().ok()?, holder))
 }
 
-/// The announcements for the nodes: the holder of each VIP, if both still exist.
+/// The announcements for the nodes: the holder of each VIP, if both still exist and it reaches the VIP's segment.
 pub(crate) fn announcements(
     cache: &Cache,
     vips: &BTreeMap<IpAddr, Vip>,
+    reaches: &Reaches,
 ) -> BTreeMap<bytes::Bytes, node::Announcement> {
     holders(cache)
         .into_iter()
         .filter(|(address, node)| {
             vips.contains_key(address) && cache.nodes.get(&ObjectName::cluster(node)).is_some()
         })
-        .map(|(address, node)| {
-            let address = fairlead_proto::octets(address);
-            (address.clone(), node::Announcement { address, node })
+        .filter_map(|(address, node)| {
+            let uplinks = match reaches.get(&address) {
+                Some(reach) => reach.uplinks_of(&node)?.to_vec(),
+                None => Vec::new(),
+            };
+            let announcement = node::Announcement {
+                address: fairlead_proto::octets(address),
+                node,
+                uplinks,
+            };
+            Some((announcement.address.clone(), announcement))
         })
         .collect()
 }
@@ -187,9 +199,10 @@ impl Announcer {
         &self,
         cache: &Cache,
         vips: &BTreeMap<IpAddr, Vip>,
+        reaches: &Reaches,
         nodes: &BTreeMap<String, Standing>,
     ) -> (Option<Revision>, bool) {
-        let mut moves = plan(vips, nodes, &holders(cache));
+        let mut moves = plan(vips, reaches, nodes, &holders(cache));
         moves.extend(renamed(cache, vips, &moves));
         let (mut newest, mut has_failed) = (None, false);
         for moves in moves.chunks(WRITES_MAX) {
@@ -294,7 +307,7 @@ fn renamed(cache: &Cache, vips: &BTreeMap<IpAddr, Vip>, moves: &[Move]) -> Vec<M
     let leases = cache.leases.in_namespace(NAMESPACE);
     let outdated = leases.filter_map(|lease| {
         let (address, holder) = holder(lease)?;
-        let named = lease.metadata.annotations.as_ref()?.get(SERVICE);
+        let named = lease.metadata.annotations.as_ref()?.get(LEASE_SERVICE);
         let is_moved = moves.iter().any(|one| one.address == address);
         let is_same = named == Some(&vips.get(&address)?.names());
         (!is_moved && !is_same).then(|| Move {
@@ -318,14 +331,14 @@ fn lease_name(address: IpAddr) -> String {
 fn lease_of(address: IpAddr, vips: &BTreeMap<IpAddr, Vip>, holder: &str, now: &MicroTime) -> Lease {
     let service = vips.get(&address).map(Vip::names);
     let annotations = [
-        Some((ADDRESS.to_owned(), address.to_string())),
-        service.map(|service| (SERVICE.to_owned(), service)),
+        Some((LEASE_ADDRESS.to_owned(), address.to_string())),
+        service.map(|service| (LEASE_SERVICE.to_owned(), service)),
     ];
     Lease {
         metadata: ObjectMeta {
             name: Some(lease_name(address)),
             namespace: Some(NAMESPACE.to_owned()),
-            labels: Some([(LABEL.to_owned(), String::new())].into()),
+            labels: Some([(LEASE_LABEL.to_owned(), String::new())].into()),
             annotations: Some(annotations.into_iter().flatten().collect()),
             ..ObjectMeta::default()
         },

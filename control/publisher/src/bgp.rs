@@ -185,14 +185,14 @@ fn is_in_service(node: &Node) -> bool {
 }
 
 /// A label selector. One that cannot be read selects nothing.
-struct Selector(Option<LabelSelector>);
+pub(crate) struct Selector(Option<LabelSelector>);
 
 impl Selector {
-    fn or_all(given: Option<&meta::LabelSelector>) -> Self {
+    pub(crate) fn or_all(given: Option<&meta::LabelSelector>) -> Self {
         Self(LabelSelector::from_object(given.unwrap_or(&meta::LabelSelector::default())).ok())
     }
 
-    fn has(&self, metadata: &meta::ObjectMeta) -> bool {
+    pub(crate) fn has(&self, metadata: &meta::ObjectMeta) -> bool {
         selects(self.0.as_ref(), metadata)
     }
 }

@@ -31,7 +31,7 @@ use self::{
 };
 pub(crate) use self::{input::Input, ports::allocated_vips};
 use crate::{
-    announcements::{self, Vip},
+    announcements::{self, Segments, Vip},
     bgp,
     carry::{carried, replaced},
     digest,
@@ -56,6 +56,7 @@ pub(crate) struct Memory {
     services: Services,
     set_aside: SetAside,
     vips: BTreeMap<IpAddr, Vip>,
+    segments: Segments,
     /// By name.
     nodes: HashMap<String, KnownNode>,
     referrers: Referrers,
@@ -141,6 +142,10 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     };
     let nodes = nodes::addresses(input.cache, input.identities, &mut set_aside);
     let proxy_nodes = Vec::from_iter(memory.proxies.nodes().filter_map(|name| nodes.get(name)));
+    memory.segments = before.segments;
+    memory
+        .segments
+        .update(&before.cache, input.cache, &vips, has_vips);
     memory.bgp = before.bgp;
     memory
         .bgp
@@ -173,7 +178,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     memory.policies = before.policies;
     let policies = policies::compile(&policies_input, &mut memory.policies);
     let told = &before.dataplane;
-    let announcements = announcements::announcements(input.cache, &vips);
+    let announcements = announcements::announcements(input.cache, &vips, &memory.segments.reaches);
     let mut dataplane = Dataplane {
         endpoints: policies.endpoints.clone(),
         parameters: parameters(input),
@@ -265,6 +270,8 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         proxies: memory.proxies.proxies().clone(),
         bgp_verdicts: Arc::clone(&memory.bgp.verdicts),
         log_verdicts: Arc::clone(&memory.logs.verdicts),
+        reaches: Arc::clone(&memory.segments.reaches),
+        unannounced: memory.segments.unannounced(input.cache, &vips),
         vips,
         departures,
         announcers,

@@ -5,6 +5,7 @@ mod encryption;
 mod mirrors;
 mod proxy;
 mod storage;
+mod uplinks;
 
 use fairlead_access::node::is_reserved_label;
 use fairlead_api::{

@@ -10,7 +10,7 @@ use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use fairlead_api::Generation;
 use fairlead_proto_node::{
     AgentMessage, ControlMessage, Heartbeat, Hello, LogReport, Members, OpenTunnel, ProxyStatus,
-    agent_message, control_message,
+    UplinkReport, agent_message, control_message,
 };
 use futures::StreamExt;
 use tokio::{
@@ -57,6 +57,10 @@ impl Session {
             // The node may have had a newer agent. The queue is empty.
             let status = agent_message::Message::ProxyStatus(ProxyStatus::default());
             let _full = queue.try_send(Box::new(status));
+        }
+        if !self.hello.reports_uplinks {
+            let unknown = agent_message::Message::UplinkReport(UplinkReport::default());
+            let _full = queue.try_send(Box::new(unknown));
         }
         if !self.hello.follows_logs {
             shared.logs.take(node, LogReport::default());
@@ -266,6 +270,7 @@ async fn write(
         Message::StaticPods(pods) => reports.static_pods(&pods).await,
         Message::ProxyStatus(status) => reports.proxy_status(shared, status).await,
         Message::EncryptionReport(report) => reports.encryption(&report).await,
+        Message::UplinkReport(report) => reports.uplinks(&report).await,
         Message::Event(event) => reports.event(&event).await,
         Message::Acknowledgement(_)
         | Message::Hello(_)

@@ -9,7 +9,7 @@ use fairlead_objects::{About, Cache, Object, ObjectName, Table, pod_addresses};
 use fairlead_proto_proxy::Origin;
 use imbl::OrdMap;
 
-pub(crate) use self::report::Reporter;
+pub(crate) use self::report::{Reporter, Topic};
 use crate::addresses::is_usable;
 
 /// Why an object, or a part of it, is set aside.

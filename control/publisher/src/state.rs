@@ -10,7 +10,7 @@ use fairlead_proto_node as node;
 use imbl::OrdMap;
 
 use crate::{
-    announcements::Vip,
+    announcements::{Reaches, Vip},
     bgp,
     keys::{ObjectKey, PodAddress, PodKey},
     log_pipelines::Verdicts,
@@ -93,6 +93,10 @@ pub(crate) struct Compiled {
     pub(crate) vips: BTreeMap<IpAddr, Vip>,
     /// The nodes that may.
     pub(crate) announcers: BTreeSet<String>,
+    /// Those of them that reach each VIP's segment.
+    pub(crate) reaches: Arc<Reaches>,
+    /// The Services with a VIP that none of them can announce.
+    pub(crate) unannounced: SetAside,
     /// The pods whose deletion began since the previous state, and their addresses.
     pub(crate) departures: BTreeMap<PodKey, BTreeSet<PodAddress>>,
     /// The objects that this state lacks, in whole or in part.

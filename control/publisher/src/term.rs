@@ -27,7 +27,7 @@ use crate::{
     liveness::LOOK_PERIOD,
     log_pipelines,
     reports::is_declared_dead,
-    set_aside::Reporter,
+    set_aside::{Reporter, Topic},
     shared::Shared,
     silence::Marker,
 };
@@ -107,7 +107,8 @@ impl Term<'_> {
             () = self.announce(informer) => {}
             () = self.mark_silence(informer, base) => {}
             () = self.let_pods_go() => {}
-            () = self.report_set_aside(informer, base) => {}
+            () = self.report(Topic::SetAside, informer, base) => {}
+            () = self.report(Topic::Unannounced, informer, base) => {}
         }
     }
 
@@ -135,7 +136,9 @@ impl Term<'_> {
                 continue;
             }
             let cache = informer.cache();
-            let (written, has_failed) = announcer.reconcile(&cache, &state.vips, &now.1).await;
+            let (written, has_failed) = announcer
+                .reconcile(&cache, &state.vips, &state.reaches, &now.1)
+                .await;
             before = (!has_failed).then_some(now);
             // Wait until the cache has these writes before planning again.
             if let Some(revision) = written {
@@ -164,16 +167,16 @@ impl Term<'_> {
         }
     }
 
-    /// Tells users what each new state sets aside.
-    async fn report_set_aside(&self, informer: &Informer, base: Revision) {
+    /// Tells users of each new state's problems.
+    async fn report(&self, topic: Topic, informer: &Informer, base: Revision) {
         informer.reached(base).await;
         let (writer, recorder) = (self.shared.writer.clone(), &self.shared.recorder);
-        let mut reporter = Reporter::new(writer, recorder, &informer.cache());
+        let mut reporter = Reporter::new(topic, writer, recorder, &informer.cache());
         let mut states = self.shared.states.subscribe();
         loop {
             let state = states.borrow_and_update().clone();
-            if let Some(set_aside) = state.map(|state| state.set_aside.clone()) {
-                match reporter.reconcile(&informer.cache(), &set_aside).await {
+            if let Some(problems) = state.map(|state| topic.problems(&state).clone()) {
+                match reporter.reconcile(&informer.cache(), &problems).await {
                     // The next round must see these conditions.
                     Ok(Some(revision)) => informer.reached(revision).await,
                     Ok(None) => {}

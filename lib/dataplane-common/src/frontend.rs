@@ -15,7 +15,7 @@ pub const FRONTEND_ADDRESS: u32 = 8;
 /// A node port. The address is the node's own, so packets for other ports go to the host's stack.
 pub const FRONTEND_NODE_PORT: u32 = 16;
 /// With [`FRONTEND_ADDRESS`]: this node replies to ARP requests and neighbour solicitations for the
-/// address.
+/// address. Each of the flags' upper 16 bits [mutes an uplink](crate::UplinkEntry::muting_flag).
 pub const FRONTEND_ANNOUNCED: u32 = 32;
 /// The entry stands for a NAT gateway's address or a floating address (port 0, protocol 0). TC
 /// translates its packets to pods.

@@ -259,6 +259,7 @@ pub struct UplinkEntry {
     /// The interface's MAC address.
     pub mac: [u8; 6],
     /// `UPLINK_*`. An uplink with Ethernet has none of [`UPLINK_SIDE`], [`UPLINK_BARE`] and [`UPLINK_STACKED`].
+    /// The upper four bits hold an uplink's [position](Self::flags_at).
     pub flags: u16,
     /// The interface's MTU.
     pub mtu: u32,
@@ -271,3 +272,19 @@ pub const UPLINK_SIDE: u16 = 1 << 8;
 pub const UPLINK_BARE: u16 = 1 << 9;
 /// The interface's frames also pass another one that has programs, as those of an uplink's VLAN do.
 pub const UPLINK_STACKED: u16 = 1 << 10;
+
+impl UplinkEntry {
+    const POSITION_SHIFT: u16 = 12;
+    const POSITION_MAX: usize = 15;
+
+    /// The flags of the uplink at `position` in the node's list. Those from the 16th on count as one.
+    pub fn flags_at(position: usize) -> u16 {
+        (position.min(Self::POSITION_MAX) as u16) << Self::POSITION_SHIFT
+    }
+
+    /// The flag of an announced VIP's entry that keeps this uplink from answering for the VIP.
+    #[inline(always)]
+    pub const fn muting_flag(&self) -> u32 {
+        0x1_0000 << (self.flags >> Self::POSITION_SHIFT)
+    }
+}

@@ -255,6 +255,7 @@ impl Dataplane {
             flow_limits: config.flow_limits,
             tunnel_sources: config.tunnel_sources.clone(),
             has_one_uplink: config.uplinks.len() == 1,
+            uplink_names: config.uplinks.clone(),
             tunnels: encryption::adopt(&netlink).await?,
             ..Local::new(addresses, Vec::new(), uplink, mtu)
         };
@@ -398,7 +399,7 @@ impl Dataplane {
             let ranges = self.desired().cluster_ranges;
             self.cluster_routes.follow(&ranges).await;
         }
-        self.announcer.set_vips(self.state().announced());
+        self.announcer.set_vips(&self.state());
         settle_soon(&self.state);
         self.in_force.send_replace(generation);
         if actions > 0 {

@@ -111,6 +111,8 @@ pub struct Desired {
     pub servers: OrdMap<IpAddr, u32>,
     /// The node that announces each VIP on its segment.
     pub announcements: OrdMap<IpAddr, NodeName>,
+    /// The names of the uplinks on which it does, unless it does on all.
+    pub announced_on: OrdMap<IpAddr, Vec<String>>,
     /// The VPCs in use, with a reference count: one per service, route and entry in `vpcs`.
     pub networks: OrdMap<VpcId, u32>,
     node_names: OrdMap<u32, NodeName>,
@@ -337,6 +339,7 @@ impl Desired {
         let mut next = self.clone();
         for vip in vips {
             next.announcements.remove(vip);
+            next.announced_on.remove(vip);
         }
         let touched = Touched {
             addresses: vips

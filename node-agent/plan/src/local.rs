@@ -11,7 +11,7 @@ use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
     Address, CONFIG_PORTS, CONFIG_REDIRECTS, Config, NODE_ADJACENT, NODE_RESOLVED, NODE_SERVER,
-    NodeEntry,
+    NodeEntry, UplinkEntry,
 };
 use fairlead_types::BackendId;
 use ipnetwork::IpNetwork;
@@ -51,6 +51,8 @@ pub struct Local {
     pub uplink: u32,
     /// Whether that is the only uplink.
     pub has_one_uplink: bool,
+    /// The names of all uplinks, in the order of the node's settings.
+    pub uplink_names: Vec<String>,
     /// Whether any uplink is a bond, whose ports run XDP instead of it.
     pub has_ports: bool,
     /// Whether any pod redirects its own traffic.
@@ -107,6 +109,7 @@ impl Local {
             tunnel_sources: Vec::new(),
             uplink,
             has_one_uplink: true,
+            uplink_names: Vec::new(),
             has_ports: false,
             has_redirects: false,
             mtu,
@@ -117,6 +120,22 @@ impl Local {
             unhealthy: BTreeSet::new(),
             loads_elsewhere: HashMap::new(),
         }
+    }
+
+    /// The flags of a VIP's entry that mute all uplinks but those with these `names`.
+    pub fn muting_all_but(&self, names: &[String]) -> u32 {
+        let (mut all, mut named) = (0, 0);
+        for (position, name) in self.uplink_names.iter().enumerate() {
+            let uplink = UplinkEntry {
+                flags: UplinkEntry::flags_at(position),
+                ..UplinkEntry::default()
+            };
+            all |= uplink.muting_flag();
+            if names.contains(name) {
+                named |= uplink.muting_flag();
+            }
+        }
+        all & !named
     }
 
     /// Whether a backend counts as removed, because it has drained or is unhealthy.

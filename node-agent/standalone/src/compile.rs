@@ -312,6 +312,7 @@ fn announcements(file: &File) -> Vec<proto::Announcement> {
         .map(|vip| proto::Announcement {
             address: octets(vip),
             node: file.node.value.name.clone(),
+            uplinks: Vec::new(),
         })
         .collect()
 }

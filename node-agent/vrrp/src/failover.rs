@@ -230,6 +230,7 @@ impl Failover {
         Announcement {
             address: octets(address),
             node: self.node.clone(),
+            uplinks: Vec::new(),
         }
     }
 

@@ -89,13 +89,26 @@ impl World {
 
     /// Makes this node announce `vip`, which must already have an entry.
     pub fn announce(&mut self, vip: IpAddr) {
+        self.add_flags(vip, FRONTEND_ANNOUNCED);
+    }
+
+    /// Keeps the uplink at `position` from answering for `vip`. The world's own is the first.
+    pub fn mute(&mut self, vip: IpAddr, position: usize) {
+        let uplink = UplinkEntry {
+            flags: UplinkEntry::flags_at(position),
+            ..UplinkEntry::default()
+        };
+        self.add_flags(vip, uplink.muting_flag());
+    }
+
+    fn add_flags(&mut self, vip: IpAddr, flags: u32) {
         let key = FrontendKey::of_address(0, vip.into());
         for bucket in key.buckets() {
             let index = FrontendKey::index(0, bucket);
             let mut content = self.tables.frontends.get(index).expect("read the bucket");
             for entry in &mut content.entries {
                 if entry.key == key {
-                    entry.flags |= FRONTEND_ANNOUNCED;
+                    entry.flags |= flags;
                 }
             }
             self.tables

@@ -82,6 +82,26 @@ fn request_for_a_vip_is_answered_with_the_uplinks_address() {
 }
 
 #[test]
+fn muted_uplink_neither_answers_nor_records_a_conflict() {
+    let Some(mut world) = world() else { return };
+    let questions = [
+        (VIP.into(), arp(REQUEST, ASKER_MAC, CLIENT, VIP)),
+        (
+            VIP_V6.into(),
+            solicitation(CLIENT_V6, VIP_V6, &SOURCE_OPTION),
+        ),
+    ];
+    for (vip, question) in questions {
+        world.mute(vip, 1);
+        assert_eq!(world.run(XDP, &question).verdict, Verdict::Transmit);
+        world.mute(vip, 0);
+        assert_passes(&mut world, &question);
+    }
+    assert_passes(&mut world, &arp(REQUEST, ASKER_MAC, VIP, VIP));
+    assert_eq!(world.conflict(VIP.into()), None);
+}
+
+#[test]
 fn other_arp_passes_as_it_is() {
     let Some(mut world) = world() else { return };
     let mut other_protocol = arp(REQUEST, ASKER_MAC, CLIENT, VIP);

@@ -425,10 +425,30 @@ fn services_are_checked() {
         &["warning ServiceWithoutAddress"],
     );
     lasting(|facts| put_service(facts, balancer(json!("other"))), &[]);
+    lasting(
+        |facts| put_service(facts, balancer(json!("io.cilium/l2-announcer"))),
+        &["warning ServiceWithoutAddress"],
+    );
     let aside = json!({"status": {"conditions": [failed("net.fairlead.io/Published")]}});
     lasting(
         |facts| put_service(facts, aside),
         &["warning ServiceSetAside"],
+    );
+}
+
+#[test]
+fn lost_carrier_and_unannounced_vip_are_found() {
+    let uplinks = r#"[{"name":"eth0","carrier":true},{"name":"eth1","carrier":false}]"#;
+    let pulled = json!({"metadata": {"annotations": {"net.fairlead.io/uplinks": uplinks}}});
+    lasting(
+        |facts| put_node(facts, "n1", pulled),
+        &["warning CarrierLost Node n1: It has no carrier on eth1."],
+    );
+    let unannounced = json!({"status": {"conditions": [failed("net.fairlead.io/Announced")]}});
+    after(
+        0,
+        |facts| put_service(facts, unannounced),
+        &["critical VipUnannounced Service shop/web"],
     );
 }
 

@@ -5,6 +5,7 @@ use std::{
 
 use fairlead_objects::ObjectName;
 
+use super::Reaches;
 use crate::liveness::Standing;
 
 /// An address that one node announces.
@@ -59,16 +60,27 @@ pub(crate) struct Move {
 
 /// The moves that give each VIP a holder. A holder stays as long as it can serve. A new one is chosen by rendezvous
 /// hashing, so VIPs spread over the nodes and few would move if all were chosen again. If no node can take over, the
-/// holder stays, because it may still forward.
+/// holder stays, because it may still forward, unless it does not reach the VIP's segment.
 pub(super) fn plan(
     vips: &BTreeMap<IpAddr, Vip>,
+    reaches: &Reaches,
     nodes: &BTreeMap<String, Standing>,
     holders: &BTreeMap<IpAddr, String>,
 ) -> Vec<Move> {
     let mut moves = Vec::new();
     for (address, vip) in vips {
         let holder = holders.get(address);
+        let reach = reaches.get(address);
+        let is_in_reach = |node: &str| reach.is_none_or(|it| it.uplinks_of(node).is_some());
+        let is_attached = |node: &str| reach.is_some_and(|it| it.attached.contains_key(node));
+        let is_cut_off = |node: &str| reach.is_some_and(|it| it.cut_off.contains_key(node));
         let why = match holder.map(|holder| (nodes.get(holder), vip.fits(holder))) {
+            Some((Some(_), _)) if holder.is_some_and(|it| is_cut_off(it)) => {
+                "which has no carrier in its segment"
+            }
+            Some((Some(_), _)) if holder.is_some_and(|it| !is_in_reach(it)) => {
+                "which is not in its segment, or not among its pool's announcers"
+            }
             Some((Some(Standing::Live | Standing::Unheard), true)) => continue,
             Some((Some(Standing::Live | Standing::Unheard), false)) => {
                 "which has no backend that is ready"
@@ -81,10 +93,11 @@ pub(super) fn plan(
             .iter()
             .filter(|(node, standing)| **standing == Standing::Live && vip.fits(node))
             .map(|(node, _)| node)
-            .max_by_key(|node| (score(node, *address), *node));
+            .filter(|node| is_in_reach(node))
+            .max_by_key(|node| (is_attached(node), score(node, *address), *node));
         let to = match (best, holder) {
             (Some(best), _) => Some(best),
-            (None, Some(holder)) if nodes.contains_key(holder) => continue,
+            (None, Some(holder)) if nodes.contains_key(holder) && is_in_reach(holder) => continue,
             (None, Some(_)) => None,
             (None, None) => continue,
         };
@@ -128,6 +141,7 @@ fn score(node: &str, address: IpAddr) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::announcements::reach::Reach;
 
     fn address(host: u8) -> IpAddr {
         [198, 18, 100, host].into()
@@ -161,6 +175,7 @@ mod tests {
         let holders = holder.map(|holder| (address(1), holder.to_owned()));
         let moves = plan(
             &vips(only_on, [1]),
+            &Reaches::new(),
             &nodes(standings),
             &holders.into_iter().collect(),
         );
@@ -202,9 +217,40 @@ mod tests {
     }
 
     #[test]
+    fn vip_goes_to_a_node_that_is_known_to_reach_its_segment() {
+        let live = nodes(&["a", "b", "c", "old"].map(|name| (name, Standing::Live)));
+        let names = |text: &'static str| text.split_whitespace().map(str::to_owned);
+        // The nodes in the segment, those that may be, the holder, and the new one.
+        for (attached, unknown, holder, expected) in [
+            ("a", "old", None, Some(Some("a"))),
+            ("a", "old", Some("old"), None),
+            ("a", "old", Some("b"), Some(Some("a"))),
+            ("", "old", Some("b"), Some(Some("old"))),
+            ("", "", Some("b"), Some(None)),
+            ("", "", None, None),
+        ] {
+            let reach = Reach {
+                attached: names(attached).map(|node| (node, Vec::new())).collect(),
+                unknown: names(unknown).collect(),
+                ..Reach::default()
+            };
+            let reaches = Reaches::from([(address(1), reach.into())]);
+            let holders = BTreeMap::from_iter(holder.map(|it: &str| (address(1), it.to_owned())));
+            let moves = plan(&vips(None, [1]), &reaches, &live, &holders);
+            let seen = moves.first().map(|one| one.to.as_deref());
+            assert_eq!(seen, expected, "{attached:?} {unknown:?} {holder:?}");
+        }
+    }
+
+    #[test]
     fn address_that_is_no_vip_any_more_is_let_go() {
         let holders = BTreeMap::from([(address(9), "a".to_owned())]);
-        let moves = plan(&vips(None, []), &nodes(&[("a", Standing::Live)]), &holders);
+        let moves = plan(
+            &vips(None, []),
+            &Reaches::new(),
+            &nodes(&[("a", Standing::Live)]),
+            &holders,
+        );
         assert_eq!(moves.len(), 1);
         assert_eq!((&moves[0].address, &moves[0].to), (&address(9), &None));
     }
@@ -214,17 +260,18 @@ mod tests {
         let names = ["a", "b", "c", "d"];
         let live = names.map(|name| (name, Standing::Live));
         let vips = vips(None, 0..=255);
-        let holders: BTreeMap<IpAddr, String> = plan(&vips, &nodes(&live), &BTreeMap::new())
-            .into_iter()
-            .map(|one| (one.address, one.to.unwrap()))
-            .collect();
+        let holders: BTreeMap<IpAddr, String> =
+            plan(&vips, &Reaches::new(), &nodes(&live), &BTreeMap::new())
+                .into_iter()
+                .map(|one| (one.address, one.to.unwrap()))
+                .collect();
         for name in names {
             let share = holders.values().filter(|holder| *holder == name).count();
             assert!((40..=90).contains(&share), "{name} holds {share} of 256");
         }
         let mut standings = live;
         standings[1].1 = Standing::Silent;
-        let moves = plan(&vips, &nodes(&standings), &holders);
+        let moves = plan(&vips, &Reaches::new(), &nodes(&standings), &holders);
         let held = holders.values().filter(|holder| *holder == "b").count();
         assert_eq!(moves.len(), held);
         assert!(moves.iter().all(|one| one.from.as_deref() == Some("b")));

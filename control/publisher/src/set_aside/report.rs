@@ -1,8 +1,8 @@
-//! Tells users what is set aside: by an event, and for a Service also by a condition.
+//! Tells users what is set aside or not announced: by an event, and for a Service also by a condition.
 
 use std::collections::BTreeSet;
 
-use fairlead_api::{Revision, conditions};
+use fairlead_api::{Revision, announcement, conditions};
 use fairlead_objects::{Cache, EventType, Object, ObjectName, Recorder, WriteError, Writer};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -12,12 +12,42 @@ use k8s_openapi::{
 use tracing::warn;
 
 use super::{Problem, SetAside};
+use crate::state::Compiled;
 
-/// A Service has this condition, with the status `False`, while any part of it is set aside.
-const CONDITION: &str = "net.fairlead.io/Published";
+/// A kind of problem.
+#[derive(Clone, Copy)]
+pub(crate) enum Topic {
+    SetAside,
+    Unannounced,
+}
+
+impl Topic {
+    pub(crate) fn problems(self, state: &Compiled) -> &SetAside {
+        match self {
+            Self::SetAside => &state.set_aside,
+            Self::Unannounced => &state.unannounced,
+        }
+    }
+
+    /// A Service has this condition, with the status `False`, while it has such a problem.
+    fn condition(self) -> &'static str {
+        match self {
+            Self::SetAside => "net.fairlead.io/Published",
+            Self::Unannounced => announcement::CONDITION,
+        }
+    }
+
+    fn words(self) -> &'static str {
+        match self {
+            Self::SetAside => "set aside",
+            Self::Unannounced => "not announced",
+        }
+    }
+}
 
 /// Writes the events and conditions during one term of a leader.
 pub(crate) struct Reporter {
+    topic: Topic,
     writer: Writer,
     recorder: Recorder,
     /// The problems that have had their event.
@@ -28,10 +58,11 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     /// Takes over the conditions that earlier leaders left in `cache`.
-    pub(crate) fn new(writer: Writer, recorder: &Recorder, cache: &Cache) -> Self {
+    pub(crate) fn new(topic: Topic, writer: Writer, recorder: &Recorder, cache: &Cache) -> Self {
         let services = cache.services.iter();
-        let marked = services.filter(|service| condition(service).is_some());
+        let marked = services.filter(|service| condition(service, topic).is_some());
         Self {
+            topic,
             writer,
             recorder: recorder.speaking_as("publisher", None),
             reported: SetAside::default(),
@@ -48,10 +79,11 @@ impl Reporter {
         cache: &Cache,
         set_aside: &SetAside,
     ) -> Result<Option<Revision>, WriteError> {
+        let topic = self.topic;
         for (key, entry @ (about, problem)) in &set_aside.0 {
             if self.reported.0.get(key) != Some(entry) {
                 let Problem { reason, message } = problem;
-                warn!(kind = about.kind, name = %about.name, problem = message, "set aside");
+                warn!(kind = about.kind, name = %about.name, problem = message, "{}", topic.words());
                 self.recorder
                     .record(about, EventType::Warning, reason, message)
                     .await;
@@ -66,10 +98,10 @@ impl Reporter {
         for name in &self.marked {
             let problem = problems.get(name).copied();
             let service = cache.services.get(name);
-            let Some(service) = service.filter(|service| !shows(service, problem)) else {
+            let Some(service) = service.filter(|service| !shows(service, topic, problem)) else {
                 continue;
             };
-            let change = |service: &mut Service| show(service, problem);
+            let change = |service: &mut Service| show(service, topic, problem);
             let uid = Some(service.uid());
             match self.writer.update_uncounted(name, uid, change).await {
                 Err(WriteError::Missing(_)) => {}
@@ -81,31 +113,31 @@ impl Reporter {
     }
 }
 
-fn condition(service: &Service) -> Option<&Condition> {
+fn condition(service: &Service, topic: Topic) -> Option<&Condition> {
     let mut conditions = service.status.as_ref()?.conditions.iter().flatten();
-    conditions.find(|condition| condition.type_ == CONDITION)
+    conditions.find(|condition| condition.type_ == topic.condition())
 }
 
-fn shows(service: &Service, problem: Option<&Problem>) -> bool {
-    let shown = condition(service).map(|shown| (&*shown.reason, &shown.message));
+fn shows(service: &Service, topic: Topic, problem: Option<&Problem>) -> bool {
+    let shown = condition(service, topic).map(|shown| (&*shown.reason, &shown.message));
     shown == problem.map(|problem| (problem.reason, &problem.message))
 }
 
-fn show(service: &mut Service, problem: Option<&Problem>) {
+fn show(service: &mut Service, topic: Topic, problem: Option<&Problem>) {
     let status = service.status.get_or_insert_default();
     let mut all = status.conditions.take().unwrap_or_default();
     if let Some(problem) = problem {
-        let unpublished = Condition {
-            type_: CONDITION.to_owned(),
+        let failed = Condition {
+            type_: topic.condition().to_owned(),
             status: "False".to_owned(),
             reason: problem.reason.to_owned(),
             message: problem.message.clone(),
             last_transition_time: Time(Timestamp::now()),
             observed_generation: None,
         };
-        conditions::set_last(&mut all, unpublished);
+        conditions::set_last(&mut all, failed);
     } else {
-        all.retain(|condition| condition.type_ != CONDITION);
+        all.retain(|condition| condition.type_ != topic.condition());
     }
     status.conditions = Some(all).filter(|all| !all.is_empty());
 }

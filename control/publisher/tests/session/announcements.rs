@@ -11,8 +11,8 @@ use fairlead_api::{
 };
 use fairlead_objects::{Grace, Object, ObjectName};
 use fairlead_proto_node::{
-    AgentMessage, BackendLoad, Delta, Heartbeat, Loads, agent_message::Message as ToControl,
-    control_message::Message as ToAgent,
+    AgentMessage, BackendLoad, Delta, Heartbeat, Loads, UplinkReport,
+    agent_message::Message as ToControl, control_message::Message as ToAgent,
 };
 use serde_json::json;
 
@@ -122,6 +122,56 @@ async fn vip_is_announced_by_one_node_and_by_another_once_that_is_silent() {
         }
     }
     assert_eq!((holder().as_deref(), transitions()), (Some(other), Some(1)));
+}
+
+/// Reports a card outside the VIP's segment, and a second one. Without a carrier, that has lost its address.
+async fn report_uplinks(agent: &Agent, carrier: bool) {
+    let subnets = Vec::from_iter(carrier.then_some("198.18.100.0/24"));
+    let uplinks = json!([
+        {"name": "eth0", "carrier": true, "subnets": ["198.18.0.0/24"]},
+        {"name": "eth1", "carrier": carrier, "subnets": subnets},
+    ]);
+    let uplinks_json = uplinks.to_string().into();
+    let message = Some(ToControl::UplinkReport(UplinkReport { uplinks_json }));
+    agent.outgoing.send(AgentMessage { message }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vip_follows_the_carrier_and_its_service_says_if_there_is_none() {
+    let control = Control::start().await;
+    let (one, mut two) = (control.agent("n1").await, control.agent("n2").await);
+    let _beats = [heartbeats(&one), heartbeats(&two)];
+    let mut held = two.snapshot().await.generation;
+    let name = balanced(&control, "web", "198.18.100.1")
+        .await
+        .object_name();
+    let lease = ObjectName::new("kube-system", "vip-198.18.100.1");
+    let holder = || {
+        let lease = control.writer.get::<Lease>(&lease).unwrap();
+        lease?.spec?.holder_identity
+    };
+    let reason = || {
+        let service = control.writer.get::<Service>(&name).unwrap();
+        Some(service?.status?.conditions?.pop()?.reason)
+    };
+    let is = |holds: Option<&str>, why: Option<&str>| {
+        (holder().as_deref() == holds && reason().as_deref() == why).then_some(())
+    };
+
+    report_uplinks(&one, true).await;
+    report_uplinks(&two, false).await;
+    control.until("n1 holds it", || is(Some("n1"), None)).await;
+    report_uplinks(&one, false).await;
+    control
+        .until("nobody holds it", || is(None, Some("NoCarrier")))
+        .await;
+    report_uplinks(&two, true).await;
+    control.until("n2 holds it", || is(Some("n2"), None)).await;
+    two.delta(&mut held, |delta| {
+        let mut all = delta.announcements.iter();
+        all.any(|it| it.node == "n2" && it.uplinks == ["eth1"])
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,10 +36,13 @@ pub(crate) async fn read(netlink: &Netlink, names: &Names) -> Result<Uplinks, ne
         ..Uplinks::default()
     };
     let names = &names.uplinks;
-    for link in links.iter().filter(|link| names.contains(&link.name)) {
+    for link in &links {
+        let Some(position) = names.iter().position(|name| *name == link.name) else {
+            continue;
+        };
         let entry = UplinkEntry {
             mac: link.mac,
-            flags: 0,
+            flags: UplinkEntry::flags_at(position),
             mtu: link.mtu,
         };
         if link.framing != Framing::Bare {

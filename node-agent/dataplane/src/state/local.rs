@@ -98,6 +98,18 @@ impl State {
         announced
     }
 
+    /// The flags that mute uplinks, for each VIP that is announced here on only some.
+    pub(crate) fn muted(&self) -> BTreeMap<IpAddr, u32> {
+        let Some(desired) = &self.desired else {
+            return BTreeMap::new();
+        };
+        let confined = desired.announced_on.iter();
+        confined
+            .filter(|(vip, _)| desired.announces(**vip))
+            .map(|(vip, names)| (*vip, self.local.muting_all_but(names)))
+            .collect()
+    }
+
     /// The VIPs of this node that other hosts have announced since the last call, with those hosts'
     /// MAC addresses.
     pub(crate) fn take_claims(&mut self) -> Result<BTreeMap<IpAddr, Mac>, Error> {

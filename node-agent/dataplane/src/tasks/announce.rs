@@ -46,6 +46,8 @@ const DEFENCE_DELAY: Duration = Duration::from_secs(10);
 struct Wanted {
     /// The VIPs this node answers for.
     vips: BTreeSet<IpAddr>,
+    /// See [`State::muted`].
+    muted: BTreeMap<IpAddr, u32>,
     /// The uplinks by index.
     uplinks: BTreeMap<u32, UplinkEntry>,
     /// Counts defences. An increment announces all VIPs again.
@@ -94,9 +96,13 @@ impl Announcer {
         }
     }
 
-    /// Announces `vips` from now on, and no others.
-    pub(crate) fn set_vips(&self, vips: BTreeSet<IpAddr>) {
-        change(&self.wanted, |wanted| wanted.vips = vips);
+    /// Announces the VIPs of `state` from now on, and no others.
+    pub(crate) fn set_vips(&self, state: &State) {
+        let (vips, muted) = (state.announced(), state.muted());
+        change(&self.wanted, |wanted| {
+            wanted.vips = vips;
+            wanted.muted = muted;
+        });
     }
 
     /// Announces from these interfaces.
@@ -166,16 +172,22 @@ async fn announce(
             own.forget();
         }
         own.set(&current.vips, &current.uplinks).await;
+        if current.muted != before.muted {
+            // A VIP that has moved to another uplink has another MAC address.
+            turns.retain(|vip| current.muted.get(vip) == before.muted.get(vip));
+        }
         turns.set(&current.vips, now);
         for vip in turns.take_due(now) {
-            send(&socket, vip, &current.uplinks);
+            send(&socket, vip, &current);
         }
         before = current;
     }
 }
 
-fn send(socket: &PacketSocket, vip: IpAddr, uplinks: &BTreeMap<u32, UplinkEntry>) {
-    for (&interface, uplink) in uplinks {
+fn send(socket: &PacketSocket, vip: IpAddr, wanted: &Wanted) {
+    let muted = wanted.muted.get(&vip).copied().unwrap_or(0);
+    let uplinks = wanted.uplinks.iter();
+    for (&interface, uplink) in uplinks.filter(|(_, it)| muted & it.muting_flag() == 0) {
         if let Err(error) = socket.send(interface, &announcement(vip, uplink.mac)) {
             // The next scheduled announcement is the retry.
             tracing::warn!(%vip, interface, %error, "announcing a VIP failed");

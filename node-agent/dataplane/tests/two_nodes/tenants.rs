@@ -277,6 +277,7 @@ fn with_routes() -> DataplaneState {
         state.announcements.push(Announcement {
             address: octets(vip(family)).into(),
             node: "node-1".to_owned(),
+            uplinks: Vec::new(),
         });
     }
     state.nat_gateways.push(NatGateway {

@@ -298,7 +298,7 @@ impl Desired {
         Ok(())
     }
 
-    /// Applies `changes` and returns the VIPs whose announcer changed.
+    /// Applies `changes` and returns the VIPs whose announcement changed.
     fn change_announcements(
         &mut self,
         changes: &BTreeMap<Bytes, Option<proto::Announcement>>,
@@ -317,8 +317,16 @@ impl Desired {
             let Ok(vip) = key else {
                 continue;
             };
-            if self.announcements.get(&vip) == holder.as_ref() {
+            let uplinks = sent.as_ref().map(|sent| &sent.uplinks);
+            let uplinks = uplinks.filter(|names| holder.is_some() && !names.is_empty());
+            if self.announcements.get(&vip) == holder.as_ref()
+                && self.announced_on.get(&vip) == uplinks
+            {
                 continue;
+            }
+            match uplinks {
+                Some(names) => drop(self.announced_on.insert(vip, names.clone())),
+                None => drop(self.announced_on.remove(&vip)),
             }
             match holder {
                 Some(node) => drop(self.announcements.insert(vip, node)),

@@ -266,6 +266,7 @@ fn announcement(address: &[u8], node: &str) -> proto::Announcement {
     proto::Announcement {
         address: address.to_vec().into(),
         node: node.to_owned(),
+        uplinks: Vec::new(),
     }
 }
 

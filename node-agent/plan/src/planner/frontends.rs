@@ -151,10 +151,14 @@ impl Planner<'_> {
     /// neighbour discovery. A prefix is never announced.
     fn address_entry(&self, vpc: VpcId, vip: IpNetwork) -> Option<FrontendEntry> {
         let is_default = vpc == DEFAULT_NETWORK;
+        let muted = || {
+            let uplinks = self.desired.announced_on.get(&vip.ip());
+            uplinks.map_or(0, |names| self.local.muting_all_but(names))
+        };
         let further = self.desired.further_addresses();
         if is_default && single(vip).is_some_and(|address| further.contains(&address)) {
             let role = match self.desired.announces(vip.ip()) {
-                true => FRONTEND_HERE | FRONTEND_ANNOUNCED,
+                true => FRONTEND_HERE | FRONTEND_ANNOUNCED | muted(),
                 false => FRONTEND_HERE,
             };
             return Some(FrontendEntry {
@@ -194,10 +198,11 @@ impl Planner<'_> {
             true => FRONTEND_ADDRESS | FRONTEND_ANNOUNCED,
             false => FRONTEND_ADDRESS,
         };
+        let muted = if is_announced { muted() } else { 0 };
         Some(FrontendEntry {
             key: key_of(&(vpc, vip, 0, 0)),
             service: 0,
-            flags: FRONTEND_USED | role,
+            flags: FRONTEND_USED | role | muted,
         })
     }
 

@@ -40,7 +40,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30, 70, 60"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30, 70, 60, 85"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -81,6 +81,8 @@ pub mod agent_message {
         EncryptionReport(super::EncryptionReport),
         #[prost(message, tag = "60")]
         Wake(super::Wake),
+        #[prost(message, tag = "85")]
+        UplinkReport(super::UplinkReport),
     }
 }
 /// The first message of a session.
@@ -127,6 +129,9 @@ pub struct Hello {
     /// Whether the agent passes revocation lists on to its proxy. If not, its Node gets an event while it is sent any.
     #[prost(bool, tag = "21")]
     pub checks_revocations: bool,
+    /// Whether the agent sends `UplinkReport`. If not, it counts as attached to the segment of every VIP.
+    #[prost(bool, tag = "85")]
+    pub reports_uplinks: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -189,6 +194,14 @@ pub struct ProxyStatus {
     /// A fault without a key is about the process.
     #[prost(message, repeated, tag = "2")]
     pub faults: ::prost::alloc::vec::Vec<::fairlead_proto_proxy::Fault>,
+}
+/// The carriers and subnets of the node's uplinks, whenever they change.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UplinkReport {
+    /// A list of `fairlead_api::announcement::Uplink` as JSON. Empty if they are unknown.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub uplinks_json: ::prost::bytes::Bytes,
 }
 /// The node's part in the encryption between nodes, whenever it changes.
 #[allow(clippy::all)]
@@ -921,6 +934,9 @@ pub struct Announcement {
     pub address: ::prost::bytes::Bytes,
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
+    /// The names of the uplinks on which it does. None: on all.
+    #[prost(string, repeated, tag = "3")]
+    pub uplinks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

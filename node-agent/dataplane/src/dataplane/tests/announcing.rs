@@ -30,6 +30,7 @@ fn announced_by(node: &str) -> DataplaneState {
         state.announcements.push(Announcement {
             address: vip.into(),
             node: node.to_owned(),
+            uplinks: Vec::new(),
         });
     }
     state
@@ -136,5 +137,38 @@ fn node_in_a_session_holds_on_to_a_vip_that_somebody_claims() {
         claim(&fixture);
         until_believed(&fixture, VIP, HOST_MAC).await;
         assert_eq!(dataplane.state().announced().len(), 2);
+    });
+}
+
+#[test]
+fn vip_is_announced_only_on_the_named_uplinks_and_moves_between_them() {
+    const SECOND_MAC: &str = "02:00:00:00:00:02";
+    let Some(mut fixture) = believing() else {
+        return;
+    };
+    wire(&fixture.host, &fixture.peer, "eth1", "192.0.2");
+    fixture.config.uplinks.push("eth1".to_owned());
+    let (host, peer) = (&fixture.host, &fixture.peer);
+    host.ip(&format!("link set eth1 address {SECOND_MAC}"))
+        .unwrap();
+    peer.take_xdp_frames("eth1").unwrap();
+    peer.ip(&format!(
+        "neighbour replace {VIP} lladdr {OTHER_MAC} dev eth1 nud reachable"
+    ))
+    .unwrap();
+    let on = |uplink: &str| {
+        let mut state = announced_by("node-1");
+        for announcement in &mut state.announcements {
+            announcement.uplinks = vec![uplink.to_owned()];
+        }
+        whole(&state)
+    };
+    fixture.open(async |dataplane| {
+        dataplane.apply(on("eth1"), Generation(5)).await.unwrap();
+        until_believed(&fixture, VIP, SECOND_MAC).await;
+        let known = peer.ip(&format!("neighbour show {VIP} dev eth0")).unwrap();
+        assert!(known.contains(OTHER_MAC), "{known}");
+        dataplane.apply(on("eth0"), Generation(6)).await.unwrap();
+        until_believed(&fixture, VIP, HOST_MAC).await;
     });
 }

@@ -87,6 +87,7 @@ fn trace_tells_who_announces_the_address_and_whom_it_stands_for() {
             state.announcements = vec![Announcement {
                 address: vip.clone().into(),
                 node: node.to_owned(),
+                uplinks: Vec::new(),
             }];
             let applied = dataplane.apply(whole(&state), Generation(generation));
             applied.await.unwrap();

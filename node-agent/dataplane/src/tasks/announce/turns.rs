@@ -33,6 +33,11 @@ impl Turns {
         }
     }
 
+    /// Forgets the VIPs that are not kept, so that they count as new.
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&IpAddr) -> bool) {
+        self.vips.retain(|vip, _| is_kept(vip));
+    }
+
     /// Returns the VIPs that are due, and schedules their next announcements.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<IpAddr> {
         let due = self.vips.iter_mut().filter(|(_, turn)| turn.at <= now);

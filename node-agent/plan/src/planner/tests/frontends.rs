@@ -57,6 +57,7 @@ fn shared_address_is_the_source_and_is_announced_by_its_holder() {
             .extend(is_held.then(|| fairlead_proto_node::Announcement {
                 address: fairlead_proto::octets(shared),
                 node: own().to_string(),
+                uplinks: Vec::new(),
             }));
         let actions = actions(
             &maps,
@@ -121,6 +122,7 @@ fn only_the_holder_of_an_announcement_answers_for_the_vip() {
             .map(|node| proto::Announcement {
                 address: HELLO_VIP.to_vec().into(),
                 node: node.to_owned(),
+                uplinks: Vec::new(),
             })
             .into_iter()
             .collect();

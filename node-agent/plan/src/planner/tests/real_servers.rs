@@ -172,6 +172,7 @@ fn own_server_balances_a_vip_only_while_it_announces_it() {
         let announcement = proto::Announcement {
             address: HELLO_VIP.to_vec().into(),
             node: own().as_str().to_owned(),
+            uplinks: Vec::new(),
         };
         let mut changes = Changes::default();
         let vip = announcement.address.clone();
