@@ -4,6 +4,7 @@
 
 mod bgp;
 mod labels;
+mod layer2;
 mod peers;
 mod policy;
 mod pool;
@@ -55,8 +56,8 @@ fn is_ciliums(object: &Value) -> bool {
 
 fn convert(object: &Value, spec: &mut Fields, all: &[Value]) -> Result<Vec<Value>> {
     match text(&object["kind"]) {
-        "CiliumLoadBalancerIPPool" => Ok(ours("AddressPool", object, &[pool::convert(spec)?])),
-        "CiliumL2AnnouncementPolicy" => pool::check_announcement(spec).map(|()| Vec::new()),
+        "CiliumLoadBalancerIPPool" => Ok(ours("AddressPool", object, &[pool::convert(spec, all)?])),
+        "CiliumL2AnnouncementPolicy" => layer2::check(spec, all).map(|()| Vec::new()),
         "CiliumBGPPeeringPolicy" => bgp::peering_policy(object, spec, all),
         "CiliumBGPClusterConfig" => bgp::cluster_config(object, spec, all),
         "CiliumBGPPeerConfig" | "CiliumBGPAdvertisement" => {

@@ -2,6 +2,7 @@
 //!
 //! Source: the types in MetalLB's `api/v1beta1` and `api/v1beta2`.
 
+mod layer2;
 mod legacy;
 mod peer;
 mod selectors;
@@ -35,7 +36,11 @@ pub(super) fn import(all: &[Value], imported: &mut Imported) {
 
 fn convert(object: &Value, spec: &mut Fields, all: &[Value]) -> Result<Vec<Value>> {
     match text(&object["kind"]) {
-        "IPAddressPool" => Ok(ours("AddressPool", object, &[pool(spec)?])),
+        "IPAddressPool" => {
+            let mut pool = pool(spec)?;
+            pool.announcers = layer2::announcers(object, all);
+            Ok(ours("AddressPool", object, &[pool]))
+        }
         "AddressPool" => legacy::pool(object, spec, all),
         "BGPPeer" => peer::convert(object, spec, all),
         "BGPAdvertisement" => Ok(ours(
@@ -43,15 +48,7 @@ fn convert(object: &Value, spec: &mut Fields, all: &[Value]) -> Result<Vec<Value
             object,
             &advertisements(spec, all)?,
         )),
-        // Nodes answer ARP and neighbour discovery for every VIP.
-        "L2Advertisement" => {
-            spec.skip(&["ipAddressPools", "ipAddressPoolSelectors"]);
-            if !spec.take::<Vec<Value>>("nodeSelectors")?.is_empty() {
-                let remedy = "is not carried over: label the other nodes node.kubernetes.io/exclude-from-external-load-balancers";
-                spec.warn("nodeSelectors", remedy);
-            }
-            Ok(Vec::new())
-        }
+        "L2Advertisement" => layer2::check(spec, all).map(|()| Vec::new()),
         // These are read where they are named, install MetalLB, or are only reports.
         "BFDProfile" | "Community" | "MetalLB" | "ServiceL2Status" | "ServiceBGPStatus"
         | "ConfigurationState" => {

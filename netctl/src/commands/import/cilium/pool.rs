@@ -1,4 +1,4 @@
-//! Converts Cilium's pools, and names what its announcements by ARP lose.
+//! Converts Cilium's pools.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,16 +7,13 @@ use fairlead_api::address_pool::AddressPoolSpec;
 use ipnetwork::IpNetwork;
 use serde_json::Value;
 
-use super::labels;
-use crate::commands::import::{
-    fields::Fields,
-    selector::{Selector, plain},
-};
+use super::{labels, layer2};
+use crate::commands::import::fields::Fields;
 
 pub(super) const EXTERNAL_IPS_REMEDY: &str =
     "is not carried over: annotate the Services net.fairlead.io/announce-external-ips";
 
-pub(super) fn convert(spec: &mut Fields) -> Result<AddressPoolSpec> {
+pub(super) fn convert(spec: &mut Fields, all: &[Value]) -> Result<AddressPoolSpec> {
     // YAML 1.1 reads a bare Yes or No as a boolean.
     let uses_ends = match spec.take::<Value>("allowFirstLastIPs")? {
         Value::Null => None,
@@ -41,6 +38,7 @@ pub(super) fn convert(spec: &mut Fields) -> Result<AddressPoolSpec> {
         auto_assign: is_disabled.then_some(false),
         namespace_selector: services.namespaces().optional(),
         service_selector: services.own().optional(),
+        announcers: layer2::announcers(all),
         ..AddressPoolSpec::default()
     })
 }
@@ -73,30 +71,4 @@ fn usable(cidr: IpNetwork, uses_ends: bool) -> String {
         }
         _ => format!("{}/{}", cidr.network(), cidr.prefix()),
     }
-}
-
-/// A CiliumL2AnnouncementPolicy becomes no object, because nodes answer ARP and neighbour discovery for every VIP.
-pub(super) fn check_announcement(spec: &mut Fields) -> Result<()> {
-    const EVERY_VIP: &str = "is not carried over: nodes announce every VIP";
-    if !spec.take::<bool>("loadBalancerIPs")? {
-        spec.warn("loadBalancerIPs", EVERY_VIP);
-    }
-    let services = spec.within("serviceSelector", |it| Selector::read(it, plain))?;
-    if !services.selects_all() {
-        spec.warn("serviceSelector", EVERY_VIP);
-    }
-    if spec.take("externalIPs")? {
-        spec.warn("externalIPs", EXTERNAL_IPS_REMEDY);
-    }
-    if !spec.within("nodeSelector", labels::nodes)?.selects_all() {
-        let remedy = "is not carried over: label the other nodes node.kubernetes.io/exclude-from-external-load-balancers";
-        spec.warn("nodeSelector", remedy);
-    }
-    if !spec.take::<Vec<String>>("interfaces")?.is_empty() {
-        spec.warn(
-            "interfaces",
-            "is not carried over: a pool cannot name interfaces",
-        );
-    }
-    Ok(())
 }

@@ -31,6 +31,26 @@ fn pool_keeps_exactly_its_addresses_and_its_services() {
 }
 
 #[test]
+fn pool_gets_the_nodes_and_the_plain_interfaces_of_a_policy() {
+    for (given, interfaces, count) in [
+        (r"[eth1, '^bond0\.100$']", json!(["eth1", "bond0.100"]), 0),
+        ("[eth1, '^enp[0-9]+']", Value::Null, 1),
+        ("['^enp1']", Value::Null, 1),
+    ] {
+        let nodes = "nodeSelector: {matchLabels: {a: b}}";
+        let policy = format!("{{loadBalancerIPs: true, {nodes}, interfaces: {given}}}");
+        let imported = checked(&[
+            theirs("LoadBalancerIPPool", "blocks: [{start: 192.0.2.1}]"),
+            theirs("L2AnnouncementPolicy", &policy),
+        ]);
+        let announcer = &imported.objects[0]["spec"]["announcers"][0];
+        assert_eq!(announcer["nodeSelector"], yaml("matchLabels: {a: b}"));
+        assert_eq!(announcer["interfaces"], interfaces, "{given}");
+        assert_eq!(losses(&imported).len(), count, "{given}");
+    }
+}
+
+#[test]
 fn peering_policy_becomes_peers_that_share_their_routes() {
     let spec = "
         nodeSelector: {matchLabels: {rack: a}}

@@ -42,6 +42,34 @@ fn pool_keeps_its_labels_addresses_and_limits() {
 }
 
 #[test]
+fn pool_gets_the_nodes_and_interfaces_of_its_advertisements() {
+    let pool = |name: &str, address: &str| {
+        let mut pool = theirs("IPAddressPool", name, json!({"addresses": [address]}));
+        pool["metadata"]["labels"] = json!({"zone": name});
+        pool
+    };
+    let advertisement = |spec: Value| theirs("L2Advertisement", "a", spec);
+    let imported = checked(&[
+        pool("dmz", "192.0.2.1"),
+        pool("lan", "192.0.2.2"),
+        advertisement(
+            json!({"ipAddressPools": ["dmz", "lan"], "nodeSelectors": [label("edge", "yes")]}),
+        ),
+        advertisement(
+            json!({"ipAddressPoolSelectors": [label("zone", "dmz")], "interfaces": ["eth1"]}),
+        ),
+        advertisement(json!({"ipAddressPools": ["lan"]})),
+    ]);
+    let announcers = json!([{"nodeSelector": label("edge", "yes")}, {"interfaces": ["eth1"]}]);
+    let expected = json!({
+        "AddressPool dmz": {"addresses": ["192.0.2.1"], "announcers": announcers},
+        "AddressPool lan": {"addresses": ["192.0.2.2"]},
+    });
+    assert_eq!(specs(&imported), expected);
+    assert_eq!(losses(&imported), [""; 0]);
+}
+
+#[test]
 fn peer_gets_its_profile_and_a_secret() {
     let pace = json!({"receiveInterval": 100, "transmitInterval": 100, "detectMultiplier": 5});
     let imported = checked(&[
