@@ -3,6 +3,7 @@
 mod oracle;
 mod place;
 mod table;
+mod vips;
 mod workloads;
 
 use anyhow::{Result, ensure};
