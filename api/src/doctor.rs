@@ -67,6 +67,8 @@ checks! {
     MtuDiffers,
     /// An uplink of a node has no carrier.
     CarrierLost,
+    /// The network between nodes drops packets with foreign source addresses.
+    SourcesFiltered,
     /// A node cannot encrypt, or a phase of encryption does not end.
     EncryptionFailing,
     /// A BGP session is down, or an advertisement has no effect.

@@ -41,6 +41,7 @@ pub mod proxy_settings;
 pub mod qos;
 pub mod runtime_class;
 pub mod service_cidr;
+pub mod source_filter;
 pub mod storage;
 mod stored;
 #[cfg(test)]

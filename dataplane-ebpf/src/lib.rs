@@ -96,6 +96,7 @@ mod shortcut;
 pub mod side;
 mod snat;
 pub mod socket;
+mod source_probe;
 mod source_ranges;
 mod stage;
 mod stats;

@@ -279,7 +279,8 @@ pub static PORTS: HashMap<u32, u32> = HashMap::with_max_entries(PORTS_MAX, BPF_F
 pub static CONFLICTS: LruHashMap<Address, ConflictEntry> =
     LruHashMap::with_max_entries(CONFLICTS_MAX, 0);
 
-/// The id of a node of this segment to the result of its last probe. Forwarding never reads it.
+/// The id of a node of this segment to the result of its last probe, and the tallies of source
+/// probes. Forwarding never reads it.
 #[map(name = "probes")]
 pub static PROBES: HashMap<u32, ProbeEntry> =
     HashMap::with_max_entries(NODES_MAX, BPF_F_NO_PREALLOC);

@@ -17,7 +17,7 @@ use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{config, kernel, lookup, reply, tail};
+use crate::{config, kernel, lookup, reply, source_probe, tail};
 
 /// In `tc_index`: the packet has an Ethernet header that must not leave with it.
 const FRAMED: u32 = FROM_SIDE + 1;
@@ -117,7 +117,9 @@ fn try_concerns_received(ctx: &TcContext, is_unlisted: bool) -> Result<bool, Dro
     let packet = &parse::of(ctx, 0)?;
     let flow = &packet.flow;
     if is_vxlan(config::get()?, packet) {
-        return match !is_unlisted || is_behind(ctx, flow) {
+        // If this node dropped a foreign source probe itself, it would blame the network.
+        let is_probe = source_probe::find(ctx, packet).is_some();
+        return match !is_unlisted || is_probe || is_behind(ctx, flow) {
             true => Ok(true),
             false => Err(DropReason::UnknownPeer),
         };

@@ -39,6 +39,7 @@ mod shutdown;
 mod sleep;
 mod sleepers;
 mod socket;
+mod source_filter;
 mod standalone;
 mod static_pods;
 mod tokens;

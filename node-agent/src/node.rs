@@ -8,6 +8,7 @@ use fairlead_api::balancing::SYN_COOKIES_FEATURE;
 use fairlead_api::cluster_network_policy::CLUSTER_POLICY_FEATURE;
 use fairlead_api::encryption::UNAVAILABLE;
 use fairlead_api::runtime_class::EMBEDDED_HANDLERS;
+use fairlead_api::source_filter::PROBES_FEATURE;
 use fairlead_dataplane::EncryptionStatus;
 use fairlead_pods::{Availability, Pressure};
 use fairlead_proto_node::Event;
@@ -231,7 +232,7 @@ pub(crate) fn status(
         "allocatable": allocatable,
         "runtimeHandlers": Vec::from_iter(handlers),
         "features": {"supplementalGroupsPolicy": config.pods.default_runtime.is_none()},
-        "declaredFeatures": [CLUSTER_POLICY_FEATURE, SYN_COOKIES_FEATURE],
+        "declaredFeatures": [CLUSTER_POLICY_FEATURE, PROBES_FEATURE, SYN_COOKIES_FEATURE],
         "conditions": conditions,
         "nodeInfo": fairlead_pods::node_info(),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": config.kubelet_port}},

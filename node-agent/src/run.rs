@@ -152,6 +152,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = node.watch_proxy() => {}
         () = node.watch_encryption() => {}
         () = node.watch_uplinks() => {}
+        () = node.watch_source_filter() => {}
         () = node.keep_sleepers() => {}
         () = node.bgp.keep() => {}
         () = node.keep_log_pipelines() => {}

@@ -496,6 +496,8 @@ impl Node {
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Some tools take the last condition for `Ready`.
             conditions.splice(..0, node::set_aside_condition(&self.set_aside()));
+            let filter = self.dataplane.source_filter().borrow().clone();
+            conditions.splice(..0, filter.as_ref().map(crate::source_filter::condition));
             conditions.splice(
                 ..0,
                 node::encryption_condition(&self.dataplane.encryption().borrow()),

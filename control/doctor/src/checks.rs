@@ -10,6 +10,7 @@ mod rollouts;
 mod segments;
 mod senders;
 mod services;
+mod source_filter;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -21,11 +22,12 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 11] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 12] = [
         members::check,
         machines::check,
         versions::check,
         nodes::check,
+        source_filter::check,
         encryption::check,
         bgp::check,
         services::check,

@@ -72,6 +72,7 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         VipUnannounced => 0,
         CarrierLost => 1,
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
+        SourcesFiltered => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
         BgpFailing | CrashLoop | ServiceWithoutAddress => 2,

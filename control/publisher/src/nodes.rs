@@ -6,6 +6,7 @@ use std::{
 };
 
 use fairlead_api::balancing::{SYN_COOKIES_FEATURE, ZONE_LABEL};
+use fairlead_api::source_filter::PROBES_FEATURE;
 use fairlead_objects::{Cache, Object};
 use fairlead_proto::octets;
 use fairlead_proto_node::{Encryption, NodeAddress};
@@ -86,6 +87,7 @@ fn address(
         id: identities.node(&name)?,
         guard: crate::balancing::guard(&node.metadata),
         refuses_cookies: !takes_cookies(node),
+        probes_sources: declares(node, PROBES_FEATURE),
         address: octets(address),
         other_address: other.map(octets).unwrap_or_default(),
         silent: silence::is_silent(node),
@@ -100,14 +102,19 @@ fn takes_cookies(node: &Node) -> bool {
     let Some(status) = &node.status else {
         return false;
     };
-    let mut features = status.declared_features.iter().flatten();
     let info = status.node_info.as_ref();
     let release = info.map_or("", |info| info.kernel_version.as_str());
     let mut numbers = release
         .split(['.', '-', '+'])
         .map_while(|text| text.parse::<u32>().ok());
     let version = numbers.next().zip(numbers.next());
-    features.any(|name| name == SYN_COOKIES_FEATURE) && version >= Some(COOKIES_KERNEL)
+    declares(node, SYN_COOKIES_FEATURE) && version >= Some(COOKIES_KERNEL)
+}
+
+fn declares(node: &Node, feature: &str) -> bool {
+    let status = node.status.iter();
+    let mut features = status.flat_map(|status| status.declared_features.iter().flatten());
+    features.any(|name| name == feature)
 }
 
 /// Where a node is reached: the address it gave first, and that of the other family, if any.

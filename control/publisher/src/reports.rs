@@ -378,10 +378,11 @@ fn node_conditions(
     reported: Option<Vec<NodeCondition>>,
 ) -> Option<Vec<NodeCondition>> {
     /// The agent's own conditions that end when it no longer reports them.
-    const OPTIONAL: [&str; 3] = [
+    const OPTIONAL: [&str; 4] = [
         "ObjectsSetAside",
         "CapabilitiesLimited",
         fairlead_api::encryption::UNAVAILABLE,
+        fairlead_api::source_filter::FILTERED,
     ];
     let (mut conditions, mut reported) = (Vec::new(), reported.unwrap_or_default());
     for old in old.into_iter().flatten() {

@@ -7,7 +7,7 @@ use fairlead_dataplane_common::{
     BackendEntry, Config, DropReason, FlowKey, NODE_LOCAL, mac, protocol,
 };
 
-use crate::frame::read;
+use crate::frame::{Frame, read};
 use crate::header::{Ethernet, Udp, Vxlan};
 use crate::maps::VPCS;
 use crate::packed::{Pack, Packed};
@@ -15,7 +15,7 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::{
     config, congestion, decap, encap, fragment, lookup, receiver, reply, scratch, sctp, search,
-    second_chance, shortcut, wireguard,
+    second_chance, shortcut, source_probe, wireguard,
 };
 
 /// Decapsulates a VXLAN packet from another node. It is for a named backend, for a pod or for this
@@ -43,6 +43,9 @@ fn try_decapsulate(ctx: &TcContext, outer: &Packet) -> Result<Next, DropReason> 
             Stage::FindFlow
         };
         return Ok(stage.into());
+    }
+    if source_probe::receive(ctx, outer) {
+        return Ok(Stage::Done.with(TcContext::CONSUMED));
     }
     if !lookup::is_node(outer.flow.source) {
         return Err(DropReason::UnknownPeer);

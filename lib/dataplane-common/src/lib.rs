@@ -73,6 +73,7 @@ pub mod recent;
 mod route;
 mod service;
 mod socket;
+pub mod source_probe;
 mod stats;
 mod tail;
 pub mod tiers;

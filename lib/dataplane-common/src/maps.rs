@@ -153,6 +153,7 @@ names! {
     /// LRU hash: [`Address`](crate::Address) of a VIP → [`ConflictEntry`](crate::ConflictEntry).
     CONFLICTS "conflicts",
     /// Hash: id (`u32`) of a node of this segment → [`ProbeEntry`](crate::ProbeEntry).
+    /// It also holds the tallies of [source probes](crate::source_probe), under other keys.
     PROBES "probes",
     /// Hash: `ServiceId` (`u32`) of a service that may sleep → its ClusterIP, as a [`FrontendKey`](crate::FrontendKey).
     SLEEPERS "sleepers",

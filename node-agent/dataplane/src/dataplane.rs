@@ -6,6 +6,7 @@ mod legs;
 mod partner;
 mod pods;
 mod sleep;
+mod surroundings;
 mod viewer;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -55,6 +56,7 @@ use crate::tasks::holding::Holding;
 use crate::tasks::orphans::Orphans;
 use crate::tasks::redirects::follow_redirects;
 use crate::tasks::resync::keep_in_sync;
+use crate::tasks::source_probing::SourceProbing;
 use crate::tasks::sweep::{keep_swept, sweep_once};
 use crate::tasks::upkeep::Upkeep;
 use crate::tasks::{heartbeat, probing};
@@ -169,6 +171,7 @@ pub struct Dataplane {
     probing: JoinHandle<()>,
     /// Wakes the probing task when there may be a new node to probe.
     to_probe: Arc<Notify>,
+    source_probing: SourceProbing,
     encryption: JoinHandle<()>,
     /// Wakes the encryption task when the phase or a node has changed.
     to_encrypt: Arc<Notify>,
@@ -328,6 +331,7 @@ impl Dataplane {
         let socket = PacketSocket::open().map_err(Error::Socket)?;
         let probing = probing::keep_proving(Arc::clone(&state), socket, Arc::clone(&to_probe));
         let probing = tokio::spawn(probing);
+        let source_probing = SourceProbing::start(Arc::clone(&state), Arc::clone(&to_probe))?;
         let redirects = tokio::spawn(follow_redirects(Arc::clone(&pods), Arc::clone(&state)));
         let resync = tokio::spawn(keep_in_sync(Arc::clone(&state)));
         let jiffies = Arc::new(Jiffies::open().map_err(Error::Clock)?);
@@ -350,6 +354,7 @@ impl Dataplane {
             neighbours,
             probing,
             to_probe,
+            source_probing,
             encryption,
             to_encrypt,
             encryption_status,

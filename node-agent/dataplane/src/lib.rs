@@ -47,6 +47,7 @@ pub use loader::default_capacities;
 pub use maps_only::MapsOnly;
 pub use memory::{return_unused_memory, share_heaps};
 pub use state::bandwidth::NotLimited;
+pub use state::source_filter::SourceFilter;
 pub use state::traits::PodTraits;
 pub use tasks::announce::announcement;
 pub use tasks::encryption::{EncryptionFault, EncryptionStatus};

@@ -14,6 +14,7 @@ mod progress;
 mod sctp;
 pub(crate) mod shared;
 pub(crate) mod sleep;
+pub(crate) mod source_filter;
 pub(crate) mod traits;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -21,10 +22,11 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Instant;
 
+use fairlead_dataplane_common::source_probe::Tally;
 use fairlead_dataplane_common::{CONFIG_REDIRECTS, UplinkEntry};
 use fairlead_plan::action::Action;
 use fairlead_plan::capacity::TableSizes;
-use fairlead_plan::desired::{Changes, Desired, Scope, Touched};
+use fairlead_plan::desired::{Changes, Desired, Scope, Surroundings, Touched};
 use fairlead_plan::left_out::LeftOut;
 use fairlead_plan::local::Local;
 use fairlead_plan::local::drains::Drains;
@@ -94,6 +96,8 @@ pub(crate) struct State {
     cut_off: watch::Sender<BTreeMap<(String, String), CutOff>>,
     /// The uplinks, as they are now.
     uplinks: BTreeMap<u32, UplinkEntry>,
+    /// The interfaces without Ethernet that have programs, by index.
+    bare: BTreeSet<u32>,
     /// See [`Uplinks::bypasses`](crate::host::uplinks::Uplinks::bypasses).
     bypasses: BTreeMap<u32, String>,
     /// The host's port settings, as last read.
@@ -103,6 +107,10 @@ pub(crate) struct State {
     /// Generates unpredictable probe nonces, so that only a probe's recipient can reply.
     nonces: RandomState,
     asked: u64,
+    /// What the source probes of other nodes have shown, by node id.
+    tallies: BTreeMap<u32, Tally>,
+    /// The network around the node. The desired state is fitted to it.
+    pub(crate) surroundings: Surroundings,
     /// Why this node cannot do its part of the encryption, in a few words.
     pub(crate) encryption_fault: Option<&'static str>,
     /// Notified when backends are removed, since sockets may still be connected to them.
@@ -148,15 +156,19 @@ impl State {
             host_ports: HostPorts::default(),
             cut_off: watch::Sender::default(),
             uplinks,
+            bare: BTreeSet::new(),
             bypasses: BTreeMap::new(),
             local_ports: None,
             proofs: Proofs::default(),
             nonces: RandomState::new(),
             asked: 0,
+            tallies: BTreeMap::new(),
+            surroundings: Surroundings::default(),
             encryption_fault: None,
             backends_left: Arc::default(),
         };
         state.adopt_proofs()?;
+        state.adopt_tallies()?;
         Ok(state)
     }
 
@@ -181,6 +193,7 @@ impl State {
         let before = self.desired.clone().unwrap_or_default();
         let mut sent = before.clone();
         sent.set_own_services(BTreeMap::new());
+        sent.set_surroundings(self.surroundings);
         let (mut desired, mut scope) = sent.advance(changes, own).map_err(Error::Invalid)?;
         self.add_own(&mut desired);
         if desired.further_addresses() != before.further_addresses() {

@@ -9,5 +9,6 @@ pub(crate) mod orphans;
 pub(crate) mod probing;
 pub(crate) mod redirects;
 pub(crate) mod resync;
+pub(crate) mod source_probing;
 pub(crate) mod sweep;
 pub(crate) mod upkeep;

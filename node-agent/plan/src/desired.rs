@@ -17,6 +17,7 @@ mod own;
 mod policy;
 mod service;
 mod set_aside;
+mod surroundings;
 mod thresholds;
 
 use std::collections::BTreeSet;
@@ -40,6 +41,7 @@ pub use policy::{
     Rule, RuleAction, Subject, Tier, Workload,
 };
 pub use service::{Backend, Frontend, Service, Timeouts};
+pub use surroundings::Surroundings;
 pub use thresholds::{Limit, Quorum};
 
 use crate::tables::sources::Sources;
@@ -125,6 +127,7 @@ pub struct Desired {
     /// The services that this node creates for itself. The id range cannot identify them, because a
     /// standalone balancer may use any id.
     own_services: Arc<BTreeSet<ServiceId>>,
+    surroundings: Surroundings,
     set_aside: set_aside::SetAside,
 }
 
@@ -227,6 +230,8 @@ pub struct Node {
     pub zone: String,
     /// Its public keys, each with its generation.
     pub keys: Vec<(u64, PublicKey)>,
+    /// Whether its agent exchanges [source probes](crate::source_probing).
+    pub probes_sources: bool,
 }
 
 impl Node {

@@ -8,7 +8,8 @@
 //!
 //! [`planner::plan`] covers services, nodes and routes, with the data structures of [`tables`].
 //! [`policies::plan`] covers network policies. [`sweep`] decides when flows expire, and [`probing`]
-//! decides when to probe other nodes. [`encryption`] plans the peers of WireGuard devices.
+//! decides when to probe other nodes. [`source_probing`] builds the probes that find a filter of source
+//! addresses. [`encryption`] plans the peers of WireGuard devices.
 //!
 //! This crate opens no map, socket or file and reads no clock, so its tests need neither root nor
 //! an eBPF toolchain. `fairlead-dataplane` reads the maps and executes the actions.
@@ -30,6 +31,7 @@ pub mod planner;
 pub mod policies;
 pub mod probing;
 pub mod scheduler_flags;
+pub mod source_probing;
 pub mod sweep;
 pub mod tables;
 

@@ -40,6 +40,8 @@ pub struct Target {
 pub enum Reach {
     /// Packets for the node must be encrypted.
     Encrypted,
+    /// The network filters source IP addresses.
+    Filtered,
     /// The node is behind a router.
     Routed,
     /// The node is on the segment of an interface that is not an uplink.
@@ -58,6 +60,7 @@ impl fmt::Display for Reach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Encrypted => "packets for the node must be encrypted",
+            Self::Filtered => "the network drops packets with a foreign source address",
             Self::Routed => "the node is behind a router",
             Self::NoUplink => "the node is not reached by an uplink",
             Self::Unresolved => "the node's Ethernet address is not known",

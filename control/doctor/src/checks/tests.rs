@@ -302,6 +302,28 @@ fn leader_with_a_wrong_clock_blames_only_itself() {
 }
 
 #[test]
+fn filter_of_sources_is_one_finding_and_warns_only_of_lost_replies() {
+    let filtered = |reasons: [&'static str; 2]| {
+        move |facts: &mut Facts| {
+            for (name, reason) in ["n1", "n2"].into_iter().zip(reasons) {
+                let conditions = json!([
+                    {"type": "SourcesFiltered", "status": "True", "reason": reason, "message": "it is so"},
+                    {"type": "Ready", "status": "True"},
+                ]);
+                put_node(facts, name, json!({"status": {"conditions": conditions}}));
+            }
+        }
+    };
+    after(
+        0,
+        filtered(["FallsBackToNat"; 2]),
+        &["info SourcesFiltered"],
+    );
+    let lost = filtered(["FallsBackToNat", "RepliesLost"]);
+    after(0, lost, &["warning SourcesFiltered"]);
+}
+
+#[test]
 fn nodes_are_checked() {
     let lost = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     let change = |facts: &mut Facts| {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::{NODE_SERVER, SourceRangeKey, UPLINK_STACKED};
+use fairlead_dataplane_common::{NODE_SERVER, SourceRangeKey, UPLINK_BARE, UPLINK_STACKED};
 use fairlead_plan::Mac;
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::Scope;
@@ -146,6 +146,8 @@ impl State {
                 self.bypasses.remove(&ifindex);
             }
         }
+        let bare = entries.iter().filter(|(_, it)| it.flags & UPLINK_BARE != 0);
+        self.bare = bare.map(|(ifindex, _)| *ifindex).collect();
         self.loaded.tables.set_uplinks(&entries)?;
         self.loaded.tables.set_ports(&uplinks.ports)?;
         self.local.uplink = uplinks.first.unwrap_or(self.local.uplink);

@@ -72,6 +72,7 @@ impl State {
     pub(crate) fn reach(&self, entry: &NodeEntry) -> Reach {
         match self.local.paths.get(&IpAddr::from(entry.address)) {
             _ if entry.tunnel().is_some() => Reach::Encrypted,
+            _ if self.surroundings.filters_sources => Reach::Filtered,
             Some(path) if !path.direct => Reach::Routed,
             Some(path) if !self.uplinks.contains_key(&path.interface) => Reach::NoUplink,
             Some(path) if path.mac.is_none() => Reach::Unresolved,
@@ -84,6 +85,10 @@ impl State {
         let mut targets = BTreeMap::new();
         // A probe carries this node's id, which is unknown before the first state.
         if self.observed.config.node_id == 0 {
+            return targets;
+        }
+        // These probes are no IP packets, so they would pass a filter that drops pods' frames.
+        if self.surroundings.filters_sources {
             return targets;
         }
         for entry in self.observed.nodes.values().filter(|entry| is_node(entry)) {

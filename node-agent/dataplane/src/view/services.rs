@@ -11,6 +11,7 @@ use fairlead_dataplane_common::{
 };
 use fairlead_plan::desired::{Service, range_text};
 use fairlead_plan::entries::{range_of_key, table_of};
+use fairlead_plan::probing::Reach;
 use fairlead_types::{BackendId, ServiceId};
 use fairlead_views::services::{
     self, Backend, BackendPath, BackendState, BackendStats, Frontend, Owner, ServiceBackend,
@@ -276,7 +277,11 @@ fn backends_of(
             .filter(|_| node.is_some() || entry.node == NODE_LOCAL)
             .map(|described| {
                 let reached = node.map(|node| (node, state.reach(node)));
-                choose_mode(described.forwarding, service.flags, reached)
+                let (mode, reason) = choose_mode(described.forwarding, service.flags, reached);
+                if node.is_some() && described.has_fallen_back() {
+                    return (mode, Reach::Filtered.to_string().into());
+                }
+                (mode, reason)
             });
         let stats = state.loaded.tables.stats_of_backend(*slot)?;
         let rate = rates.of_backend(*slot, entry.id);

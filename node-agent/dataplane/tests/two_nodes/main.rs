@@ -13,6 +13,7 @@ mod policies;
 mod seeing;
 mod segment;
 mod state;
+mod surroundings;
 mod tenants;
 mod traffic;
 

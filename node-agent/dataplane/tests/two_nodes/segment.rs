@@ -42,6 +42,21 @@ impl Segment {
         );
     }
 
+    /// Lets host `number` send IP packets only from its own addresses. Any MAC address may pass.
+    pub(crate) fn filter_sources(&self, number: u8) {
+        let (v4, v6) = (V4.host(number), V6.host(number));
+        self.nft("add table bridge guard");
+        self.nft("add chain bridge guard sources { type filter hook prerouting priority 0; }");
+        for foreign in [
+            format!("ip saddr != {v4}"),
+            format!("ip6 saddr != {{ {v6}, fe80::/10 }}"),
+        ] {
+            self.nft(&format!(
+                "add rule bridge guard sources iifname port{number} {foreign} drop"
+            ));
+        }
+    }
+
     /// The number of frames that port security has dropped.
     pub(crate) fn guarded(&self) -> u64 {
         let rules = self.nft("list table bridge guard");

@@ -26,7 +26,10 @@ impl Desired {
     /// [`Changes::may_set_aside`], any invalid or conflicting object is an error too.
     pub fn advance(&self, changes: &Changes, own: &NodeName) -> Result<(Self, Scope), Invalid> {
         let mut next = if changes.is_whole {
-            Self::default()
+            Self {
+                surroundings: self.surroundings,
+                ..Self::default()
+            }
         } else {
             self.clone()
         };
@@ -351,6 +354,7 @@ impl Desired {
             let (at, id) = (format!("services[{number}]"), ServiceId(number));
             let check = |sent| nonzero(&at, "id", number).and_then(|_| Service::check(&at, sent));
             let checked = self.set_aside.screen(&at, sent.as_ref().map(check))?;
+            let checked = checked.map(|service| self.surroundings.fit(service));
             if let Some(sent) = sent {
                 let name = || format!("{}/{}", sent.namespace, sent.name);
                 self.set_aside.name(&at, name);
@@ -411,6 +415,7 @@ fn check_node(at: &str, node: &proto::NodeAddress) -> Result<Node, Invalid> {
         silent: node.silent,
         zone: node.zone.clone(),
         keys: super::encryption::keys(&node.keys),
+        probes_sources: node.probes_sources,
     })
 }
 

@@ -39,6 +39,9 @@ pub struct Service {
     pub keeps_client_address: bool,
     /// Whether this node is one of its real servers, and has the VIPs.
     pub is_own_server: bool,
+    /// The forwarding that `auto` stands for while no source addresses are filtered. `None` if the
+    /// service has asked for a certain one.
+    pub automatic: Option<Forwarding>,
     /// The encapsulation towards real servers.
     pub tunnel: Tunnel,
     /// Whether every flow is tracked, even if the table alone would determine its backend.
@@ -254,6 +257,7 @@ impl Service {
             forwarding: choice_or_default(at, "forwarding", &service.forwarding)?,
             keeps_client_address: service.keeps_client_address,
             is_own_server: service.is_own_server,
+            automatic: None,
             tunnel: choice_or_default(at, "tunnel", &service.tunnel)?,
             is_always_tracked: match choice_or_default(at, "tracking", &service.tracking)? {
                 Tracking::Auto => false,
@@ -326,7 +330,8 @@ impl Service {
         }
         // A node that has passed a connection on must remember it, because its own pod may come a moment later.
         checked.is_always_tracked |= checked.sleep.is_some() && checked.external_local;
-        if checked.forwarding == Forwarding::Auto && checked.has_server_at_another_port() {
+        let is_automatic = checked.forwarding == Forwarding::Auto;
+        if is_automatic && checked.has_server_at_another_port() {
             checked.forwarding = Forwarding::Nat;
         }
         if checked.forwarding == Forwarding::Auto
@@ -336,6 +341,7 @@ impl Service {
             // The local list then holds the close backends for sockets, so dr cannot use it.
             checked.forwarding = Forwarding::Tun;
         }
+        checked.automatic = is_automatic.then_some(checked.forwarding);
         Ok(checked)
     }
 

@@ -182,6 +182,7 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         forwarding: Forwarding::Tun,
         keeps_client_address: false,
         is_own_server: false,
+        automatic: None,
         tunnel: Tunnel::default(),
         is_always_tracked: false,
         timeouts: Timeouts::default(),

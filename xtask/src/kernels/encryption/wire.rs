@@ -108,11 +108,18 @@ impl Seen {
             Some(("udp", 6447 | 6448)) => self.encrypted += 1,
             // The agents' probes of each other's uplinks go to the discard port, and carry nothing.
             Some(("udp", 9)) | None => {}
+            Some(("udp", 4789)) if is_source_probe(frame) => {}
             Some((protocol, port)) => {
                 *self.plain.entry(format!("{protocol} {port}")).or_default() += 1;
             }
         }
     }
+}
+
+/// Whether a datagram is a source probe: 24 bytes that begin with its magic number. Those travel in plain.
+fn is_source_probe(frame: &[u8]) -> bool {
+    let payload = frame.last_chunk::<24>().filter(|_| frame.len() <= 86);
+    payload.is_some_and(|payload| payload.starts_with(&[0xf2, 0x1e, 0xad]))
 }
 
 /// The name behind the first whole marker.

@@ -1287,6 +1287,9 @@ pub struct NodeAddress {
     /// Its kernel or agent is too old for SYN cookies, so no node sends any for a service with a backend there.
     #[prost(bool, tag = "61")]
     pub refuses_cookies: bool,
+    /// Its agent exchanges source probes with other nodes. An older one would count them as drops.
+    #[prost(bool, tag = "62")]
+    pub probes_sources: bool,
     /// Of the generations that `Encryption` lists.
     #[prost(message, repeated, tag = "70")]
     pub keys: ::prost::alloc::vec::Vec<NodeKey>,

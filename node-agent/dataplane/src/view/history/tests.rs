@@ -91,6 +91,7 @@ fn directory() -> Directory {
         silent: false,
         zone: String::new(),
         keys: Vec::new(),
+        probes_sources: false,
     };
     desired.nodes.insert(NodeName::new("n2"), node);
     directory

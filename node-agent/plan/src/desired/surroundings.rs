@@ -1,0 +1,162 @@
+//! Fits services to the network around the node: a filter of source addresses, and 1:1 NAT.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use fairlead_dataplane_common::protocol;
+use fairlead_types::ServiceId;
+use fairlead_types::balancing::Forwarding;
+use imbl::OrdMap;
+
+use super::{DEFAULT_NETWORK, Desired, Frontend, Place, Service, single};
+
+/// What the network does to this node's packets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Surroundings {
+    /// Whether it drops packets whose source is not the sending node's address.
+    pub filters_sources: bool,
+    /// An external address, and the node's own address that 1:1 NAT turns it into.
+    pub translation: Option<(IpAddr, IpAddr)>,
+}
+
+impl Surroundings {
+    /// Gives a service the forwarding and the frontends that it needs here. A second call adds no frontend.
+    pub(super) fn fit(self, mut service: Service) -> Service {
+        if let Some(usual) = service.automatic {
+            let falls_back =
+                self.filters_sources && service.replies_elsewhere() && service.can_use_nat();
+            service.forwarding = if falls_back { Forwarding::Nat } else { usual };
+        }
+        if let Some((external, own)) = self.translation {
+            let is_translated = |at: &&Frontend| {
+                at.external && at.vpc == DEFAULT_NETWORK && single(at.address) == Some(external)
+            };
+            let translated = service.frontends.iter().filter(is_translated);
+            let translated = translated.map(|at| Frontend {
+                address: own.into(),
+                ..*at
+            });
+            let new = Vec::from_iter(translated.filter(|at| !service.frontends.contains(at)));
+            service.frontends.extend(new);
+        }
+        service
+    }
+}
+
+impl Service {
+    /// Whether it uses nat only because the network filters source addresses.
+    pub fn has_fallen_back(&self) -> bool {
+        self.automatic.is_some_and(|usual| usual != self.forwarding)
+    }
+
+    /// Whether an outside client's packets may go to another node, which would then reply from a foreign address.
+    fn replies_elsewhere(&self) -> bool {
+        self.is_external() && !self.external_local
+    }
+
+    fn can_use_nat(&self) -> bool {
+        self.vpc == DEFAULT_NETWORK && self.protocol != protocol::SCTP
+    }
+}
+
+impl Desired {
+    /// Records the surroundings. [`Surroundings::translation`] must not change once the state has services.
+    pub fn set_surroundings(&mut self, surroundings: Surroundings) {
+        if std::mem::replace(&mut self.surroundings, surroundings) == surroundings {
+            return;
+        }
+        let fit = |(id, service): (&ServiceId, &Arc<Service>)| {
+            (*id, Arc::new(surroundings.fit(Service::clone(service))))
+        };
+        let services: OrdMap<ServiceId, Arc<Service>> = self.services.iter().map(fit).collect();
+        self.services = services;
+        self.set_aside.services = self.set_aside.services.iter().map(fit).collect();
+    }
+
+    /// The names of the services that would need nat because of a filter, but cannot use it.
+    pub fn without_fallback(&self) -> Vec<String> {
+        if !self.surroundings.filters_sources {
+            return Vec::new();
+        }
+        let is_stranded = |service: &&Arc<Service>| {
+            let mut backends = service.backends.values();
+            service.automatic.is_some()
+                && service.replies_elsewhere()
+                && !service.can_use_nat()
+                && backends.any(|backend| matches!(self.place(backend), Place::Node(_)))
+        };
+        let stranded = self.services.values().filter(is_stranded);
+        stranded.map(|service| service.name.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_proto_node as proto;
+
+    use super::*;
+    use crate::desired::Changes;
+    use crate::examples::{own, state};
+
+    const FILTERED: Surroundings = Surroundings {
+        filters_sources: true,
+        translation: None,
+    };
+
+    /// The example's state in `surroundings`, after a change of its first service, and that service's id.
+    fn with(surroundings: Surroundings, change: fn(&mut proto::Service)) -> (Desired, ServiceId) {
+        let mut state = state();
+        change(&mut state.services[0]);
+        let id = ServiceId(state.services[0].id);
+        let mut empty = Desired::default();
+        empty.set_surroundings(surroundings);
+        (empty.advance(&Changes::whole(state), &own()).unwrap().0, id)
+    }
+
+    #[test]
+    fn only_services_with_direct_replies_from_other_nodes_fall_back() {
+        type Case = (&'static str, fn(&mut proto::Service), Forwarding, usize);
+        let cases: [Case; 5] = [
+            ("auto", |_| {}, Forwarding::Nat, 0),
+            ("tun", |it| it.forwarding = "tun".into(), Forwarding::Tun, 0),
+            ("local", |it| it.external_local = true, Forwarding::Auto, 0),
+            ("inside", |it| it.frontends.clear(), Forwarding::Auto, 0),
+            ("a tenant's", |it| it.vpc = 5, Forwarding::Auto, 1),
+        ];
+        for (what, change, forwarding, stranded) in cases {
+            let (filtered, id) = with(FILTERED, change);
+            assert_eq!(filtered.services[&id].forwarding, forwarding, "{what}");
+            assert_eq!(filtered.without_fallback().len(), stranded, "{what}");
+            // The order of the state and the verdict does not matter, and the verdict can be undone.
+            let (open, _) = with(Surroundings::default(), change);
+            let mut later = open.clone();
+            later.set_surroundings(FILTERED);
+            assert_eq!(later, filtered, "{what}");
+            later.set_surroundings(Surroundings::default());
+            assert_eq!(later, open, "{what}");
+        }
+    }
+
+    #[test]
+    fn port_at_the_external_address_is_served_at_the_own_address_too() {
+        let own = IpAddr::from([198, 18, 0, 101]);
+        let behind_nat = Surroundings {
+            filters_sources: false,
+            translation: Some(([203, 0, 113, 7].into(), own)),
+        };
+        let ports_at_own = |desired: &Desired| {
+            let places = desired.frontends.keys();
+            Vec::from_iter(places.filter(|at| at.1.ip() == own).map(|at| at.3))
+        };
+        assert_eq!(ports_at_own(&with(behind_nat, |_| {}).0), [0; 0]);
+        let (desired, _) = with(behind_nat, |service| {
+            service.frontends.push(proto::Frontend {
+                address: vec![203, 0, 113, 7].into(),
+                port: 443,
+                scope: proto::FrontendScope::External.into(),
+                ..proto::Frontend::default()
+            });
+        });
+        assert_eq!(ports_at_own(&desired), [443]);
+    }
+}
