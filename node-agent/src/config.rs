@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, bail};
 use fairlead_api::{NodeName, VpcId, cluster_dns, names};
 use fairlead_dataplane::settings::{Flows, default_xdp};
-use fairlead_dataplane::{Tc, default_capacities};
+use fairlead_dataplane::{OwnAddresses, Tc, default_capacities};
 use fairlead_dns::Listen;
 use fairlead_images::{NodeCertificate, Proxies, Settings};
 use fairlead_plan::capacity::Capacities;
@@ -30,7 +30,8 @@ const DNS_GRACE_SECONDS_MAX: u32 = 86_400;
 pub(crate) struct Config {
     /// The node's name, unique in the cluster.
     pub(crate) node_name: NodeName,
-    /// The node's address on an uplink. The other nodes reach it there.
+    /// The node's address on an uplink. The other nodes reach it there. If it is gone when the agent starts, the one
+    /// new address of its interface takes its place.
     pub(crate) address: IpAddr,
     /// The node's address of the other family, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -182,6 +183,18 @@ impl Config {
         [Some(self.address), self.other_address]
             .into_iter()
             .flatten()
+    }
+
+    /// Replaces each of the node's addresses that is gone by its successor.
+    pub(crate) async fn follow_addresses(
+        &mut self,
+        layout: &Layout,
+    ) -> anyhow::Result<OwnAddresses> {
+        let found = OwnAddresses::find(&layout.state(), self.addresses().collect()).await;
+        let found = found.context("cannot read the machine's addresses")?;
+        self.address = found.current(self.address);
+        self.other_address = self.other_address.map(|other| found.current(other));
+        Ok(found)
     }
 
     /// What the dataplane needs of it.

@@ -62,7 +62,8 @@ pub(crate) async fn serve_registry(
     listen: Option<SocketAddr>,
 ) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
-    let config = layout.load_config()?;
+    let mut config = layout.load_config()?;
+    config.follow_addresses(&layout).await?;
     let registry = NodeRegistry::open(data_dir, config.images(&layout))?;
     let address = listen.unwrap_or(SocketAddr::new(config.address, REGISTRY_PORT));
     let listener = TcpListener::bind(address).await;

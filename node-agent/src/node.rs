@@ -1,6 +1,7 @@
 //! The `Node` object that the agent registers, and the status and conditions that it reports.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 
 use fairlead_api::Generation;
@@ -259,6 +260,23 @@ pub(crate) fn starting(config: &Config) -> Event {
         message: "Starting fairlead-agent.".to_owned(),
         ..event(config)
     }
+}
+
+/// The event that reports that the node uses another address than its settings name.
+pub(crate) fn address_changed(config: &Config, message: String) -> Event {
+    Event {
+        r#type: "Warning".to_owned(),
+        reason: "AddressChanged".to_owned(),
+        message,
+        ..event(config)
+    }
+}
+
+/// Ends an agent that has started before the machine got its `new` address. Its supervisor starts it again.
+pub(crate) fn must_restart(new: IpAddr) -> anyhow::Error {
+    anyhow::anyhow!(
+        "the machine now has the address {new}: start the agent again, so that it uses it"
+    )
 }
 
 fn seconds(time: jiff::Timestamp) -> String {

@@ -46,7 +46,8 @@ const UPDATES_MAX: usize = 64;
 
 pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
-    let config = layout.load_config()?;
+    let mut config = layout.load_config()?;
+    let own_addresses = config.follow_addresses(&layout).await?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
 
@@ -55,6 +56,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
             .await
             .context("cannot open the dataplane")?,
     );
+    own_addresses.record();
     tokio::spawn(fairlead_dataplane::return_unused_memory());
     let dns = Arc::new(DnsHandle::start(
         // The link follows the running binary even when an upgrade has replaced the file.
@@ -111,6 +113,10 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         config,
     });
     node.tell(|outbox| outbox.put_event(node::starting(&node.config)));
+    for message in own_addresses.changes("agent.toml") {
+        tracing::warn!("{message}");
+        node.tell(|outbox| outbox.put_event(node::address_changed(&node.config, message)));
+    }
     let (updates, received) = mpsc::channel(UPDATES_MAX);
     let members = Arc::new(Members::load(
         &node.config.control_endpoints,
@@ -143,9 +149,11 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let (static_pods, following) = static_pods::follow(&node, layout.manifests());
     tracing::info!(node = %node.config.node_name, "running");
 
+    let mut outcome = Ok(());
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
+        new = own_addresses.late_successor() => outcome = Err(node::must_restart(new)),
         () = session.run() => {}
         () = node.work(received, static_pods) => {}
         () = node.acknowledge(unacknowledged) => {}
@@ -177,7 +185,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     node.flow_history.flush();
     node.bgp.close().await;
     tracing::info!("stopped; pods and traffic go on");
-    Ok(())
+    outcome
 }
 
 /// Puts what the pods report into the outbox.

@@ -12,7 +12,7 @@ use std::{
 use anyhow::Context;
 use fairlead_api::{Generation, error_chain};
 use fairlead_bgp::Speaker;
-use fairlead_dataplane::Dataplane;
+use fairlead_dataplane::{Dataplane, OwnAddresses};
 use fairlead_plan::desired::Changes;
 use fairlead_standalone::{CheckedFile, Invalid, Seed};
 use fairlead_vrrp::{Failover, RouterSettings};
@@ -31,9 +31,18 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hang_up = signal(SignalKind::hangup())?;
 
-    let file = Arc::new(CheckedFile::read(path)?);
+    let written = CheckedFile::read(path)?;
+    let node = written.node();
+    let configured = Vec::from_iter([node.address].into_iter().chain(node.other_address));
+    let own_addresses = OwnAddresses::find(&node.state_dir, configured).await;
+    let own_addresses = own_addresses.context("cannot read the machine's addresses")?;
+    for message in own_addresses.changes(&path.display().to_string()) {
+        tracing::warn!("{message}");
+    }
+    let file = Arc::new(read(path, &own_addresses)?);
     let node = file.node();
     fairlead_config::create_private(std::slice::from_ref(&node.state_dir))?;
+    own_addresses.record();
     let seed = node.seed()?;
     let dataplane = Dataplane::open(node.dataplane()).await;
     let dataplane = Arc::new(dataplane.context("cannot open the dataplane")?);
@@ -51,6 +60,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     let mut balancer = Balancer {
         bgp: Arc::clone(&bgp),
         path: path.to_owned(),
+        own_addresses: own_addresses.clone(),
         dataplane: Arc::clone(&dataplane),
         metrics_port: MetricsPort::new(
             Arc::clone(&dataplane),
@@ -86,11 +96,21 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     };
     let serving = socket::serve(listener, views);
     let announcing = bgp.keep();
-    tokio::pin!(serving, health, announcing);
+    let successor = own_addresses.late_successor();
+    tokio::pin!(serving, health, announcing, successor);
+    let (mut trouble, mut outcome) = (dataplane.trouble(), Ok(()));
     loop {
         tokio::select! {
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
+            new = &mut successor => {
+                outcome = Err(crate::node::must_restart(new));
+                break;
+            }
+            Ok(()) = trouble.changed() => match &*trouble.borrow() {
+                Some(why) => tracing::error!(why, "the machine's network has a fault"),
+                None => tracing::info!("the machine's network has no fault any more"),
+            },
             () = &mut serving => break,
             () = &mut health => break,
             () = balancer.failover.changed() => balancer.failover.follow().await,
@@ -107,7 +127,12 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
     bgp.close().await;
     balancer.failover.stop().await;
     tracing::info!("stopped; traffic goes on");
-    Ok(())
+    outcome
+}
+
+/// Reads the file as if it named the machine's present addresses.
+fn read(path: &Path, own_addresses: &OwnAddresses) -> anyhow::Result<CheckedFile> {
+    CheckedFile::read_with(path, &|address| own_addresses.current(address))
 }
 
 /// Says whether the file at `path` would be taken.
@@ -144,6 +169,7 @@ pub(crate) async fn cleanup(path: &Path) -> anyhow::Result<()> {
 /// A file in force, and what it is compared with when it changes.
 struct Balancer {
     path: PathBuf,
+    own_addresses: OwnAddresses,
     dataplane: Arc<Dataplane>,
     bgp: Arc<Bgp>,
     metrics_port: MetricsPort,
@@ -156,7 +182,7 @@ struct Balancer {
 impl Balancer {
     /// Puts the file in force as it is now. If it cannot be, the one before stays in force.
     async fn reload(&mut self) {
-        let file = match CheckedFile::read(&self.path) {
+        let file = match read(&self.path, &self.own_addresses) {
             Ok(file) => file,
             Err(error) => {
                 tracing::error!(

@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod cluster_routes;
 pub(crate) mod monitor;
 pub(crate) mod neighbours;
+pub(crate) mod own_addresses;
 pub(crate) mod sctp;
 pub(crate) mod sides;
 pub(crate) mod sources;

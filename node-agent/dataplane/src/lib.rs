@@ -43,6 +43,7 @@ mod view;
 pub use dataplane::{Applied, Config, Dataplane, Drained, Listeners, SleeperTraffic};
 pub use error::Error;
 pub use hooks::links::Tc;
+pub use host::own_addresses::OwnAddresses;
 pub use loader::default_capacities;
 pub use maps_only::MapsOnly;
 pub use memory::{return_unused_memory, share_heaps};

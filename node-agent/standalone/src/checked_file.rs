@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
 };
 
@@ -36,8 +36,18 @@ impl CheckedFile {
     /// # Errors
     /// It cannot be read, or is [`Invalid`].
     pub fn read(path: &Path) -> anyhow::Result<Self> {
+        Self::read_with(path, &|address| address)
+    }
+
+    /// Like [`Self::read`], with each address in the file replaced by its `current` one. A machine's own
+    /// address may also be that of a service, of a server or of the metrics.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn read_with(path: &Path, current: &dyn Fn(IpAddr) -> IpAddr) -> anyhow::Result<Self> {
         let text =
             fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text = replace_addresses(&text, current);
         let mut file = File::parse(path, &text)?;
         check(path, &file)?;
         let lists = floods::load(path, &mut file)?;
@@ -167,9 +177,46 @@ impl CheckedFile {
     }
 }
 
+/// Replaces each word that is an address, with or without a port. Other text keeps its spelling and its line.
+fn replace_addresses(text: &str, current: &dyn Fn(IpAddr) -> IpAddr) -> String {
+    let ends_word = |one: char| !one.is_alphanumeric() && !matches!(one, '.' | ':' | '-' | '_');
+    let mut replaced = String::with_capacity(text.len());
+    for piece in text.split_inclusive(ends_word) {
+        let word = piece.trim_end_matches(ends_word);
+        let before_port = word.split(':').next().unwrap_or(word);
+        let mut spellings = [word, before_port].into_iter();
+        match spellings.find_map(|it| Some((it.len(), it.parse::<IpAddr>().ok()?))) {
+            Some((length, old)) if current(old) != old => {
+                replaced += &current(old).to_string();
+                replaced += &piece[length..];
+            }
+            _ => replaced += piece,
+        }
+    }
+    replaced
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn changed_address_is_replaced_wherever_it_stands_alone() {
+        let current = |address: IpAddr| match address.to_string().as_str() {
+            "192.0.2.1" => IpAddr::from([192, 0, 2, 77]),
+            "2001:db8::1" => "2001:db8::77".parse().unwrap(),
+            _ => address,
+        };
+        for (text, expected) in [
+            ("{address: 192.0.2.1}", "{address: 192.0.2.77}"),
+            ("metrics: 192.0.2.1:9100\n", "metrics: 192.0.2.77:9100\n"),
+            ("'[2001:DB8::1]:9100'", "'[2001:db8::77]:9100'"),
+            ("[192.0.2.11, 192.0.2.1]", "[192.0.2.11, 192.0.2.77]"),
+            ("lb-192.0.2.1 2001:DB8::2 é", "lb-192.0.2.1 2001:DB8::2 é"),
+        ] {
+            assert_eq!(replace_addresses(text, &current), expected);
+        }
+    }
 
     #[test]
     fn missing_uplink_is_an_error_only_on_the_files_own_machine() {

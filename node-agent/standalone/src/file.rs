@@ -91,6 +91,7 @@ pub struct Node {
     #[serde(default = "host_name", deserialize_with = "or::host_name")]
     pub name: String,
     /// The machine's address on the first uplink: the source of encapsulated and translated packets.
+    /// If it is gone when the agent starts, the one new address of its interface takes its place.
     pub address: IpAddr,
     /// Its address of the other family, if it has one.
     #[serde(default)]

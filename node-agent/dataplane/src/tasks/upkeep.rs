@@ -17,6 +17,7 @@ use super::announce::Announcer;
 use crate::Error;
 use crate::host::cluster_routes::ClusterRoutes;
 use crate::host::monitor::{Change, Monitor};
+use crate::host::own_addresses::SETTINGS;
 use crate::kernel::netlink::{Link, Netlink};
 use crate::kernel::netns;
 use crate::pod_network::PodNetwork;
@@ -207,9 +208,11 @@ fn trouble(
     failures: &BTreeMap<String, String>,
 ) -> Option<String> {
     let mut found = Vec::new();
-    for address in own.iter().filter(|address| !present.contains(address)) {
+    let named = own.iter().zip(SETTINGS);
+    for (address, setting) in named.filter(|(address, _)| !present.contains(address)) {
         found.push(format!(
-            "no interface has this node's address {address}: give it back, or join the node anew"
+            "no interface has this node's address {address}: give it back, or restart the agent, which then takes \
+             the one new address of that interface. For any other, first change `{setting}` in the agent's settings"
         ));
     }
     for uplink in uplinks {

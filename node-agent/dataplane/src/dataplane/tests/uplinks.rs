@@ -3,6 +3,7 @@
 use std::net::UdpSocket;
 
 use super::*;
+use crate::OwnAddresses;
 
 #[test]
 fn xdp_is_detached_while_no_neighbour_replies() {
@@ -98,5 +99,46 @@ fn programs_follow_an_uplink_that_is_made_anew_and_leave_one_that_is_no_longer_l
         assert_eq!(of_uplinks.count(), 1, "{attachments:?}");
         let former = fixture.host.ip("-o link show eth1").unwrap();
         assert!(!former.contains(" xdp "), "{former}");
+    });
+}
+
+#[test]
+fn node_follows_a_changed_address_at_its_next_start() {
+    let Some(mut fixture) = Fixture::new() else {
+        return;
+    };
+    let (old, new) = (fixture.config.address, IpAddr::from([198, 18, 0, 111]));
+    let (netns, state_dir) = (fixture.pod_netns(), fixture.config.state_dir.clone());
+    let find = async || OwnAddresses::find(&state_dir, vec![old]).await.unwrap();
+    fixture.open_with_example(async |dataplane| {
+        find().await.record();
+        let ranges = vec!["10.244.1.0/24".parse().unwrap()];
+        dataplane.set_pod_cidrs(ranges).await.unwrap();
+        dataplane.attach_pod("uid-a", &netns).await.unwrap();
+        let host = &fixture.host;
+        host.ip("address del 198.18.0.101/24 dev eth0").unwrap();
+        let names_setting = async || {
+            let trouble = dataplane.trouble().borrow().clone();
+            trouble.is_some_and(|told| told.contains("change `address`"))
+        };
+        until("the fault is told", names_setting).await;
+        // As at a boot: the agent starts before the new lease has come.
+        let early = find().await;
+        host.ip("address add 198.18.0.111/24 dev eth0").unwrap();
+        assert_eq!(early.late_successor().await, new);
+    });
+    let found = fixture.agent(async |_| find().await);
+    assert!(found.changes("agent.toml")[0].ends_with("`address` in agent.toml to 198.18.0.111"));
+    fixture.config.address = found.current(old);
+    fixture.open_with_example(async |dataplane| {
+        // The peer can answer this address only if the programs masquerade with the new one.
+        let peer = &fixture.peer;
+        peer.ip("address add 198.18.0.7/24 dev eth0").unwrap();
+        let pod = NetNsHandle::open(&netns).unwrap();
+        until("the pod reaches the outside", async || {
+            reaches(&pod, "198.18.0.7")
+        })
+        .await;
+        dataplane.detach_pod("uid-a", &netns).await.unwrap();
     });
 }

@@ -87,6 +87,19 @@ impl Netlink {
         Ok(global.filter_map(own_address).collect())
     }
 
+    /// The addresses that may be the host's own, each with its link's index. They have global scope, and are not
+    /// secondary, temporary (RFC 8981), deprecated or a virtual router's.
+    pub async fn primary_addresses(&self) -> Result<Vec<(u32, IpAddr)>, Error> {
+        // For IPv6, `Secondary` means temporary.
+        let lesser = AddressHeaderFlags::Secondary | AddressHeaderFlags::Deprecated;
+        let listed = self.address_messages().await?;
+        let primary = listed.iter().filter(|it| {
+            it.header.scope == AddressScope::Universe && !it.header.flags.intersects(lesser)
+        });
+        let own = primary.filter_map(link_address).filter(|it| !it.is_vip);
+        Ok(own.map(|it| (it.link, it.address.ip())).collect())
+    }
+
     async fn address_messages(&self) -> Result<Vec<AddressMessage>, Error> {
         let every = RouteNetlinkMessage::GetAddress(AddressMessage::default());
         let listed = self.list(&self.handle, every).await;
