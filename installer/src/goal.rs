@@ -49,6 +49,14 @@ impl<'a> Goal<'a> {
         }
     }
 
+    /// The arguments of `fairlead-control` for the further names of a member's certificate.
+    pub(crate) fn tls_san_arguments(self) -> Vec<String> {
+        let external = self.machine().external_address.map(|ip| ip.to_string());
+        let external = external.filter(|name| !self.tls_sans().contains(name));
+        let names = self.tls_sans().iter().chain(&external);
+        names.map(|name| format!("--tls-san={name}")).collect()
+    }
+
     pub(crate) fn server(self) -> Option<IpAddr> {
         match self {
             Self::Init(_) => None,
@@ -143,7 +151,7 @@ impl Init {
                 .iter()
                 .map(|pool| format!("--vip-pool={pool}")),
         );
-        arguments.extend(self.tls_sans.iter().map(|name| format!("--tls-san={name}")));
+        arguments.extend(Goal::Init(self).tls_san_arguments());
         arguments
     }
 }
@@ -191,6 +199,20 @@ pub(crate) mod tests {
             node: (parts.contains("node")).then(|| serde_json::from_value(node).unwrap()),
             has_store: parts.contains("store"),
             ..Installed::default()
+        }
+    }
+
+    #[test]
+    fn member_has_its_external_address_in_its_certificate() {
+        for line in [
+            "init --tls-san api.example --external-address 203.0.113.7",
+            "join --server 10.0.0.4 --member --tls-san api.example,203.0.113.7 --external-address 203.0.113.7",
+        ] {
+            let arguments = of_line(line, |goal| goal.tls_san_arguments());
+            assert_eq!(
+                arguments,
+                ["--tls-san=api.example", "--tls-san=203.0.113.7"]
+            );
         }
     }
 

@@ -75,6 +75,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     address: IpAddr,
     other_address: Option<IpAddr>,
+    pub(crate) external_address: Option<IpAddr>,
     pub(crate) uplinks: Vec<String>,
     control_endpoints: Vec<SocketAddr>,
 }

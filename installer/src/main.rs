@@ -114,6 +114,10 @@ struct Machine {
     /// source address of the default route; for `join`, of the route to the server].
     #[arg(long = "address", value_name = "IP[,IP]", value_delimiter = ',')]
     addresses: Vec<IpAddr>,
+    /// The address that 1:1 NAT translates to this machine's, such as a cloud's public address. It becomes the Node's
+    /// `ExternalIP`, and a member puts it into its API certificate.
+    #[arg(long, value_name = "IP")]
+    external_address: Option<IpAddr>,
     /// An interface that carries the cluster's traffic; may be given several times [default: those of the address and
     /// of the default route].
     #[arg(long = "uplink", value_name = "INTERFACE", value_delimiter = ',')]

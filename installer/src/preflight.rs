@@ -49,6 +49,8 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<Place> 
         &place.uplinks,
         &goal.families(installed),
     ));
+    let external = goal.machine().external_address;
+    findings.extend(external.and_then(|ip| checks::network::external(ip, &place.addresses)));
     let listen = address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     findings.extend(ports.iter().filter_map(|port| taken(*port, listen)));
     if installed.node.is_none() {

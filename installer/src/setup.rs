@@ -88,7 +88,7 @@ fn make_member(goal: Goal, place: &Place) -> Result<()> {
                 format!("--server={}", join.server),
                 format!("--token={}", join.token),
             ];
-            arguments.extend(join.tls_sans.iter().map(|name| format!("--tls-san={name}")));
+            arguments.extend(goal.tls_san_arguments());
             arguments
         }
     };
@@ -144,6 +144,8 @@ async fn make_node(
                 format!("--address={}", commas(&place.addresses)),
             ];
             arguments.extend(place.uplinks.iter().map(|name| format!("--uplink={name}")));
+            let external = goal.machine().external_address;
+            arguments.extend(external.map(|ip| format!("--external-address={ip}")));
             arguments
         }
     };

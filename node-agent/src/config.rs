@@ -36,6 +36,10 @@ pub(crate) struct Config {
     /// The node's address of the other family, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) other_address: Option<IpAddr>,
+    /// The address that 1:1 NAT translates to one of those two, such as a cloud's public address. It is the Node's
+    /// `ExternalIP`, and Services can have it in `externalIPs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) external_address: Option<IpAddr>,
     /// The interfaces that lead to the other nodes, and those on which VIPs are announced.
     pub(crate) uplinks: Vec<String>,
     /// Interfaces that the agent leaves alone although they have an address, such as `virbr*`. A final `*` matches any
@@ -171,6 +175,19 @@ fn check_names<T>(table: &BTreeMap<String, Vec<T>>) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Checks an external address against the node's `own` ones.
+pub(crate) fn check_external(external: IpAddr, own: &[IpAddr]) -> Result<(), String> {
+    if external.is_unspecified() || external.is_loopback() || external.is_multicast() {
+        Err(format!("{external} cannot be a machine's address"))
+    } else if own.iter().all(|own| own.is_ipv4() != external.is_ipv4()) {
+        Err(format!(
+            "the node has no address of the family of {external}"
+        ))
+    } else {
+        Ok(())
+    }
 }
 
 fn resolv_conf() -> PathBuf {
@@ -397,6 +414,11 @@ impl Layout {
                 bail!("{}: labels.{key:?}: {why}", path.display());
             }
         }
+        if let Some(external) = config.external_address
+            && let Err(why) = check_external(external, &Vec::from_iter(config.addresses()))
+        {
+            bail!("{}: external_address: {why}", path.display());
+        }
         if config.dns_grace_seconds > DNS_GRACE_SECONDS_MAX {
             bail!(
                 "{}: dns_grace_seconds: must be at most {DNS_GRACE_SECONDS_MAX}",
@@ -472,13 +494,18 @@ mod tests {
         layout.save_config(&config).unwrap();
         let saved = std::fs::read_to_string(layout.config()).unwrap();
         assert!(
-            !["kubelet_port", "node_logs_dir", "dns_"]
+            !["kubelet_port", "node_logs_dir", "dns_", "external"]
                 .iter()
                 .any(|key| saved.contains(key)),
             "{saved}"
         );
         load("dns_stub_domains = {'10.in-addr.arpa' = ['192.0.2.53:53']}").unwrap();
+        load("external_address = '203.0.113.7'").unwrap();
         for (more, expected) in [
+            (
+                "external_address = '2001:db8::7'",
+                "external_address: the node has no address of the family",
+            ),
             (
                 "dns_grace_seconds = 86401",
                 "dns_grace_seconds: must be at most",

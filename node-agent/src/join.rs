@@ -22,6 +22,11 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         bail!("--node-name {:?}: {problem}", join.node_name);
     }
     let (address, other_address) = addresses(&join.addresses)?;
+    if let Some(external) = join.external_address
+        && let Err(why) = crate::config::check_external(external, &join.addresses)
+    {
+        bail!("--external-address: {why}");
+    }
     layout.create()?;
     let response = enrol(&layout, &join.node_name, &token, &join.server).await?;
     // The API's own address may change, so only the file of the members holds it.
@@ -31,6 +36,7 @@ pub(crate) async fn join(join: Join) -> anyhow::Result<()> {
         node_name: NodeName::new(join.node_name),
         address,
         other_address,
+        external_address: join.external_address,
         uplinks: join.uplinks,
         control_endpoints: endpoints(&named, &response.control_endpoints),
         bpffs: join.bpffs,

@@ -175,6 +175,9 @@ struct Join {
         required = true
     )]
     addresses: Vec<IpAddr>,
+    /// The address that 1:1 NAT translates to this node's, such as a cloud's public address.
+    #[arg(long, value_name = "IP")]
+    external_address: Option<IpAddr>,
     /// An interface that packets for VIPs arrive on; may be given several times.
     #[arg(long = "uplink", value_name = "INTERFACE", required = true)]
     uplinks: Vec<String>,

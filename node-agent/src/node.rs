@@ -219,6 +219,8 @@ pub(crate) fn status(
     let internal = config
         .addresses()
         .map(|address| json!({"type": "InternalIP", "address": address}));
+    let external = config.external_address;
+    let external = external.map(|address| json!({"type": "ExternalIP", "address": address}));
     let name = json!({"type": "Hostname", "address": config.node_name.as_str()});
     let mut conditions = pressure_conditions(availability.pressure, now).to_vec();
     conditions.push(capabilities_condition(
@@ -228,7 +230,7 @@ pub(crate) fn status(
     conditions.push(readiness.network_condition(now));
     conditions.push(readiness.condition(now));
     json!({
-        "addresses": internal.chain([name]).collect::<Vec<_>>(),
+        "addresses": internal.chain(external).chain([name]).collect::<Vec<_>>(),
         "capacity": capacity,
         "allocatable": allocatable,
         "runtimeHandlers": Vec::from_iter(handlers),

@@ -57,6 +57,9 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
             .context("cannot open the dataplane")?,
     );
     own_addresses.record();
+    if let Some(external) = config.external_address {
+        dataplane.set_external_address(external);
+    }
     tokio::spawn(fairlead_dataplane::return_unused_memory());
     let dns = Arc::new(DnsHandle::start(
         // The link follows the running binary even when an upgrade has replaced the file.

@@ -6,7 +6,7 @@ use super::{Check, Finding};
 use crate::{
     commas,
     goal::Goal,
-    installed::{Installed, MEMBER_DIR, MEMBER_FILE},
+    installed::{Installed, MEMBER_DIR, MEMBER_FILE, NODE_FILE},
 };
 
 const START_OVER: &str = "To start over and lose this machine's data, run `fairlead reset`.";
@@ -28,6 +28,11 @@ pub(crate) fn check(goal: Goal, installed: &Installed) -> Vec<Finding> {
                 commas(node.addresses()),
             ),
             ("--uplink", commas(&machine.uplinks), commas(&node.uplinks)),
+            (
+                "--external-address",
+                commas(machine.external_address),
+                commas(node.external_address),
+            ),
         ]);
     } else if let Some(member) = &installed.member {
         flags.extend([
@@ -56,10 +61,14 @@ pub(crate) fn check(goal: Goal, installed: &Installed) -> Vec<Finding> {
         ]);
     }
     if let Some(member) = &installed.member {
+        // The first run has added the external address by itself.
+        let of_node = installed.node.as_ref().and_then(|it| it.external_address);
+        let external = commas(of_node.or(machine.external_address));
+        let named = |names: &[String]| commas(names.iter().filter(|name| **name != external));
         flags.push((
             "--tls-san",
-            commas(goal.tls_sans()),
-            commas(&member.options.tls_san),
+            named(goal.tls_sans()),
+            named(&member.options.tls_san),
         ));
     }
     flags.retain(|(_, given, has)| !given.is_empty() && given != has);
@@ -69,6 +78,10 @@ pub(crate) fn check(goal: Goal, installed: &Installed) -> Vec<Finding> {
             "--tls-san" | "--vip-pool" => {
                 format!("Change that in {MEMBER_FILE} on each member, and restart them in turn.")
             }
+            "--external-address" => format!(
+                "Set `external_address` in {NODE_FILE}, and restart the agent. On a member, add it to `tls_san` in \
+                 {MEMBER_FILE} too."
+            ),
             _ => format!("Leave the flag out. {START_OVER}"),
         };
         Check::Flags.fault(
@@ -124,7 +137,7 @@ mod tests {
     #[test]
     fn second_run_continues_or_is_refused() {
         let same = "init --name a --address 10.0.0.5 --uplink eth1 --cluster-cidr 10.7.0.0/16";
-        let cases: [(&str, &str, &[&str]); 12] = [
+        let cases: [(&str, &str, &[&str]); 13] = [
             ("init --name b", "", &[]),
             ("init", "member node store", &[]),
             (same, "member node store", &[]),
@@ -151,6 +164,11 @@ mod tests {
                 "init --tls-san api.example",
                 "member",
                 &["--tls-san…with none"],
+            ),
+            (
+                "init --external-address 203.0.113.7",
+                "member node",
+                &["--external-address…with none…agent.toml"],
             ),
             ("init", "node", &["has joined a cluster"]),
             ("init", "joined member", &["has joined a cluster"]),

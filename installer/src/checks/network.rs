@@ -81,6 +81,18 @@ pub(crate) fn place(
     findings
 }
 
+/// Checks `--external-address` against the node's own `addresses`.
+pub(crate) fn external(ip: IpAddr, addresses: &[IpAddr]) -> Option<Finding> {
+    let is_usable = !ip.is_unspecified() && !ip.is_loopback() && !ip.is_multicast();
+    let has_family = addresses.iter().any(|own| own.is_ipv4() == ip.is_ipv4());
+    (!is_usable || !has_family).then(|| {
+        Check::Flags.fault(
+            format!("--external-address {ip}: no NAT can translate it to this node's address"),
+            "Give the machine's public address, in a family of --address.",
+        )
+    })
+}
+
 fn uplink(network: &Network, name: &str) -> Option<Finding> {
     let ethernet = network.links.iter().filter(|link| link.is_ethernet);
     let ethernet = commas(ethernet.map(|link| &link.name));
