@@ -19,6 +19,8 @@ pub(crate) struct Network {
 pub(crate) struct Link {
     pub(crate) name: String,
     pub(crate) is_ethernet: bool,
+    /// It is Ethernet, or its packets have no link header, as those of tun and WireGuard.
+    pub(crate) can_be_uplink: bool,
     pub(crate) is_up: bool,
 }
 
@@ -107,7 +109,7 @@ impl Network {
         route.source.or(chosen)
     }
 
-    /// The links of `addresses`, and those by which pods reach the outside.
+    /// The links of `addresses`, and the cards by which pods reach the outside.
     pub(crate) fn uplinks(&self, addresses: &[IpAddr]) -> Vec<String> {
         let own = addresses.iter().filter_map(|ip| self.address(*ip));
         let outward = (addresses.iter())
@@ -127,7 +129,7 @@ impl Network {
 #[cfg(test)]
 impl Network {
     /// Reads items such as `eth0 has 192.0.2.11/24` and `eth0 to 0.0.0.0/0 via 192.0.2.1`, separated by `; `. Each
-    /// address brings the route to its prefix. Links are Ethernet if their names begin with `eth`.
+    /// address brings the route to its prefix. Links are Ethernet if their names begin with `eth`, and a VPN's with `wg`.
     pub(crate) fn parse(text: &str) -> Self {
         let mut network = Self::default();
         for item in text.split("; ").filter(|item| !item.is_empty()) {
@@ -137,6 +139,7 @@ impl Network {
             network.links.push(Link {
                 name: link.clone(),
                 is_ethernet: link.starts_with("eth"),
+                can_be_uplink: link.starts_with("eth") || link.starts_with("wg"),
                 is_up: !words.contains(&"down"),
             });
             network.addresses.extend(after("has").map(|_| Address {
@@ -172,7 +175,9 @@ mod tests {
         let two = format!("eth0 has 10.0.0.5/24; {PLAIN}");
         let preferred = format!("{two} src 10.0.0.5");
         let vpn = "eth0 has 192.0.2.11/24; wg0 has 10.9.0.2/32; wg0 to 0.0.0.0/0";
+        let sites = format!("{PLAIN}; wg0 has 10.9.0.2/24");
         for (network, server, link, expected) in [
+            (&*sites, Some("10.9.0.1"), None, "10.9.0.2 wg0,eth0"),
             (PLAIN, None, None, "192.0.2.11 eth0"),
             (PLAIN, Some("198.51.100.1"), None, "192.0.2.11 eth0"),
             (&private, Some("10.0.0.4"), None, "10.0.0.5 eth1,eth0"),

@@ -30,7 +30,7 @@ pub(crate) fn place(
     let own = network.addresses.iter();
     let own = Vec::from_iter(own.map(|own| format!("{} ({})", own.network.ip(), own.link)));
     let choose = match own.is_empty() {
-        true => "Give an Ethernet interface an address.".to_owned(),
+        true => "Give an interface an address.".to_owned(),
         false => format!("Choose one with --address: {}.", own.join(", ")),
     };
     match addresses {
@@ -94,14 +94,17 @@ pub(crate) fn external(ip: IpAddr, addresses: &[IpAddr]) -> Option<Finding> {
 }
 
 fn uplink(network: &Network, name: &str) -> Option<Finding> {
-    let ethernet = network.links.iter().filter(|link| link.is_ethernet);
-    let ethernet = commas(ethernet.map(|link| &link.name));
-    let choose = format!("Choose an Ethernet interface with --uplink: {ethernet}.");
+    let fit = network.links.iter().filter(|link| link.can_be_uplink);
+    let choose = format!(
+        "Choose one with --uplink: {}.",
+        commas(fit.map(|link| &link.name))
+    );
     match network.link(name) {
         None => Some(Check::Flags.fault(format!("the uplink {name} does not exist"), choose)),
-        Some(link) if !link.is_ethernet => {
-            Some(Check::Network.fault(format!("the uplink {name} is not Ethernet"), choose))
-        }
+        Some(link) if !link.can_be_uplink => Some(Check::Network.fault(
+            format!("the uplink {name} is neither Ethernet nor a VPN's device"),
+            choose,
+        )),
         Some(link) if !link.is_up => Some(Check::Network.fault(
             format!("the uplink {name} is down"),
             format!("Run `ip link set {name} up`."),
@@ -197,9 +200,11 @@ mod tests {
     const PLAIN: &str = "eth0 has 192.0.2.11/24; eth0 to 0.0.0.0/0 via 192.0.2.1";
 
     #[test]
-    fn place_must_be_on_an_ethernet_uplink_with_a_route() {
-        let several = format!("{PLAIN}; wg0 has 10.9.0.2/32; eth1 has 10.0.0.5/24 down leased");
-        let cases: [(&str, &str, &str, &[&str]); 10] = [
+    fn place_must_be_on_an_uplink_with_a_route() {
+        let several = format!(
+            "{PLAIN}; wg0 has 10.9.0.2/32; ib0 has 10.8.0.2/24; eth1 has 10.0.0.5/24 down leased"
+        );
+        let cases: [(&str, &str, &str, &[&str]); 11] = [
             (PLAIN, "192.0.2.11", "eth0", &[]),
             (PLAIN, "", "", &["cannot tell…--address: 192.0.2.11 (eth0)"]),
             (PLAIN, "192.0.2.12", "eth0", &["not an address of this"]),
@@ -210,7 +215,13 @@ mod tests {
                 "eth0,ens3",
                 &["ens3 does not exist…eth0"],
             ),
-            (&several, "192.0.2.11", "eth0,wg0", &["wg0 is not Ethernet"]),
+            (&several, "10.9.0.2", "wg0,eth0", &[]),
+            (
+                &several,
+                "192.0.2.11",
+                "eth0,ib0",
+                &["ib0 is neither Ethernet…wg0"],
+            ),
             (&several, "10.0.0.5", "eth0", &["Add --uplink eth1"]),
             (
                 &several,

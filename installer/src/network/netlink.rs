@@ -59,9 +59,11 @@ fn link(message: &LinkMessage) -> Option<(u32, Link)> {
         LinkAttribute::IfName(name) => Some(name.clone()),
         _ => None,
     });
+    let kind = message.header.link_layer_type;
     let link = Link {
         name: name?,
-        is_ethernet: message.header.link_layer_type == LinkLayerType::Ether,
+        is_ethernet: kind == LinkLayerType::Ether,
+        can_be_uplink: matches!(kind, LinkLayerType::Ether | LinkLayerType::None),
         is_up: message.header.flags.contains(LinkFlags::Up),
     };
     Some((message.header.index, link))
