@@ -8,6 +8,7 @@ use crate::{
     Init, Join, Machine,
     checks::network::Range,
     commas,
+    firewall::Needs,
     installed::Installed,
     network::{Family, Network},
 };
@@ -81,6 +82,21 @@ impl<'a> Goal<'a> {
     pub(crate) fn families(self, installed: &Installed) -> Vec<Family> {
         let ranges = self.ranges(installed).into_iter();
         distinct(ranges.map(|range| Family::of(range.network.ip())))
+    }
+
+    /// What this machine's firewall must admit.
+    pub(crate) fn needs(self, installed: &Installed, place: &Place) -> Needs {
+        // In each family, the pods' range comes before that of Services.
+        let ranges = self.ranges(installed);
+        let pod_ranges = self.families(installed).into_iter().filter_map(|family| {
+            let mut networks = ranges.iter().map(|range| range.network);
+            networks.find(|network| Family::of(network.ip()) == family)
+        });
+        Needs {
+            is_member: installed.member.is_some() || self.lacks_member(installed),
+            pod_ranges: pod_ranges.collect(),
+            uplinks: place.uplinks.clone(),
+        }
     }
 
     /// A flag comes first, then an earlier run's choice, then what the machine suggests.

@@ -7,6 +7,7 @@
 
 mod api;
 mod checks;
+mod firewall;
 mod goal;
 mod installed;
 mod kubeconfig;
@@ -86,8 +87,8 @@ struct Join {
     /// The token from `fairlead join-command`.
     #[arg(long)]
     token: JoinToken,
-    /// The cluster's ranges of pods and Services. They are checked against this machine's networks, and the node gets
-    /// an address of each of their families.
+    /// The cluster's ranges of pods and Services, pods first. They are checked against this machine's networks, and
+    /// the node gets an address of each of their families.
     #[arg(long, value_name = "CIDR[,CIDR]", value_delimiter = ',')]
     ranges: Vec<IpNetwork>,
     /// Also make this machine a member of the control plane. The token must be from `fairlead join-command --member`.
@@ -122,6 +123,9 @@ struct Machine {
     /// of the default route].
     #[arg(long = "uplink", value_name = "INTERFACE", value_delimiter = ',')]
     uplinks: Vec<String>,
+    /// If ufw or firewalld is on, let it admit the cluster's traffic. `fairlead reset` undoes that.
+    #[arg(long)]
+    open_firewall: bool,
     /// Only check the machine, and change nothing.
     #[arg(long)]
     check: bool,

@@ -7,17 +7,22 @@ use std::{
     path::PathBuf,
 };
 
-pub(crate) const API: u16 = 6443;
-pub(crate) const AGENTS: u16 = 6444;
+use fairlead_ports::{Listener, Protocol};
 
-pub(crate) const OF_MEMBER: [Port; 3] = [Port::Tcp(API), Port::Tcp(AGENTS), Port::Tcp(6445)];
-/// VXLAN, the DNS and kubelet's pages.
-pub(crate) const OF_NODE: [Port; 4] = [
-    Port::Udp(4789),
-    Port::Udp(6453),
-    Port::Tcp(6453),
-    Port::Tcp(10_250),
-];
+pub(crate) const API: u16 = Listener::Api.port();
+pub(crate) const AGENTS: u16 = Listener::Sessions.port();
+
+/// The listeners that every node has.
+pub(crate) const OF_NODE: [Listener; 3] = [Listener::Vxlan, Listener::Dns, Listener::Kubelet];
+
+/// The ports of listeners that have no range.
+pub(crate) fn of(listeners: &[Listener]) -> impl Iterator<Item = Port> {
+    let all = listeners.iter().flat_map(|listener| listener.ports());
+    all.map(|ports| match ports.protocol {
+        Protocol::Tcp => Port::Tcp(ports.first),
+        Protocol::Udp => Port::Udp(ports.first),
+    })
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Port {

@@ -8,11 +8,13 @@ use std::{
 use anyhow::{Context, Result};
 use fairlead_config::ResolvConf;
 use fairlead_pki::PinError;
+use fairlead_ports::{Firewall, Listener};
 use fairlead_syntax::names;
 
 use crate::{
     Init, Join,
     checks::{self, Check, Finding},
+    firewall,
     goal::{Goal, Place},
     installed::Installed,
     network::Network,
@@ -32,13 +34,16 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<Place> 
     // A part that is set up holds its own ports, and has its own addresses in the ranges.
     let mut ports = Vec::new();
     if goal.lacks_member(installed) {
-        ports.extend(ports::OF_MEMBER);
+        ports.extend(ports::of(&Listener::OF_MEMBER));
     }
     if installed.node.is_none() {
-        ports.extend(ports::OF_NODE);
+        ports.extend(ports::of(&ports::OF_NODE));
     }
     let mut findings = checks::earlier::check(goal, installed);
-    findings.extend(checks::system::check(&System::read()?, &ports));
+    findings.extend(checks::system::check(&System::read()?));
+    if !ports.is_empty() || goal.machine().open_firewall {
+        findings.extend(closed(goal, installed, &place));
+    }
     findings.extend(names::dns_1123_subdomain(&place.name).map(|problem| {
         let problem = format!("the name {:?}: {problem}", place.name);
         Check::Flags.fault(problem, "Choose one with --name.")
@@ -63,6 +68,38 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<Place> 
     });
     checks::report(findings, &goal.machine().ignore)?;
     Ok(place)
+}
+
+/// Says how to open the firewall, unless this run does that.
+fn closed(goal: Goal, installed: &Installed, place: &Place) -> Option<Finding> {
+    let machine = goal.machine();
+    let Some(found) = Firewall::find() else {
+        return machine.open_firewall.then(|| {
+            Check::Ports.warning(
+                "--open-firewall does nothing, because neither ufw nor firewalld is on",
+                "If other rules filter this machine's input, see \"A host's firewall\" in deploy.md.",
+            )
+        });
+    };
+    let needs = goal.needs(installed, place);
+    if machine.open_firewall && needs.pod_ranges.is_empty() {
+        return Some(Check::Ports.warning(
+            "without --ranges, --open-firewall does not admit the pods of other nodes",
+            "Add --ranges, with the pods' range first.",
+        ));
+    }
+    let remedy = match (machine.open_firewall, machine.check) {
+        (true, false) => return None,
+        (true, true) => "Without --check, --open-firewall runs these commands:",
+        (false, _) => "Add --open-firewall, or run these commands yourself:",
+    };
+    let steps = firewall::opening(found, &needs);
+    (!steps.is_empty()).then(|| {
+        Check::Ports.warning(
+            format!("the firewall {found} is on, and may refuse the cluster's traffic"),
+            format!("{remedy}{}", firewall::lines(&steps)),
+        )
+    })
 }
 
 fn taken(port: Port, address: IpAddr) -> Option<Finding> {

@@ -17,6 +17,7 @@ use fairlead_files::remove_file_if_any;
 use self::{data::Directory, departure::Departure};
 use crate::{
     Reset,
+    firewall::{self, Step},
     installed::{Installed, MEMBER_DIR, MEMBER_FILE, NODE_DIR, NODE_FILE},
     kubeconfig::Home,
     programs, systemd, wait,
@@ -27,8 +28,16 @@ const RUN_DIR: &str = "/run/fairlead";
 
 pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
     let (member_dir, node_dir) = (Directory::open(MEMBER_DIR)?, Directory::open(NODE_DIR)?);
+    let closing = firewall::closing();
     if member_dir.is_empty() && node_dir.is_empty() {
+        // A setup may have failed right after it opened the firewall.
         println!("This machine is in no cluster, and has no data of one.");
+        if !closing.is_empty() {
+            let steps = firewall::lines(&closing);
+            eprintln!("This will remove the firewall's rules that are called fairlead:{steps}");
+            require_consent(reset)?;
+            close_firewall(&closing);
+        }
         return Ok(());
     }
     refuse_other_supervisors(installed)?;
@@ -39,6 +48,9 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
     let mut losses = departure.consequences();
     losses.extend(node_losses(installed, &node_dir));
     losses.extend(member_losses(&member_dir));
+    if !closing.is_empty() {
+        losses.push("remove the firewall's rules that are called fairlead".to_owned());
+    }
     for home in &homes {
         let files = cluster.map(|id| home.files(id)).unwrap_or_default();
         losses.extend(
@@ -48,10 +60,7 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
         );
     }
     eprintln!("This will, for good:\n  - {}", losses.join("\n  - "));
-    ensure!(
-        reset.yes || confirms()?,
-        "nothing was changed. To go on without a question, add --yes"
-    );
+    require_consent(reset)?;
 
     departure.leave(reset.force).await?;
     eprintln!("Stopping the services");
@@ -76,6 +85,7 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
         forget(NODE_FILE)?;
     }
     node_dir.clear()?;
+    close_firewall(&closing);
     println!(
         "This machine is in no cluster now. The packages, /etc/fairlead and /var/log/fairlead are as they were."
     );
@@ -85,6 +95,18 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// A failure does not stop the reset: firewalld, for one, takes no command while it is off.
+fn close_firewall(steps: &[Step]) {
+    if steps.is_empty() {
+        return;
+    }
+    eprintln!("Closing the firewall");
+    if let Err(error) = firewall::run(steps) {
+        let left = firewall::lines(&firewall::closing());
+        eprintln!("warning: {error:#}\n    Once the firewall works, run:{left}");
+    }
 }
 
 /// A program's settings go before its data, so that it never starts on half of that.
@@ -147,6 +169,14 @@ fn member_losses(directory: &Directory) -> Option<String> {
             directory.extent()
         )
     })
+}
+
+fn require_consent(reset: &Reset) -> Result<()> {
+    ensure!(
+        reset.yes || confirms()?,
+        "nothing was changed. To go on without a question, add --yes"
+    );
+    Ok(())
 }
 
 fn confirms() -> Result<bool> {

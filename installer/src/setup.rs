@@ -8,10 +8,11 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use fairlead_client::Kubeconfig;
+use fairlead_ports::Firewall;
 
 use crate::{
     api::{Api, NODES, is_disowned},
-    commas,
+    commas, firewall,
     goal::{Goal, Place},
     installed::{ADMIN_KUBECONFIG, Installed, MEMBER_FILE, Member},
     kubeconfig::Home,
@@ -51,6 +52,13 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<()> {
 
 async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<()> {
     let limit = Duration::from_secs(goal.machine().timeout.into());
+    if goal.machine().open_firewall
+        && let Some(found) = Firewall::find()
+    {
+        firewall::refuse_foreign_zone(found)?;
+        eprintln!("Opening the firewall {found}");
+        firewall::run(&firewall::opening(found, &goal.needs(installed, place)))?;
+    }
     if goal.lacks_member(installed) {
         make_member(goal, place)?;
     }

@@ -10,11 +10,7 @@ use anyhow::{Context, Result};
 use flate2::read::GzDecoder;
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
 
-use crate::{
-    installed::NODE_DIR,
-    programs,
-    systemd::{self, Unit},
-};
+use crate::{installed::NODE_DIR, programs, systemd};
 
 pub(crate) struct System {
     /// As `uname -r` prints it.
@@ -29,7 +25,6 @@ pub(crate) struct System {
     /// The programs and units of ours that are not installed.
     pub(crate) missing: Vec<&'static str>,
     pub(crate) runs_standalone: bool,
-    pub(crate) firewall: Option<&'static str>,
     pub(crate) has_mkfs: bool,
     /// Of the file system that the node's data will be on.
     pub(crate) free_percent: u64,
@@ -49,12 +44,6 @@ impl System {
         let programs = programs.filter(|program| programs::find(program).is_none());
         let units = [systemd::MEMBER, systemd::AGENT].into_iter();
         let units = units.filter(|unit| has_systemd && !unit.is_installed());
-        // ufw's unit is active even while ufw is off.
-        let ufw = read("/etc/ufw/ufw.conf").unwrap_or_default();
-        let firewalls = [
-            ("ufw", ufw.lines().any(|line| line == "ENABLED=yes")),
-            ("firewalld", Unit("firewalld.service").is_active()),
-        ];
         let mut above_data = Path::new(NODE_DIR).ancestors();
         let disk = above_data.find_map(|path| statfs(path).ok());
         let disk = disk.with_context(|| format!("cannot find the file system of {NODE_DIR}"))?;
@@ -66,7 +55,6 @@ impl System {
             has_systemd,
             missing: programs.chain(units.map(|unit| unit.0)).collect(),
             runs_standalone: systemd::STANDALONE.is_active(),
-            firewall: firewalls.iter().find(|it| it.1).map(|it| it.0),
             has_mkfs: programs::find("mkfs.ext4").is_some(),
             free_percent: (disk.blocks_available() * 100)
                 .checked_div(disk.blocks())

@@ -1,7 +1,7 @@
 //! Checks the kernel, the cgroups, the disk and the installation.
 
 use super::{Check, Finding};
-use crate::{commas, installed::NODE_DIR, ports::Port, system::System};
+use crate::{installed::NODE_DIR, system::System};
 
 const KERNEL_MIN: (u32, u32) = (6, 1);
 /// Earlier kernels have no TCX, so the agent attaches filters to a qdisc.
@@ -21,22 +21,11 @@ const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 /// The agent's default of `pods.eviction.disk_percent`.
 const FREE_PERCENT_MIN: u64 = 10;
 
-/// `ports` are those that this machine will listen on.
-pub(crate) fn check(system: &System, ports: &[Port]) -> Vec<Finding> {
+pub(crate) fn check(system: &System) -> Vec<Finding> {
     let mut findings = installation(system);
     findings.extend(kernel(system));
     findings.extend(cgroups(system));
     findings.extend(disk(system));
-    let firewall = system.firewall.filter(|_| !ports.is_empty());
-    findings.extend(firewall.map(|firewall| {
-        Check::Ports.warning(
-            format!("the firewall {firewall} is on"),
-            format!(
-                "Let the other machines reach {}, and accept all input from the pods' range.",
-                commas(ports)
-            ),
-        )
-    }));
     findings
 }
 
@@ -177,7 +166,6 @@ mod tests {
             has_systemd: true,
             missing: Vec::new(),
             runs_standalone: false,
-            firewall: None,
             has_mkfs: true,
             free_percent: 50,
             is_on_overlay: false,
@@ -192,7 +180,7 @@ mod tests {
     #[test]
     fn each_lack_has_its_finding() {
         type Change = fn(&mut System);
-        let cases: [(Change, &[&str]); 15] = [
+        let cases: [(Change, &[&str]); 14] = [
             (|_| {}, &[]),
             (|it| it.release = "10.0-rc1".into(), &[]),
             (|it| it.kernel_config = None, &[]),
@@ -229,7 +217,6 @@ mod tests {
                 &["fault…systemd…by hand", "fault…masked: fairlead-agent"],
             ),
             (|it| it.runs_standalone = true, &["fault…standalone"]),
-            (|it| it.firewall = Some("ufw"), &["warning…ufw…7/tcp"]),
             (|it| it.is_on_overlay = true, &["fault (disk)…overlay"]),
             (
                 |it| (it.free_percent, it.has_mkfs) = (9, false),
@@ -239,7 +226,7 @@ mod tests {
         for (change, expected) in cases {
             let mut system = debian();
             change(&mut system);
-            assert_findings(&check(&system, &[Port::Tcp(7)]), expected);
+            assert_findings(&check(&system), expected);
         }
     }
 }
