@@ -35,6 +35,7 @@ pub mod merge;
 pub mod moment;
 mod named_enum;
 pub mod network;
+pub mod paths;
 pub mod policies;
 pub mod query;
 pub mod services;

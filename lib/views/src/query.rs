@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use crate::named_enum::named_enum;
 use crate::{
-    bgp, dns, drops, flows, history, http, images, network, policies, services, status, trace,
+    bgp, dns, drops, flows, history, http, images, network, paths, policies, services, status,
+    trace,
 };
 
 /// Names and addresses stay as they are, because the sockets of older agents decode nothing.
@@ -265,6 +266,14 @@ views! {
 
     /// The node's BGP peers, with their sessions and routes.
     Bgp = "bgp" -> Vec<bgp::Peer> {}
+
+    /// The fate of real echoes that the node sends. Each query also gives the node a test pod for a minute.
+    Paths = "paths" -> paths::Paths {
+        /// Addresses of other nodes and of their test pods, separated by commas.
+        to,
+        /// If set, the node also tries its gateways.
+        gateways,
+    }
 }
 
 query! {
@@ -296,6 +305,7 @@ impl View {
                 | Self::Http
                 | Self::HttpTrace
                 | Self::Bgp
+                | Self::Paths
         )
     }
 }

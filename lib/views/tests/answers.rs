@@ -60,6 +60,7 @@ fn every_answer_keeps_its_keys_order_and_nulls() {
         check::<query::Http>(),
         check::<query::HttpTrace>(),
         check::<query::Bgp>(),
+        check::<query::Paths>(),
     ];
     assert_eq!(checked, View::ALL, "a new view needs an example");
     replies::<query::Policies>(json!({"pod": "node"}));

@@ -1,9 +1,11 @@
 //! [`Dataplane`], the agent's handle on the packet path of its node.
 
+mod firewall;
 mod history;
 mod inside;
 mod legs;
 mod partner;
+mod paths;
 mod pods;
 mod sleep;
 mod surroundings;
@@ -28,6 +30,7 @@ use ipnetwork::IpNetwork;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
+pub use self::firewall::HostFirewall;
 pub use self::history::Drained;
 pub use self::sleep::{Listeners, SleeperTraffic};
 use self::viewer::Viewer;

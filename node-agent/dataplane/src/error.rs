@@ -53,6 +53,9 @@ pub enum Error {
     /// A netlink or packet socket could not be opened.
     #[error("open a socket to the kernel")]
     Socket(#[source] std::io::Error),
+    /// A packet that tests the host's firewall or a path could not be made.
+    #[error("send a test packet")]
+    Probe(#[source] std::io::Error),
     /// The kernel refused a request about a WireGuard device.
     #[error("configure WireGuard")]
     WireGuard(#[source] std::io::Error),

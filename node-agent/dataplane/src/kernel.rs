@@ -6,6 +6,7 @@ pub mod netlink;
 pub mod netns;
 pub(crate) mod nftables;
 pub mod packet_socket;
+pub(crate) mod raw_socket;
 pub(crate) mod requests;
 pub(crate) mod socket_diag;
 pub(crate) mod sys;

@@ -40,9 +40,10 @@ pub mod telemetry;
 pub mod trace;
 mod view;
 
-pub use dataplane::{Applied, Config, Dataplane, Drained, Listeners, SleeperTraffic};
+pub use dataplane::{Applied, Config, Dataplane, Drained, HostFirewall, Listeners, SleeperTraffic};
 pub use error::Error;
 pub use hooks::links::Tc;
+pub use host::firewall::Knock;
 pub use host::own_addresses::OwnAddresses;
 pub use loader::default_capacities;
 pub use maps_only::MapsOnly;

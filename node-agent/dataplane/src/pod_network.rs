@@ -364,6 +364,14 @@ impl PodNetwork {
         Some(lease.namespace.clone())
     }
 
+    /// The addresses of some pod in the default VPC.
+    pub fn any_addresses(&self) -> Vec<IpAddr> {
+        let ipam = self.ipam();
+        let mut leases = ipam.leases().map(|(_, lease)| lease);
+        let lease = leases.find(|lease| lease.subnet.vpc == 0);
+        lease.map_or_else(Vec::new, |lease| lease.addresses.clone())
+    }
+
     /// The namespace of the pod that has an address.
     pub fn namespace_at(&self, vpc: u32, address: IpAddr) -> Option<PathBuf> {
         let ipam = self.ipam();

@@ -108,6 +108,8 @@ async fn datagrams(socket: Arc<UdpSocket>, vpc: u32, resolver: Arc<Resolver>) {
     let mut buffer = vec![0; QUERY_MAX];
     loop {
         let (size, client) = match socket.recv_from(&mut buffer).await {
+            // The agent tests the host's firewall with an empty datagram.
+            Ok((0, _)) => continue,
             Ok(received) => received,
             // An ICMP error about an answer that nobody waits for any more.
             Err(error) => {

@@ -2,6 +2,7 @@
 //! neighbour, bpffs directory and cgroup.
 
 mod announcing;
+mod firewall;
 mod flows;
 mod loads;
 mod metrics;

@@ -116,6 +116,7 @@ impl Dataplane {
             | View::Images
             | View::Http
             | View::HttpTrace
+            | View::Paths
             | View::Bgp => Err(unknown()),
         }
     }

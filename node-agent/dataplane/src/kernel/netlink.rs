@@ -2,6 +2,7 @@
 //! namespace. Each error names the operation and its subject.
 
 mod addresses;
+mod gateways;
 mod links;
 mod neighbours;
 mod routes;

@@ -10,7 +10,9 @@ mod array;
 mod clock;
 mod ethtool;
 mod hash_map;
+mod injector;
 pub(crate) mod memory;
+mod program;
 mod window;
 
 use std::ffi::CString;
@@ -30,6 +32,7 @@ pub(crate) use array::{read_array, read_per_cpu, write_array};
 pub(crate) use clock::{coarse_now, coarse_resolution, load_jiffies_program, run_jiffies_program};
 pub(crate) use ethtool::{keep_vlan_tags, turn_features_off};
 pub(crate) use hash_map::{add, look_up, read_hash, remove};
+pub(crate) use injector::Injector;
 pub(crate) use window::Window;
 
 /// `BPF_CGROUP_INET4_CONNECT` of linux/bpf.h.

@@ -7,7 +7,7 @@ use fairlead_views::{frame::from_hex, query};
 
 /// TCP's flags (RFC 9293 §3.1).
 const FIN: u8 = 0x01;
-const SYN: u8 = 0x02;
+pub(crate) const SYN: u8 = 0x02;
 const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
 
