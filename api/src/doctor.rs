@@ -55,6 +55,8 @@ checks! {
     NodeNotReady,
     /// A node is short of memory, disk or process ids.
     NodePressure,
+    /// A node's firewall closes a port that the node uses.
+    PortsClosed,
     /// A node does not apply its desired state.
     NodeBehind,
     /// One of a node's tables is nearly full.

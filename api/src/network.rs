@@ -40,6 +40,15 @@ pub const SILENT_SINCE: &str = "net.fairlead.io/silent-since";
 pub const REDIRECTS_TRAFFIC: &str = "net.fairlead.io/redirects-traffic";
 /// The annotation of a Node that lists the ports at which its proxy listens: `1025,1026`.
 pub const PROXY_PORTS: &str = "net.fairlead.io/proxy-ports";
+/// The condition of a Node whose firewall closes a port that it uses. Its message has two sentences: the fault, and
+/// the remedy.
+pub const PORTS_CLOSED: &str = "PortsClosed";
+/// The reason of [`PORTS_CLOSED`] if a port of the proxy is among them.
+pub const PROXY_PORTS_CLOSED: &str = "ProxyPortsClosed";
+/// Its reason if only ports for metrics and health checks are closed, which may have no client.
+pub const MONITORING_PORTS_CLOSED: &str = "MonitoringPortsClosed";
+/// Its reason otherwise.
+pub const CLUSTER_PORTS_CLOSED: &str = "ClusterPortsClosed";
 /// The label of the Service and the EndpointSlices that stand for an IngressClass or a Gateway.
 pub const ENTRANCE_LABEL: &str = "net.fairlead.io/entrance";
 

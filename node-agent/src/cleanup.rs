@@ -6,13 +6,13 @@ use std::{net::IpAddr, path::Path};
 use anyhow::Context;
 use async_trait::async_trait;
 use fairlead_bgp::Speaker;
-use fairlead_dataplane::Dataplane;
+use fairlead_dataplane::{Dataplane, kernel::netns};
 use fairlead_dns::DnsHandle;
 use fairlead_files::{remove_pin, remove_tree_if_any};
 use fairlead_pods::{ClusterDns, ClusterService, NetworkError, PodNetwork, Pods};
 use fairlead_proxy_handle::ProxyHandle;
 
-use crate::{config::Layout, legs, log_pipelines::LogPipelines};
+use crate::{config::Layout, legs, log_pipelines::LogPipelines, paths};
 
 pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
@@ -37,6 +37,8 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
         .destroy()
         .await
         .context("cannot remove the proxy's legs")?;
+    netns::remove(&paths::namespace(&config.run_dir))
+        .context("cannot remove the doctor's test pod")?;
     Dataplane::destroy(&dataplane)
         .await
         .context("cannot remove the dataplane")?;

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use fairlead_images::{Error, Images, Listed, NodeRegistry, Progress};
+use fairlead_ports::Listener;
 use fairlead_views::images::{Change, Image, Origin};
 use k8s_openapi::api::core::v1::ContainerImage;
 use tokio::net::TcpListener;
@@ -12,7 +13,7 @@ use tokio::net::TcpListener;
 use crate::config::Layout;
 
 /// The port of `fairlead-agent registry`, unless `--listen` names another.
-const REGISTRY_PORT: u16 = 6446;
+const REGISTRY_PORT: u16 = Listener::Registry.port();
 
 /// The view `images`.
 pub(crate) async fn view(images: &Images) -> Result<Vec<Image>, Error> {

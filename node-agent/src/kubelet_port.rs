@@ -44,7 +44,7 @@ use crate::{
 };
 
 /// The port of the Kubernetes API at each member.
-const API_PORT: u16 = 6443;
+const API_PORT: u16 = fairlead_ports::Listener::Api.port();
 /// Between two attempts to open the port, or to accept a connection.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);

@@ -31,6 +31,7 @@ use crate::{
     network::DataplaneNetwork,
     node::{self, Readiness},
     outbox::Outbox,
+    paths::PathsView,
     proxy_view::ProxyView,
     session::Session,
     shutdown,
@@ -110,6 +111,8 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         told: Notify::new(),
         readiness: Mutex::new(Readiness::of_adopted(dataplane.generation())),
         trouble: Mutex::default(),
+        closed: watch::Sender::default(),
+        paths: Arc::new(PathsView::new(&config, Arc::clone(&dataplane))),
         set_aside: Mutex::default(),
         is_shutting_down: false.into(),
         mirrors: watch::Sender::default(),
@@ -177,6 +180,8 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
         () = cut_off => {}
         () = not_limited => {}
         () = node.watch_network() => {}
+        () = node.watch_firewall(Arc::clone(&members)) => {}
+        () = node.paths.keep() => {}
         () = node.watch_source_ports() => {}
         () = node.watch_egress_names() => {}
         () = forward(&node, reported) => {}

@@ -92,6 +92,7 @@ pub(crate) async fn run(path: &Path) -> anyhow::Result<()> {
         flow_history: None,
         images: None,
         proxy: None,
+        paths: None,
         failover: Some(balancer.failover.metrics()),
     };
     let serving = socket::serve(listener, views);

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use fairlead_api::{cluster_dns, error_chain};
+use fairlead_ports::Firewall;
 use fairlead_proto_node::Event;
 use ipnetwork::IpNetwork;
 
@@ -33,9 +34,8 @@ fn advice(dns: SocketAddr, ranges: &[IpNetwork]) -> String {
     }
     format!(
         "pods do not reach this node at {dns}, so they find no names: its firewall refuses what comes from their \
-         interfaces (fl*). Let it in, with nftables by `iifname \"fl*\" accept` in the chain that filters input, \
-         with firewalld by `firewall-cmd --permanent --zone=trusted --add-source=RANGE` and `--reload` for each \
-         range of the node's pods (spec.podCIDRs)"
+         interfaces (fl*). {}",
+        Firewall::remedy(Firewall::find(), true, &[])
     )
 }
 

@@ -1,4 +1,4 @@
-//! Routes a query to the dataplane, BGP, the DNS server, flow history, the proxy's view or the store of images.
+//! Routes a query to the dataplane, BGP, the DNS server, flow history, the proxy's view, the paths or the store of images.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::bgp::Bgp;
 use crate::flow_history::FlowHistory;
+use crate::paths::PathsView;
 use crate::proxy_view::ProxyView;
 
 /// The parts of the agent that answer queries.
@@ -26,6 +27,8 @@ pub(crate) struct Views {
     pub(crate) images: Option<Arc<Images>>,
     /// `None` on a standalone balancer.
     pub(crate) proxy: Option<Arc<ProxyView>>,
+    /// `None` on a standalone balancer.
+    pub(crate) paths: Option<Arc<PathsView>>,
     /// `None` in a cluster.
     pub(crate) failover: Option<Metrics>,
 }
@@ -75,6 +78,12 @@ impl Views {
                     .trace(query::HttpTrace::from_params(&parameters))
                     .await;
             }
+        }
+        if let Some(paths) = &self.paths
+            && name == View::Paths.name()
+        {
+            let view = paths.view(query::Paths::from_params(&parameters)).await?;
+            return Ok(json!(view));
         }
         let is_status = name == View::Status.name();
         let dataplane = Arc::clone(&self.dataplane);

@@ -29,12 +29,14 @@ use crate::{
     bgp::{Bgp, Wanted},
     config::Config,
     desired::{Desired, Update, Workload},
+    firewall::Closed,
     flow_history::FlowHistory,
     host_ports,
     legs::Legs,
     log_pipelines::LogPipelines,
     node::{self, Readiness},
     outbox::Outbox,
+    paths::PathsView,
     pod_traits,
     proxy_view::ProxyView,
     sent_object::read,
@@ -70,6 +72,9 @@ pub(crate) struct Node {
     pub(crate) readiness: Mutex<Readiness>,
     /// What cuts off the node's pods, see [`Node::watch_network`].
     pub(crate) trouble: Mutex<Option<String>>,
+    /// The ports that the host's firewall closes, see [`Node::watch_firewall`].
+    pub(crate) closed: watch::Sender<Option<Closed>>,
+    pub(crate) paths: Arc<PathsView>,
     /// Why objects of the desired state are left out, one message for each.
     pub(crate) set_aside: Mutex<BTreeSet<String>>,
     pub(crate) is_shutting_down: AtomicBool,
@@ -96,6 +101,7 @@ impl Node {
             flow_history: Some(Arc::clone(&self.flow_history)),
             images: Some(self.pods.images()),
             proxy: Some(Arc::clone(&self.proxy_view)),
+            paths: Some(Arc::clone(&self.paths)),
             failover: None,
         }
     }
@@ -495,6 +501,7 @@ impl Node {
         status["images"] = serde_json::json!(*self.images.borrow());
         if let Some(conditions) = status["conditions"].as_array_mut() {
             // Some tools take the last condition for `Ready`.
+            conditions.splice(..0, self.ports_condition());
             conditions.splice(..0, node::set_aside_condition(&self.set_aside()));
             let filter = self.dataplane.source_filter().borrow().clone();
             conditions.splice(..0, filter.as_ref().map(crate::source_filter::condition));

@@ -74,6 +74,7 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
         SourcesFiltered => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
+        PortsClosed => 1,
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
         BgpFailing | CrashLoop | ServiceWithoutAddress => 2,
         MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,

@@ -378,9 +378,10 @@ fn node_conditions(
     reported: Option<Vec<NodeCondition>>,
 ) -> Option<Vec<NodeCondition>> {
     /// The agent's own conditions that end when it no longer reports them.
-    const OPTIONAL: [&str; 4] = [
+    const OPTIONAL: [&str; 5] = [
         "ObjectsSetAside",
         "CapabilitiesLimited",
+        fairlead_api::network::PORTS_CLOSED,
         fairlead_api::encryption::UNAVAILABLE,
         fairlead_api::source_filter::FILTERED,
     ];

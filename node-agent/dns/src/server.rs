@@ -271,7 +271,10 @@ impl Resolver {
         let request = match Request::read(bytes) {
             Ok(request) => request,
             Err(Unanswered::Ignored) => {
-                self.counters.add(Counter::Malformed);
+                // The agent tries the host's firewall with empty datagrams.
+                if !bytes.is_empty() {
+                    self.counters.add(Counter::Malformed);
+                }
                 return Step::Nothing;
             }
             Err(Unanswered::Refused(response, code)) => {

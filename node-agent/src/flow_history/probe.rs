@@ -8,20 +8,23 @@ use fairlead_views::history::{Counts, Flow, Verdict};
 /// The size of a SYN with Linux's options, in IPv4 and Ethernet. Other segments without data are smaller.
 const SYN_BYTES: u64 = 74;
 
-/// The same in IPv6.
-const SYN_BYTES_V6: u64 = 94;
+/// The size of an empty datagram, in IPv4 and Ethernet.
+const DATAGRAM_BYTES: u64 = 42;
 
-/// Whether `counts` hold only the connections of `Node::watch_network`, which go from a pod to the DNS port at `node`
-/// and carry no data.
+/// What IPv6 adds to either.
+const IPV6_BYTES: u64 = 20;
+
+/// Whether `counts` hold only the packets of `Node::watch_network` and `Node::watch_firewall`, which go from a pod to
+/// the DNS port at `node` and carry no data.
 pub(super) fn is_probe(flow: &Flow, counts: &Counts, node: IpAddr) -> bool {
-    let empty = if node.is_ipv4() {
-        SYN_BYTES
-    } else {
-        SYN_BYTES_V6
+    let empty = match flow.protocol.as_ref().map(ToString::to_string).as_deref() {
+        Some("TCP") => SYN_BYTES,
+        Some("UDP") => DATAGRAM_BYTES,
+        _ => return false,
     };
+    let empty = empty + if node.is_ipv4() { 0 } else { IPV6_BYTES };
     flow.to.address == Some(node)
         && flow.port == Some(cluster_dns::NODE_PORT)
-        && (flow.protocol.as_ref()).is_some_and(|protocol| protocol.to_string() == "TCP")
         && flow.verdict == Verdict::Allowed
         && counts.all_bytes() <= counts.all_packets() * empty
 }
@@ -39,6 +42,7 @@ mod tests {
             ("192.0.2.1", "TCP", 6453, 272, true),
             ("192.0.2.1", "TCP", 6453, 330, false),
             ("192.0.2.1", "UDP", 6453, 272, false),
+            ("192.0.2.1", "UDP", 6453, 112, true),
             ("192.0.2.1", "TCP", 22, 272, false),
             ("192.0.2.2", "TCP", 6453, 272, false),
         ] {

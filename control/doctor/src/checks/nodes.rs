@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_api::doctor::Check;
+use fairlead_api::{
+    doctor::Check,
+    network::{MONITORING_PORTS_CLOSED, PORTS_CLOSED},
+};
 use fairlead_views::{
     doctor::Subject,
     status::NodeProgress,
@@ -44,6 +47,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
     for node in facts.objects.nodes.iter() {
         found.extend(readiness(node));
         found.extend(pressure(node));
+        found.extend(closed_ports(node));
     }
     found.extend(facts.nodes.progress.iter().filter_map(behind));
     for (subject, reading) in facts.node_readings() {
@@ -111,6 +115,17 @@ fn pressure(node: &Node) -> Option<Symptom> {
     let remedy =
         "Find the largest pods with `kubectl top pods -A`, set their limits, or add capacity.";
     Some(Symptom::new(Check::NodePressure, subject_of(node), &message, remedy).began(began))
+}
+
+fn closed_ports(node: &Node) -> Option<Symptom> {
+    let closed = conditions(node).find(|it| it.type_ == PORTS_CLOSED && it.status == "True")?;
+    let told = closed.message.as_deref().unwrap_or_default();
+    let (fault, remedy) = told.split_once(". ").unwrap_or((told, ""));
+    let (message, remedy) = (format!("{fault}."), remedy.replace(char::is_control, " "));
+    let symptom = Symptom::new(Check::PortsClosed, subject_of(node), &message, &remedy);
+    let is_harmless = closed.reason.as_deref() == Some(MONITORING_PORTS_CLOSED);
+    let began = closed.last_transition_time.as_ref().map(|time| time.0);
+    Some(symptom.info_if(is_harmless).began(began))
 }
 
 fn behind(progress: &NodeProgress) -> Option<Symptom> {

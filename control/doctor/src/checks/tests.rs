@@ -340,6 +340,20 @@ fn nodes_are_checked() {
         |facts| put_node(facts, "n1", json!({"status": {"conditions": conditions}})),
         &["warning NodePressure Node n1: It has DiskPressure"],
     );
+    for (reason, expected) in [
+        (
+            "ProxyPortsClosed",
+            "warning PortsClosed Node n1: It is shut.",
+        ),
+        ("MonitoringPortsClosed", "info PortsClosed Node n1"),
+    ] {
+        let closed = json!({"type": "PortsClosed", "status": "True", "reason": reason, "message": "It is shut. Open it."});
+        let conditions = json!([{"type": "Ready", "status": "True"}, closed]);
+        lasting(
+            |facts| put_node(facts, "n1", json!({"status": {"conditions": conditions}})),
+            &[expected],
+        );
+    }
     let progress = json!({
         "node": "n1", "desiredGeneration": 9, "acknowledgedGeneration": 7, "connected": true, "lagMs": 45_000, "error": "",
     });

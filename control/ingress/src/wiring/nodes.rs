@@ -2,7 +2,11 @@
 
 use std::net::IpAddr;
 
-use fairlead_api::{balancing::ZONE_LABEL, proxy_settings};
+use fairlead_api::{
+    balancing::ZONE_LABEL,
+    network::{PORTS_CLOSED, PROXY_PORTS_CLOSED},
+    proxy_settings,
+};
 use fairlead_objects::{Cache, Object, ObjectName};
 use k8s_openapi::api::core::v1::Node;
 
@@ -42,6 +46,10 @@ fn describe(node: &Node) -> ProxyNode {
     let internal = addresses.filter(|address| address.type_ == "InternalIP");
     let conditions = status.and_then(|status| status.conditions.as_deref());
     let mut conditions = conditions.unwrap_or_default().iter();
+    // Such a node stays a last resort: its firewall may admit the real clients, and so may that of every other node.
+    let is_closed = conditions.clone().any(|condition| {
+        condition.type_ == PORTS_CLOSED && condition.reason.as_deref() == Some(PROXY_PORTS_CLOSED)
+    });
     let ready = conditions.find(|condition| condition.type_ == "Ready");
     let ready = ready.map(|condition| condition.status.as_str());
     let is_cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
@@ -52,7 +60,7 @@ fn describe(node: &Node) -> ProxyNode {
             .filter_map(|one| one.address.parse().ok())
             .collect(),
         ports: listening_ports(node).collect(),
-        is_ready: ready == Some("True") && !is_cordoned && !node.is_terminating(),
+        is_ready: ready == Some("True") && !is_cordoned && !is_closed && !node.is_terminating(),
         is_alive: ready != Some("Unknown"),
     }
 }

@@ -100,6 +100,28 @@ fn only_selected_nodes_whose_proxy_listens_are_endpoints() {
 }
 
 #[test]
+fn proxy_behind_a_closed_port_is_only_a_last_resort() {
+    for (reason, expected) in [
+        ("ProxyPortsClosed", "192.0.2.1:1025 1 false true"),
+        ("MonitoringPortsClosed", "192.0.2.1:1025 1 true true"),
+    ] {
+        let (plan, mut cache) = cluster(PortUse::Proxy("listener".to_owned()));
+        let closed = json!({"type": "PortsClosed", "status": "True", "reason": reason});
+        let node = json!({
+            "metadata": {"name": "n1", "annotations": {PROXY_PORTS: "1025"}},
+            "status": {
+                "addresses": [{"type": "InternalIP", "address": "192.0.2.1"}],
+                "conditions": [closed, {"type": "Ready", "status": "True"}],
+            },
+        });
+        set(&mut cache.nodes, node);
+        let mut wiring = Wiring::default();
+        wiring.update(&plan, &cache);
+        assert_eq!(endpoints(&wiring), [expected]);
+    }
+}
+
+#[test]
 fn backends_share_by_weight_within_the_gateways_vpc() {
     let backend = |namespace: &str, name: &str, weight: u32| {
         let (service, port_name) = (ObjectName::new(namespace, name), String::new());
