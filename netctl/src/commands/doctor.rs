@@ -2,6 +2,7 @@
 
 mod bundle;
 mod control_plane;
+mod network;
 mod redact;
 
 use std::{fmt::Write, path::PathBuf};
@@ -25,6 +26,9 @@ pub(crate) struct Options {
     /// Also write a tar.gz for a bug report, without secrets [default: fairlead-TIME.tar.gz].
     #[arg(long, value_name = "FILE", num_args = 0..=1)]
     bundle: Option<Option<PathBuf>>,
+    /// Instead of the checks, try the paths between all nodes and to their gateways with real packets.
+    #[arg(long, conflicts_with_all = ["namespace", "bundle"])]
+    network: bool,
 }
 
 pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> anyhow::Result<()> {
@@ -34,6 +38,9 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
         );
     };
     let (namespace, node) = (options.namespace.as_deref(), node.as_deref());
+    if options.network {
+        return network::run(source, node, output).await;
+    }
     ensure!(namespace != Some(""), "--namespace must not be empty");
     let mut findings = control_plane::findings(client, namespace).await?;
     if control_plane::has_answered(&findings) {

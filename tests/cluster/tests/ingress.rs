@@ -1,5 +1,6 @@
 //! The way from an Ingress or a Gateway to the nodes' proxies, and from a client through its VIP to pods.
 
+mod firewall;
 mod pace;
 
 use std::fs;
@@ -41,6 +42,10 @@ const STEPS: &[Step] = &[
         proxy_is_kept,
     ),
     Step::new("node_policy_leaves_the_vip_open", nodes_are_isolated),
+    Step::new(
+        "node_names_its_closed_ports_and_its_remedy_opens_them",
+        firewall::closed_ports_are_named,
+    ),
     Step::needed(
         "gateway_serves_http_tcp_and_udp_routes_at_one_address",
         gateway_answers,
@@ -56,6 +61,10 @@ const STEPS: &[Step] = &[
     Step::new(
         "no_proxy_and_no_service_outlives_the_last_listener",
         nothing_is_left,
+    ),
+    Step::new(
+        "doctor_finds_a_small_mtu_and_a_blocked_tunnel",
+        firewall::doctor_tries_the_paths,
     ),
 ];
 
