@@ -12,6 +12,7 @@ mod node;
 mod policies;
 mod seeing;
 mod segment;
+mod sides;
 mod state;
 mod surroundings;
 mod tenants;

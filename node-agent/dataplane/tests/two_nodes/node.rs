@@ -65,6 +65,11 @@ impl Node {
         }
     }
 
+    /// Changes the setting for the agent's next run.
+    pub(crate) fn set_uplinks(&mut self, names: &[&str]) {
+        self.config.uplinks = names.iter().map(ToString::to_string).collect();
+    }
+
     pub(crate) fn agent<T: Send, F: Future<Output = T>>(
         &self,
         work: impl FnOnce(Config) -> F + Send,
