@@ -16,7 +16,7 @@ use aya_ebpf::programs::TcContext;
 use core::mem;
 use fairlead_dataplane_common::{Address, DropReason, PodEntry, UplinkEntry, checksum};
 
-use crate::frame::Frame;
+use crate::frame::{Frame, leave_to_stack};
 use crate::header::{Ipv4, Ipv6, NETWORK};
 use crate::packed::{Pack, Packed};
 use crate::parse::{self, Family, Packet};
@@ -43,6 +43,8 @@ fn try_forward(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     let has_own_source = pod.owns(source);
     if config::get()?.is_own(destination) {
         return if has_own_source {
+            // A rule of the host may send it on, as Docker's do for a published port.
+            leave_to_stack(ctx);
             Ok(Next::PASS)
         } else {
             deliver_to_host(ctx, packet)
@@ -58,6 +60,9 @@ fn try_forward(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
         0
     };
     let Some((route, _)) = route(ctx, packet, source, destination, length) else {
+        if lookup::is_here(config::get()?, destination) {
+            leave_to_stack(ctx);
+        }
         return Ok(Next::PASS);
     };
     if !decrement_ttl(ctx, packet.family)? {

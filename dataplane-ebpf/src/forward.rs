@@ -5,7 +5,7 @@ use aya_ebpf::bindings::xdp_action::XDP_PASS;
 use aya_ebpf::programs::{TcContext, XdpContext};
 use fairlead_dataplane_common::{
     BACKEND_HAS_VIPS, Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry, SERVICE_NAT,
-    ServiceEntry, mac,
+    ServiceEntry, mac, protocol,
 };
 
 use crate::encap::{self, Label};
@@ -97,9 +97,11 @@ pub fn send_skb(
         return reply::prepare_delivery(flow, pick::local(pick)?, stage);
     }
     let node = lookup::node(backend.node).ok_or(DropReason::NoBackend)?;
-    if is_server_or_nat(pick.service, node) || ctx.is_from_side() {
+    // nat reaches no tenant's pod, and cannot change a port of SCTP.
+    let is_cut_off = ctx.is_from_side() && backend.vpc == 0 && flow.protocol != protocol::SCTP;
+    if is_server_or_nat(pick.service, node) || is_cut_off {
         let (skb, flags) = (ctx.skb.skb, pick.service.flags);
-        return if is_translated(pick) || ctx.is_from_side() {
+        return if is_translated(pick) || is_cut_off {
             nat::prepare_request(flow, pick)?;
             Ok(Stage::NatRequest.into())
         } else {

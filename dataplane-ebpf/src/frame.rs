@@ -329,6 +329,15 @@ pub fn is_pod_frame<F: Frame>(frame: &F) -> Result<bool, DropReason> {
 
 /// The `tc_index` of a packet that came in by a [side](crate::side) interface.
 pub const FROM_SIDE: u32 = 0xfa10;
+/// The `tc_index` of a pod's packet that must pass the host's connection tracking, and so is not masqueraded at a side.
+pub const BY_STACK: u32 = FROM_SIDE + 1;
+
+/// Marks a packet with [`BY_STACK`], if the program then passes it.
+#[inline(always)]
+pub fn leave_to_stack(ctx: &TcContext) {
+    // SAFETY: the context is the program's own. The kernel copies this field to `tc_index`.
+    unsafe { (*ctx.skb.skb).tc_classid = BY_STACK };
+}
 
 /// Whether the skb is a GSO packet. Each of its segments gets a copy of the headers.
 #[inline(always)]

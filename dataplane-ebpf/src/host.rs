@@ -7,7 +7,7 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::{DropReason, FlowKey, PodEntry, protocol};
+use fairlead_dataplane_common::{DropReason, FlowKey, PodEntry, ROUTE_NODE_HOST, protocol};
 
 use crate::frame::{Frame, is_forwarded, pull, read};
 use crate::header::Tcp;
@@ -58,11 +58,12 @@ extern "C" fn note_source(skb: *mut __sk_buff) -> Packed {
 #[inline(always)]
 fn try_note_source(ctx: &TcContext) -> Result<Next, DropReason> {
     pull(ctx, HEADERS)?;
-    let packet = &parse::of(ctx, 0)?;
+    let packet = &parse::with_sctp(ctx, 0)?;
     let flow = &packet.flow;
     if packet.shape == Shape::Ports
         && !lookup::is_here(config::get()?, &flow.source)
-        && lookup::route(0, flow.source).is_none()
+        && lookup::route(0, flow.source)
+            .is_none_or(|route| !route.is_inside() && route.kind != ROUTE_NODE_HOST)
     {
         reply::record_from_stack(ctx, flow, packet.tcp_flags);
     }

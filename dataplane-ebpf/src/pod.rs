@@ -9,7 +9,7 @@ use fairlead_dataplane_common::{
     ROUTE_PODS, ROUTE_SERVICES,
 };
 
-use crate::frame::{Frame, pull};
+use crate::frame::{Frame, leave_to_stack, pull};
 use crate::header::{ETHERTYPE_ARP_BE, ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE};
 use crate::packed::{Pack, Packed, Refusal, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
@@ -64,7 +64,10 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         next = hop::forward(skb, false)?;
     }
     let next = match next.stage()? {
-        Stage::ToStack => return Ok(Next::PASS),
+        Stage::ToStack => {
+            leave_to_stack(ctx);
+            return Ok(Next::PASS);
+        }
         Stage::LeaveVpc => leave_vpc(skb)?,
         Stage::SnatReply => snat::translate_reply(skb).unpack_skb()?,
         Stage::NodePortReply => node_port::send_reply(skb).unpack_skb()?,

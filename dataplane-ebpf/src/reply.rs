@@ -342,7 +342,7 @@ pub fn has_entry(reply: &FlowKey) -> bool {
     REPLIES.get_ptr(reply).is_some() || NEWCOMERS.get_ptr(reply).is_some()
 }
 
-/// Records that the host's stack has given `flow` to a pod. The entry names the pod's own address, and no backend.
+/// Records that the host's stack has delivered `flow`. The entry names the flow's own destination, and no backend.
 #[inline(always)]
 pub fn record_from_stack(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8) {
     let reply = flow.reversed();

@@ -9,32 +9,33 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    Config, DropReason, FlowKey, Tail, UPLINK_BARE, UPLINK_SIDE, UPLINK_STACKED, protocol,
+    Config, DropReason, FlowKey, ROUTE_OUTSIDE, Tail, UPLINK_BARE, UPLINK_SIDE, UPLINK_STACKED,
+    protocol,
 };
 
-use crate::frame::{FROM_SIDE, Frame, add_header, is_dr_frame, is_pod_frame, pull};
+use crate::frame::{BY_STACK, FROM_SIDE, Frame, add_header, is_dr_frame, is_pod_frame, pull};
 use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{config, kernel, lookup, reply, source_probe, tail};
+use crate::{config, fragment, kernel, lookup, reply, snat, source_probe, tail};
 
 /// In `tc_index`: the packet has an Ethernet header that must not leave with it.
-const FRAMED: u32 = FROM_SIDE + 1;
+const FRAMED: u32 = BY_STACK + 1;
 /// In `tc_index`: the packet has lost that header again, and is at the hook for the second time.
-const SENT: u32 = FROM_SIDE + 2;
+const SENT: u32 = BY_STACK + 2;
 
 /// Handles a packet that a side interface has received.
 #[inline(always)]
 pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
-    let Some(flags) = flags_for(ctx).filter(|flags| flags & UPLINK_STACKED == 0) else {
+    let Some(flags) = flags_for(ctx) else {
         return Ok(Next::PASS);
     };
     if flags & UPLINK_BARE != 0 {
         // The kernel takes the header off again if the packet passes.
         add_header(ctx)?;
     }
-    if concerns_received(ctx.skb.skb, flags & UPLINK_SIDE != 0).unpack()? != 0 {
+    if concerns_received(ctx.skb.skb, flags.into()).unpack()? != 0 {
         tail::call::<{ Tail::Receive as u32 }>(ctx);
     }
     Ok(Next::PASS)
@@ -43,7 +44,8 @@ pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
 /// Handles a packet that leaves through a side interface.
 #[inline(always)]
 pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
-    if replace_index(ctx, 0) == SENT {
+    let index = replace_index(ctx, 0);
+    if index == SENT {
         return Ok(Next::PASS);
     }
     let Some(flags) = flags_for(ctx) else {
@@ -53,7 +55,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         add_header(ctx)?;
         replace_index(ctx, FRAMED);
     }
-    if concerns_sent(ctx.skb.skb, flags & UPLINK_STACKED != 0).unpack()? != 0 {
+    if concerns_sent(ctx.skb.skb, flags.into(), index).unpack()? != 0 {
         tail::call::<{ Tail::Send as u32 }>(ctx);
     }
     Ok(finish(ctx, Next::PASS))
@@ -98,39 +100,50 @@ fn replace_index(ctx: &TcContext, index: u32) -> u32 {
     }
 }
 
-/// Returns 1 if the uplinks' program must see a received packet. `is_unlisted` tells that the interface is no uplink.
+/// Returns 1 if the uplinks' program must see a packet that an interface with these `flags` has received.
 #[inline(never)]
 #[unsafe(export_name = "side_concerns_received")]
-extern "C" fn concerns_received(skb: *mut __sk_buff, is_unlisted: bool) -> Packed {
-    try_concerns_received(&TcContext::new(skb), is_unlisted)
+extern "C" fn concerns_received(skb: *mut __sk_buff, flags: u32) -> Packed {
+    try_concerns_received(&TcContext::new(skb), flags)
         .map(u32::from)
         .pack()
 }
 
 #[inline(always)]
-fn try_concerns_received(ctx: &TcContext, is_unlisted: bool) -> Result<bool, DropReason> {
+fn try_concerns_received(ctx: &TcContext, flags: u32) -> Result<bool, DropReason> {
     pull(ctx, HEADERS)?;
+    let packet = &parse::of(ctx, 0)?;
+    let flow = &packet.flow;
+    if flags & u32::from(UPLINK_STACKED) != 0 {
+        // Only a neighbour on the same parent, such as another macvlan, sends replies that no other program has seen.
+        return Ok(snat::is_reply(flow));
+    }
     // Nodes send such frames only after a probe, and none is answered here. A container on a bridge could forge them.
     if is_pod_frame(ctx)? || is_dr_frame(ctx)? {
         return Err(DropReason::UnknownPeer);
     }
-    let packet = &parse::of(ctx, 0)?;
-    let flow = &packet.flow;
     if is_vxlan(config::get()?, packet) {
         // If this node dropped a foreign source probe itself, it would blame the network.
         let is_probe = source_probe::find(ctx, packet).is_some();
-        return match !is_unlisted || is_probe || is_behind(ctx, flow) {
+        return match flags & u32::from(UPLINK_SIDE) == 0 || is_probe || is_behind(ctx, flow) {
             true => Ok(true),
             false => Err(DropReason::UnknownPeer),
         };
     }
     replace_index(ctx, FROM_SIDE);
-    // The stack and its firewall decide about a pod's own IPv4 address, and then get the pod's replies too.
-    let is_for_stack = packet.family == Family::V4
-        && lookup::endpoint(0, flow.destination).is_some()
-        && lookup::route(0, flow.source).is_none();
     // No VIP is announced here.
-    Ok(!is_for_stack && packet.shape != Shape::Discovery)
+    Ok(!is_for_stack(flow) && packet.shape != Shape::Discovery)
+}
+
+/// Whether the stack and its firewall must forward a packet to a local pod's own address. They do, unless the pod sends
+/// to that peer without masquerading and past the stack.
+#[inline(never)]
+fn is_for_stack(flow: &FlowKey) -> bool {
+    let is_masqueraded = || {
+        let route = lookup::route(0, flow.source);
+        flow.source.is_v4() && route.is_none_or(|route| route.kind != ROUTE_OUTSIDE)
+    };
+    lookup::endpoint(0, flow.destination).is_some() && (is_masqueraded() || reply::has_entry(flow))
 }
 
 /// Whether the packet is VXLAN for this node.
@@ -150,27 +163,41 @@ fn is_behind(ctx: &TcContext, flow: &FlowKey) -> bool {
         .is_some_and(|node| node.ifindex == ctx.ifindex())
 }
 
-/// Returns 1 if the uplinks' program must see an outgoing packet. If the interface `is_stacked` on an uplink, that
-/// will see the packet anyway, but would choose its own source for a pod.
+/// Returns 1 if the uplinks' program must see an outgoing packet, whose `tc_index` was `index`.
 #[inline(never)]
 #[unsafe(export_name = "side_concerns_sent")]
-extern "C" fn concerns_sent(skb: *mut __sk_buff, is_stacked: bool) -> Packed {
-    try_concerns_sent(&TcContext::new(skb), is_stacked)
+extern "C" fn concerns_sent(skb: *mut __sk_buff, flags: u32, index: u32) -> Packed {
+    try_concerns_sent(&TcContext::new(skb), flags, index)
         .map(u32::from)
         .pack()
 }
 
 #[inline(always)]
-fn try_concerns_sent(ctx: &TcContext, is_stacked: bool) -> Result<bool, DropReason> {
+fn try_concerns_sent(ctx: &TcContext, flags: u32, index: u32) -> Result<bool, DropReason> {
     pull(ctx, HEADERS)?;
     let packet = &parse::of(ctx, 0)?;
+    if index == BY_STACK {
+        if packet.shape == Shape::Ports {
+            record(ctx.skb.skb, &packet.flow, packet.tcp_flags);
+        }
+        return Ok(false);
+    }
     if !config::get()?.is_pod(&packet.flow.source) {
-        return Ok(!is_stacked);
+        // The parent's program will see the packet anyway. It would only choose the wrong source for a pod.
+        return Ok(flags & u32::from(UPLINK_STACKED) == 0);
     }
     // A pod answers from the address at which it was reached.
     Ok(match packet.shape {
         Shape::EchoReply | Shape::Error => false,
-        Shape::Ports => !reply::has_entry(&packet.flow),
+        Shape::FirstFragment | Shape::LaterFragment => {
+            fragment::flow(ctx, packet)?.is_none_or(|flow| !reply::has_entry(&flow))
+        }
         _ => true,
     })
+}
+
+/// Makes [`is_for_stack`] true for the replies in `flow`.
+#[inline(never)]
+fn record(skb: *mut __sk_buff, flow: &FlowKey, tcp_flags: u8) {
+    reply::record_from_stack(&TcContext::new(skb), flow, tcp_flags);
 }

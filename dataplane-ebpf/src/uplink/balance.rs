@@ -27,7 +27,10 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
     let config = config::get()?;
     let flow = *scratch::current_flow()?;
     let Some(frontend) = lookup::external(config, &flow) else {
-        guard::check_node::<TcContext>(config, packet)?;
+        // The host may forward for containers and for a VPN's clients.
+        if !ctx.is_from_side() || lookup::is_here(config, &scratch::current_flow()?.destination) {
+            guard::check_node::<TcContext>(config, packet)?;
+        }
         return Ok(Stage::NoService.into());
     };
     let table = pick::read_table(config, frontend, &flow)?;

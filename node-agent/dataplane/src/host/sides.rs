@@ -12,6 +12,9 @@ use crate::kernel::netlink::{Framing, Link};
 use crate::kernel::wireguard;
 use crate::pod_network::is_for_pod;
 
+/// The most layers below a link that count. The ends of some pairs name each other as their parent.
+const DEPTH_MAX: u32 = 4;
+
 /// What a node's settings say about its interfaces.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names {
@@ -37,10 +40,18 @@ pub(crate) fn choose(
     names: &Names,
 ) -> BTreeMap<u32, UplinkEntry> {
     let is_listed = |link: &Link| names.uplinks.contains(&link.name);
+    // A side's programs would come first, and drop the frames of other nodes. They leave tagged frames alone.
+    let carries_uplink = |link: &Link| {
+        let mut above = links
+            .iter()
+            .filter(|other| other.parent == Some(link.index));
+        above.any(|other| is_listed(other) && other.vlan_of.is_none())
+    };
     let is_found = |link: &Link| {
         !is_listed(link)
             && link.framing != Framing::Other
             && link.controller.is_none()
+            && !carries_uplink(link)
             && addressed.contains(&link.index)
             && !names.ignores(&link.name)
     };
@@ -51,8 +62,8 @@ pub(crate) fn choose(
     let found = links.iter().filter(|link| is_found(link)).take(room);
     let entry = |link: &Link| {
         // A side interface leaves tagged frames alone, and an uplink does not.
-        let is_stacked = lies_on(links, link, &is_listed)
-            || link.vlan_of.is_none() && lies_on(links, link, &is_found);
+        let is_stacked = lies_on(links, link, DEPTH_MAX, &is_listed)
+            || link.vlan_of.is_none() && lies_on(links, link, DEPTH_MAX, &is_found);
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let entry = UplinkEntry {
             mac: link.mac,
@@ -67,11 +78,11 @@ pub(crate) fn choose(
 }
 
 /// Whether frames pass a link that `is_wanted` before they reach `link`, as its parent or as one of its ports.
-fn lies_on(links: &[Link], link: &Link, is_wanted: &dyn Fn(&Link) -> bool) -> bool {
+fn lies_on(links: &[Link], link: &Link, depth: u32, is_wanted: &dyn Fn(&Link) -> bool) -> bool {
     let is_below =
         |other: &&Link| link.parent == Some(other.index) || other.controller == Some(link.index);
     let mut below = links.iter().filter(is_below);
-    below.any(|other| is_wanted(other) || lies_on(links, other, is_wanted))
+    depth > 0 && below.any(|other| is_wanted(other) || lies_on(links, other, depth - 1, is_wanted))
 }
 
 #[cfg(test)]
@@ -114,12 +125,14 @@ mod tests {
             (with(Framing::Bare, "wg0"), false, Some(UPLINK_BARE)),
             (with(Framing::Bare, "flwg1"), true, None),
             (with(Framing::Other, "dummy0"), true, None),
+            (card("eth3"), true, None),
+            (on(12, "macvlan1"), true, None),
             (card("virbr0"), true, None),
             (card("storage"), true, None),
             (card("storage2"), true, Some(UPLINK_SIDE)),
         ];
         let names = Names {
-            uplinks: vec!["eth0".to_owned(), "wg0".to_owned()],
+            uplinks: vec!["eth0".to_owned(), "wg0".to_owned(), "macvlan1".to_owned()],
             ignored: vec!["virbr*".to_owned(), "storage".to_owned()],
         };
         let numbered = || (0..).zip(&rows);

@@ -14,9 +14,20 @@ impl Loaded {
             return Ok(wanted);
         }
         // A former uplink's filters are where a side's will be.
-        self.leave_former_uplinks()?;
-        self.attach_sides()?;
+        let attached = self
+            .leave_former_uplinks()
+            .and_then(|_| self.attach_sides());
+        attached.inspect_err(|_| self.sides = None)?;
         Ok(self.sides.clone().unwrap_or_default())
+    }
+
+    /// Attaches the programs again if another tool has removed some, as by deleting a qdisc.
+    pub(super) fn restore_sides(&mut self) -> Result<(), Error> {
+        let mut hooks = self.sides.iter().flatten().copied().flat_map(Hook::of_side);
+        match hooks.all(|hook| links::programs_at(&hook).is_ok_and(|ids| !ids.is_empty())) {
+            true => Ok(()),
+            false => self.attach_sides(),
+        }
     }
 
     /// Puts the current programs on the side interfaces. Until those are known, it keeps the last agent's.

@@ -26,7 +26,7 @@ impl Loaded {
                 self.xdp.insert(ifindex, (name, Xdp::Absent(Reason::New)));
             }
         }
-        outcome
+        outcome.and(self.restore_sides())
     }
 
     /// Detaches the programs from the interfaces that were uplinks, for this agent or for an earlier one. Returns the
