@@ -100,6 +100,15 @@ impl Label {
         }
     }
 
+    /// Names backend `id`, under this node's mark with a `prefix` of [`mac`].
+    #[inline(always)]
+    pub fn marked(config: &Config, id: u32, prefix: u16) -> Self {
+        Self {
+            destination: mac::of_backend(id),
+            source: mac::with_prefix(prefix, config.node_id),
+        }
+    }
+
     /// Names a node, which routes the packet by its inner addresses.
     #[inline(always)]
     pub fn node(config: &Config, id: u32) -> Self {

@@ -8,7 +8,7 @@
 //! | programs | entry points, by hook | `ingress` (XDP), `uplink`, `side` and `pod` (TC), `socket` (cgroup); `tail` continues in another program |
 //! | stages | floods | `guard`, `cookie` |
 //! | | sleeping services | `hold` |
-//! | | choosing a backend | `pick`, `track`, `schedule` |
+//! | | choosing a backend | `pick`, `track`, `schedule`, `offer` |
 //! | | reaching it | `forward`, `encap`, `wireguard`, `server`, `nat`, `reply`, `host`, `sctp` |
 //! | | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
 //! | | the end | `verdict` is the one exit and counts drops; `observe` reports flows |
@@ -72,6 +72,7 @@ mod named;
 mod nat;
 mod node_port;
 mod observe;
+mod offer;
 mod options;
 mod packed;
 mod parse;

@@ -43,11 +43,11 @@ const VISITED_MAX: u32 = 256;
 /// guessed backend, which rejects them.
 const SEARCHES_PER_WINDOW: u32 = 8_192;
 
-/// Saves a packet that was returned because backend `id` does not know its connection.
+/// Saves a packet that the node of backend `id` has returned, for `stage`.
 #[inline(always)]
-pub fn prepare_resume(flow: &FlowKey, id: u32) -> Result<Next, DropReason> {
+pub fn prepare_resume(flow: &FlowKey, id: u32, stage: Stage) -> Result<Next, DropReason> {
     let (slot, _) = lookup::named_backend(id).ok_or(DropReason::UnknownBackend)?;
-    reply::prepare_remote_delivery(flow, slot, 0, SENT_BACK, Stage::ResumeSearch)
+    reply::prepare_remote_delivery(flow, slot, 0, SENT_BACK, stage)
 }
 
 /// Continues the search that [`prepare_resume`] saved.
@@ -198,8 +198,9 @@ fn send_back(
     send_to(ctx, config, packet, slot, label)
 }
 
+/// Sends a packet that was not delivered at its first attempt to the node in slot `node`.
 #[inline(always)]
-fn send_to(
+pub fn send_to(
     ctx: &TcContext,
     config: &Config,
     packet: &Packet,

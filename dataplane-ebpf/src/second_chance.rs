@@ -74,8 +74,7 @@ extern "C" fn begin_connection() -> u32 {
 }
 
 /// Saves a packet from `sender` whose backend is not on this node. Only a segment from the middle of
-/// a connection can belong to another backend. A SYN is dropped, because this node may be about to
-/// learn of its backend.
+/// a connection can belong to another backend, so any other packet is dropped.
 #[inline(always)]
 pub fn prepare_redirect(
     config: &Config,
@@ -106,7 +105,7 @@ pub fn prepare_redirect(
 #[inline(always)]
 pub fn redirect(ctx: &TcContext) -> Result<Next, DropReason> {
     if cookie::is_returned(ctx) {
-        // As with a SYN, this node may be about to learn of the backend.
+        // This node may be about to learn of the backend.
         return Err(DropReason::UnknownBackend);
     }
     let skb = ctx.skb.skb;

@@ -61,6 +61,14 @@ pub enum Stage {
     UnknownConnection,
     /// Another node returned the packet because none of its backends knows the connection.
     ResumeSearch,
+    /// Another node offers a new flow to a local backend, which may decline its client.
+    Offered,
+    /// Another node sent a flow's first packet for a backend that is not on this node.
+    BackendUnknown,
+    /// Another node returned a flow's first packet because its backend does not have the client.
+    Declined,
+    /// Another node returned a flow's first packet because it does not have the backend.
+    Undeliverable,
     /// A client's packet needs full NAT.
     NatRequest,
     /// The packet may be a reply in a nat flow.

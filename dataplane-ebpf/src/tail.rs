@@ -199,6 +199,10 @@ fn call_for(ctx: &TcContext, stage: Stage) {
         | Stage::PodForward
         | Stage::UnknownConnection
         | Stage::BackendGone
+        | Stage::Offered
+        | Stage::BackendUnknown
+        | Stage::Declined
+        | Stage::Undeliverable
         | Stage::ResumeSearch => call::<{ Tail::Balance as u32 }>(ctx),
         Stage::NatRequest | Stage::NatReply | Stage::NextHop => call::<{ Tail::Nat as u32 }>(ctx),
         Stage::Admit

@@ -5,6 +5,7 @@
 //! exchange only a few registers, so a per-CPU [`Query`] holds both the input and the pick. Only
 //! [`follow_established`] is inlined, because a query costs twice as much as its lookup.
 
+pub mod candidates;
 mod entry;
 mod query;
 mod socket;
@@ -26,7 +27,8 @@ use crate::header::Tcp;
 use crate::maps::{BACKENDS, LOADS, SERVICES};
 use crate::scratch::current_query;
 use crate::scratch::query::{
-    QUERY_COOKIE, QUERY_DR, QUERY_ERROR, QUERY_HANDED_ON, QUERY_POD, QUERY_RECENT, QUERY_VIP, Query,
+    QUERY_COOKIE, QUERY_DR, QUERY_ERROR, QUERY_HANDED_ON, QUERY_OFFERED, QUERY_POD, QUERY_RECENT,
+    QUERY_VIP, Query,
 };
 use crate::{affinity, config, flow_limits, flow_table, lookup, recent, schedule, stats};
 
@@ -36,7 +38,9 @@ use crate::{affinity, config, flow_limits, flow_table, lookup, recent, schedule,
 pub extern "C" fn resolve() -> u64 {
     let found = find();
     // The backend's node counts a cookie's connection, because most such segments need no query.
-    if found.begins() && current_query().is_ok_and(|query| query.has(QUERY_COOKIE)) {
+    // An offer to a past owner is usually declined, and counts once it reaches the current one.
+    if found.begins() && current_query().is_ok_and(|query| query.has(QUERY_COOKIE | QUERY_OFFERED))
+    {
         return found.0 & !Found::BEGINS;
     }
     found.0
@@ -202,7 +206,7 @@ fn without_entry(query: &Query, service: &ServiceEntry, slot: &TableSlot) -> Opt
 fn pick_new(query: &Query, service: &ServiceEntry, hash: u32, current: u32) -> Found {
     let mut picked = LUT_EMPTY;
     if service.flags & SERVICE_AFFINITY != 0 && !query.has(QUERY_HANDED_ON) {
-        picked = last_backend();
+        picked = candidates::first_offer(hash, last_backend());
     }
     // As in IPVS, limits apply neither to a client with affinity nor to an open connection.
     let is_limited = || service.flags & SERVICE_LIMITED != 0 && !query.is_midway();
@@ -259,7 +263,7 @@ fn query_and_service() -> Option<(&'static mut Query, &'static ServiceEntry)> {
 /// [`affinity::last_backend`] for the query's client.
 #[inline(never)]
 #[unsafe(export_name = "track_last_backend")]
-extern "C" fn last_backend() -> u32 {
+pub extern "C" fn last_backend() -> u32 {
     query_and_service().map_or(LUT_EMPTY, |(query, service)| {
         affinity::last_backend(&query.client, service, query.is_local(service))
     })
@@ -268,7 +272,7 @@ extern "C" fn last_backend() -> u32 {
 /// [`affinity::record`] for the query's client. Returns false if `slot` is no backend's.
 #[inline(never)]
 #[unsafe(export_name = "track_record_affinity")]
-extern "C" fn record_affinity(slot: u32) -> bool {
+pub extern "C" fn record_affinity(slot: u32) -> bool {
     let (Some((query, service)), Some(backend)) = (query_and_service(), BACKENDS.get(slot)) else {
         return false;
     };

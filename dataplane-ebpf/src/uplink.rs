@@ -22,8 +22,8 @@ use crate::parse::{Family, HEADERS};
 use crate::stage::{Next, Stage};
 use crate::vlan::{self, Outer};
 use crate::{
-    border, config, decap, echo, encap, options, pick, pod_service, policy, probe, receiver, reply,
-    search, second_chance, shortcut, snat,
+    border, config, decap, echo, encap, offer, options, pick, pod_service, policy, probe, receiver,
+    reply, search, second_chance, shortcut, snat,
 };
 
 /// The most header bytes that are read on ingress, including outer headers.
@@ -160,6 +160,9 @@ pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
         Stage::UnknownConnection => second_chance::find_owner(ctx)?,
         Stage::BackendGone => second_chance::redirect(ctx)?,
         Stage::ResumeSearch => search::resume(skb)?,
+        Stage::Offered | Stage::BackendUnknown | Stage::Declined | Stage::Undeliverable => {
+            offer::run(skb, next)?
+        }
         _ => next,
     };
     Ok(policy::admit_or_defer_from_uplink(ctx, next)?)

@@ -31,6 +31,8 @@ pub const QUERY_REMOTE: u32 = 1 << 9;
 pub const QUERY_HANDED_ON: u32 = 1 << 10;
 /// The segment returns a valid [`cookie`](crate::cookie).
 pub const QUERY_COOKIE: u32 = 1 << 11;
+/// The pick is an [`offer`](crate::offer) to a past owner of the client's slot.
+pub const QUERY_OFFERED: u32 = 1 << 12;
 /// The packet [came by a side interface](crate::frame::Frame::is_from_side), so it reaches a remote backend by nat.
 pub const QUERY_SIDE: u32 = 1 << 15;
 
@@ -66,6 +68,8 @@ pub struct Query {
     pub entry: TrackEntry,
     /// The pending delivery.
     pub delivery: Delivery,
+    /// The id of the pending delivery's backend, if it has no slot on this node.
+    pub named: u32,
 }
 
 impl Query {

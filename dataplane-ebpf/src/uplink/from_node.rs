@@ -4,7 +4,7 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use core::mem;
 use fairlead_dataplane_common::{
-    BackendEntry, Config, DropReason, FlowKey, NODE_LOCAL, mac, protocol,
+    BACKEND_OFFERED, BackendEntry, Config, DropReason, FlowKey, NODE_LOCAL, mac, protocol,
 };
 
 use crate::frame::{Frame, read};
@@ -14,8 +14,8 @@ use crate::packed::{Pack, Packed};
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::{
-    config, congestion, decap, encap, fragment, lookup, receiver, reply, scratch, sctp, search,
-    second_chance, shortcut, source_probe, wireguard,
+    config, congestion, decap, encap, fragment, lookup, offer, receiver, reply, scratch, sctp,
+    search, second_chance, shortcut, source_probe, wireguard,
 };
 
 /// Decapsulates a VXLAN packet from another node. It is for a named backend, for a pod or for this
@@ -126,8 +126,14 @@ fn dispatch_inner(
     }
     let flow = &packet.flow;
     if let Some(id) = mac::backend_of(label.destination) {
-        if mac::is_sent_back(label.source) {
-            return search::prepare_resume(flow, id);
+        if mac::is_sent_back(label.source) || mac::is_undeliverable(label.source) {
+            let stage = match (offer::may_be_first(packet), mac::is_sent_back(label.source)) {
+                (true, true) => Stage::Declined,
+                (true, false) => Stage::Undeliverable,
+                (false, true) => Stage::ResumeSearch,
+                (false, false) => return Err(DropReason::UnknownBackend),
+            };
+            return search::prepare_resume(flow, id, stage);
         }
         let chances_left = mac::chances_left(label.source).unwrap_or(mac::SECOND_CHANCES_MAX);
         let sender = mac::sender_of(label.source).unwrap_or(0);
@@ -135,11 +141,16 @@ fn dispatch_inner(
         let is_here = |backend: &BackendEntry| {
             backend.node == NODE_LOCAL && (flow.vpc == 0 || backend.vpc == flow.vpc)
         };
-        let slot = match lookup::named_backend(id) {
-            Some((slot, backend)) if is_here(backend) => slot,
+        let (slot, flags) = match lookup::named_backend(id) {
+            Some((slot, backend)) if is_here(backend) => (slot, backend.flags),
+            _ if sender != 0 && offer::may_be_first(packet) => {
+                return offer::prepare_unknown(packet, id, sender);
+            }
             _ => return second_chance::prepare_redirect(config, packet, chances_left, sender),
         };
-        let stage = if chances_left == 0 {
+        let stage = if flags & BACKEND_OFFERED != 0 && sender != 0 && offer::may_be_first(packet) {
+            Stage::Offered
+        } else if chances_left == 0 {
             Stage::DeliverFinal
         } else {
             Stage::Deliver

@@ -13,6 +13,9 @@ pub const BACKEND_SERVER: u8 = 1;
 /// The backend's node is silent and may be dead. This is only a hint: a node that looks for the
 /// owner of a connection tries other backends first.
 pub const BACKEND_SILENT: u8 = 1 << 1;
+/// The backend's node records its clients for session affinity. Other nodes ask for a client by
+/// offering its new flow to the backend. A silent backend lacks this flag.
+pub const BACKEND_OFFERED: u8 = 1 << 2;
 /// Nat keeps the client's address, because the real server routes its replies through this node.
 pub const BACKEND_SEES_CLIENTS: u8 = 1 << 4;
 /// The real server is this node's host, and has the VIP. The host's stack gets its packets unchanged.
@@ -38,7 +41,7 @@ pub struct BackendEntry {
     pub port_be: u16,
     /// [`BACKEND_EMPTY`], [`BACKEND_ACTIVE`] or [`BACKEND_DRAINING`].
     pub state: u8,
-    /// [`BACKEND_SERVER`], [`BACKEND_SILENT`], [`BACKEND_SEES_CLIENTS`], [`BACKEND_HAS_VIPS`].
+    /// [`BACKEND_SERVER`], [`BACKEND_SILENT`], [`BACKEND_OFFERED`], [`BACKEND_SEES_CLIENTS`], [`BACKEND_HAS_VIPS`].
     pub flags: u8,
 }
 map_struct!(BackendEntry, 32);

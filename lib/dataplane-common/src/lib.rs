@@ -83,8 +83,8 @@ mod vpc;
 
 pub use address::Address;
 pub use backend::{
-    BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_HAS_VIPS, BACKEND_SEES_CLIENTS,
-    BACKEND_SERVER, BACKEND_SILENT, BackendEntry,
+    BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_EMPTY, BACKEND_HAS_VIPS, BACKEND_OFFERED,
+    BACKEND_SEES_CLIENTS, BACKEND_SERVER, BACKEND_SILENT, BackendEntry,
 };
 pub use config::{
     CONFIG_ADDRESSES, CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, CONFIG_NODE_GUARD,
@@ -136,8 +136,8 @@ pub use stats::{
 pub use tail::Tail;
 pub use track::{
     AffinityEntry, AffinityKey, ClientPath, ConflictEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
-    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_MOVABLE, FLOW_OPENING, FlowCount, FragmentKey,
-    FragmentPorts, LoadEntry, NatEntry, SourceRangeKey, TrackEntry, UPLINK_BARE, UPLINK_SIDE,
-    UPLINK_STACKED, UplinkEntry,
+    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_MOVABLE, FLOW_OPENING, FLOW_STEP_SHIFT, FlowCount,
+    FragmentKey, FragmentPorts, LoadEntry, NatEntry, SourceRangeKey, TrackEntry, UPLINK_BARE,
+    UPLINK_SIDE, UPLINK_STACKED, UplinkEntry,
 };
 pub use vpc::VPC_MASQUERADE;

@@ -22,8 +22,13 @@ pub const SECOND_CHANCE_PREFIX: u16 = 0x02fc;
 pub const PODS_PREFIX: u16 = 0x02f9;
 
 /// First bytes of an inner source that names a node which returns the packet, because none of its
-/// backends knows the connection. The inner destination still names the backend that was tried.
+/// backends knows the connection or, for a new flow, has the client. The inner destination still
+/// names the backend that was tried.
 pub const SENT_BACK_PREFIX: u16 = 0x02f8;
+
+/// Like [`SENT_BACK_PREFIX`], for a flow's first packet whose backend the node does not have. A node
+/// of 0.2.0 drops a packet with this mark, but might answer one with the other by a reset.
+pub const UNDELIVERABLE_PREFIX: u16 = 0x02f7;
 
 /// The most times that a packet of an unknown connection is forwarded to another backend. The
 /// candidates are the table's backend, the base's backend and the former owners.
@@ -58,6 +63,12 @@ pub const fn of_sent_back(id: u32) -> [u8; 6] {
 #[inline(always)]
 pub const fn is_sent_back(mac: [u8; 6]) -> bool {
     u16::from_be_bytes([mac[0], mac[1]]) == SENT_BACK_PREFIX
+}
+
+/// Whether the source `mac` marks a packet whose backend the node does not have.
+#[inline(always)]
+pub const fn is_undeliverable(mac: [u8; 6]) -> bool {
+    u16::from_be_bytes([mac[0], mac[1]]) == UNDELIVERABLE_PREFIX
 }
 
 /// The `BackendId` that an inner destination names, if it names one.
@@ -140,8 +151,9 @@ pub const fn words(mac: [u8; 6]) -> [u16; 3] {
     ]
 }
 
+/// One of the prefixes above and an id, big-endian.
 #[inline(always)]
-const fn with_prefix(prefix: u16, id: u32) -> [u8; 6] {
+pub const fn with_prefix(prefix: u16, id: u32) -> [u8; 6] {
     let halves = [
         prefix.to_be(),
         ((id >> 16) as u16).to_be(),

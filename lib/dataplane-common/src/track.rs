@@ -15,6 +15,9 @@ pub const FLOW_GUESSED: u8 = 1;
 /// The connection is to a VIP with a local traffic policy. While another node had the VIP, the
 /// client may have reused its port, so the entry may be that of an earlier connection.
 pub const FLOW_MOVABLE: u8 = 1 << 1;
+/// The flags from this bit on count how far a new flow has come in the order of backends that it is
+/// offered to.
+pub const FLOW_STEP_SHIFT: u32 = 4;
 
 /// A flow entry: the backend of a flow from a client to a VIP.
 ///
@@ -31,7 +34,7 @@ pub struct TrackEntry {
     /// [`FLOW_OPENING`], [`FLOW_ESTABLISHED`], [`FLOW_CLOSING`] or [`FLOW_DATAGRAMS`]. The state
     /// selects the entry's idle timeout.
     pub state: u8,
-    /// [`FLOW_GUESSED`], [`FLOW_MOVABLE`].
+    /// [`FLOW_GUESSED`], [`FLOW_MOVABLE`], and a count at [`FLOW_STEP_SHIFT`].
     pub flags: u8,
     /// Port of the node that the flow is translated to, network order; 0 unless the service is
     /// [`SERVICE_NAT`](crate::SERVICE_NAT).

@@ -341,15 +341,18 @@ fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
     ensure!(kept == only, "clients moved from {only:?} to {kept:?}");
     set_affinity(cluster, Some(SECONDS))?;
     // Affinity expires only while the client is silent, so a real packet would renew it. A trace does not.
-    let mut turns = clients.iter().cycle();
+    // The last client is the one that sent last.
+    let client = clients.last().context("there are clients")?;
     cluster.wait_for(Deadline::seconds(60), "the end of the affinity", || {
-        let client = turns.next().context("there are clients")?;
         let packet = format!("--from {client}:1 --to {vip}:53 --proto udp");
         let traces = netctl_json(cluster, &format!("trace {packet} --node {}", Host::Node(1)))?;
-        let pod = traces[0]["backend"]["name"]
-            .as_str()
-            .with_context(|| format!("nobody was picked: {traces:#}"))?;
-        Ok((!only.contains(pod)).then_some(()))
+        ensure!(
+            traces[0]["backend"]["name"].is_string(),
+            "nobody was picked: {traces:#}"
+        );
+        // The trace may still name the same pod, as the slot's past owner.
+        let reasons = traces[0]["explanation"].to_string();
+        Ok((!reasons.contains("the client had it last")).then_some(()))
     })?;
     let after = pods(cluster, "30000 39999")?;
     netns.sysctl(PORT_RANGE, "1024 65535")?;

@@ -25,6 +25,7 @@ mod mss;
 mod nat;
 mod newcomers;
 mod node_port;
+mod offers;
 mod options;
 mod pod;
 mod policies;

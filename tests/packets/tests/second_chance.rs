@@ -411,12 +411,10 @@ fn segment_for_a_backend_that_has_left_goes_to_who_may_have_its_connection_or_is
             assert_eq!(outcome.frame[transport + 13], RST, "{what}");
         }
 
-        // A SYN may be for a backend that this node is about to learn of.
-        for flags in [SYN, RST] {
-            let frame = passed(&client.tcp(1000, port, flags), LEFT, node);
-            let dropped = Verdict::Drop(DropReason::UnknownBackend);
-            assert_eq!(world.run(IN, &frame).verdict, dropped, "{client:?}");
-        }
+        // A reset gets no answer.
+        let frame = passed(&client.tcp(1000, port, RST), LEFT, node);
+        let dropped = Verdict::Drop(DropReason::UnknownBackend);
+        assert_eq!(world.run(IN, &frame).verdict, dropped, "{client:?}");
         assert_eq!(world.service_stats(slot).resets, 4, "{client:?}");
     }
 }

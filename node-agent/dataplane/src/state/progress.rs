@@ -64,7 +64,7 @@ impl State {
             let is_swept =
                 || swept.is_some_and(|swept| swept.hashes_since(id, moving.written()).is_some());
             let is_settling = || moving.count(LUT_SETTLING) > 0;
-            (moving.is_due(now, service.window()) || is_settling() && is_swept()).then_some(id)
+            (moving.is_due(now, service.history()) || is_settling() && is_swept()).then_some(id)
         })
     }
 

@@ -5,10 +5,11 @@ mod path;
 use std::net::{IpAddr, SocketAddr};
 
 use fairlead_dataplane_common::{
-    Address, BACKEND_SERVER, BackendEntry, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_ESTABLISHED,
-    FLOW_GUESSED, FLOW_OPENING, FRONTEND_HERE, FRONTEND_TRANSLATED, NODE_LOCAL, SERVICE_AFFINITY,
-    SERVICE_ALL_TRACKED, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL, SERVICE_IN_TURN,
-    SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_SOURCE_HASH, TrackEntry, mac, protocol,
+    Address, BACKEND_OFFERED, BACKEND_SERVER, BackendEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
+    FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FRONTEND_HERE, FRONTEND_TRANSLATED, NODE_LOCAL,
+    SERVICE_AFFINITY, SERVICE_ALL_TRACKED, SERVICE_DESTINATION_HASH, SERVICE_EXTERNAL_LOCAL,
+    SERVICE_IN_TURN, SERVICE_LEAST_LOAD, SERVICE_LEAVING, SERVICE_SOURCE_HASH, TrackEntry, mac,
+    protocol,
 };
 use fairlead_plan::desired::range_text;
 use fairlead_plan::entries::range_of_key;
@@ -353,6 +354,9 @@ impl Explanation<'_> {
                 .is_some_and(|affinity| affinity.backend == entry.id)
         {
             return "the client had it last";
+        }
+        if is_new && entry.flags & BACKEND_OFFERED != 0 && table_slot.current != slot {
+            return "it had the slot before, and its node returns the packet unless it has the client";
         }
         if is_new && service.flags & SERVICE_IN_TURN != 0 {
             return "it was its turn";

@@ -16,6 +16,7 @@ use fairlead_views::services::{BackendState, Scope};
 use fairlead_views::trace::SlotState;
 
 use super::error::{Error, absent};
+use crate::kernel::sys;
 use crate::maps::Tables;
 
 /// The live map entries that concern one flow.
@@ -168,7 +169,12 @@ impl Facts {
                 client: client.source,
                 service: service.id,
             };
-            self.affinity = absent(live.affinity.get(&key, 0), maps::AFFINITY)?;
+            // An entry that has expired stays in the map until the next sweep.
+            let lasts = std::time::Duration::from_secs(service.affinity_seconds().into());
+            let now = sys::coarse_now().unwrap_or_default();
+            let oldest = now.saturating_sub(lasts).as_nanos();
+            let entry: Option<AffinityEntry> = absent(live.affinity.get(&key, 0), maps::AFFINITY)?;
+            self.affinity = entry.filter(|entry| u128::from(entry.seen_ns) >= oldest);
         }
         if has(SERVICE_SOURCE_RANGES) {
             let key = SourceRangeKey {

@@ -184,6 +184,29 @@ impl Service {
         Seconds::try_from(timeout.as_secs()).unwrap_or(Seconds::MAX)
     }
 
+    /// Whether nodes agree on a client's backend by offering its new flows to the past owners of its
+    /// slot. That takes a table that hashes, and backends whose nodes see the client's address.
+    pub fn shares_affinity(&self) -> bool {
+        self.affinity.is_some()
+            && !self.scheduler.is_in_turn()
+            && !self.scheduler.counts_connections()
+            && !self.external_local
+            && self.forwarding != Forwarding::Nat
+    }
+
+    /// For how long a table keeps a slot's past owners: one [window](Self::window), or until the
+    /// affinity of their idle clients has ended.
+    pub fn history(&self) -> Seconds {
+        let has_pods = || !self.backends.values().all(Backend::is_outside);
+        match self.affinity {
+            Some(time) if self.shares_affinity() && has_pods() => {
+                let time = Seconds::try_from(time.as_secs()).unwrap_or(Seconds::MAX);
+                time.max(self.window())
+            }
+            _ => self.window(),
+        }
+    }
+
     /// Whether nodes search all backends for the owner of an unknown connection, because no table
     /// determines it. With a local policy, the owner is on the node that the connection first
     /// reached. A nat connection cannot be recovered, because its nat port is unknown.

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_HAS_VIPS, BACKEND_SEES_CLIENTS, BACKEND_SERVER,
-    BACKEND_SILENT, BackendEntry, NODE_LOCAL, maps,
+    BACKEND_ACTIVE, BACKEND_DRAINING, BACKEND_HAS_VIPS, BACKEND_OFFERED, BACKEND_SEES_CLIENTS,
+    BACKEND_SERVER, BACKEND_SILENT, BackendEntry, NODE_LOCAL, maps,
 };
 use fairlead_types::{BackendId, ServiceId};
 
@@ -238,6 +238,7 @@ impl Planner<'_> {
                 }
                 Place::Server(_) => BACKEND_SERVER,
                 Place::Node(node) if node.silent => BACKEND_SILENT,
+                Place::Here | Place::Node(_) if service.shares_affinity() => BACKEND_OFFERED,
                 Place::Here | Place::Node(_) | Place::Elsewhere => 0,
             },
         }

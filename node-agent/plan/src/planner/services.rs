@@ -333,11 +333,13 @@ impl Planner<'_> {
             table.resize(previous.elements().len(), LUT_EMPTY);
         }
         // Slots move only between hashed tables that use the same hash. Tracked datagram flows leave
-        // no mark, so a moving slot could not tell the old ones.
+        // no mark, so a moving slot could not tell the old ones. Offers need the past owners anyway.
         let is_comparable = recipe.form == Form::Hashed
             && held.entry.flags & (SERVICE_IN_TURN | SERVICE_LEAST_LOAD) == 0
             && (held.entry.flags ^ flags) & HASH_FLAGS == 0
-            && (service.protocol != protocol::UDP || flags & SERVICE_DATAGRAMS != 0);
+            && (service.protocol != protocol::UDP
+                || flags & SERVICE_DATAGRAMS != 0
+                || service.shares_affinity());
         let is_freed = held.is_freed(flags);
         if is_comparable {
             let previous = if is_freed {
@@ -357,9 +359,9 @@ impl Planner<'_> {
 
     /// Advances the slot states to the current time.
     fn after_time(&self, table: Moving, id: ServiceId, service: &Service, flags: u32) -> Moving {
-        let mut table = table.pass_time(self.plan_time.now, service.window());
-        if service.protocol == protocol::UDP {
-            // Only second chances read them, and datagrams get none.
+        let mut table = table.pass_time(self.plan_time.now, service.history());
+        if service.protocol == protocol::UDP && !service.shares_affinity() {
+            // Only offers and second chances read them, and datagrams get no second chance.
             table = table.without_formers();
         }
         if flags & SERVICE_ALL_TRACKED != 0 {

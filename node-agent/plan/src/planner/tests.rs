@@ -1,6 +1,7 @@
 //! Runs plans against a model of the maps that the programs read: banks, table slots and backend
 //! slots. After every action, a packet must see the old state or the new one, never a mix.
 
+mod affinity;
 mod backends;
 mod close;
 mod frontends;

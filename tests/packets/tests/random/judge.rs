@@ -1,7 +1,8 @@
 //! The properties that a program's output must have, given its input.
 
-use fairlead_dataplane_common::checksum;
+use fairlead_dataplane_common::{checksum, mac};
 use packet_tests::dual::traffic_class;
+use packet_tests::{NODE_2, NODE_3};
 
 use super::generate::MTU;
 use super::packet::{self, Ip, Part};
@@ -91,6 +92,9 @@ pub(crate) fn judge(
     if at == Place::Elsewhere {
         return Ok(Fate::Other);
     }
+    if is_returned((input, &before), (output, &after)) {
+        return Ok(Fate::Encapsulated);
+    }
     if !services.is_vip(asked.destination) {
         return judge_answer(services, (input, asked), (output, after.last()));
     }
@@ -127,6 +131,29 @@ pub(crate) fn judge(
         return Err(format!("{to}:{port} is no backend of the service"));
     }
     Ok(Fate::Translated)
+}
+
+/// Whether a packet goes back unchanged to the node that marked it, as undeliverable to the backend that it named.
+fn is_returned((input, before): (&[u8], &[Ip]), (output, after): (&[u8], &[Ip])) -> bool {
+    let ([tunnel, asked, ..], [outer, now, ..]) = (before, after) else {
+        return false;
+    };
+    if !tunnel.is_vxlan(input) || !outer.is_vxlan(output) {
+        return false;
+    }
+    let mark = |frame: &[u8], inner: &Ip| -> [u8; 6] {
+        let source = &frame[inner.start - 8..inner.start - 2];
+        source.try_into().expect("six bytes")
+    };
+    let sender = match mac::sender_of(mark(input, asked)) {
+        Some(2) => NODE_2,
+        Some(3) => NODE_3,
+        _ => return false,
+    };
+    outer.destination == sender
+        && output[now.start..now.end] == *taken_out(input, tunnel, asked)
+        && mac::is_undeliverable(mark(output, now))
+        && named_backend(output, now) == named_backend(input, asked)
 }
 
 /// The inner packet after decapsulation. It is marked as congested if the outer one was (RFC 6040).
