@@ -84,6 +84,9 @@ pub struct BGPPeerSpec {
     /// Whether a router of another AS may be more than one hop away.
     #[serde(skip_serializing_if = "is_default")]
     pub multihop: bool,
+    /// Whether both ends send with a TTL of 255 and accept no lower one (GTSM). The router must be one hop away.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ttl_security: bool,
     /// Switches BFD on. With {}, the router notices a dead node after 0.9 s.
     #[serde(skip_serializing_if = "is_default")]
     pub bfd: Option<Bfd>,

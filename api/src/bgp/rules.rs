@@ -75,7 +75,8 @@ impl BGPPeerSpec {
         let is_reserved = (253..=255).contains(&table);
         rules.refuse_if(is_reserved, path_of!(Self.kernel_table), rule);
         let session = set_fields!(self: address, interface, default_gateway, port, local_asn, peer_asn,
-            source_address, router_id, password, hold_time_seconds, graceful_restart_seconds, multihop, bfd);
+            source_address, router_id, password, hold_time_seconds, graceful_restart_seconds, multihop,
+            ttl_security, bfd);
         for field in session {
             rules.refuse_if(true, field, "a kernel table has no session: leave it out");
         }

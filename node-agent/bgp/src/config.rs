@@ -36,6 +36,7 @@ pub(crate) struct Terms {
     pub(crate) source: Option<IpAddr>,
     pub(crate) password: Bytes,
     pub(crate) is_multihop: bool,
+    pub(crate) has_ttl_security: bool,
     pub(crate) local_as: u32,
     /// `None` accepts any AS but the local one.
     pub(crate) peer_as: Option<u32>,
@@ -85,6 +86,7 @@ impl Config {
             source,
             password: peer.password.clone(),
             is_multihop: peer.multihop,
+            has_ttl_security: peer.ttl_security,
             local_as: peer.local_as,
             peer_as: (peer.peer_as != 0).then_some(peer.peer_as),
             id: identifier(peer.router_id, &addresses)?,

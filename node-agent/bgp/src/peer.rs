@@ -25,7 +25,7 @@ use crate::{
     Config, bfd,
     config::Router,
     protocol::SavedBfd,
-    session::{Cease, Session},
+    session::{Cease, SILENCE, Session},
     sys,
 };
 
@@ -249,7 +249,13 @@ impl Peer {
             self.refusal = Refusal::default();
             return outcome;
         }
-        outcome.map_err(|reason| self.refusal.explain(session.state(), reason))
+        outcome.map_err(|mut reason| {
+            // A router without TTL security may accept with a TTL of 255, and send its OPEN with less.
+            if self.config.terms.has_ttl_security && reason.starts_with(SILENCE) {
+                reason.push_str(advice);
+            }
+            self.refusal.explain(session.state(), reason)
+        })
     }
 
     fn dial(&mut self, claims: &[Claim], now: Instant) -> io::Result<()> {

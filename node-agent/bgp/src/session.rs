@@ -31,6 +31,8 @@ use crate::{
     route::{self, Routes},
 };
 
+/// The start of the error when the hold time has run out.
+pub(crate) const SILENCE: &str = "the router sent nothing";
 /// How long a router may take to send its OPEN.
 const OPEN_WAIT: Duration = Duration::from_secs(30);
 
@@ -166,7 +168,7 @@ impl Session {
                 sub_code: 0,
                 value: Box::default(),
             };
-            let reason = format!("the router sent nothing for {} s", hold.as_secs());
+            let reason = format!("{SILENCE} for {} s", hold.as_secs());
             return Err(self.end(Fault::new(
                 reason,
                 BgpNotificationMessage::HoldTimerExpiredError(error),

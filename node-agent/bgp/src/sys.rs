@@ -122,20 +122,26 @@ pub(crate) fn sign(socket: &Socket, peer: SocketAddr, password: &[u8]) -> io::Re
     let address =
         unsafe { std::slice::from_raw_parts(peer.as_ptr().cast::<u8>(), peer.len() as usize) };
     key.address[..address.len()].copy_from_slice(address);
+    set_option(socket, libc::IPPROTO_TCP, libc::TCP_MD5SIG, &key)
+}
+
+/// Makes the kernel drop segments that arrive with less than [`HOPS_MAX`], and so have passed a router (RFC 5082).
+pub(crate) fn accept_only_link(socket: &Socket, is_ipv6: bool) -> io::Result<()> {
+    let (level, name) = match is_ipv6 {
+        true => (libc::IPPROTO_IPV6, libc::IPV6_MINHOPCOUNT),
+        false => (libc::IPPROTO_IP, libc::IP_MINTTL),
+    };
+    set_option(socket, level, name, &libc::c_int::from(HOPS_MAX))
+}
+
+#[allow(unsafe_code, reason = "neither nix nor socket2 has these options")]
+fn set_option<T>(socket: &Socket, level: i32, name: i32, value: &T) -> io::Result<()> {
     let (value, length) = (
-        (&raw const key).cast(),
-        size_of::<Md5Key>() as libc::socklen_t,
+        std::ptr::from_ref(value).cast(),
+        size_of::<T>() as libc::socklen_t,
     );
     // SAFETY: `value` points to `length` bytes that live for the call, and the kernel only reads them.
-    let result = unsafe {
-        libc::setsockopt(
-            socket.as_raw_fd(),
-            libc::IPPROTO_TCP,
-            libc::TCP_MD5SIG,
-            value,
-            length,
-        )
-    };
+    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, value, length) };
     if result < 0 {
         return Err(io::Error::last_os_error());
     }

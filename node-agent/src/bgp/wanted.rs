@@ -101,6 +101,7 @@ impl Peer {
                     .or(Some(GRACEFUL_RESTART_SECONDS)),
             ),
             multihop: spec.multihop,
+            ttl_security: spec.ttl_security,
             bfd: spec.bfd.map(|bfd| bgp::Bfd {
                 interval_ms: number(bfd.interval_milliseconds),
                 multiplier: number(bfd.multiplier),

@@ -141,6 +141,7 @@ fn peer_spec(given: &BgpPeer) -> BGPPeerSpec {
         hold_time_seconds: given.hold_time.map(|it| it.0.cast_signed()),
         graceful_restart_seconds: restart.or((given.graceful_restart == Some(false)).then_some(0)),
         multihop: given.multihop,
+        ttl_security: given.ttl_security,
         bfd: given.bfd.map(|bfd| api::Bfd {
             interval_milliseconds: bfd.interval.map(|it| it.0.cast_signed()),
             multiplier: bfd.multiplier.map(i32::from),

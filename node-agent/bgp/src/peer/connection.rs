@@ -23,6 +23,9 @@ pub(super) fn dial(terms: &Terms, router: SocketAddr) -> io::Result<TcpStream> {
     let socket = sys::socket(router.is_ipv6(), Type::STREAM, Protocol::TCP, hops(terms))?;
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_user_timeout(Some(SEND_WAIT))?;
+    if terms.has_ttl_security {
+        sys::accept_only_link(&socket, router.is_ipv6())?;
+    }
     if !terms.password.is_empty() {
         sys::sign(&socket, router, &terms.password)?;
     }
@@ -46,19 +49,24 @@ pub(super) fn dial(terms: &Terms, router: SocketAddr) -> io::Result<TcpStream> {
 }
 
 fn hops(terms: &Terms) -> u8 {
-    if terms.is_multihop || terms.is_internal() {
+    if terms.is_multihop || terms.has_ttl_security || terms.is_internal() {
         sys::HOPS_MAX
     } else {
         1
     }
 }
 
-/// The end of an error about a router that is not reached. It is empty unless `multihop` is allowed, and could help.
+/// The end of an error about a router that is not reached. It is empty unless a setting about hops could help.
 pub(super) fn advice_on_hops(terms: &Terms) -> &'static str {
-    if hops(terms) == 1 && matches!(terms.router, Router::Address(_, None)) {
-        "; if it is more than one hop away, or demands a TTL of 255, set multihop"
-    } else {
-        ""
+    match (hops(terms), &terms.router) {
+        _ if terms.has_ttl_security => {
+            "; with TTL security, it must be one hop away and send with a TTL of 255"
+        }
+        (1, Router::Address(_, None)) => {
+            "; if it demands a TTL of 255, switch TTL security on; if it is more than one hop away, set multihop"
+        }
+        (1, _) => "; if it demands a TTL of 255, switch TTL security on",
+        _ => "",
     }
 }
 

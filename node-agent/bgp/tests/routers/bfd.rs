@@ -40,6 +40,7 @@ fn router_that_demands_a_ttl_of_255_has_bfd_with_multihop() {
         let node = network.node(2);
         node.set_peers(&[Peer {
             multihop: true,
+            ttl_security: matches!(kind, RouterKind::Frr),
             ..peer()
         }]);
         node.await_up();
@@ -48,4 +49,26 @@ fn router_that_demands_a_ttl_of_255_has_bfd_with_multihop() {
             .await_next_hops(VIP, &[ipv4(2)], soon())
             .unwrap();
     }
+}
+
+#[test]
+fn ttl_security_keeps_bfd_at_its_port_and_refuses_a_lower_ttl() {
+    if skip_without_root() {
+        return;
+    }
+    let secured = [Peer {
+        ttl_security: true,
+        ..peer()
+    }];
+    let network = Network::with_settings(RouterKind::Bird, "bfd on; ttl security on");
+    let node = network.node(2);
+    node.set_peers(&secured);
+    node.await_up();
+    let router = &network.router;
+    router.await_next_hops(VIP, &[ipv4(2)], soon()).unwrap();
+
+    // The reset from a closed port has the kernel's usual TTL, and so never arrives.
+    let [secured] = secured;
+    node.set_peers(&[Peer { port: 1, ..secured }]);
+    node.await_peer(|peer| peer.last_error.ends_with("send with a TTL of 255"));
 }

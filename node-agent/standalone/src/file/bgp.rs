@@ -70,6 +70,9 @@ pub(crate) struct BgpPeer {
     /// Whether a router of another AS may be more than one hop away.
     #[serde(default, deserialize_with = "or::default")]
     pub(crate) multihop: bool,
+    /// Whether both ends send with a TTL of 255 and accept no lower one (GTSM). The router must be one hop away.
+    #[serde(default, deserialize_with = "or::default")]
+    pub(crate) ttl_security: bool,
     /// Switches BFD on. `{}` takes the defaults.
     #[serde(default)]
     pub(crate) bfd: Option<Bfd>,

@@ -58,6 +58,9 @@ pub struct Peer {
     /// Each prefix at most once.
     #[prost(message, repeated, tag = "15")]
     pub routes: ::prost::alloc::vec::Vec<Route>,
+    /// Whether BGP is sent with a TTL of 255, and accepted only with that (RFC 5082).
+    #[prost(bool, tag = "16")]
+    pub ttl_security: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
