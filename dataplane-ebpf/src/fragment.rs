@@ -16,7 +16,7 @@ pub const TRANSPORT_V6: usize = header::TRANSPORT_V6 + size_of::<Fragment>();
 
 /// Offset of the transport header in a first fragment.
 #[inline(always)]
-const fn transport(family: Family) -> usize {
+pub const fn transport(family: Family) -> usize {
     match family {
         Family::V4 => TRANSPORT_V4,
         Family::V6 => TRANSPORT_V6,

@@ -10,8 +10,9 @@
 //!
 //! [`recognize`] finds the flow and its entry, then [`evaluate`] looks for a rule. A pod without
 //! policies pays for one flag test. [`tiers`] decides for subjects with cluster rules, names or audit mode.
-//! [`node`] tells which packets are the node's own.
+//! [`node`] tells which packets are the node's own, and [`icmp`] tells the types of ICMP apart.
 
+mod icmp;
 mod node;
 mod tiers;
 
@@ -293,6 +294,7 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     }
     let saved = scratch::current_flow()?;
     *saved = if sends { flow } else { flow.reversed() };
+    icmp::add_type(ctx, packet, saved)?;
     if packet.opens {
         return Ok(request);
     }
@@ -363,6 +365,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
             DropReason::PolicyIngress,
         )
     };
+    let port_be = icmp::port_be(flow).unwrap_or(port_be);
     let mut tag = 0;
     if subject_id == SUBJECT_NODE && is_egress && lookup::is_other_node(*peer) {
         // The node reaches other nodes from any of its addresses. The entry lets their replies in.

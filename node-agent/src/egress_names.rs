@@ -89,6 +89,7 @@ fn names_of(subject: &SubjectPolicy) -> Vec<Named<'_>> {
         (Tier::Baseline, &subject.baseline_egress),
     ] {
         for rule in rules {
+            let rule = rule.exact.as_deref().unwrap_or(rule);
             let owner = Some(owner(tier, &rule.policy));
             all.extend(rule.names.iter().map(|name| (name.as_str(), owner)));
         }

@@ -17,7 +17,7 @@ pub struct FlowKey {
     pub destination_port_be: u16,
     /// IP protocol number.
     pub protocol: u8,
-    /// Zero.
+    /// Zero. In `policy_flows`, a flow of ICMP has the type and the code of its request here.
     pub padding: [u8; 3],
 }
 map_struct!(FlowKey, 44);

@@ -1,6 +1,7 @@
 //! The packets that policies allow a pod, or the node itself, to send and receive.
 
 mod cluster_ips;
+mod icmp;
 mod model;
 mod node_addresses;
 mod node_ports;

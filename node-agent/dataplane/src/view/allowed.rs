@@ -29,7 +29,7 @@ pub(super) fn describe(state: &State, flow: &FlowKey) -> Vec<String> {
             address: peer,
             patterns: &patterns,
             protocol: flow.protocol,
-            port: u16::from_be(flow.destination_port_be),
+            port: port_for_rules(flow.protocol, u16::from_be(flow.destination_port_be)),
         };
         let direction = if is_egress { "egress" } else { "ingress" };
         let (is_allowed, mut text) = explain(desired, subject, &connection);
@@ -41,6 +41,15 @@ pub(super) fn describe(state: &State, flow: &FlowKey) -> Vec<String> {
         Some(format!("{direction} of {name}: {text}"))
     });
     said.into_iter().flatten().collect()
+}
+
+/// The port that rules see. Traces and flow history have no types of ICMP, so its flows count as pings.
+pub(super) fn port_for_rules(protocol: u8, port: u16) -> u16 {
+    match protocol {
+        protocol::ICMP => 256 * 8,
+        protocol::ICMPV6 => 256 * 128,
+        _ => port,
+    }
 }
 
 /// Decides on a pod's connection as the programs do.

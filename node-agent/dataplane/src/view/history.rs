@@ -146,7 +146,7 @@ impl<'a> Namer<'a> {
             address: end.address,
             patterns: &patterns,
             protocol: key.protocol(),
-            port,
+            port: allowed::port_for_rules(key.protocol(), port),
         };
         let desired = &self.directory.desired;
         let decision = allowed::decide(desired, subject, &connection);

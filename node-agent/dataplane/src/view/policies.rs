@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    RULE_DENIED, SUBJECT_NODE, SUBJECT_NODE_PORTS, identity_of, identity_words, tiers,
+    RULE_DENIED, SUBJECT_NODE, SUBJECT_NODE_PORTS, identity_of, identity_words, protocol, tiers,
 };
 use fairlead_plan::desired::{
     Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Peers, PortRange, Rule, RuleAction, Subject, Tier,
@@ -245,9 +245,14 @@ fn peers(desired: &Desired, peers: &Peers) -> Vec<String> {
 }
 
 fn port_text(range: &PortRange) -> String {
+    let is_icmp = matches!(range.protocol, protocol::ICMP | protocol::ICMPV6);
     let protocol = protocol_name(range.protocol);
     match range.ports {
         None => protocol.to_string(),
+        Some((first, last)) if is_icmp => match first.to_be_bytes() {
+            [kind, code] if first == last => format!("{protocol} type {kind} code {code}"),
+            [kind, _] => format!("{protocol} type {kind}"),
+        },
         Some((first, last)) if first == last => format!("{protocol} {first}"),
         Some((first, last)) => format!("{protocol} {first}-{last}"),
     }

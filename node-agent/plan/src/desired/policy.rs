@@ -124,7 +124,7 @@ pub struct Connection<'a> {
     pub patterns: &'a [&'a str],
     /// IP protocol.
     pub protocol: u8,
-    /// The destination port.
+    /// The destination port. For ICMP it is 256 * type + code.
     pub port: u16,
 }
 
@@ -153,7 +153,7 @@ pub struct Block {
 pub struct PortRange {
     /// IP protocol.
     pub protocol: u8,
-    /// The first and last port, inclusive; `None` for all ports.
+    /// The first and last port, inclusive; `None` for all ports. Those of ICMP are 256 * type + code.
     pub ports: Option<(u16, u16)>,
 }
 
@@ -242,6 +242,7 @@ impl Subject {
         ] {
             let mut counts = HashMap::new();
             for (index, rule) in sent_rules.iter().enumerate() {
+                let rule = rule.exact.as_deref().unwrap_or(rule);
                 let number: &mut i32 = counts.entry(&rule.policy).or_default();
                 let mut hasher = DefaultHasher::new();
                 (&rule.policy, is_egress, *number).hash(&mut hasher);

@@ -871,6 +871,10 @@ pub struct PolicyRule {
     /// They match the addresses that the node's DNS has given for such a name.
     #[prost(string, repeated, tag = "7")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If set, it takes the place of this rule. Older agents cannot tell the types of ICMP apart, so a rule with types comes
+    /// inside one that is at least as strict. It has no `exact` of its own.
+    #[prost(message, optional, boxed, tag = "8")]
+    pub exact: ::core::option::Option<::prost::alloc::boxed::Box<PolicyRule>>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -885,6 +889,7 @@ pub struct IpBlock {
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortRange {
+    /// It may also be 1 for ICMP, or 58 for ICMPv6. Their ports are 256 * type + code, and only an `exact` rule has any.
     #[prost(enumeration = "Protocol", tag = "1")]
     pub protocol: i32,
     /// 0: all ports.
