@@ -19,6 +19,8 @@ use crate::{kind::kind, stored::Stored};
 pub const GROUP: &str = "policy.networking.k8s.io";
 /// In a Node's `status.declaredFeatures`: its agent applies these policies.
 pub const CLUSTER_POLICY_FEATURE: &str = "ClusterNetworkPolicy";
+/// In the same list: its agent tells the types of ICMP apart.
+pub const ICMP_TYPES_FEATURE: &str = "PolicyIcmpTypes";
 
 /// An administrator's ordered rules for pods of any namespace.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -75,6 +77,26 @@ pub struct Peer {
     pub nodes: Option<LabelSelector>,
     pub networks: Vec<String>,
     pub domain_names: Vec<String>,
+    pub api_server: Option<ApiServerPeer>,
+    pub service: Option<ServicePeer>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase", expecting = "{} or allPorts: true")]
+pub struct ApiServerPeer {
+    pub all_ports: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(
+    default,
+    rename_all = "camelCase",
+    expecting = "a Service's name and namespace, such as name: db"
+)]
+pub struct ServicePeer {
+    pub namespace: String,
+    pub name: String,
+    pub all_ports: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -84,6 +106,16 @@ pub struct Protocol {
     pub udp: Option<Transport>,
     pub sctp: Option<Transport>,
     pub destination_named_port: String,
+    pub icmp: Option<IcmpMessages>,
+    pub icmpv6: Option<IcmpMessages>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IcmpMessages {
+    #[serde(rename = "type")]
+    pub kind: Option<i32>,
+    pub code: Option<i32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -56,6 +56,7 @@ const ANNOTATIONS: Keys = &[
     crate::notifier::TEST,
     traffic_policy::MODE,
     traffic_policy::EGRESS_NAMES,
+    traffic_policy::EXTRA_RULES,
 ];
 /// The control plane writes these on the Leases of VIPs. On another kind they are mistakes.
 const OF_LEASES: Keys = &[
@@ -106,9 +107,10 @@ pub(crate) fn warnings(object: &Value) -> Vec<String> {
 fn misplaced(object: &Value) -> impl Iterator<Item = String> {
     const POLICIES: Keys = &["NetworkPolicy", "ClusterNetworkPolicy", "NodePolicy"];
     const POD: &str = "a pod, or on a workload's pod template";
-    const HOMES: [(&str, Keys, &str); 6] = [
+    const HOMES: [(&str, Keys, &str); 7] = [
         (traffic_policy::MODE, POLICIES, "a policy"),
         (traffic_policy::EGRESS_NAMES, POLICIES, "a policy"),
+        (traffic_policy::EXTRA_RULES, POLICIES, "a policy"),
         (bandwidth::INGRESS, &["Pod"], POD),
         (bandwidth::EGRESS, &["Pod"], POD),
         (balancing::SLOW_START, &["Service"], "the Service"),

@@ -19,15 +19,16 @@ impl Stored {
         let Ok(spec) = S::deserialize(&self.spec) else {
             return (S::default(), vec!["spec".to_owned()]);
         };
-        let mut unknown = Vec::new();
-        find_unknown(
-            &self.spec,
-            &json!(spec),
-            &mut "spec".to_owned(),
-            &mut unknown,
-        );
+        let unknown = unknown_fields(&self.spec, &spec, "spec");
         (spec, unknown)
     }
+}
+
+/// The paths, below `root`, of the fields of `given` that its typed form lacks.
+pub(crate) fn unknown_fields(given: &Value, typed: &impl Serialize, root: &str) -> Vec<String> {
+    let mut unknown = Vec::new();
+    find_unknown(given, &json!(typed), &mut root.to_owned(), &mut unknown);
+    unknown
 }
 
 fn find_unknown(given: &Value, known: &Value, path: &mut String, unknown: &mut Vec<String>) {

@@ -4,7 +4,10 @@
 //! the policies of a tier by [`Policy::rank`].
 
 mod annotations;
+mod backends;
 mod cluster;
+mod extra;
+mod icmp;
 mod namespaced;
 #[cfg(test)]
 mod tests;
@@ -13,7 +16,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1;
 
-pub use annotations::{EGRESS_NAMES, MODE, Mode, domain_name, egress_names};
+pub use annotations::{EGRESS_NAMES, EXTRA_RULES, MODE, Mode, domain_name, egress_names};
+pub use backends::{Backends, Served};
+pub(crate) use extra::ExtraRules;
+pub use icmp::Icmp;
 
 use crate::selector::LabelSelector;
 
@@ -118,6 +124,8 @@ pub struct Rule {
     pub pods: Vec<Pods>,
     /// Peers by the `status.addresses` of the selected nodes.
     pub nodes: Vec<Selector>,
+    /// Peers by what they serve.
+    pub backends: Vec<Backends>,
     /// Peers by their addresses, including pods.
     pub blocks: Vec<Block>,
     /// Peers by the names that the subject resolved, in the form of [`domain_name`].
@@ -128,6 +136,8 @@ pub struct Rule {
     pub ports: Vec<Ports>,
     /// Destination ports by the name that the destination pod gives them.
     pub named_ports: Vec<(String, Protocol)>,
+    /// ICMP messages. They count as ports.
+    pub icmp: Vec<Icmp>,
 }
 
 /// A range of addresses, as CIDRs.
@@ -176,6 +186,23 @@ impl Policy {
         rules.as_deref().unwrap_or_default()
     }
 
+    /// Puts the rules that `replace` returns in the place of each rule.
+    pub fn replace_rules(&mut self, mut replace: impl FnMut(Direction, Rule) -> Vec<Rule>) {
+        for direction in Direction::BOTH {
+            if let Some(rules) = &mut self.rules[direction as usize] {
+                let former = std::mem::take(rules).into_iter();
+                rules.extend(former.flat_map(|rule| replace(direction, rule)));
+            }
+        }
+    }
+
+    /// Whether a rule names a type of ICMP, which older agents cannot tell apart.
+    pub fn names_icmp_types(&self) -> bool {
+        let rules = self.rules.iter().flatten().flatten();
+        let mut messages = rules.flat_map(|rule| &rule.icmp);
+        messages.any(|icmp| icmp.kind.is_some())
+    }
+
     /// The name under which users see a rule: `shop/web` or `workers`, and `tenants[dns]` for a rule with a name.
     pub fn label(&self, rule: &Rule) -> String {
         match rule.name.as_str() {
@@ -200,6 +227,18 @@ impl Direction {
 }
 
 impl Pods {
+    /// The pods of a namespace that have all these labels.
+    pub fn labelled(namespace: &str, labels: &Labels) -> Self {
+        let selector = v1::LabelSelector {
+            match_labels: Some(labels.clone()),
+            match_expressions: None,
+        };
+        Self {
+            namespaces: Namespaces::Named(namespace.to_owned()),
+            pods: Selector::read(Some(&selector)),
+        }
+    }
+
     /// Whether a pod with `labels` is among them.
     pub fn select(&self, namespace: &str, namespace_labels: &Labels, labels: &Labels) -> bool {
         self.may_be_in(namespace, namespace_labels) && self.pods.selects(labels)
@@ -231,7 +270,7 @@ impl Selector {
 
 impl Ports {
     /// `None` unless the numbers are ports, in ascending order.
-    fn between(protocol: Protocol, first: i32, last: i32) -> Option<Self> {
+    pub fn between(protocol: Protocol, first: i32, last: i32) -> Option<Self> {
         let (first, last) = (u16::try_from(first).ok()?, u16::try_from(last).ok()?);
         (0 < first && first <= last).then_some(Self {
             protocol,

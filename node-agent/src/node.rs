@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fairlead_api::Generation;
 use fairlead_api::balancing::SYN_COOKIES_FEATURE;
-use fairlead_api::cluster_network_policy::CLUSTER_POLICY_FEATURE;
+use fairlead_api::cluster_network_policy::{CLUSTER_POLICY_FEATURE, ICMP_TYPES_FEATURE};
 use fairlead_api::encryption::UNAVAILABLE;
 use fairlead_api::runtime_class::EMBEDDED_HANDLERS;
 use fairlead_api::source_filter::PROBES_FEATURE;
@@ -235,7 +235,7 @@ pub(crate) fn status(
         "allocatable": allocatable,
         "runtimeHandlers": Vec::from_iter(handlers),
         "features": {"supplementalGroupsPolicy": config.pods.default_runtime.is_none()},
-        "declaredFeatures": [CLUSTER_POLICY_FEATURE, PROBES_FEATURE, SYN_COOKIES_FEATURE],
+        "declaredFeatures": [CLUSTER_POLICY_FEATURE, ICMP_TYPES_FEATURE, PROBES_FEATURE, SYN_COOKIES_FEATURE],
         "conditions": conditions,
         "nodeInfo": fairlead_pods::node_info(),
         "daemonEndpoints": {"kubeletEndpoint": {"Port": config.kubelet_port}},

@@ -1,12 +1,14 @@
 //! Who may reach the pods of a namespace, and whom they may reach.
 
 mod annotations;
+mod extra_rules;
 mod rules;
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use serde_json::Value;
 
 pub(super) use annotations::validate as validate_annotations;
+pub(super) use extra_rules::validate as validate_extra_rules;
 pub(super) use rules::{default as default_rules, validate as validate_rules};
 
 use super::columns::{AGE, NAME, column, selector};
@@ -53,6 +55,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     label_selector(new, pointer, field, &mut errors);
     errors.extend(validate_rules(new));
     errors.extend(validate_annotations(new, None));
+    errors.extend(validate_extra_rules(new));
     errors
 }
 

@@ -5,7 +5,9 @@ use serde_json::Value;
 use super::columns::{AGE, NAME, column, selector};
 use super::defaults::object;
 use super::definition::{Builtin, builtin, through};
-use super::network_policy::{default_rules, validate_annotations, validate_rules};
+use super::network_policy::{
+    default_rules, validate_annotations, validate_extra_rules, validate_rules,
+};
 use super::part::Part;
 use super::validation::metadata;
 use crate::field::{at, path_of};
@@ -51,6 +53,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors.extend(validate_rules(new));
     let no_names = "a node's own processes may resolve names elsewhere: list an ipBlock instead";
     errors.extend(validate_annotations(new, Some(no_names)));
+    errors.extend(validate_extra_rules(new));
     let types = at!(spec.policy_types).read().unwrap_or_default();
     let covers = at!(spec.covers_node_ports);
     if covers.read() == Some(true) && !types.iter().any(|one| one == "Ingress") {

@@ -10,6 +10,8 @@ use super::{Ports, Protocol, Rule};
 pub const MODE: &str = "net.fairlead.io/policy-mode";
 /// On a NetworkPolicy: the names that its pods may reach, such as `api.example.com:443, *.example.com`.
 pub const EGRESS_NAMES: &str = "net.fairlead.io/egress-names";
+/// On a NetworkPolicy or a NodePolicy: further rules in YAML, which may name nodes, the API server, a Service and ICMP.
+pub const EXTRA_RULES: &str = "net.fairlead.io/extra-rules";
 
 /// Each name costs entries in the maps of every node that runs one of the policy's pods.
 const NAMES_MAX: usize = 256;

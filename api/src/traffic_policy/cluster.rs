@@ -4,8 +4,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::{
-    Action, Block, Direction, Mode, Namespaces, Pods, Policy, Ports, Protocol, Rule, Selector,
-    Subjects, Tier, domain_name,
+    Action, Backends, Block, Direction, Icmp, Mode, Namespaces, Pods, Policy, Ports, Protocol,
+    Rule, Selector, Subjects, Tier, domain_name,
 };
 use crate::cluster_network_policy::{self as written, ClusterNetworkPolicy, NamespacedPod};
 
@@ -126,6 +126,10 @@ fn rule(given: &written::Rule, direction: Direction) -> Result<Rule, String> {
 fn add_peer(rule: &mut Rule, peer: &written::Peer, direction: Direction) -> Option<()> {
     if let Some(nodes) = &peer.nodes {
         rule.nodes.push(selector(Some(nodes))?);
+    } else if let Some(api) = &peer.api_server {
+        rule.backends.push(Backends::of_api(api));
+    } else if let Some(service) = &peer.service {
+        rule.backends.push(Backends::of_service(service, "").ok()?);
     } else if !peer.networks.is_empty() {
         for cidr in &peer.networks {
             // Upstream's schema allows bits behind the prefix.
@@ -150,6 +154,11 @@ fn add_peer(rule: &mut Rule, peer: &written::Peer, direction: Direction) -> Opti
 }
 
 fn add_ports(rule: &mut Rule, given: &written::Protocol) -> Option<()> {
+    if let Some(icmp) = given.icmp.as_ref().or(given.icmpv6.as_ref()) {
+        let icmp = Icmp::new(given.icmp.is_none(), icmp.kind, icmp.code);
+        rule.icmp.push(icmp.ok()?);
+        return Some(());
+    }
     let transports = [
         (Protocol::Tcp, &given.tcp),
         (Protocol::Udp, &given.udp),

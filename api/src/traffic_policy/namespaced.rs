@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::I
 
 use super::annotations::annotation;
 use super::{
-    Block, Direction, EGRESS_NAMES, Mode, Namespaces, Pods, Policy, Ports, Protocol, Rule,
-    Selector, Subjects, Tier, egress_names,
+    Block, Direction, EGRESS_NAMES, EXTRA_RULES, ExtraRules, Mode, Namespaces, Pods, Policy, Ports,
+    Protocol, Rule, Selector, Subjects, Tier, egress_names,
 };
 use crate::node_policy::NodePolicy;
 
@@ -74,9 +74,19 @@ fn read(
     let egress = egress
         .iter()
         .map(|one| rule(&namespace, one.to.as_deref(), one.ports.as_deref()));
+    let mut faults = Vec::new();
+    let extra = annotation(metadata, EXTRA_RULES).and_then(|text| {
+        let read = ExtraRules::read(text, &namespace).inspect_err(|why| {
+            faults.push(format!(
+                "metadata.annotations[{EXTRA_RULES}]: it allows nothing ({why})"
+            ));
+        });
+        Some(read.ok()?.rules)
+    });
+    let [extra_ingress, extra_egress] = extra.unwrap_or_default();
     let rules = [
-        isolates_ingress.then(|| ingress.collect()),
-        isolates_egress.then(|| egress.collect()),
+        isolates_ingress.then(|| ingress.chain(extra_ingress).collect()),
+        isolates_egress.then(|| egress.chain(extra_egress).collect()),
     ];
     Policy {
         namespace,
@@ -86,7 +96,7 @@ fn read(
         mode: Mode::of(metadata),
         subjects,
         rules,
-        faults: Vec::new(),
+        faults,
     }
 }
 
@@ -102,32 +112,40 @@ fn rule(
         ..Rule::default()
     };
     for peer in peers {
-        match &peer.ip_block {
-            Some(block) => rule.blocks.push(Block {
-                cidr: block.cidr.clone(),
-                except: block.except.clone().unwrap_or_default(),
-            }),
-            None => rule.pods.push(Pods {
-                namespaces: match &peer.namespace_selector {
-                    Some(selector) => Namespaces::Selected(Selector::read(Some(selector))),
-                    None => Namespaces::Named(namespace.to_owned()),
-                },
-                pods: Selector::read(peer.pod_selector.as_ref()),
-            }),
-        }
+        add_peer(&mut rule, namespace, peer);
     }
     for port in ports {
-        let Some(protocol) = Protocol::parse(port.protocol.as_deref().unwrap_or("TCP")) else {
-            continue;
-        };
-        match &port.port {
-            Some(IntOrString::Int(first)) => {
-                let last = port.end_port.unwrap_or(*first);
-                rule.ports.extend(Ports::between(protocol, *first, last));
-            }
-            Some(IntOrString::String(name)) => rule.named_ports.push((name.clone(), protocol)),
-            None => rule.ports.push(Ports::all(protocol)),
-        }
+        add_port(&mut rule, port);
     }
     rule
+}
+
+pub(super) fn add_peer(rule: &mut Rule, namespace: &str, peer: &NetworkPolicyPeer) {
+    match &peer.ip_block {
+        Some(block) => rule.blocks.push(Block {
+            cidr: block.cidr.clone(),
+            except: block.except.clone().unwrap_or_default(),
+        }),
+        None => rule.pods.push(Pods {
+            namespaces: match &peer.namespace_selector {
+                Some(selector) => Namespaces::Selected(Selector::read(Some(selector))),
+                None => Namespaces::Named(namespace.to_owned()),
+            },
+            pods: Selector::read(peer.pod_selector.as_ref()),
+        }),
+    }
+}
+
+pub(super) fn add_port(rule: &mut Rule, port: &NetworkPolicyPort) {
+    let Some(protocol) = Protocol::parse(port.protocol.as_deref().unwrap_or("TCP")) else {
+        return;
+    };
+    match &port.port {
+        Some(IntOrString::Int(first)) => {
+            let last = port.end_port.unwrap_or(*first);
+            rule.ports.extend(Ports::between(protocol, *first, last));
+        }
+        Some(IntOrString::String(name)) => rule.named_ports.push((name.clone(), protocol)),
+        None => rule.ports.push(Ports::all(protocol)),
+    }
 }

@@ -2,7 +2,9 @@
 //! which nodes ignore it.
 
 use fairlead_api::{
-    cluster_network_policy::{CLUSTER_POLICY_FEATURE, ClusterNetworkPolicy, GROUP},
+    cluster_network_policy::{
+        CLUSTER_POLICY_FEATURE, ClusterNetworkPolicy, GROUP, ICMP_TYPES_FEATURE,
+    },
     conditions, metadata,
     traffic_policy::{Mode, Policy},
 };
@@ -26,8 +28,7 @@ impl Controller for ClusterNetworkPolicyController {
         match &change.changed {
             Changed::ClusterNetworkPolicy(_) => vec![change.name.clone()],
             Changed::Node(delta)
-                if delta.previous.as_deref().is_some_and(is_too_old)
-                    != delta.current.as_deref().is_some_and(is_too_old) =>
+                if lacking(delta.previous.as_deref()) != lacking(delta.current.as_deref()) =>
             {
                 let policies = cache.cluster_network_policies.iter();
                 policies.map(|policy| policy.object_name()).collect()
@@ -43,7 +44,11 @@ impl Controller for ClusterNetworkPolicyController {
         let resource = resource.filter(|resource| resource.has_status());
         let mut outcome = Outcome::default();
         if let Some((policy, resource)) = cache.cluster_network_policies.get(name).zip(resource) {
-            let old_nodes = cache.nodes.iter().filter(|node| is_too_old(node));
+            let needed = match Policy::from(&**policy).names_icmp_types() {
+                true => ICMP_TYPES_FEATURE,
+                false => CLUSTER_POLICY_FEATURE,
+            };
+            let old_nodes = cache.nodes.iter().filter(|node| lacks(node, needed));
             let old_nodes = Vec::from_iter(old_nodes.map(|node| node.object_name().name));
             let conditions = plan(policy, &old_nodes, Timestamp::now());
             let version = json!(policy.metadata.resource_version);
@@ -63,13 +68,19 @@ impl Controller for ClusterNetworkPolicyController {
     }
 }
 
-/// Whether the node's agent ignores cluster policies. A node without `nodeInfo` has had no agent yet.
-fn is_too_old(node: &Node) -> bool {
+/// For each feature that a policy can need, whether the node lacks it.
+fn lacking(node: Option<&Node>) -> [bool; 2] {
+    [CLUSTER_POLICY_FEATURE, ICMP_TYPES_FEATURE]
+        .map(|feature| node.is_some_and(|node| lacks(node, feature)))
+}
+
+/// Whether the node's agent is too old for a feature. A node without `nodeInfo` has had no agent yet.
+fn lacks(node: &Node, feature: &str) -> bool {
     node.status.as_ref().is_some_and(|status| {
         let info = status.node_info.as_ref();
         let mut features = status.declared_features.iter().flatten();
         info.is_some_and(|info| !info.kubelet_version.is_empty())
-            && !features.any(|name| name == CLUSTER_POLICY_FEATURE)
+            && !features.any(|name| name == feature)
     })
 }
 
@@ -96,8 +107,12 @@ fn plan(object: &ClusterNetworkPolicy, old_nodes: &[String], now: Timestamp) -> 
         let (named, others) = old_nodes.split_at(old_nodes.len().min(NAMED_MAX));
         // With a count, the upgrade of any of the others would rewrite every policy.
         let others = if others.is_empty() { "" } else { " and others" };
+        let effect = match policy.names_icmp_types() {
+            true => "ignore it, or cannot tell the types of ICMP apart",
+            false => "ignore it",
+        };
         message = format!(
-            "{message}; older agents ignore it: upgrade {}{others}",
+            "{message}; older agents {effect}: upgrade {}{others}",
             named.join(", ")
         );
     }
@@ -177,7 +192,7 @@ mod tests {
             ),
         ] {
             let node: Node = serde_json::from_value(json!({"status": status})).unwrap();
-            assert_eq!(is_too_old(&node), expected, "{status}");
+            assert_eq!(lacks(&node, CLUSTER_POLICY_FEATURE), expected, "{status}");
         }
     }
 }

@@ -177,6 +177,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     };
     memory.policies = before.policies;
     let policies = policies::compile(&policies_input, &mut memory.policies);
+    memory.policies.report(&mut set_aside);
     let told = &before.dataplane;
     let announcements = announcements::announcements(input.cache, &vips, &memory.segments.reaches);
     let mut dataplane = Dataplane {

@@ -7,8 +7,10 @@
 //! are examined. A group's rules are rebuilt only if the peers of one of its policies changed, and groups with the same
 //! policies share them.
 
+mod backends;
 mod group;
 mod guard;
+pub(crate) mod icmp;
 mod labels;
 mod matched;
 mod node_rules;
@@ -30,6 +32,7 @@ use fairlead_proto_node::{self as node, Endpoint};
 use imbl::OrdMap;
 use k8s_openapi::api::core::v1::Pod;
 
+use backends::Directory;
 use group::Group;
 pub(crate) use guard::{EgressPolicies, Guard};
 use matched::Matched;
@@ -39,7 +42,13 @@ pub(crate) use rules::Rules;
 pub(crate) use workload::recorded_name as workload_name;
 use written::Written;
 
-use crate::{addresses::is_usable, legs::Leg, log_pipelines::PipelineLeg, networks::DEFAULT_VPC};
+use crate::{
+    addresses::is_usable,
+    legs::Leg,
+    log_pipelines::PipelineLeg,
+    networks::DEFAULT_VPC,
+    set_aside::{Problem, SetAside},
+};
 
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
@@ -92,6 +101,10 @@ pub(crate) struct Memory {
     members: HashMap<u64, u32>,
     of_nodes: OrdMap<String, OfNode>,
     policies: BTreeMap<written::Key, Matched>,
+    /// The Services that the policies name.
+    services: BTreeSet<ObjectName>,
+    /// The policies with a rule that cannot match its Service, and why.
+    problems: Vec<(Written, String)>,
     subjects: BTreeMap<u64, Arc<Rules>>,
     /// The distinct rules of `subjects`. `None` stands for policies that have no effect.
     recipes: HashMap<Recipe, Option<Arc<Rules>>>,
@@ -177,6 +190,15 @@ impl Churn {
 }
 
 impl Memory {
+    /// Records the policies with a rule that cannot match its Service, and forgets all others.
+    pub(crate) fn report(&self, set_aside: &mut SetAside) {
+        Written::forget_problems(set_aside);
+        for (written, message) in &self.problems {
+            let (reason, message) = ("UnusableService", message.clone());
+            written.set_problem(set_aside, Problem { reason, message });
+        }
+    }
+
     /// Counts a pod out, and returns its endpoint.
     fn forget(&mut self, name: &ObjectName, churn: &mut Churn) -> Option<Arc<Endpoint>> {
         let key = (name.namespace.clone(), name.name.clone());
@@ -392,17 +414,25 @@ fn match_policies(
         })
     });
     let mut is_same = came.is_empty() && went.is_empty();
-    if is_same && !has_other_nodes && Written::are_same(before, now) {
+    let changed = backends::changed(&memory.services, (before, now));
+    if is_same && !has_other_nodes && changed.is_empty() && Written::are_same(before, now) {
         return true;
     }
     let groups = &memory.groups;
     let came: Vec<(u64, &Group)> = came.iter().map(|one| (*one, &*groups[one])).collect();
     let all = LazyCell::new(|| Vec::from_iter(groups.iter().map(|(one, group)| (*one, &**group))));
     let mut known = std::mem::take(&mut memory.policies);
+    let directory = Directory::new(now);
+    // The nodes' addresses tell which backends of a Service are host-network pods.
+    let is_changed = |service: &ObjectName| has_other_nodes || changed.contains(service);
+    memory.services.clear();
+    memory.problems.clear();
     for written in Written::all(now) {
         let key = written.key();
         let mut matched = known.remove(&key);
-        let matched = match matched.take_if(|matched| matched.follow(&written)) {
+        let matched = match matched
+            .take_if(|matched| matched.follow(&written, &directory, is_changed))
+        {
             Some(mut matched) => {
                 matched.update(&came, went);
                 if has_other_nodes && Resolved::update_nodes(&mut matched.resolved, &now.nodes) {
@@ -412,9 +442,16 @@ fn match_policies(
             }
             None => {
                 is_same = false;
-                Matched::new(written, &all, &now.nodes)
+                Matched::new(written, &all, &directory)
             }
         };
+        let references = &matched.references;
+        memory.services.extend(references.services.iter().cloned());
+        if let Some(problem) = &references.problem {
+            memory
+                .problems
+                .push((matched.written.clone(), problem.clone()));
+        }
         memory.policies.insert(key, matched);
     }
     is_same && known.is_empty()

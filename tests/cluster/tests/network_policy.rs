@@ -3,6 +3,7 @@
 
 mod node_addresses;
 mod node_ports;
+mod peers;
 mod tiers;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ pub(crate) const STEPS: &[Step] = &[
         "audited_policy_denies_nothing_until_it_is_enforced",
         tiers::audit,
     ),
+    Step::new("rules_name_the_api_nodes_services_and_icmp", peers::peers),
     Step::new("refused_policy_changes_nothing", refused),
     Step::new(
         "node_port_is_closed_only_by_a_policy_that_covers_it",

@@ -8,7 +8,7 @@ use crate::kinds::defaults::{items, set};
 use crate::kinds::validation::{label_selector, one_of, port, port_or_name, strict_cidr};
 use crate::status::FieldError;
 
-const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
+pub(super) const DIRECTIONS: [(&str, &str); 2] = [("ingress", "from"), ("egress", "to")];
 const POLICY_TYPES: &[&str] = &["Ingress", "Egress"];
 
 /// Fills in the directions and protocols of a policy's `spec`.
@@ -70,7 +70,7 @@ pub(crate) fn validate(policy: &Value) -> Vec<FieldError> {
     errors
 }
 
-fn policy_port(given: &Value, at: &str) -> Vec<FieldError> {
+pub(super) fn policy_port(given: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     errors.extend(one_of(
         given,
@@ -102,7 +102,7 @@ fn policy_port(given: &Value, at: &str) -> Vec<FieldError> {
     errors
 }
 
-fn policy_peer(peer: &Value, at: &str) -> Vec<FieldError> {
+pub(super) fn policy_peer(peer: &Value, at: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let has = |key: &str| peer.get(key).is_some_and(|value| !value.is_null());
     let selectors = ["podSelector", "namespaceSelector"];

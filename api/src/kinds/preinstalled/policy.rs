@@ -1,14 +1,15 @@
 //! ClusterNetworkPolicy, and the checks that its schema leaves out.
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{AGE, Api, Kind};
-use crate::cluster_network_policy::GROUP;
+use crate::cluster_network_policy::{GROUP, IcmpMessages, ServicePeer};
 use crate::json::list;
 use crate::kinds::network_policy::validate_annotations;
 use crate::kinds::validation::{label_selector, port_or_name};
 use crate::status::FieldError;
-use crate::traffic_policy::domain_name;
+use crate::traffic_policy::{Backends, EXTRA_RULES, Icmp, domain_name};
 
 pub(super) const API: Api = Api {
     group: GROUP,
@@ -50,6 +51,11 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     if is_changed("/metadata/annotations") {
         let no_names = "list the names in a rule's domainNames instead";
         errors.extend(validate_annotations(new, Some(no_names)));
+        if new["metadata"]["annotations"][EXTRA_RULES].is_string() {
+            let field = format!("metadata.annotations[{EXTRA_RULES}]");
+            let why = "the rules in spec can name the same peers, and ICMP: put them there";
+            errors.push(FieldError::forbidden(field, why));
+        }
     }
     if !is_changed("/spec") {
         return errors;
@@ -58,14 +64,16 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for (index, rule) in list(new, &format!("/spec/{direction}")).iter().enumerate() {
             for (position, protocol) in list(rule, "/protocols").iter().enumerate() {
+                let at = format!("spec.{direction}[{index}].protocols[{position}]");
+                errors.extend(icmp(protocol, &at));
                 if let Some(name) = protocol.get("destinationNamedPort") {
-                    let at = format!("spec.{direction}[{index}].protocols[{position}]");
                     errors.extend(port_or_name(name, &format!("{at}.destinationNamedPort")));
                 }
             }
             for (position, peer) in list(rule, &format!("/{peers}")).iter().enumerate() {
                 let at = format!("spec.{direction}[{index}].{peers}[{position}]");
                 selectors(peer, &at, &mut errors);
+                errors.extend(backends(rule, peer, &at));
                 errors.extend(names(rule, peer, &format!("{at}.domainNames")));
             }
         }
@@ -83,6 +91,30 @@ fn selectors(peer: &Value, at: &str, errors: &mut Vec<FieldError>) {
         let field = format!("{at}{}", pointer.replace('/', "."));
         label_selector(peer, pointer, &field, errors);
     }
+}
+
+fn icmp(protocol: &Value, at: &str) -> Option<FieldError> {
+    ["icmp", "icmpv6"].into_iter().find_map(|key| {
+        let given = IcmpMessages::deserialize(protocol.get(key)?).ok()?;
+        let why = Icmp::new(key == "icmpv6", given.kind, given.code).err()?;
+        Some(FieldError::invalid_as_a_whole(format!("{at}.{key}"), &why))
+    })
+}
+
+fn backends(rule: &Value, peer: &Value, at: &str) -> Option<FieldError> {
+    let mut keys = ["apiServer", "service"].into_iter();
+    if let Some(key) = keys.find(|key| peer[*key]["allPorts"] == true)
+        && !list(rule, "/protocols").is_empty()
+    {
+        let why = "the rule has protocols: remove one of the two";
+        return Some(FieldError::forbidden(format!("{at}.{key}.allPorts"), why));
+    }
+    let service = ServicePeer::deserialize(peer.get("service")?).ok()?;
+    let why = Backends::of_service(&service, "").err()?;
+    Some(FieldError::invalid_as_a_whole(
+        format!("{at}.service"),
+        &why,
+    ))
 }
 
 fn names(rule: &Value, peer: &Value, at: &str) -> Vec<FieldError> {
@@ -118,7 +150,8 @@ mod tests {
 
     fn sample() -> Sample<'static> {
         let all = "{tier: Admin, priority: 7, subject: {pods: {podSelector: {}}}, \
-            ingress: [{name: a, action: Pass, from: [{namespaces: {}}], protocols: [{destinationNamedPort: web}]}], \
+            ingress: [{name: a, action: Pass, from: [{namespaces: {}}, {nodes: {}}, {apiServer: {}}, {service: {namespace: a, name: b}}], \
+            protocols: [{destinationNamedPort: web}, {icmp: {type: 8, code: 0}}, {icmpv6: {}}]}], \
             egress: [{action: Accept, to: [{nodes: {}}, {networks: ['::/0']}, {domainNames: ['*.Example.com.']}], \
             protocols: [{sctp: {destinationPort: {number: 1}}}, {udp: {destinationPort: {range: {start: 1, end: 2}}}}]}]}";
         Sample::new(kinds::of::<ClusterNetworkPolicy>(), spec(all))
@@ -142,6 +175,7 @@ mod tests {
         let annotated = |key: &str| json!({"metadata": {"annotations": {key: "a.test"}}});
         sample.refuses(annotated(MODE), r#""audit", "enforce""#);
         sample.refuses(annotated(EGRESS_NAMES), "domainNames instead");
+        sample.refuses(annotated(EXTRA_RULES), "put them there");
         let ports = |protocol: &str| format!("to: [{{nodes: {{}}}}], protocols: [{protocol}]");
         for (rule, expected) in [
             ("to: []", "spec.egress[0].to"),
@@ -156,6 +190,17 @@ mod tests {
                 "to: [{namespaces: {}}], protocols: [{destinationNamedPort: ''}]",
                 "protocols[0].destinationNamedPort",
             ),
+            ("to: [{service: {name: db}}]", "service.namespace"),
+            (
+                "to: [{service: {namespace: a, name: A.b}}]",
+                "to[0].service",
+            ),
+            (
+                "to: [{apiServer: {allPorts: true}}], protocols: [{icmp: {}}]",
+                "to[0].apiServer.allPorts",
+            ),
+            (&ports("{icmp: {type: 0}}"), "name the type 8"),
+            (&ports("{icmpv6: {code: 0}}"), "needs a type"),
             (&ports("{tcp: {}}"), "protocols[0].tcp"),
             (&ports("{destinationNamedPort: a}"), "needs port numbers"),
             (

@@ -17,7 +17,7 @@ use super::{
     ends::{Ends, Member},
     flows::Flow,
 };
-use crate::protocol::protocol;
+use crate::{policies::icmp, protocol::protocol};
 
 /// The effect of a change on a flow that may pass today, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -237,6 +237,7 @@ impl<'a> Tier<'a> {
     fn new(rules: &'a [PolicyRule], facts: &Facts<'_>, otherwise: RuleAction) -> Self {
         let mut steps = Vec::new();
         for rule in rules {
+            let rule = rule.exact.as_deref().unwrap_or(rule);
             let action = match rule.action() {
                 RuleAction::Pass => otherwise,
                 action => action,
@@ -332,8 +333,12 @@ fn conditions<'a>(rule: &'a PolicyRule, facts: &Facts<'_>) -> Vec<Condition<'a>>
 
 fn contains_port(range: &PortRange, protocol_name: &str, port: Option<u16>) -> bool {
     let is_within = |port| (range.first..=range.last).contains(&u32::from(port));
-    protocol(Some(protocol_name)) == Some(range.protocol())
-        && (range.first == 0 || port.is_some_and(is_within))
+    // History has no types of ICMP, and nearly all of its flows are pings.
+    let (number, port) = match icmp::ping(protocol_name) {
+        Some((number, port)) => (Some(number), Some(port)),
+        None => (protocol(Some(protocol_name)).map(i32::from), port),
+    };
+    number == Some(range.protocol) && (range.first == 0 || port.is_some_and(is_within))
 }
 
 fn contains_address(block: &IpBlock, address: IpAddr) -> bool {

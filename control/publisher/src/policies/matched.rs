@@ -1,14 +1,20 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use fairlead_api::traffic_policy::{Policy, Subjects, Tier};
-use fairlead_objects::Table;
-use k8s_openapi::api::core::v1::Node;
+use fairlead_objects::ObjectName;
 
-use super::{group::Group, guard::Share, resolved::Resolved, written::Written};
+use super::{
+    backends::{Directory, References},
+    group::Group,
+    guard::Share,
+    resolved::Resolved,
+    written::Written,
+};
 
 /// A policy and the groups that it selects.
 pub(super) struct Matched {
-    written: Written,
+    pub(super) written: Written,
+    pub(super) references: References,
     /// The identities of its subjects. Empty for a policy about nodes.
     pub(super) subjects: BTreeSet<u64>,
     /// A new subject leaves this `Arc` alone, so the rules of the other subjects stay.
@@ -16,23 +22,38 @@ pub(super) struct Matched {
 }
 
 impl Matched {
-    pub(super) fn new(written: Written, groups: &[(u64, &Group)], nodes: &Table<Node>) -> Self {
+    pub(super) fn new(
+        written: Written,
+        groups: &[(u64, &Group)],
+        directory: &Directory<'_>,
+    ) -> Self {
+        let mut policy = written.read();
         let mut matched = Self {
-            resolved: Arc::new(Resolved::new(written.read())),
+            references: directory.expand(&mut policy),
+            resolved: Arc::new(Resolved::new(policy)),
             written,
             subjects: BTreeSet::new(),
         };
         matched.update(groups, &[]);
-        Resolved::update_nodes(&mut matched.resolved, nodes);
+        Resolved::update_nodes(&mut matched.resolved, &directory.cache.nodes);
         matched
     }
 
     /// Follows the object to its version `written`. Returns false if that means something else, which a new status
-    /// or label does not.
-    pub(super) fn follow(&mut self, written: &Written) -> bool {
-        let means_same = self.written.is(written) || written.read() == *self.resolved.policy;
+    /// or label does not. `is_changed` tells the Services that may have other backends.
+    pub(super) fn follow(
+        &mut self,
+        written: &Written,
+        directory: &Directory<'_>,
+        is_changed: impl Fn(&ObjectName) -> bool,
+    ) -> bool {
+        if self.written.is(written) && !self.references.services.iter().any(is_changed) {
+            return true;
+        }
+        let mut policy = written.read();
+        self.references = directory.expand(&mut policy);
         self.written = written.clone();
-        means_same
+        policy == *self.resolved.policy
     }
 
     /// Applies the added and removed groups.

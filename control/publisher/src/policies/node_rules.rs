@@ -9,12 +9,13 @@ use std::{
 
 use fairlead_api::traffic_policy::Subjects;
 use fairlead_ingress::NodePorts;
-use fairlead_objects::{Object, ObjectName};
+use fairlead_objects::Object;
 use fairlead_proto_node::{PolicyRule, PortRange, Protocol, SubjectPolicy};
 use k8s_openapi::api::core::v1::Node;
 
 use super::{
     Input, Memory, NODE, NODE_PORTS, Rules,
+    backends::members,
     resolved::{addresses_of, single_address},
     rules::combine,
 };
@@ -41,7 +42,7 @@ pub(super) fn of_nodes(
     if policies.is_empty() {
         return BTreeMap::new();
     }
-    let (members, to_proxy) = (members(input), to_proxy(input));
+    let (members, to_proxy) = (members(input.cache), to_proxy(input));
     let are_nodes = are_nodes(&members, input);
     let nodes = input.cache.nodes.iter().filter_map(|node| {
         let labels = node.metadata.labels.clone().unwrap_or_default();
@@ -109,23 +110,6 @@ fn to_proxy(input: &Input<'_>) -> Option<PolicyRule> {
         ports,
         ..PolicyRule::default()
     })
-}
-
-/// Where the members of the control plane are, and the port of their API.
-fn members(input: &Input<'_>) -> BTreeSet<(IpAddr, u16)> {
-    let slice = ObjectName::new("default", "kubernetes");
-    let Some(slice) = input.cache.endpoint_slices.get(&slice) else {
-        return BTreeSet::new();
-    };
-    let ports = slice.ports.iter().flatten();
-    let port = ports
-        .filter_map(|port| u16::try_from(port.port?).ok())
-        .next();
-    let endpoints = slice.endpoints.iter().flatten();
-    let addresses = endpoints.flat_map(|endpoint| endpoint.addresses.iter());
-    addresses
-        .filter_map(|address| Some((address.parse().ok()?, port?)))
-        .collect()
 }
 
 /// Whether each member has the address by which the agents know a node.

@@ -9,7 +9,7 @@ use fairlead_objects::Table;
 use fairlead_proto_node::{IpBlock, PolicyRule, PortRange, Protocol, RuleAction};
 use k8s_openapi::api::core::v1::Node;
 
-use super::{group::Group, labels::Labels};
+use super::{group::Group, icmp, labels::Labels};
 
 /// A policy and the peers that its rules select. A change copies it, so other holders keep the old value.
 #[derive(Clone)]
@@ -96,8 +96,7 @@ impl Resolved {
                 let number = subject?.port(name, wire_protocol(*protocol))?;
                 Some(single_port(*protocol, number))
             });
-            let ports = rule.ports.iter().copied().map(port_range).chain(named);
-            self.message(rule, peers, ports.collect())
+            self.message(rule, peers, numbered_ports(rule).chain(named).collect())
         });
         self.named(Direction::Ingress, rules.collect())
     }
@@ -106,8 +105,7 @@ impl Resolved {
     pub(super) fn egress(&self, groups: &BTreeMap<u64, Arc<Group>>) -> Vec<PolicyRule> {
         let mut messages = Vec::new();
         for (rule, peers) in self.rules(Direction::Egress) {
-            let ports = rule.ports.iter().copied().map(port_range);
-            messages.extend(self.message(rule, peers, ports.collect()));
+            messages.extend(self.message(rule, peers, numbered_ports(rule).collect()));
             let mut by_number: BTreeMap<_, Vec<u64>> = BTreeMap::new();
             for (name, protocol) in &rule.named_ports {
                 let port = |group: &Arc<Group>| group.port(name, wire_protocol(*protocol));
@@ -193,6 +191,11 @@ pub(super) fn single_address(address: IpAddr) -> IpBlock {
         cidr: format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 }),
         except: Vec::new(),
     }
+}
+
+fn numbered_ports(rule: &Rule) -> impl Iterator<Item = PortRange> {
+    let messages = rule.icmp.iter().copied().map(icmp::range);
+    rule.ports.iter().copied().map(port_range).chain(messages)
 }
 
 fn single_port(protocol: traffic_policy::Protocol, number: u16) -> PortRange {

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Namespace;
 
 use super::*;
 
+mod peers;
 mod tiers;
 
 const NAMESPACES: [&str; 3] = ["x", "y", "z"];

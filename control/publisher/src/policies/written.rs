@@ -6,6 +6,8 @@ use fairlead_api::{
 use fairlead_objects::{Cache, Object, ObjectName};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 
+use crate::set_aside::{Problem, SetAside};
+
 /// Tells apart the policies of all kinds.
 pub(super) type Key = (&'static str, ObjectName);
 
@@ -50,6 +52,20 @@ impl Written {
             Self::Cluster(policy) => Policy::from(&**policy),
             Self::Node(policy) => Policy::from(&**policy),
         }
+    }
+
+    pub(super) fn set_problem(&self, set_aside: &mut SetAside, problem: Problem) {
+        match self {
+            Self::Network(policy) => set_aside.set(&**policy, Some(problem)),
+            Self::Cluster(policy) => set_aside.set(&**policy, Some(problem)),
+            Self::Node(policy) => set_aside.set(&**policy, Some(problem)),
+        }
+    }
+
+    pub(super) fn forget_problems(set_aside: &mut SetAside) {
+        set_aside.clear::<NetworkPolicy>();
+        set_aside.clear::<ClusterNetworkPolicy>();
+        set_aside.clear::<NodePolicy>();
     }
 
     /// Whether both are the very same object.
