@@ -89,10 +89,15 @@ fn is_calicos(object: &Value) -> bool {
 /// A selector does not tell whether it is meant for pods, so an incomplete input would lose rules unnoticed.
 fn warn_of_missing_kinds(input: Input<'_>, imported: &mut Imported) {
     let lacks = |kind| of_kind(input.all, kind).next().is_none();
-    if !endpoints::has_sets(input) {
-        let text = "the input has no network set: if Calico has any, add them, or rules that select them match nothing";
-        imported.note(Loss::Changed, text.to_owned());
-    }
+    let text = match lacks("NetworkSet") && lacks("GlobalNetworkSet") {
+        true => {
+            "the input has no network set: if Calico has any, add them, or rules that select them match only pods"
+        }
+        false => {
+            "if Calico has more network sets than the input, add them, or rules that select them match only pods"
+        }
+    };
+    imported.note(Loss::Changed, text.to_owned());
     if lacks("HostEndpoint") && !lacks("GlobalNetworkPolicy") {
         let text = "the input has no HostEndpoint: if Calico has any, add them, or the global policies protect no node";
         imported.note(Loss::Changed, text.to_owned());

@@ -3,6 +3,7 @@
 //! Source: the types in Cilium's `pkg/k8s/apis/cilium.io`.
 
 mod bgp;
+mod icmp;
 mod labels;
 mod layer2;
 mod peers;

@@ -7,16 +7,17 @@ mod isolating;
 mod place;
 pub(super) mod service;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use fairlead_api::{
     names,
-    traffic_policy::{Action, Direction, Protocol},
+    traffic_policy::{Action, Backends, Direction, Icmp, Protocol, Served},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) use self::place::convert;
 use super::{
     block::Block,
+    fields::Fields,
     imported::Loss,
     objects::{subject_of, text},
     selector::Selector,
@@ -69,7 +70,8 @@ pub(super) enum Peer {
     Nodes(Selector),
     /// The node of the subject.
     OwnNode,
-    ApiServer,
+    /// The API server, or a Service.
+    Backends(Backends),
     ClusterDns,
 }
 
@@ -78,6 +80,7 @@ pub(super) enum Port {
     /// The first and the last.
     Range(Protocol, u16, u16),
     Named(Protocol, String),
+    Icmp(Icmp),
 }
 
 impl Policy {
@@ -94,7 +97,23 @@ impl Policy {
     }
 }
 
+impl Peer {
+    /// Every port of the control plane's members.
+    pub(super) const MEMBERS: Self = Self::Backends(Backends {
+        of: Served::Api,
+        has_all_ports: true,
+    });
+
+    pub(super) fn is_api_server(&self) -> bool {
+        matches!(self, Self::Backends(it) if it.of == Served::Api)
+    }
+}
+
 impl Rule {
+    pub(super) fn has_icmp(&self) -> bool {
+        self.ports.iter().any(|it| matches!(it, Port::Icmp(_)))
+    }
+
     pub(super) fn has_named_port(&self) -> bool {
         self.ports.iter().any(|it| matches!(it, Port::Named(..)))
     }
@@ -131,6 +150,24 @@ impl Port {
         Ok(Self::Range(protocol, first.max(1), last))
     }
 
+    /// Messages of ICMP, from the fields `type` and `code`. `None` for those that pass without a rule that allows them.
+    pub(super) fn icmp(
+        fields: &mut Fields,
+        action: Action,
+        is_v6: bool,
+        kind: Option<u8>,
+        code: Option<u8>,
+    ) -> Result<Option<Self>> {
+        let why = kind.and_then(|kind| Icmp::why_no_rule_names(is_v6, kind));
+        if let Some(why) = why.filter(|_| action == Action::Accept) {
+            fields.warn("type", &format!("is left out: {why}"));
+            return Ok(None);
+        }
+        let icmp = Icmp::new(is_v6, kind.map(i32::from), code.map(i32::from));
+        let icmp = icmp.map_err(|why| anyhow!("{}.{why}", fields.path()))?;
+        Ok(Some(Self::Icmp(icmp)))
+    }
+
     /// Reads a number or a name.
     pub(super) fn parse(protocol: Protocol, text: &str) -> Result<Self> {
         match text.parse() {
@@ -163,6 +200,30 @@ pub(super) fn words(direction: Direction) -> (&'static str, &'static str) {
 pub(super) fn port_text(port: &Value) -> String {
     port.as_str()
         .map_or_else(|| port.to_string(), str::to_owned)
+}
+
+/// The peer as all our kinds write it in `rule`.
+fn backends(backends: &Backends, rule: &Rule) -> Value {
+    let (key, mut fields) = match &backends.of {
+        Served::Api => ("apiServer", json!({})),
+        Served::Service { namespace, name } => {
+            ("service", json!({"namespace": namespace, "name": name}))
+        }
+    };
+    if backends.has_all_ports && rule.direction == Direction::Egress && rule.ports.is_empty() {
+        fields["allPorts"] = true.into();
+    }
+    json!({key: fields})
+}
+
+/// Adds the type and the code to `fields`.
+fn with_type(mut fields: Value, icmp: Icmp) -> Value {
+    for (key, number) in [("type", icmp.kind), ("code", icmp.code)] {
+        if let Some(number) = number {
+            fields[key] = number.into();
+        }
+    }
+    fields
 }
 
 fn protocol_name(protocol: Protocol) -> &'static str {

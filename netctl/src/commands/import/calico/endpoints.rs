@@ -1,12 +1,13 @@
 //! Finds what a selector of Calico selects: pods, and the network sets and host endpoints of the input.
 
 use anyhow::Result;
-use fairlead_api::traffic_policy::domain_name;
+use fairlead_api::traffic_policy::{Action, domain_name};
 use serde_json::Value;
 
 use crate::commands::import::{
     block::{self, Block},
     fields::Fields,
+    imported::Loss,
     input::Input,
     objects::{of_kind, text},
     policy::Peer,
@@ -35,14 +36,17 @@ pub(super) fn pods(selectors: &[Selector]) -> Vec<Selector> {
 pub(super) fn peers(
     fields: &mut Fields,
     selectors: &[Selector],
+    action: Action,
     input: Input<'_>,
 ) -> Result<Vec<Peer>> {
     let mut peers = Vec::from_iter(pods(selectors).into_iter().map(Peer::Pods));
+    let mut is_found = false;
     let local = of_kind(input.all, "NetworkSet")
         .map(|it| (it, input.labels_of_namespace(input.namespace_of(it))));
     let global = of_kind(input.all, "GlobalNetworkSet").map(|it| (it, Value::Null));
     for (set, namespace_labels) in local.chain(global) {
         if selects(selectors, set, &namespace_labels) {
+            is_found = true;
             peers.extend(fields.follow(set, members)?);
         }
     }
@@ -53,12 +57,28 @@ pub(super) fn peers(
             fields.whole_fault("selects no pod, and no network set or HostEndpoint of the input")
         );
     }
+    if !is_found && hosts.is_empty() && may_mean_a_set(selectors, action, input) {
+        let why = "matches nothing in the input, and now selects only pods: add the network sets or the pods that it means";
+        fields.lose(Loss::Changed, &fields.whole_fault(why));
+    }
     Ok(peers)
 }
 
-pub(super) fn has_sets(input: Input<'_>) -> bool {
-    let is_set = |it: &Value| it["kind"] == "NetworkSet" || it["kind"] == "GlobalNetworkSet";
-    input.all.iter().any(is_set)
+/// A selector does not tell whether it is meant for pods or for a set, so only a pod of the input that it selects dispels the
+/// doubt. If the input has no pod at all, the doubt is worth a warning only in a rule whose loss would open something.
+fn may_mean_a_set(selectors: &[Selector], action: Action, input: Input<'_>) -> bool {
+    let mut known = of_kind(input.all, "Pod").peekable();
+    if known.peek().is_none() {
+        return action != Action::Accept;
+    }
+    let selectors = pods(selectors);
+    !known.any(|it| {
+        selects(
+            &selectors,
+            it,
+            &input.labels_of_namespace(input.namespace_of(it)),
+        )
+    })
 }
 
 pub(super) fn hosts<'a>(selectors: &[Selector], input: Input<'a>) -> Vec<&'a Value> {

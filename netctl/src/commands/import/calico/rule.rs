@@ -18,23 +18,36 @@ use crate::commands::import::{
     selector::Selector,
 };
 
+const PROTOCOLS: &str = "Fairlead's rules name only TCP, UDP, SCTP, ICMP and ICMPv6";
+
 /// Fields that no rule of ours can say, in a rule or in one of its ends.
-const LACKING: [(&str, &str); 5] = [
+const LACKING: [(&str, &str); 4] = [
     ("http", "Fairlead's policies do not look into requests"),
-    ("icmp", "Fairlead's rules cannot name ICMP"),
-    ("notICMP", "Fairlead's rules cannot name ICMP"),
+    (
+        "notICMP",
+        "Fairlead's rules cannot exclude types: list the others",
+    ),
     (
         "notProtocol",
-        "Fairlead's rules name only TCP, UDP and SCTP",
+        "Fairlead's rules cannot exclude a protocol: list the others",
     ),
     ("serviceAccounts", NO_SERVICE_ACCOUNTS),
 ];
+
+/// The packets that a rule is about.
+enum Traffic {
+    /// `None` if the messages need no rule.
+    Icmp(Option<Port>),
+    /// The protocol and the IP version, if it has them.
+    Other(Option<Protocol>, Option<IpNetwork>),
+}
 
 /// A rule's source or destination. A missing part restricts nothing.
 struct End {
     selectors: Option<Vec<Selector>>,
     /// Whatever it matches in another way than by selectors.
     peers: Option<Vec<Peer>>,
+    /// An empty list leaves them to a Service.
     ports: Option<Vec<Port>>,
 }
 
@@ -46,6 +59,7 @@ struct Scope<'a> {
     protocol: Option<Protocol>,
     /// All addresses of the rule's IP version, if it has one.
     family: Option<IpNetwork>,
+    action: Action,
     input: Input<'a>,
 }
 
@@ -71,19 +85,32 @@ pub(super) fn read(
         Ok(action) => action,
         Err((loss, why)) => return fields.attempt(loss, |it| Err(it.fault("action", why))),
     };
-    fields.attempt(loss_of(action), |fields| {
+    let rule = fields.attempt(loss_of(action), |fields| {
         fields.skip(&["metadata"]);
         refuse_lacking(fields)?;
+        let (protocol, family, icmp) = match traffic(fields, action)? {
+            Traffic::Other(protocol, family) => (protocol, family, None),
+            Traffic::Icmp(Some(port)) => (None, None, Some(port)),
+            Traffic::Icmp(None) => {
+                fields.skip(&["source", "destination"]);
+                return Ok(None);
+            }
+        };
         let scope = Scope {
             namespace,
-            protocol: protocol(fields)?,
-            family: family(fields)?,
+            protocol,
+            family,
+            action,
             input,
         };
         let source = fields.within("source", |it| scope.end(it, false))?;
         let mut destination = fields.within("destination", |it| scope.end(it, true))?;
         let ports = destination.ports.take();
-        let ports = ports.unwrap_or(Vec::from_iter(scope.protocol.map(Port::all)));
+        let ports = ports.unwrap_or(Vec::from_iter(protocol.map(Port::all).or(icmp.clone())));
+        let mut peers = destination.peers.iter().flatten();
+        if icmp.is_some() && peers.any(|it| matches!(it, Peer::Backends(_))) {
+            return Err(fields.fault("destination.services", "has no port of the rule's protocol"));
+        }
         let ((own, own_key), (other, other_key)) = match direction {
             Direction::Ingress => ((destination, "destination"), (source, "source")),
             Direction::Egress => ((source, "source"), (destination, "destination")),
@@ -94,18 +121,8 @@ pub(super) fn read(
                 "Fairlead chooses a rule's own pods only by their labels",
             ));
         }
-        let is_by_labels = other.selectors.is_some();
         let peers = fields.within(other_key, |it| scope.peers(it, other))?;
-        // A selector does not tell whether it is meant for pods, and a deny of a missing set would vanish unnoticed.
-        let has_only_pods = peers.iter().all(|it| matches!(it, Peer::Pods(_)));
-        if action != Action::Accept && is_by_labels && has_only_pods && !endpoints::has_sets(input)
-        {
-            fields.warn(
-                other_key,
-                "matches only pods: if it selects network sets, add them to the input",
-            );
-        }
-        Ok(Rule {
+        Ok(Some(Rule {
             field: fields.path().to_owned(),
             direction,
             action,
@@ -114,8 +131,9 @@ pub(super) fn read(
                 .map_or(subjects.to_vec(), |it| Selector::both(subjects, &it)),
             peers,
             ports,
-        })
-    })
+        }))
+    });
+    rule.flatten()
 }
 
 impl Scope<'_> {
@@ -128,9 +146,9 @@ impl Scope<'_> {
         let mut ways = Vec::from_iter(self.blocks(fields)?);
         ways.extend(Some(endpoints::names(fields, "domains")?).filter(|it| !it.is_empty()));
         if fields.has("services") {
-            let (peers, own_ports) =
+            let (peer, own_ports) =
                 fields.within("services", |it| self.service(it, is_destination))?;
-            ways.push(peers);
+            ways.push(vec![peer]);
             ports = ports.or(own_ports);
         }
         let selectors = self.selectors(fields)?;
@@ -148,7 +166,7 @@ impl Scope<'_> {
 
     fn peers(self, fields: &mut Fields, end: End) -> Result<Vec<Peer>> {
         let peers = match (end.selectors, end.peers, self.family) {
-            (Some(selectors), ..) => endpoints::peers(fields, &selectors, self.input)?,
+            (Some(selectors), ..) => endpoints::peers(fields, &selectors, self.action, self.input)?,
             (None, Some(peers), _) => peers,
             (None, None, Some(family)) => Vec::from_iter(Block::new(family, &[]).map(Peer::Block)),
             (None, None, None) => vec![Peer::Anyone],
@@ -204,25 +222,17 @@ impl Scope<'_> {
         self,
         fields: &mut Fields,
         is_destination: bool,
-    ) -> Result<(Vec<Peer>, Option<Vec<Port>>)> {
+    ) -> Result<(Peer, Option<Vec<Port>>)> {
         let (name, namespace): (String, Option<String>) =
             (fields.take("name")?, fields.take("namespace")?);
         let namespace = namespace.as_deref().or(self.namespace);
         let namespace = namespace.ok_or_else(|| fields.fault("namespace", "is missing"))?;
         let fault = |why: anyhow::Error| fields.whole_fault(&why.to_string());
-        let peers = service::peers(self.input, namespace, &name).map_err(fault)?;
-        if !is_destination {
-            return Ok((peers, None));
-        }
-        let all = service::ports(self.input, namespace, &name).map_err(fault)?;
-        let fits = |(Port::Range(own, ..) | Port::Named(own, _)): &&Port| {
-            self.protocol.is_none_or(|it| it == *own)
-        };
-        let ports = Vec::from_iter(all.iter().filter(fits).cloned());
-        if ports.is_empty() && !all.is_empty() {
-            return Err(fields.whole_fault("has no port of the rule's protocol"));
-        }
-        Ok((peers, Some(ports).filter(|it| !it.is_empty())))
+        let peer = service::peer(namespace, &name, false).map_err(fault)?;
+        let protocol = self.protocol.filter(|_| is_destination);
+        let ports = protocol.map(|it| service::ports(self.input, &peer, it));
+        let ports = ports.transpose().map_err(fault)?;
+        Ok((peer, ports))
     }
 
     /// Never an empty list, which would match all ports.
@@ -256,9 +266,9 @@ impl Scope<'_> {
     fn port_list(self, fields: &mut Fields, key: &str) -> Result<Vec<Port>> {
         let given: Vec<Value> = fields.take(key)?;
         let port = |given: &Value| {
-            let protocol = self
-                .protocol
-                .ok_or_else(|| fields.fault(key, "needs the rule's protocol"))?;
+            let protocol = self.protocol.ok_or_else(|| {
+                fields.fault(key, "needs the rule's protocol, which must have ports")
+            })?;
             let text = port_text(given);
             let port = match text
                 .split_once(':')
@@ -280,16 +290,37 @@ fn refuse_lacking(fields: &Fields) -> Result<()> {
     }
 }
 
-fn protocol(fields: &mut Fields) -> Result<Option<Protocol>> {
-    let Some(given) = fields.take::<Option<Value>>("protocol")? else {
-        return Ok(None);
-    };
-    match port_text(&given).to_ascii_uppercase().as_str() {
-        "TCP" | "6" => Ok(Some(Protocol::Tcp)),
-        "UDP" | "17" => Ok(Some(Protocol::Udp)),
-        "SCTP" | "132" => Ok(Some(Protocol::Sctp)),
-        _ => Err(fields.fault("protocol", "Fairlead's rules name only TCP, UDP and SCTP")),
+/// The rule's protocol, unless it is one of ICMP.
+fn protocol(fields: &Fields, given: Option<&str>) -> Result<Option<Protocol>> {
+    match given {
+        None => Ok(None),
+        Some("TCP" | "6") => Ok(Some(Protocol::Tcp)),
+        Some("UDP" | "17") => Ok(Some(Protocol::Udp)),
+        Some("SCTP" | "132") => Ok(Some(Protocol::Sctp)),
+        Some(_) => Err(fields.fault("protocol", PROTOCOLS)),
     }
+}
+
+fn traffic(fields: &mut Fields, action: Action) -> Result<Traffic> {
+    let given = fields.take::<Option<Value>>("protocol")?;
+    let given = given.map(|it| port_text(&it).to_ascii_uppercase());
+    let family = family(fields)?;
+    let is_v6 = match given.as_deref() {
+        Some("ICMP" | "1") => false,
+        Some("ICMPV6" | "58") => true,
+        _ if fields.has("icmp") => {
+            return Err(fields.fault("icmp", "needs the protocol ICMP or ICMPv6"));
+        }
+        other => return Ok(Traffic::Other(protocol(fields, other)?, family)),
+    };
+    if family.is_some_and(|it| it.is_ipv6() != is_v6) {
+        return Err(fields.fault("ipVersion", "contradicts the protocol"));
+    }
+    let port = fields.within("icmp", |it| {
+        let (kind, code) = (it.take("type")?, it.take("code")?);
+        Port::icmp(it, action, is_v6, kind, code)
+    });
+    Ok(Traffic::Icmp(port?))
 }
 
 fn family(fields: &mut Fields) -> Result<Option<IpNetwork>> {

@@ -232,7 +232,7 @@ fn needed_pass(
                 .subjects
                 .iter()
                 .any(|it| it.namespace_names().is_none())
-            || rule.peers.iter().any(|it| matches!(it, Peer::Nodes(_)))
+            || rule.has_icmp() && rule.peers.iter().any(|it| matches!(it, Peer::Name(_)))
     };
     if let Some(later) = skipped(&is_cluster_rule) {
         let text = format!(

@@ -64,7 +64,7 @@ impl Scope<'_> {
         let peers = match kind {
             "Endpoints" => rule.each_or(&key, loss, |it| self.endpoints(it))?,
             "Entities" => vec![self.entities(rule, &key)?],
-            "Nodes" => rule.each_or(&key, loss, |it| Ok(self.nodes(labels::nodes(it)?)))?,
+            "Nodes" => rule.each_or(&key, loss, |it| Ok(vec![Peer::Nodes(labels::nodes(it)?)]))?,
             "CIDR" => {
                 let ranges = block::ranges(rule, &key)?;
                 vec![self.outside(rule, &key, &ranges, &[])?]
@@ -93,18 +93,18 @@ impl Scope<'_> {
         if has("all") || has("world") && has("cluster") {
             return Ok(vec![Peer::Anyone]);
         }
-        let (mut peers, nodes) = (Vec::new(), self.nodes(Selector::default()));
+        let (mut peers, nodes) = (Vec::new(), Peer::Nodes(Selector::default()));
         for entity in &entities {
             let read = match entity.as_str() {
                 "world" => self.outside(rule, key, &[ALL_IPV4, ALL_IPV6], &[]),
                 "world-ipv4" => self.outside(rule, key, &[ALL_IPV4], &[]),
                 "world-ipv6" => self.outside(rule, key, &[ALL_IPV6], &[]),
-                "cluster" => Ok([
-                    &[Peer::Pods(Selector::default()), Peer::ApiServer],
-                    &nodes[..],
-                ]
-                .concat()),
-                "remote-node" => Ok(nodes.clone()),
+                "cluster" => Ok(vec![
+                    Peer::Pods(Selector::default()),
+                    Peer::MEMBERS,
+                    nodes.clone(),
+                ]),
+                "remote-node" => Ok(vec![nodes.clone()]),
                 // A pod's own node is among the nodes.
                 "host"
                     if self.direction == Direction::Egress
@@ -113,7 +113,7 @@ impl Scope<'_> {
                     continue;
                 }
                 "host" => Ok(vec![Peer::OwnNode]),
-                "kube-apiserver" => Ok(vec![Peer::ApiServer]),
+                "kube-apiserver" => Ok(vec![Peer::MEMBERS]),
                 "ingress" => proxy(),
                 // Cilium's own probes end with Cilium.
                 "health" | "none" => continue,
@@ -125,19 +125,6 @@ impl Scope<'_> {
             }
         }
         Ok(peers)
-    }
-
-    /// An ingress rule can name nodes only by their addresses.
-    fn nodes(self, selector: Selector) -> Vec<Peer> {
-        let ranges = &self.input.cluster.node_cidr;
-        if self.direction == Direction::Egress || !selector.selects_all() || ranges.is_empty() {
-            return vec![Peer::Nodes(selector)];
-        }
-        ranges
-            .iter()
-            .filter_map(|it| Block::new(*it, &[]))
-            .map(Peer::Block)
-            .collect()
     }
 
     /// Cilium's ranges match no pod and no node, and ours do. So the cluster's ranges become exceptions.
@@ -233,11 +220,9 @@ impl Scope<'_> {
             }
             let peers = services
                 .into_iter()
-                .map(|(namespace, name)| service::peers(self.input, namespace, name));
+                .map(|(namespace, name)| service::peer(namespace, name, true));
             let peers = peers.collect::<Result<Vec<_>>>();
-            Ok(peers
-                .map_err(|why| it.whole_fault(&why.to_string()))?
-                .concat())
+            peers.map_err(|why| it.whole_fault(&why.to_string()))
         })
     }
 }

@@ -3,7 +3,7 @@
 //! Source: `ParseToCiliumRule`, `Rule.Sanitize` and `RulesToPolicyEntries` in Cilium's `pkg/`.
 
 use anyhow::Result;
-use fairlead_api::traffic_policy::{Action, Direction};
+use fairlead_api::traffic_policy::{Action, Direction, Protocol};
 use serde_json::Value;
 
 use super::{labels, peers, ports};
@@ -11,13 +11,15 @@ use crate::commands::import::{
     fields::Fields,
     imported::Loss,
     input::Input,
-    policy::{Peer, Policy, Rule, loss_of, words},
+    policy::{Peer, Policy, Port, Rule, loss_of, words},
     selector::Selector,
 };
 
 /// In Cilium any deny beats every allow. Fixed priorities keep that true across several imports.
 const DENY_PRIORITY: i32 = 400;
 const ALLOW_PRIORITY: i32 = 600;
+/// The default port of the API.
+const API_PORT: u16 = 6443;
 
 /// Two policies for each spec: one with its denies, and one with the rest.
 pub(super) fn read(object: &Value, fields: &mut Fields, input: Input<'_>) -> Result<Vec<Policy>> {
@@ -167,9 +169,32 @@ fn rule(
             ports.unwrap_or_default(),
         ),
     };
+    if (empty.action, empty.direction) == (Action::Accept, Direction::Egress) {
+        warn_of_backends(fields, &peers, &ports);
+    }
     Ok(Some(Rule {
         peers,
         ports,
         ..empty
     }))
+}
+
+/// Names the ways in which a rule that allows the API server or a Service differs here.
+fn warn_of_backends(fields: &mut Fields, peers: &[Peer], ports: &[Port]) {
+    let has_api_port = ports.is_empty()
+        || ports.iter().any(|it| {
+            matches!(it, Port::Range(Protocol::Tcp, first, last) if (*first..=*last).contains(&API_PORT))
+        });
+    if !has_api_port && peers.len() == 1 && peers[0].is_api_server() {
+        let why = format!("lacks {API_PORT}, the default port of Fairlead's API");
+        fields.warn("toPorts", &why);
+    }
+    if peers
+        .iter()
+        .any(|it| matches!(it, Peer::Backends(_)) && !it.is_api_server())
+    {
+        let why =
+            "if a Service has host-network pods, now also allows those, at the Service's ports";
+        fields.warn("toServices", why);
+    }
 }

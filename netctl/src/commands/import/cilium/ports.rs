@@ -4,6 +4,7 @@ use anyhow::Result;
 use fairlead_api::traffic_policy::{Action, Protocol};
 use serde_json::{Map, Value};
 
+use super::icmp;
 use crate::commands::import::{
     fields::Fields,
     imported::Loss,
@@ -12,14 +13,19 @@ use crate::commands::import::{
 
 /// The ports that can be said. `None` if the rule is for all.
 pub(super) fn read(rule: &mut Fields, action: Action) -> Result<Option<Vec<Port>>> {
-    if !rule.take::<Vec<Value>>("icmps")?.is_empty() {
-        return Err(rule.fault("icmps", "Fairlead's rules cannot name ICMP"));
-    }
+    let types = icmp::read(rule, action)?;
     let loss = loss_of(action);
     let entries = rule.each("toPorts", |it| {
         Ok(it.attempt(loss, |it| entry(it, loss)).unwrap_or_default())
     })?;
-    Ok((!entries.is_empty()).then(|| entries.concat()))
+    match (types, entries.is_empty()) {
+        (Some(_), false) => Err(rule.fault(
+            "icmps",
+            "Cilium refuses it together with toPorts: write two rules",
+        )),
+        (None, false) => Ok(Some(entries.concat())),
+        (types, true) => Ok(types),
+    }
 }
 
 fn entry(entry: &mut Fields, loss: Loss) -> Result<Vec<Port>> {

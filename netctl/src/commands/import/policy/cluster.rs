@@ -8,7 +8,7 @@ use fairlead_api::{
 };
 use serde_json::{Value, json};
 
-use super::{Peer, Policy, Port, Rule, protocol_name, words};
+use super::{Peer, Policy, Port, Rule, backends, protocol_name, with_type, words};
 use crate::commands::import::{
     block::{ALL_IPV4, ALL_IPV6},
     selector::Selector,
@@ -74,27 +74,29 @@ pub(super) fn baseline(policy: &Policy, directions: &[Direction]) -> Vec<Value> 
 pub(super) fn lack(peer: &Peer, rule: &Rule) -> Option<&'static str> {
     Some(match (peer, rule.direction) {
         (Peer::Pods(_), _) | (Peer::Anyone, Direction::Egress) => return None,
-        (Peer::ApiServer, _) => {
-            "Fairlead has no peer for the API server: name its members' addresses in a rule of your own"
+        (Peer::Backends(_), Direction::Egress) if !peer.is_api_server() => return None,
+        (_, Direction::Ingress) if peer.is_api_server() && rule.action != Action::Accept => {
+            "the API server calls webhooks from the pod's own node, which no rule can deny"
         }
         (Peer::ClusterDns, _) => "the cluster's DNS answers every pod",
         (Peer::OwnNode, _) => {
             "only a NetworkPolicy tells a pod's own node from others, and always allows it"
         }
-        (Peer::Nodes(_), Direction::Ingress) => {
-            "an ingress rule cannot select nodes: name their addresses, or all by --node-cidr"
-        }
+        (Peer::Nodes(_) | Peer::Backends(_), Direction::Ingress) => return None,
         (_, Direction::Ingress) if rule.action == Action::Accept => {
-            "addresses, and clients other than pods, need a NetworkPolicy that isolates a namespace of the input"
+            "addresses, and clients outside the cluster, need a NetworkPolicy that isolates a namespace of the input"
         }
         (_, Direction::Ingress) => {
-            "only a ClusterNetworkPolicy can deny, and its ingress rules match neither addresses nor clients other than pods"
+            "only a ClusterNetworkPolicy can deny, and its ingress rules match neither addresses nor clients outside the cluster"
         }
         (Peer::Name(_), _) if rule.action != Action::Accept => {
             "only a rule that allows can have names"
         }
         _ if rule.has_named_port() => "only pods have named ports",
-        (Peer::Block(_) | Peer::Name(_) | Peer::Nodes(_), Direction::Egress) => return None,
+        (
+            Peer::Block(_) | Peer::Name(_) | Peer::Nodes(_) | Peer::Backends(_),
+            Direction::Egress,
+        ) => return None,
     })
 }
 
@@ -137,8 +139,7 @@ fn written(rule: &Rule) -> Vec<(&Rule, Value)> {
     }
     let mut rules = Vec::new();
     for (ports, are_named) in groups {
-        let only_pods = are_named || rule.direction == Direction::Ingress;
-        for peers in peers(rule, only_pods).chunks(ITEMS_MAX) {
+        for peers in peers(rule, are_named).chunks(ITEMS_MAX) {
             let mut written =
                 json!({"name": rule.field, "action": action, words(rule.direction).1: peers});
             if !ports.is_empty() {
@@ -150,18 +151,26 @@ fn written(rule: &Rule) -> Vec<(&Rule, Value)> {
     rules
 }
 
-fn peers(rule: &Rule, only_pods: bool) -> Vec<Value> {
+fn peers(rule: &Rule, has_named_ports: bool) -> Vec<Value> {
+    let has_addresses = rule.direction == Direction::Egress && !has_named_ports;
+    // The ports of an ingress rule are its subject's.
+    let has_machines = rule.direction == Direction::Ingress || !has_named_ports;
     let (mut peers, mut networks, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for peer in &rule.peers {
         match peer {
             Peer::Pods(selector) => peers.push(pods(selector)),
-            Peer::Anyone if only_pods => peers.push(pods(&Selector::default())),
-            _ if only_pods => {}
+            Peer::Anyone if !has_addresses => peers.push(pods(&Selector::default())),
+            Peer::Nodes(selector) if has_machines => {
+                peers.push(json!({"nodes": selector.written()}))
+            }
+            Peer::Backends(it) if has_machines || !peer.is_api_server() => {
+                peers.push(backends(it, rule))
+            }
+            _ if !has_addresses => {}
             Peer::Anyone => networks.extend([ALL_IPV4, ALL_IPV6]),
             Peer::Block(block) => networks.extend(block.ranges()),
             Peer::Name(name) => names.extend((rule.action == Action::Accept).then_some(name)),
-            Peer::Nodes(selector) => peers.push(json!({"nodes": selector.written()})),
-            Peer::OwnNode | Peer::ApiServer | Peer::ClusterDns => {}
+            Peer::Nodes(_) | Peer::Backends(_) | Peer::OwnNode | Peer::ClusterDns => {}
         }
     }
     let (networks, names) = (Vec::from_iter(networks), Vec::from_iter(names));
@@ -181,6 +190,10 @@ fn pods(selector: &Selector) -> Value {
 fn protocol(port: &Port) -> Value {
     let (protocol, port) = match port {
         Port::Named(_, name) => return json!({"destinationNamedPort": name}),
+        Port::Icmp(icmp) => {
+            let key = if icmp.is_v6 { "icmpv6" } else { "icmp" };
+            return json!({key: with_type(json!({}), *icmp)});
+        }
         Port::Range(protocol, first, last) if first == last => (protocol, json!({"number": first})),
         Port::Range(protocol, first, last) => {
             (protocol, json!({"range": {"start": first, "end": last}}))

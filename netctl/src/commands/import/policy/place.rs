@@ -23,6 +23,8 @@ const POD_NOTE: &str =
     "no NetworkPolicy keeps a pod from its own node, and no policy keeps it from the cluster's DNS";
 const NODE_NOTE: &str =
     "a node with a NodePolicy still talks to its pods, to other nodes and to the API server";
+const MACHINE_NOTE: &str = "a rule that admits nodes or the API server goes by their addresses, so it also admits \
+    the clients that they forward by nat or masquerade";
 
 /// Adds the objects for `policies`, which are in their order.
 pub(in crate::commands::import) fn convert(
@@ -121,13 +123,17 @@ impl Placing<'_> {
             if rule.action == Action::Accept && self.is_always_allowed(peer, rule.direction) {
                 continue;
             }
+            let is_machine = matches!(peer, Peer::Nodes(_)) || peer.is_api_server();
+            if is_machine && (rule.action, rule.direction) == (Action::Accept, Direction::Ingress) {
+                self.imported.note(Loss::Changed, MACHINE_NOTE.to_owned());
+            }
             let is_listed = !homes.is_empty() && self.can_list(peer, rule);
             if is_listed {
                 listed.push(peer.clone());
             }
             if self.policy.is_for_nodes {
                 if !is_listed {
-                    let why = "a NodePolicy has only rules that allow pods and addresses";
+                    let why = "a NodePolicy has only rules that allow, and no names";
                     self.note(loss_of(rule.action), &rule.field, why);
                 }
             } else if !(is_listed && are_all) || precedes_deny {
@@ -155,7 +161,8 @@ impl Placing<'_> {
     /// Whether Fairlead allows the peer without a rule.
     fn is_always_allowed(&self, peer: &Peer, direction: Direction) -> bool {
         match peer {
-            Peer::Nodes(_) | Peer::ApiServer => self.policy.is_for_nodes,
+            Peer::Nodes(_) => self.policy.is_for_nodes,
+            Peer::Backends(_) => self.policy.is_for_nodes && peer.is_api_server(),
             Peer::OwnNode => self.policy.is_for_nodes || direction == Direction::Ingress,
             Peer::ClusterDns => true,
             Peer::Anyone | Peer::Pods(_) | Peer::Block(_) | Peer::Name(_) => false,
@@ -171,8 +178,13 @@ impl Placing<'_> {
                 rule.direction == Direction::Egress
                     && !self.policy.is_for_nodes
                     && !rule.has_named_port()
+                    && !rule.has_icmp()
             }
-            Peer::Nodes(_) | Peer::ApiServer | Peer::ClusterDns => false,
+            Peer::Backends(_) if !peer.is_api_server() => true,
+            Peer::Nodes(_) | Peer::Backends(_) => {
+                rule.direction == Direction::Ingress || !rule.has_named_port()
+            }
+            Peer::ClusterDns => false,
         }
     }
 

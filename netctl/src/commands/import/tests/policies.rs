@@ -8,12 +8,17 @@ use std::net::IpAddr;
 use fairlead_api::{
     cluster_network_policy::ClusterNetworkPolicy,
     k8s_openapi::api::networking::v1::NetworkPolicy,
-    traffic_policy::{Action, Direction, Labels, Pods, Policy, Protocol, Rule, Subjects, Tier},
+    traffic_policy::{
+        Action, Direction, Labels, Pods, Policy, Protocol, Rule, Served, Subjects, Tier,
+    },
 };
 use ipnetwork::IpNetwork;
 use serde_json::from_value;
 
 use super::*;
+
+const SERVED: u16 = 8080;
+const PING: u16 = 0;
 
 /// Imports documents for a cluster with pods in 10.244.0.0/16, and one node at 192.168.0.1.
 fn import_text(text: &str) -> Imported {
@@ -29,6 +34,7 @@ fn import_text(text: &str) -> Imported {
 /// Asserts a verdict for each of `cases`, such as `+ shop/web < shop/client 80` or `- shop/web > 192.0.2.1 443`.
 ///
 /// The first end is the subject. A pod is `NAMESPACE/APP`, and a namespace has the label `team` with its name.
+/// Each pod is behind the Service of its name. That and the peer `api` serve at [`SERVED`]. The port may be `ping`.
 #[track_caller]
 fn assert_verdicts(imported: &Imported, cases: &[&str]) {
     let read = |object: &Value| match object["kind"] == "NetworkPolicy" {
@@ -36,6 +42,10 @@ fn assert_verdicts(imported: &Imported, cases: &[&str]) {
         false => Policy::from(&from_value::<ClusterNetworkPolicy>(object.clone()).unwrap()),
     };
     let mut policies = Vec::from_iter(imported.objects.iter().map(read));
+    assert!(
+        policies.iter().all(|it| it.faults.is_empty()),
+        "{policies:?}"
+    );
     policies.sort_by(|one, other| one.rank().cmp(&other.rank()));
     for case in cases {
         let [verdict, subject, arrow, peer, port] = Vec::from_iter(case.split(' '))[..] else {
@@ -46,7 +56,12 @@ fn assert_verdicts(imported: &Imported, cases: &[&str]) {
         } else {
             Direction::Egress
         };
-        let is_allowed = allows(&policies, subject, direction, peer, port.parse().unwrap());
+        let port = if port == "ping" {
+            PING
+        } else {
+            port.parse().unwrap()
+        };
+        let is_allowed = allows(&policies, subject, direction, peer, port);
         assert_eq!(
             is_allowed,
             verdict == "+",
@@ -64,7 +79,10 @@ fn allows(policies: &[Policy], subject: &str, direction: Direction, peer: &str, 
     for tier in [Tier::Admin, Tier::Namespace, Tier::Baseline] {
         let of_tier = policies.iter().filter(|it| it.tier == tier);
         let mut rules = of_tier.clone().flat_map(|it| it.rules(direction));
-        match rules.find(|it| matches(it, peer, port)).map(|it| it.action) {
+        match rules
+            .find(|it| matches(it, direction, peer, port))
+            .map(|it| it.action)
+        {
             Some(Action::Accept) => return true,
             Some(Action::Deny) => return false,
             None if of_tier.clone().any(|it| it.isolates(direction)) => return false,
@@ -74,7 +92,7 @@ fn allows(policies: &[Policy], subject: &str, direction: Direction, peer: &str, 
     true
 }
 
-fn matches(rule: &Rule, peer: &str, port: u16) -> bool {
+fn matches(rule: &Rule, direction: Direction, peer: &str, port: u16) -> bool {
     let address = if peer.contains('/') {
         "10.244.0.7"
     } else {
@@ -93,8 +111,24 @@ fn matches(rule: &Rule, peer: &str, port: u16) -> bool {
             .iter()
             .any(|it| holds(&it.cidr) && !it.except.iter().any(holds))
         || rule.names.iter().any(|it| it == peer)
-        || !rule.nodes.is_empty() && peer == "192.168.0.1";
-    has_peer && (rule.has_all_ports || rule.ports.iter().any(|it| it.contain(Protocol::Tcp, port)))
+        || !rule.nodes.is_empty() && peer == "192.168.0.1"
+        || rule.backends.iter().any(|it| {
+            let is_it = match &it.of {
+                Served::Api => peer == "api",
+                Served::Service { namespace, name } => peer == format!("{namespace}/{name}"),
+            };
+            let has_own_ports =
+                direction == Direction::Egress && rule.has_all_ports && !it.has_all_ports;
+            is_it && (!has_own_ports || port == SERVED)
+        });
+    let has_port = match port {
+        PING => rule
+            .icmp
+            .iter()
+            .any(|it| !it.is_v6 && it.kind.is_none_or(|kind| kind == 8)),
+        _ => rule.ports.iter().any(|it| it.contain(Protocol::Tcp, port)),
+    };
+    has_peer && (rule.has_all_ports || has_port)
 }
 
 fn selects(pods: &Pods, end: &str) -> bool {

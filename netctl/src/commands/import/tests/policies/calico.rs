@@ -20,10 +20,18 @@ fn web(rules: &str) -> String {
     )
 }
 
-/// Imports the objects of a cluster that also has a network set, which no rule selects.
+/// Imports the objects of a cluster that also has the pods `shop/a` to `shop/c`, and `lab/a`.
 fn import_all(objects: &[&str]) -> Imported {
-    let unused = "{apiVersion: projectcalico.org/v3, kind: NetworkSet, metadata: {name: a, namespace: other}}";
-    import_text(&format!("[{unused}, {}]", objects.join(", ")))
+    let pod = |(namespace, app)| {
+        format!("{{kind: Pod, metadata: {{namespace: {namespace}, labels: {{app: {app}}}}}}}")
+    };
+    let pods = [("shop", "a"), ("shop", "b"), ("shop", "c"), ("lab", "a")].map(pod);
+    let lab = "{kind: Namespace, metadata: {name: lab, labels: {team: lab}}}";
+    import_text(&format!(
+        "[{lab}, {}, {}]",
+        pods.join(", "),
+        objects.join(", ")
+    ))
 }
 
 #[test]
@@ -60,7 +68,7 @@ fn selectors_select_what_they_do_in_calico() {
 #[test]
 fn rules_decide_as_they_do_in_calico() {
     #[rustfmt::skip]
-    let cases: [(&str, &[&str]); 11] = [
+    let cases: [(&str, &[&str]); 16] = [
         ("order: 1", &["- shop/web < shop/a 80", "+ shop/web > shop/a 80"]),
         ("egress: [{action: Allow, protocol: TCP, destination: {ports: [80, '90:99'], notPorts: [95]}}]",
          &["+ shop/web > 192.0.2.1 80", "+ shop/web > lab/a 96", "- shop/web > lab/a 95", "+ shop/web < lab/a 1"]),
@@ -75,6 +83,13 @@ fn rules_decide_as_they_do_in_calico() {
         ("order: 1, ingress: [{action: Deny, source: {selector: app == 'a'}}, {action: Pass}]", &["- shop/web < shop/a 80", "+ shop/web < 192.0.2.1 80"]),
         ("order: 1, egress: [{action: Allow, destination: {nets: [192.0.2.1]}}, {action: Deny, destination: {nets: [192.0.2.0/24]}}, {action: Allow}]",
          &["+ shop/web > 192.0.2.1 80", "- shop/web > 192.0.2.2 80", "+ shop/web > lab/a 80"]),
+        ("ingress: [{action: Allow, protocol: ICMP, ipVersion: 4, icmp: {type: 8, code: 0}, source: {selector: app == 'a'}}]",
+         &["+ shop/web < shop/a ping", "- shop/web < shop/b ping", "- shop/web < shop/a 80"]),
+        ("order: 1, egress: [{action: Deny, protocol: ICMP}, {action: Allow}]", &["- shop/web > 192.0.2.1 ping", "+ shop/web > 192.0.2.1 80"]),
+        ("egress: [{action: Allow, protocol: TCP, destination: {services: {name: kubernetes, namespace: default}}}]",
+         &["+ shop/web > api 8080", "- shop/web > api 22"]),
+        ("order: 1, egress: [{action: Deny, destination: {services: {name: db}}}, {action: Allow}]", &["- shop/web > shop/db 8080", "+ shop/web > shop/db 80"]),
+        ("ingress: [{action: Allow, source: {services: {name: a, namespace: lab}}}]", &["+ shop/web < lab/a 80", "- shop/web < shop/a 80"]),
         ("egress: [{action: Allow, destination: {domains: [a.example]}}]", &["+ shop/web > a.example 80", "- shop/web > b.example 80"]),
     ];
     for (rules, verdicts) in cases {
@@ -129,21 +144,21 @@ fn sets_and_services_are_found_in_the_input() {
     let policy = web(
         "egress: [{action: Allow, destination: {selector: has(role)}},
                   {action: Allow, destination: {selector: role == 'office', namespaceSelector: global()}},
-                  {action: Allow, destination: {services: {name: db}}}]",
+                  {action: Allow, protocol: TCP, destination: {services: {name: db}}}]",
     );
     let imported = import_all(&[
         &policy,
         &object("NetworkSet", "near", "nets: [192.0.2.1]"),
         &object("GlobalNetworkSet", "office", "nets: [192.0.2.2/32]"),
         &object("GlobalNetworkSet", "far", "nets: [192.0.2.3/32]"),
-        "{kind: Service, metadata: {name: db}, spec: {selector: {app: db}, ports: [{port: 80, targetPort: 8080}]}}",
+        "{kind: Service, metadata: {name: db}, spec: {selector: {app: db}, ports: [{port: 80, targetPort: 81}, {port: 53, protocol: UDP}]}}",
     ]);
     assert_eq!(imported.objects.len(), 1);
     assert_whole(&imported);
     #[rustfmt::skip]
     assert_verdicts(&imported, &[
         "+ shop/web > 192.0.2.1 80", "+ shop/web > 192.0.2.2 80", "- shop/web > 192.0.2.3 80",
-        "+ shop/web > shop/db 8080", "- shop/web > shop/db 80",
+        "+ shop/web > shop/db 81", "- shop/web > shop/db 80",
     ]);
 }
 
@@ -151,7 +166,10 @@ fn sets_and_services_are_found_in_the_input() {
 fn rule_that_cannot_be_said_closes_or_fails() {
     #[rustfmt::skip]
     let cases = [
-        ("protocol: ICMP", "spec.egress[0].protocol"),
+        ("protocol: UDPLite", "spec.egress[0].protocol"),
+        ("protocol: ICMP, notICMP: {type: 8}", "spec.egress[0].notICMP"),
+        ("icmp: {type: 8}", "needs the protocol ICMP"),
+        ("protocol: TCP, destination: {services: {name: db}}", "add the Service shop/db"),
         ("http: {methods: [GET]}", "spec.egress[0].http"),
         ("protocol: TCP, source: {ports: [53]}", "spec.egress[0].source.ports"),
         ("source: {nets: [10.0.0.0/8]}", "spec.egress[0].source"),
@@ -195,20 +213,26 @@ fn every_other_loss_is_named() {
         (object("StagedNetworkPolicy", "a", "order: 1"), "does not import this kind", true),
     ];
     for (object, text, fails) in cases {
-        assert_loss(&import_all(&[&object]), text, fails);
+        assert_loss(&import_text(&format!("[{object}]")), text, fails);
     }
 }
 
 #[test]
-fn deny_that_may_mean_a_missing_set_is_named() {
-    let policy =
-        web("order: 1, egress: [{action: Deny, destination: {selector: role == 'office'}}]");
-    let imported = import_text(&format!("[{policy}]"));
-    assert_loss(
-        &imported,
-        "NetworkPolicy web: spec.egress[0].destination: matches only pods",
-        false,
-    );
+fn selector_that_may_mean_a_missing_set_is_named() {
+    const DOUBT: &str =
+        "NetworkPolicy web: spec.egress[0].destination: matches nothing in the input";
+    let [allow, deny] = ["Allow", "Deny"].map(|action| {
+        web(&format!(
+            "order: 1, egress: [{{action: {action}, destination: {{selector: role == 'office'}}}}]"
+        ))
+    });
+    let other = object("NetworkSet", "other", "nets: [192.0.2.1]");
+    assert_loss(&import_text(&format!("[{deny}]")), DOUBT, false);
+    assert_loss(&import_text(&format!("[{deny}, {other}]")), DOUBT, false);
+    assert_loss(&import_all(&[&allow, &other]), DOUBT, false);
+    let without_pods = import_text(&format!("[{allow}, {other}]"));
+    assert_loss(&without_pods, "more network sets than the input", false);
+    assert_whole(&import_all(&[&deny, &other.replace("other", "office")]));
 }
 
 #[test]

@@ -42,9 +42,20 @@ fn plain_policy_becomes_one_network_policy() {
 }
 
 #[test]
+fn further_peers_become_a_readable_annotation() {
+    let imported = import_web(
+        "egress: [{toEntities: [kube-apiserver]}, {toNodes: [{matchLabels: {gpu: 'yes', rack: '7'}}]}]",
+    );
+    assert_eq!(
+        imported.objects[0]["metadata"]["annotations"]["net.fairlead.io/extra-rules"],
+        "{egress: [{to: [{apiServer: {allPorts: true}}]}, {to: [{nodes: {matchLabels: {gpu: 'yes', rack: '7'}}}]}]}"
+    );
+}
+
+#[test]
 fn rules_allow_what_they_do_in_cilium() {
     #[rustfmt::skip]
-    let cases: [(&str, &[&str]); 14] = [
+    let cases: [(&str, &[&str]); 22] = [
         ("ingress: [{}]", &["- shop/web < shop/a 80", "+ shop/web > shop/a 80", "+ shop/db < shop/a 80"]),
         ("ingress: [{fromEndpoints: [{}]}]", &["+ shop/web < shop/a 80", "- shop/web < lab/a 80", "- shop/web < 192.0.2.1 80"]),
         ("ingress: [{fromEndpoints: [], toPorts: [{ports: [{port: '80'}]}]}]", &["- shop/web < shop/a 80"]),
@@ -55,6 +66,14 @@ fn rules_allow_what_they_do_in_cilium() {
         ("ingress: [{fromEntities: [remote-node, ingress]}]", &["+ shop/web < 192.168.0.1 80", "- shop/web < kube-system/a 80"]),
         ("egress: [{toEntities: [world]}]", &["+ shop/web > 192.0.2.1 80", "- shop/web > shop/a 80", "- shop/web > 192.168.0.1 80"]),
         ("egress: [{toEntities: [host, remote-node]}]", &["+ shop/web > 192.168.0.1 80", "- shop/web > 192.0.2.1 80"]),
+        ("egress: [{toEntities: [kube-apiserver]}]", &["+ shop/web > api 8080", "+ shop/web > api 22", "- shop/web > 192.168.0.1 22"]),
+        ("egress: [{toEntities: [kube-apiserver], toPorts: [{ports: [{port: '6443'}]}]}]", &["+ shop/web > api 6443", "- shop/web > api 22"]),
+        ("egress: [{toEntities: [all]}], egressDeny: [{toEntities: [kube-apiserver]}]", &["- shop/web > api 22", "+ shop/web > shop/a 22"]),
+        ("ingress: [{fromEntities: [cluster]}]", &["+ shop/web < api 80", "+ shop/web < 192.168.0.1 80", "+ shop/web < lab/a 80", "- shop/web < 192.0.2.1 80"]),
+        ("ingress: [{fromEntities: [all]}], ingressDeny: [{fromNodes: [{}]}]", &["- shop/web < 192.168.0.1 80", "+ shop/web < lab/a 80"]),
+        ("egress: [{toEndpoints: [{}], icmps: [{fields: [{type: EchoRequest}]}]}]", &["+ shop/web > shop/a ping", "- shop/web > lab/a ping", "- shop/web > shop/a 80"]),
+        ("egress: [{toEntities: [all]}], egressDeny: [{icmps: [{fields: [{type: 8}]}]}]", &["- shop/web > shop/a ping", "+ shop/web > shop/a 80"]),
+        ("egress: [{toFQDNs: [{matchName: a.example}], icmps: [{fields: [{type: 8}]}]}]", &["+ shop/web > a.example ping", "- shop/web > a.example 80"]),
         ("egress: [{toCIDRSet: [{cidr: 10.0.0.0/8, except: [10.1.0.0/16]}]}]", &["+ shop/web > 10.2.0.1 80", "- shop/web > 10.1.0.1 80", "- shop/web > shop/a 80"]),
         ("egress: [{toEntities: [all]}], egressDeny: [{toCIDR: [10.0.0.0/8]}]", &["- shop/web > 10.245.0.1 80", "+ shop/web > shop/a 80", "+ shop/web > 11.0.0.1 80"]),
         ("ingressDeny: [{fromEndpoints: [{matchLabels: {app: a}}]}]", &["- shop/web < shop/a 80", "- shop/web < shop/b 80"]),
@@ -71,8 +90,9 @@ fn rules_allow_what_they_do_in_cilium() {
 fn allow_that_cannot_be_said_is_named_and_stays_closed() {
     #[rustfmt::skip]
     let cases = [
-        ("toEntities: [kube-apiserver]", "spec.egress[0]: Fairlead has no peer for the API server"),
-        ("toEndpoints: [{}], icmps: [{fields: [{type: 8}]}]", "spec.egress[0].icmps"),
+        ("icmps: [{fields: [{type: Ping}]}]", "spec.egress[0].icmps[0].fields[0].type"),
+        ("icmps: [{fields: []}]", "icmps[0].fields: is empty"),
+        ("icmps: [{fields: [{type: 8}]}], toPorts: [{ports: [{port: '80'}]}]", "write two rules"),
         ("toPorts: [{ports: [{port: '80'}], rules: {http: [{method: GET}]}}]", "toPorts[0].rules.http"),
         ("toPorts: [{ports: [{port: '80'}], serverNames: [a.example]}]", "toPorts[0].serverNames"),
         ("toEndpoints: [{}], toPorts: [{ports: [{port: '80', protocol: VRRP}]}]", "ports[0].protocol"),
@@ -84,7 +104,7 @@ fn allow_that_cannot_be_said_is_named_and_stays_closed() {
         ("toEndpoints: [{}], toCIDR: [192.0.2.0/24]", "write two rules"),
         ("toFQDNs: [{matchPattern: '*.a.example'}]", "write **.a.example"),
         ("toFQDNs: [{matchPattern: 'a*.example'}]", "toFQDNs[0].matchPattern"),
-        ("toServices: [{k8sService: {serviceName: db, namespace: shop}}]", "add the Service shop/db"),
+        ("toServices: [{k8sService: {serviceName: db}}]", "add the Services"),
         ("toCIDRSet: [{cidrGroupRef: office}]", "add the CiliumCIDRGroup"),
     ];
     for (rule, text) in cases {
@@ -109,10 +129,10 @@ fn restriction_that_cannot_be_said_fails_the_command() {
     let cases = [
         ("ingressDeny: [{fromCIDR: [192.0.2.0/24]}]", "spec.ingressDeny[0]: only a ClusterNetworkPolicy can deny"),
         ("ingressDeny: [{toPorts: [{ports: [{port: '22'}]}]}]", "spec.ingressDeny[0]"),
-        ("egressDeny: [{toEntities: [kube-apiserver]}]", "API server"),
+        ("ingressDeny: [{fromEntities: [kube-apiserver]}]", "webhooks"),
         ("egressDeny: [{toEntities: [host]}]", "own node"),
         ("egressDeny: [{toFQDNs: [{matchName: a.example}]}]", "only a rule that allows can have names"),
-        ("egressDeny: [{icmps: [{fields: [{type: 8}]}]}]", "spec.egressDeny[0].icmps"),
+        ("egressDeny: [{icmps: [{fields: [{type: 3}]}]}]", "fields[0].type: an error passes"),
         ("ingress: [{fromRequires: [{matchLabels: {app: a}}]}]", "spec.ingress[0].fromRequires"),
         ("ingress: [{fromEndpoints: [{}], authentication: {mode: required}}]", "spec.ingress[0].authentication"),
         ("egress: [{toPorts: [{ports: [{port: '53'}], rules: {dns: [{matchName: a.example}]}}]}]", "rules.dns"),
@@ -123,6 +143,25 @@ fn restriction_that_cannot_be_said_fails_the_command() {
     }
     let twice = format!("[{0}, {0}]", web("ingress: [{}]"));
     assert_loss(&import_text(&twice), "is in the input twice", true);
+}
+
+#[test]
+fn rule_that_works_otherwise_here_gets_a_warning() {
+    #[rustfmt::skip]
+    let cases = [
+        ("egress: [{toEntities: [kube-apiserver], toPorts: [{ports: [{port: '443'}]}]}]", "toPorts: lacks 6443"),
+        ("ingress: [{icmps: [{fields: [{type: EchoReply}]}]}]", "type: is left out: a reply passes"),
+        ("ingress: [{fromEntities: [remote-node]}]", "forward by nat"),
+    ];
+    for (rules, text) in cases {
+        let imported = import_web(rules);
+        assert_loss(&imported, text, false);
+    }
+    let imported = import_web(cases[1].0);
+    assert_verdicts(
+        &imported,
+        &["- shop/web < shop/a ping", "- shop/web < shop/a 80"],
+    );
 }
 
 #[test]
@@ -148,14 +187,13 @@ fn services_and_groups_are_found_in_the_input() {
     let imported = import_text(&format!(
         "[{policy}, {},
           {{kind: Service, metadata: {{name: db, namespace: lab, labels: {{tier: data}}}}, spec: {{selector: {{app: db}}}}}},
-          {{kind: Service, metadata: {{name: old, labels: {{tier: data}}}}}},
-          {{kind: EndpointSlice, metadata: {{labels: {{kubernetes.io/service-name: old}}}}, endpoints: [{{addresses: [203.0.113.9]}}]}}]",
+          {{kind: Service, metadata: {{name: old, labels: {{tier: data}}}}}}]",
         object("CiliumCIDRGroup", "office", "externalCIDRs: [192.0.2.0/24]")
     ));
-    assert_whole(&imported);
+    assert_loss(&imported, "host-network pods", false);
     #[rustfmt::skip]
     assert_verdicts(&imported, &[
-        "+ shop/web > lab/db 80", "- shop/web > shop/db 80", "+ shop/web > 192.0.2.1 80", "+ shop/web > 203.0.113.9 80",
+        "+ shop/web > lab/db 80", "- shop/web > shop/db 80", "+ shop/web > 192.0.2.1 80", "+ shop/web > shop/old 80",
     ]);
 }
 
@@ -208,7 +246,7 @@ fn host_policy_becomes_a_node_policy() {
     let expected = "
         nodeSelector: {matchLabels: {role: edge}}
         policyTypes: [Ingress]
-        ingress: [{from: [{namespaceSelector: {}}, {ipBlock: {cidr: 192.168.0.1/32}}]}, {ports: [{protocol: TCP, port: 22}]}]";
+        ingress: [{from: [{namespaceSelector: {}}]}, {ports: [{protocol: TCP, port: 22}]}]";
     let imported = import_text(&format!("[{all}]"));
     assert_eq!(
         specs(&imported),
