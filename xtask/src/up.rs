@@ -83,6 +83,11 @@ fn bring_up(
     if options.bgp {
         announce(&cluster, &published, progress)?;
     }
+    if options.layout.filters_sources() && options.nodes > 1 {
+        progress.step("wait until the nodes have found the filter on source addresses");
+        let wait = "wait nodes --all --for condition=SourcesFiltered --timeout 60s";
+        cluster.kubectl()?.ok(wait)?;
+    }
     let requests = options.requests;
     for vip in &published.vips {
         let target = SocketAddr::from((*vip, 80));

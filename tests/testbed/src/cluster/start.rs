@@ -151,6 +151,8 @@ impl Cluster {
         let network = self.spec().network;
         let addresses = Vec::from_iter(network.addresses(node).iter().map(IpAddr::to_string));
         let uplinks = network.uplinks(node);
+        let public = network.public_address(network.addresses(node)[0]);
+        let public = public.map(|address| address.to_string());
         let path = |path: std::path::PathBuf| path.to_string_lossy().into_owned();
         let options = [
             ("--data-dir", path(layout.data(node))),
@@ -168,6 +170,9 @@ impl Cluster {
         let mut arguments = vec!["join"];
         for (name, value) in &options {
             arguments.extend([*name, value.as_str()]);
+        }
+        if let Some(public) = &public {
+            arguments.extend(["--external-address", public.as_str()]);
         }
         for uplink in &uplinks {
             arguments.extend(["--uplink", uplink.as_str()]);
