@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// Instead, boot Debian 12 with systemd, install the packages, and follow docs/deploy.md.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods"])]
     debian: bool,
+    /// With --debian, begin at the step whose name contains this text. Only the steps that it needs run before it.
+    #[arg(long, value_name = "TEXT", requires = "debian")]
+    from_step: Option<String>,
     /// Only check SCTP with real sockets, between pods and through Services.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian", "encryption"])]
     sctp: bool,
@@ -84,7 +87,8 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         return sctp::check(workspace, progress);
     }
     if options.debian {
-        return check_debian(workspace, progress);
+        let from = options.from_step.as_deref().unwrap_or_default();
+        return debian::check(from, workspace, progress);
     }
     if options.pods {
         return pods::check(workspace, progress, &[(0, WIRES[0])], |_, _| Ok(()));
@@ -121,7 +125,7 @@ fn build_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
 /// # Errors
 /// A step fails.
 pub(crate) fn check_debian(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    debian::check(workspace, progress)
+    debian::check("", workspace, progress)
 }
 
 fn check_nodes(workspace: &Workspace, progress: &Progress, nodes: &[(&str, u32)]) -> Result<()> {

@@ -33,14 +33,25 @@ const STEPS: [(&str, Step); 12] = [
     ("the machine makes a new cluster", removal::start_over),
 ];
 
+/// The positions of the steps that all later ones need.
+const NEEDED: [usize; 4] = [0, 2, 3, 4];
+
+/// Runs the steps, beginning with the one whose name contains `from`. Needed steps before it run too.
+///
 /// # Errors
-/// A step fails; the error has the cluster's warnings and the end of the machine's journal.
-pub(super) fn check(workspace: &Workspace, progress: &Progress) -> Result<()> {
+/// No step has that name, or one fails. That error has the cluster's warnings and the end of the machine's journal.
+pub(super) fn check(from: &str, workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let names = STEPS.map(|(what, _)| what);
+    let first = names.iter().position(|what| what.contains(from));
+    let first = first.with_context(|| format!("no step's name contains {from:?}: {names:#?}"))?;
     setup::ensure_server(workspace, progress)?;
     progress.step("check: Debian 12 boots");
     let mut server = Server::boot(workspace, progress)?;
     let _registry = images::serve(&server)?;
-    for (what, step) in STEPS {
+    for (position, (what, step)) in STEPS.into_iter().enumerate() {
+        if position < first && !NEEDED.contains(&position) {
+            continue;
+        }
         progress.step(format!("check: {what}"));
         step(&mut server).with_context(|| format!("{}\ncheck that {what}", server.evidence()))?;
     }
