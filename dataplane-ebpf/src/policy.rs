@@ -27,7 +27,8 @@ use fairlead_dataplane_common::{
     CONFIG_NODE_SUBJECT, DropReason, EndpointKey, FLOW_OUTSIDE, FlowKey, POD_SUBJECT,
     POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, PodEntry, PolicyFlow,
     PolicyKey, PolicyValue, ROUTE_SERVICES, RULE_DENIED, RuleKey, SUBJECT_ISOLATED_EGRESS,
-    SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SUBJECT_NODE_PORTS, SubjectEntry, protocol,
+    SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SUBJECT_NODE_PORTS, SubjectEntry, UPLINK_SIDE,
+    protocol,
 };
 
 use crate::frame::{Frame, is_forwarded, pull};
@@ -161,12 +162,37 @@ pub fn admit_or_defer_from_uplink(ctx: &TcContext, next: Next) -> Result<Next, D
 /// Checks the node's policies for a packet that leaves through an uplink.
 #[inline(always)]
 pub fn check_node_egress(skb: *mut __sk_buff) -> Result<(), DropReason> {
+    if !config::get()?.has(CONFIG_NODE_SUBJECT) {
+        return Ok(());
+    }
     // A forwarded packet has the node's address only by translation, as a pod's reply from a node port.
-    if config::get()?.has(CONFIG_NODE_SUBJECT) && !is_forwarded(skb) && node::is_covered(skb, true)?
+    if !is_forwarded(skb) {
+        if node::is_covered(skb, true)? {
+            check(skb, SUBJECT_NODE, true)?;
+        }
+    } else if came_by_side(skb)
+        && node::is_covered(skb, true).unwrap_or(false)
+        && let Ok(request) = recognize(skb, SUBJECT_NODE, true).unpack()
+        && request & (RECORD | MIDWAY | KNOWN) == RECORD
     {
-        check(skb, SUBJECT_NODE, true)?;
+        record_forwarded();
     }
     Ok(())
+}
+
+/// Whether an outgoing packet was forwarded from a side interface.
+#[inline(always)]
+fn came_by_side(skb: *mut __sk_buff) -> bool {
+    // SAFETY: the context is the program's own.
+    let ifindex = unsafe { (*skb).ingress_ifindex };
+    lookup::uplink(ifindex).is_some_and(|entry| entry.flags & UPLINK_SIDE != 0)
+}
+
+/// Lets in the replies to the saved flow, which the host has masqueraded for a container or a VPN's client. They are
+/// addressed to the node, but its rules do not apply to what it forwards.
+#[inline(never)]
+fn record_forwarded() {
+    let _ = record_flow(SUBJECTS.get_ptr(SUBJECT_NODE), BEGUN_BY_NODE, 0);
 }
 
 /// Checks and counts a packet that the host's stack sends to a pod. The host's own processes may reach
