@@ -331,6 +331,30 @@ pub fn is_pod_frame<F: Frame>(frame: &F) -> Result<bool, DropReason> {
 pub const FROM_SIDE: u32 = 0xfa10;
 /// The `tc_index` of a pod's packet that must pass the host's connection tracking, and so is not masqueraded at a side.
 pub const BY_STACK: u32 = FROM_SIDE + 1;
+/// The `tc_index` of a service's request whose backend is the host itself.
+pub const FOR_HOST: u32 = FROM_SIDE + 8;
+/// The `tc_index` of such a request after [`host::enter`](crate::host::enter) has moved it to another interface.
+pub const MOVED: u32 = FROM_SIDE + 9;
+
+/// Whether the packet's `tc_index` is `index`.
+#[inline(always)]
+pub fn has_index(ctx: &TcContext, index: u32) -> bool {
+    // SAFETY: the context is the program's own.
+    unsafe { (*ctx.skb.skb).tc_index == index }
+}
+
+/// Sets the packet's `tc_index`, and returns the former one.
+#[inline(always)]
+pub fn replace_index(ctx: &TcContext, index: u32) -> u32 {
+    let skb = ctx.skb.skb;
+    // SAFETY: the context is the program's own.
+    unsafe {
+        let former = (*skb).tc_index;
+        // The compiler would merge a plain store with one to another field, and the verifier refuses a computed offset.
+        (&raw mut (*skb).tc_index).write_volatile(index);
+        former
+    }
+}
 
 /// Marks a packet with [`BY_STACK`], if the program then passes it.
 #[inline(always)]

@@ -7,14 +7,60 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::{DropReason, FlowKey, PodEntry, ROUTE_NODE_HOST, protocol};
+use fairlead_dataplane_common::{
+    Address, CONFIG_ADDRESSES, DropReason, FlowKey, PodEntry, ROUTE_NODE_HOST, ROUTE_OUTSIDE,
+    SOURCES_VPC, protocol,
+};
 
-use crate::frame::{Frame, is_forwarded, pull, read};
-use crate::header::Tcp;
+use crate::frame::{FOR_HOST, Frame, MOVED, has_index, is_forwarded, pull, read, replace_index};
+use crate::header::{ETHERTYPE_IPV4_BE, Ipv4, NETWORK, Tcp};
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
-use crate::{config, lookup, reply, sctp};
+use crate::{config, kernel, lookup, reply, sctp};
+
+/// If `next` passes a service's request to the host's stack, moves it to the interface by which the host reaches the
+/// client. A strict check of sources (`rp_filter`) would drop it at any other, such as one that leads only to nodes.
+#[inline(always)]
+pub fn enter(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
+    if next == Next::PASS && has_index(ctx, FOR_HOST) && config::get()?.has(CONFIG_ADDRESSES) {
+        move_request(ctx.skb.skb).unpack_skb()
+    } else {
+        Ok(next)
+    }
+}
+
+#[inline(never)]
+#[unsafe(export_name = "host_move_request")]
+extern "C" fn move_request(skb: *mut __sk_buff) -> Packed {
+    try_move_request(&TcContext::new(skb)).pack()
+}
+
+#[inline(always)]
+fn try_move_request(ctx: &TcContext) -> Result<Next, DropReason> {
+    // SAFETY: the context is the program's own.
+    let is_tagged = unsafe { (*ctx.skb.skb).vlan_present != 0 };
+    // Linux checks no source in IPv6. A tagged frame is left to its VLAN's interface.
+    if is_tagged || ctx.ethertype()? != ETHERTYPE_IPV4_BE {
+        return Ok(Next::PASS);
+    }
+    let ip: Ipv4 = read!(ctx, NETWORK);
+    let client = Address::from_v4_word(ip.source);
+    if lookup::route(0, client).is_some_and(|route| route.kind != ROUTE_OUTSIDE) {
+        return Ok(Next::PASS);
+    }
+    let usual = config::get()?.uplink_ifindex;
+    let ifindex = lookup::route(SOURCES_VPC, client).map_or(usual, |way| way.vpc);
+    if ifindex == ctx.ifindex() {
+        return Ok(Next::PASS);
+    }
+    let Some(interface) = lookup::uplink(ifindex) else {
+        return Ok(Next::PASS);
+    };
+    ctx.set_macs(interface.mac, interface.mac)?;
+    replace_index(ctx, MOVED);
+    Ok(kernel::redirect_to_ingress(ifindex))
+}
 
 /// Handles a packet whose `flow` addresses the host itself and no service. If it may begin a flow,
 /// removes the entry that an earlier flow from the same port has left by way of a service.

@@ -19,7 +19,7 @@ use fairlead_dataplane_common::{
     protocol,
 };
 
-use crate::frame::Frame;
+use crate::frame::{FOR_HOST, Frame, replace_index};
 use crate::header::Tcp;
 use crate::maps::{BACKENDS, NEWCOMERS, REPLIES};
 use crate::packed::{Pack, Packed};
@@ -122,7 +122,10 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
 pub fn deliver_to(ctx: &TcContext, endpoint: Option<&EndpointEntry>) -> Result<Next, DropReason> {
     match endpoint {
         Some(endpoint) => receiver::deliver_to_pod(ctx, endpoint),
-        None => Ok(Next::PASS),
+        None => {
+            replace_index(ctx, FOR_HOST);
+            Ok(Next::PASS)
+        }
     }
 }
 

@@ -13,7 +13,10 @@ use fairlead_dataplane_common::{
     protocol,
 };
 
-use crate::frame::{BY_STACK, FROM_SIDE, Frame, add_header, is_dr_frame, is_pod_frame, pull};
+use crate::frame::{
+    BY_STACK, FROM_SIDE, Frame, MOVED, add_header, has_index, is_dr_frame, is_pod_frame, pull,
+    replace_index,
+};
 use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
@@ -64,8 +67,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
 /// Completes an outgoing packet. If [`send`] has added a header, only a redirect can remove it.
 #[inline(always)]
 pub fn finish(ctx: &TcContext, next: Next) -> Next {
-    // SAFETY: the context is the program's own.
-    if unsafe { (*ctx.skb.skb).tc_index } != FRAMED {
+    if !has_index(ctx, FRAMED) {
         return next;
     }
     if next != Next::PASS {
@@ -88,18 +90,6 @@ fn flags_for(ctx: &TcContext) -> Option<u16> {
     Some(lookup::uplink(ctx.ifindex())?.flags)
 }
 
-/// Sets the packet's `tc_index`, and returns the former one.
-#[inline(always)]
-fn replace_index(ctx: &TcContext, index: u32) -> u32 {
-    let skb = ctx.skb.skb;
-    // SAFETY: the context is the program's own.
-    unsafe {
-        let former = (*skb).tc_index;
-        (*skb).tc_index = index;
-        former
-    }
-}
-
 /// Returns 1 if the uplinks' program must see a packet that an interface with these `flags` has received.
 #[inline(never)]
 #[unsafe(export_name = "side_concerns_received")]
@@ -111,6 +101,9 @@ extern "C" fn concerns_received(skb: *mut __sk_buff, flags: u32) -> Packed {
 
 #[inline(always)]
 fn try_concerns_received(ctx: &TcContext, flags: u32) -> Result<bool, DropReason> {
+    if has_index(ctx, MOVED) {
+        return Ok(true);
+    }
     pull(ctx, HEADERS)?;
     let packet = &parse::of(ctx, 0)?;
     let flow = &packet.flow;

@@ -15,15 +15,15 @@ use fairlead_dataplane_common::{CONFIG_TRANSLATED, DropReason};
 
 pub use self::egress::send;
 use crate::announce::{self, ADVERTISE};
-use crate::frame::{Frame, is_dr_frame, is_pod_frame, pull};
+use crate::frame::{Frame, MOVED, has_index, is_dr_frame, is_pod_frame, pull};
 use crate::header::{ETHERTYPE_ARP_BE, ETHERTYPE_PROBE_BE};
 use crate::packed::{Refusal, Unpack};
 use crate::parse::{Family, HEADERS};
 use crate::stage::{Next, Stage};
 use crate::vlan::{self, Outer};
 use crate::{
-    border, config, decap, echo, encap, offer, options, pick, pod_service, policy, probe, receiver,
-    reply, search, second_chance, shortcut, snat,
+    border, config, decap, echo, encap, host, offer, options, pick, pod_service, policy, probe,
+    receiver, reply, search, second_chance, shortcut, snat,
 };
 
 /// The most header bytes that are read on ingress, including outer headers.
@@ -36,6 +36,9 @@ pub(crate) fn receive(ctx: &TcContext, outer: &mut Outer) -> Result<Next, Refusa
     let skb = ctx.skb.skb;
     receiver::clear(ctx);
     pull(ctx, ALL_HEADERS)?;
+    if has_index(ctx, MOVED) {
+        return Ok(policy::admit_or_defer_from_uplink(ctx, Next::PASS)?);
+    }
     let is_pod_frame = is_pod_frame(ctx)?;
     if (is_pod_frame || is_dr_frame(ctx)?) && !classify::is_addressed(ctx)? {
         return Ok(Next::PASS);
@@ -53,7 +56,7 @@ pub(crate) fn receive(ctx: &TcContext, outer: &mut Outer) -> Result<Next, Refusa
     }
     if Family::of(ctx.ethertype()?).is_some() {
         let next = route(skb, is_pod_frame)?;
-        return Ok(admit(ctx, dispatch(skb, next)?)?);
+        return Ok(admit(ctx, host::enter(ctx, dispatch(skb, next)?)?)?);
     }
     Ok(match ctx.ethertype()? {
         ETHERTYPE_ARP_BE => announce::arp_skb(skb).unpack_skb()?,
@@ -165,5 +168,6 @@ pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
         }
         _ => next,
     };
+    let next = host::enter(ctx, next)?;
     Ok(policy::admit_or_defer_from_uplink(ctx, next)?)
 }
