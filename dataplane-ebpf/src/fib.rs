@@ -41,7 +41,8 @@ fn try_forward(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     let packet = &parse::of(ctx, 0)?;
     let (source, destination) = (&packet.flow.source, &packet.flow.destination);
     let has_own_source = pod.owns(source);
-    if config::get()?.is_own(destination) {
+    let config = config::get()?;
+    if config.is_own(destination) || !has_own_source && lookup::is_here(config, destination) {
         return if has_own_source {
             // A rule of the host may send it on, as Docker's do for a published port.
             leave_to_stack(ctx);

@@ -198,6 +198,10 @@ fn route(
         return Ok(Stage::PodService.into());
     }
     let Some(route) = lookup::route(flow.vpc, flow.destination) else {
+        // A hairpin reply, to a request for a further address of another node.
+        if flow.source == flow.destination {
+            return Ok(Stage::PodService.into());
+        }
         return without_route(config, flow);
     };
     match route.kind {

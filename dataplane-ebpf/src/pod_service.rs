@@ -54,10 +54,7 @@ pub fn balance(skb: *mut __sk_buff, pod: &PodEntry, first: Next) -> Result<Next,
                 alias::translate(skb, true).unpack_skb()?
             }
         }
-        Stage::Deliver if is_hairpin()? => {
-            rewrite_hairpin_source(skb).unpack()?;
-            deliver_hairpin(skb).unpack_skb()?
-        }
+        Stage::Deliver if is_hairpin()? => deliver_to_sender(skb)?,
         Stage::Deliver => reply::deliver(skb, false).unpack_skb()?,
         Stage::HairpinReply => deliver_hairpin_reply(skb, pod).unpack_skb()?,
         Stage::DeliverError => reply::deliver_error(skb).unpack_skb()?,
@@ -91,8 +88,7 @@ pub fn balance_for_node(skb: *mut __sk_buff, fits: u32) -> Result<Next, Refusal>
         next = send_to_backend(skb, 0).unpack_skb_refusal()?;
     }
     if next.is(Stage::Deliver) && is_hairpin()? {
-        rewrite_hairpin_source(skb).unpack()?;
-        next = deliver_hairpin(skb).unpack_skb()?;
+        next = deliver_to_sender(skb)?;
     }
     Ok(next)
 }
@@ -140,6 +136,13 @@ fn try_prepare_query(ctx: &TcContext, packet: &Packet) -> Result<Next, DropReaso
     let frontend = frontend.ok_or(DropReason::UnknownPort)?;
     pick::prepare_pod_query(ctx, config, frontend, packet)?;
     Ok(Stage::Resolve.into())
+}
+
+/// Performs a pending delivery that goes to the packet's own sender.
+#[inline(always)]
+pub fn deliver_to_sender(skb: *mut __sk_buff) -> Result<Next, DropReason> {
+    rewrite_hairpin_source(skb).unpack()?;
+    deliver_hairpin(skb).unpack_skb()
 }
 
 /// Whether the pending delivery goes to the packet's own sender.

@@ -23,7 +23,7 @@ use crate::frame::{FOR_HOST, Frame, replace_index};
 use crate::header::Tcp;
 use crate::maps::{BACKENDS, NEWCOMERS, REPLIES};
 use crate::packed::{Pack, Packed};
-use crate::parse::{self, Packet, Shape};
+use crate::parse::{self, Family, Packet, Shape};
 use crate::rewrite::{self, End, Peer};
 use crate::scratch::delivery::Delivery;
 use crate::stage::{Next, Stage};
@@ -95,6 +95,14 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
             true => Ok(Stage::UnknownConnection.into()),
             false => Err(DropReason::NoEndpoint),
         };
+    }
+    // In IPv4 such a request is masqueraded.
+    if packet.family == Family::V6
+        && flow.source == backend.address
+        && flow.vpc | backend.vpc == 0
+        && endpoint.is_some()
+    {
+        return Ok(Stage::Hairpin.into());
     }
     if has_ports {
         let reply = reply_key(flow, backend);

@@ -195,6 +195,7 @@ fn call_for(ctx: &TcContext, stage: Stage) {
         Stage::Resolve
         | Stage::PodService
         | Stage::NodeService
+        | Stage::Hairpin
         | Stage::PickForPolicy
         | Stage::PodForward
         | Stage::UnknownConnection
