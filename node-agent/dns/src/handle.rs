@@ -29,6 +29,8 @@ use crate::{
 
 /// Pods find no names while the process is away, so the pause before a restart does not grow.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// Repeats the configuration's addresses for the supervisor, which replaces a process that listens at others.
+const LISTEN_FLAG: &str = "--listen";
 /// How long a view may take. It may have to ask an upstream server.
 const VIEW_MAX: Duration = Duration::from_secs(6);
 /// How long a scrape waits for the process. Scrapers wait for 10 s.
@@ -248,13 +250,18 @@ async fn supervise(
         Ok(argument) => argument,
         Err(error) => return tracing::error!(%error, "the DNS of this node cannot be started"),
     };
+    let mut arguments: Vec<OsString> = vec![PROCESS_ARGUMENT.into(), argument.as_str().into()];
+    for listen in &config.listen {
+        arguments.extend([LISTEN_FLAG.into(), listen.address.to_string().into()]);
+    }
     let mut supervisor = Supervisor::new(Daemon {
         name: "the DNS of this node",
         program: program.into(),
-        arguments: vec![PROCESS_ARGUMENT.into(), argument.as_str().into()],
+        arguments,
         socket: config.socket,
         pause_max: RESTART_PAUSE,
-    });
+    })
+    .minding(LISTEN_FLAG);
     // Once the `DnsHandle` is dropped, a process that ends has been stopped on purpose.
     while let Err(error) = talk(&held, &argument, &mut supervisor, &mut asked).await
         && !asked.is_closed()

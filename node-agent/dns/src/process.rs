@@ -46,8 +46,8 @@ pub fn main(arguments: &[OsString]) -> u8 {
 }
 
 fn run(arguments: &[OsString]) -> io::Result<()> {
-    let [config] = arguments else {
-        return Err(io::Error::other("the one argument is a configuration"));
+    let [config, ..] = arguments else {
+        return Err(io::Error::other("the first argument is a configuration"));
     };
     let config: Config = serde_json::from_slice(config.as_encoded_bytes())?;
     fairlead_supervisor::detach();

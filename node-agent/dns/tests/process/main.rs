@@ -409,6 +409,21 @@ async fn process_of_another_program_is_replaced_by_one_of_this() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn names_are_answered_at_the_nodes_new_address() {
+    let mut node = Node::new();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
+    node.wait_for(WEB, 1, ResponseCode::NoError).await;
+    wait_until_kept(&node.config().state).await;
+    drop(handle);
+    let new = Ipv4Addr::from_bits(0x7f80_0000 | std::process::id());
+    node.address.set_ip(new.into());
+    let handle = node.handle();
+    node.wait_for(WEB, 1, ResponseCode::NoError).await;
+    node.end(handle).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn process_that_starts_alone_answers_from_what_was_kept() {
     let node = Node::new();
     let handle = node.handle();
