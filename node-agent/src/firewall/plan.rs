@@ -158,13 +158,21 @@ impl Closed {
             to_open.extend(ports.into_iter().map(|ports| (ports, interface)));
         }
         let listeners = Vec::from_iter(groups.keys().map(|(listener, _)| *listener));
-        let is_monitoring =
-            |it: &Listener| matches!(it, Listener::Kubelet | Listener::HealthChecks);
+        // A firewall that refuses only strangers may admit all real clients, such as a CDN or the LAN.
+        let is_proxy_closed = refused
+            .iter()
+            .any(|(knock, _)| wanted[knock] == Listener::Proxy && !STRANGERS.contains(&knock.from));
+        let may_be_meant = |it: &Listener| {
+            matches!(
+                it,
+                Listener::Kubelet | Listener::HealthChecks | Listener::Proxy
+            )
+        };
         let reason = if listeners.is_empty() {
             return None;
-        } else if listeners.contains(&Listener::Proxy) {
+        } else if is_proxy_closed {
             PROXY_PORTS_CLOSED
-        } else if listeners.iter().all(is_monitoring) {
+        } else if listeners.iter().all(may_be_meant) {
             MONITORING_PORTS_CLOSED
         } else {
             CLUSTER_PORTS_CLOSED
@@ -260,8 +268,10 @@ mod tests {
         };
         assert_eq!(closed("eth0", |_| false), None);
         assert_eq!(closed("tun0", |it| it.from == STRANGERS[0]), None);
+        let to_all = closed("eth0", |it| it.to.port() == 1025).unwrap();
+        assert_eq!(to_all.reason, PROXY_PORTS_CLOSED);
         let proxy = closed("eth0", |it| it.from == STRANGERS[0]).unwrap();
-        assert_eq!(proxy.reason, PROXY_PORTS_CLOSED);
+        assert_eq!(proxy.reason, MONITORING_PORTS_CLOSED);
         assert_eq!(
             proxy.message,
             "The node's firewall refuses 1025/tcp (the proxy) on eth0 from 198.51.100.254. \

@@ -22,6 +22,8 @@ pub(super) struct ProxyNode {
     pub(super) ports: Vec<u16>,
     /// Whether it is neither cordoned nor being deleted, and its condition `Ready` holds.
     pub(super) is_ready: bool,
+    /// Whether its firewall refuses a port of the proxy.
+    pub(super) is_closed: bool,
     /// Whether it has not been declared dead.
     pub(super) is_alive: bool,
 }
@@ -46,7 +48,6 @@ fn describe(node: &Node) -> ProxyNode {
     let internal = addresses.filter(|address| address.type_ == "InternalIP");
     let conditions = status.and_then(|status| status.conditions.as_deref());
     let mut conditions = conditions.unwrap_or_default().iter();
-    // Such a node stays a last resort: its firewall may admit the real clients, and so may that of every other node.
     let is_closed = conditions.clone().any(|condition| {
         condition.type_ == PORTS_CLOSED && condition.reason.as_deref() == Some(PROXY_PORTS_CLOSED)
     });
@@ -60,7 +61,8 @@ fn describe(node: &Node) -> ProxyNode {
             .filter_map(|one| one.address.parse().ok())
             .collect(),
         ports: listening_ports(node).collect(),
-        is_ready: ready == Some("True") && !is_cordoned && !is_closed && !node.is_terminating(),
+        is_ready: ready == Some("True") && !is_cordoned && !node.is_terminating(),
+        is_closed,
         is_alive: ready != Some("Unknown"),
     }
 }

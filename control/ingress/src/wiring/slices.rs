@@ -97,18 +97,20 @@ fn add_proxies(groups: &mut Groups, wiring: &Wiring, listener: &str) {
     let Some(port) = wiring.ports.get(listener) else {
         return;
     };
-    for node in wiring
-        .nodes
-        .iter()
-        .filter(|node| node.ports.contains(&port))
-    {
+    let nodes = wiring.nodes.iter();
+    let nodes = nodes.filter(|node| node.ports.contains(&port));
+    // A closed firewall may still admit the real clients, so it counts only if another node can take them.
+    let has_open = nodes.clone().any(|node| node.is_ready && !node.is_closed);
+    for node in nodes {
+        let is_avoided = node.is_closed && has_open;
+        let is_ready = node.is_ready && !is_avoided;
         for address in &node.addresses {
             let endpoint = Endpoint {
                 addresses: vec![address.to_string()],
                 conditions: Some(EndpointConditions {
-                    ready: Some(node.is_ready),
+                    ready: Some(is_ready),
                     serving: Some(node.is_alive),
-                    terminating: Some(!node.is_ready),
+                    terminating: Some(!is_ready),
                 }),
                 node_name: Some(node.name.clone()),
                 zone: node.zone.clone(),

@@ -101,9 +101,10 @@ fn only_selected_nodes_whose_proxy_listens_are_endpoints() {
 
 #[test]
 fn proxy_behind_a_closed_port_is_only_a_last_resort() {
-    for (reason, expected) in [
-        ("ProxyPortsClosed", "192.0.2.1:1025 1 false true"),
-        ("MonitoringPortsClosed", "192.0.2.1:1025 1 true true"),
+    for (reason, is_other_cordoned, expected) in [
+        ("ProxyPortsClosed", false, "192.0.2.1:1025 1 false true"),
+        ("ProxyPortsClosed", true, "192.0.2.1:1025 1 true true"),
+        ("MonitoringPortsClosed", false, "192.0.2.1:1025 1 true true"),
     ] {
         let (plan, mut cache) = cluster(PortUse::Proxy("listener".to_owned()));
         let closed = json!({"type": "PortsClosed", "status": "True", "reason": reason});
@@ -115,9 +116,18 @@ fn proxy_behind_a_closed_port_is_only_a_last_resort() {
             },
         });
         set(&mut cache.nodes, node);
+        let other = json!({
+            "metadata": {"name": "n2", "annotations": {PROXY_PORTS: "1025"}},
+            "spec": {"unschedulable": is_other_cordoned},
+            "status": {
+                "addresses": [{"type": "InternalIP", "address": "192.0.2.2"}],
+                "conditions": [{"type": "Ready", "status": "True"}],
+            },
+        });
+        set(&mut cache.nodes, other);
         let mut wiring = Wiring::default();
         wiring.update(&plan, &cache);
-        assert_eq!(endpoints(&wiring), [expected]);
+        assert_eq!(endpoints(&wiring)[0], expected);
     }
 }
 
