@@ -32,7 +32,10 @@ fn without_carrier(node: &Node) -> Option<Symptom> {
 fn unannounced(service: &Service) -> Option<Symptom> {
     let mut conditions = service.status.as_ref()?.conditions.iter().flatten();
     let problem = conditions.find(|one| one.type_ == CONDITION && one.status == "False")?;
-    let message = format!("Clients cannot reach it, because {}.", problem.message);
+    let message = format!(
+        "Clients cannot reach it without a route, such as one of BGP, because {}.",
+        problem.message
+    );
     let remedy = "Do as the message says. A Node's annotation `net.fairlead.io/uplinks` lists its carriers and subnets.";
     let symptom = Symptom::new(Check::VipUnannounced, subject_of(service), &message, remedy);
     let began = problem.last_transition_time.0;

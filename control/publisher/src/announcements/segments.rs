@@ -14,7 +14,7 @@ use ipnetwork::IpNetwork;
 use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
 use super::{
-    Vip, may_announce,
+    EXCLUDED, Vip, may_announce,
     reach::{Candidate, Reach},
 };
 use crate::{reports::is_declared_dead, set_aside::SetAside, silence::is_silent};
@@ -118,7 +118,17 @@ impl Survey {
     }
 }
 
+/// A subnet keeps its VIPs from all other nodes. So those of an excluded node do not count, nor do implausibly wide ones.
 fn candidate(node: &Node) -> Candidate {
+    let labels = node.metadata.labels.as_ref();
+    let is_excluded = labels.is_some_and(|labels| labels.contains_key(EXCLUDED));
+    let mut uplinks = uplinks_of(node);
+    for uplink in uplinks.iter_mut().flatten() {
+        uplink.subnets.retain(|subnet| {
+            let shortest = if subnet.is_ipv4() { 8 } else { 32 };
+            !is_excluded && subnet.prefix() >= shortest
+        });
+    }
     Candidate {
         name: node.object_name().name,
         metadata: ObjectMeta {
@@ -127,7 +137,7 @@ fn candidate(node: &Node) -> Candidate {
         },
         may_announce: may_announce(node),
         is_lost: is_silent(node) || is_declared_dead(node),
-        uplinks: uplinks_of(node),
+        uplinks,
     }
 }
 

@@ -6,7 +6,6 @@ use fairlead_objects::{ObjectName, annotate};
 use serde_json::{Value, from_value, json};
 
 use super::*;
-use crate::announcements::EXCLUDED;
 
 /// Reads `a eth0=198.18.0.0/24 !eth1`, where `!` means no carrier. The node has the label `name`.
 fn node(text: &str) -> Node {
@@ -79,6 +78,9 @@ fn nodes_with_a_carrier_in_the_subnet_may_announce() {
         ("a eth0=192.0.2.0/24, b", "a: b:"),
         ("a !eth0=192.0.2.0/24, b", "b:"),
         ("a eth0=192.0.2.0/24 lost", "a:"),
+        ("a eth1=192.0.2.0/24 excluded, b eth0", "all"),
+        ("a eth1=192.0.0.0/7, b eth0", "all"),
+        ("a eth1=192.0.0.0/8, b eth0", "a:"),
     ];
     for (nodes, expected) in cases {
         assert_eq!(outcome(nodes, &json!([]), None), expected, "{nodes}");
@@ -111,7 +113,6 @@ fn vip_without_an_announcer_has_a_cause() {
     let cases = [
         ("a !eth1=192.0.2.0/24, b eth0", &none, None, "NoCarrier", "no carrier on eth1 of a;"),
         ("a eth1=192.0.2.0/24 lost, b eth0", &none, None, "NoNodeInSegment", "are lost (a)"),
-        ("a eth1=192.0.2.0/24 excluded, b eth0", &none, None, "NoNodeInSegment", EXCLUDED),
         ("a eth1=192.0.2.0/24", &misspelt, None, "NoNodeInSegment", "spec.announcers of AddressPool dmz"),
         ("a eth1=192.0.2.0/24, b eth0", &none, Some("b"), "NoPodInSegment", "externalTrafficPolicy"),
     ];
