@@ -4,8 +4,8 @@
 use aya_ebpf::bindings::xdp_action::XDP_PASS;
 use aya_ebpf::programs::{TcContext, XdpContext};
 use fairlead_dataplane_common::{
-    BACKEND_HAS_VIPS, Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry, SERVICE_NAT,
-    ServiceEntry, mac, protocol,
+    Address, BACKEND_HAS_VIPS, Config, DropReason, FlowKey, NODE_LOCAL, NODE_SERVER, NodeEntry,
+    SERVICE_NAT, ServiceEntry, mac, protocol,
 };
 
 use crate::encap::{self, Label};
@@ -86,7 +86,15 @@ pub fn send_skb(
     if !came_by_dr {
         count(packet, pick);
     }
-    if came_by_dr || backend.node == NODE_LOCAL {
+    // nat reaches no tenant's pod, and cannot change a port of SCTP.
+    let mut is_cut_off = ctx.is_from_side() && backend.vpc == 0 && flow.protocol != protocol::SCTP;
+    let mut stays = came_by_dr || backend.node == NODE_LOCAL;
+    if is_cut_off && is_at_other_node(&backend.address) {
+        // After nat, that node's policies and its proxy would take the client for this node.
+        is_cut_off = false;
+        stays = stays || pick::local(pick).is_ok();
+    }
+    if stays {
         if backend.flags & BACKEND_HAS_VIPS != 0 {
             return Ok(Next::PASS);
         }
@@ -97,8 +105,6 @@ pub fn send_skb(
         return reply::prepare_delivery(flow, pick::local(pick)?, stage);
     }
     let node = lookup::node(backend.node).ok_or(DropReason::NoBackend)?;
-    // nat reaches no tenant's pod, and cannot change a port of SCTP.
-    let is_cut_off = ctx.is_from_side() && backend.vpc == 0 && flow.protocol != protocol::SCTP;
     if is_server_or_nat(pick.service, node) || is_cut_off {
         let (skb, flags) = (ctx.skb.skb, pick.service.flags);
         return if is_translated(pick) || is_cut_off {
@@ -119,6 +125,12 @@ pub fn send_skb(
     vlan::discard(ctx)?;
     let label = Label::backend(config, backend.id);
     encap::send_skb(ctx, config, node, packet, pick.hash, label)
+}
+
+/// Whether a backend with this address is in another node's own network.
+#[inline(never)]
+fn is_at_other_node(address: &Address) -> bool {
+    lookup::is_other_node(*address)
 }
 
 /// Whether the packet goes to a real server or is translated, so that dr and tun between nodes do
