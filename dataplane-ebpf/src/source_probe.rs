@@ -5,6 +5,7 @@ use fairlead_dataplane_common::source_probe::{SourceProbe, Tally};
 
 use crate::frame::Frame;
 use crate::header::Udp;
+use crate::lookup;
 use crate::maps::PROBES;
 use crate::parse::Packet;
 use crate::wire::OnWire;
@@ -31,6 +32,10 @@ pub fn receive(ctx: &TcContext, outer: &Packet) -> bool {
     // SAFETY: the probe is in bounds, and a lookup does not move the packet. The kernel keeps a
     // removed element readable until the program has ended.
     unsafe {
+        // Only a foreign probe may come from an address that is no node's.
+        if (*probe).kind != SourceProbe::FOREIGN && !lookup::is_node(outer.flow.source) {
+            return true;
+        }
         if let Some(entry) = PROBES.get_ptr_mut(Tally::key(u32::from_be((*probe).from_be))) {
             let tally = Tally::of_entry(*entry);
             if tally.token == u32::from_be((*probe).token_be) {

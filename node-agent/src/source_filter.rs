@@ -62,7 +62,8 @@ fn message(filter: &SourceFilter) -> String {
     });
     format!(
         "the network drops packets with a foreign source address between this node and {nodes}. Services therefore \
-         use nat, and pods see a node's address instead of the client's, unless externalTrafficPolicy is Local{}",
+         use nat, and pods see a node's address instead of the client's, unless externalTrafficPolicy is Local. \
+         NodePolicies and Ingresses' allow lists see that address too, and may let any client in{}",
         lost.unwrap_or_default()
     )
 }
