@@ -9,8 +9,8 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    Config, DropReason, FlowKey, ROUTE_OUTSIDE, Tail, UPLINK_BARE, UPLINK_SIDE, UPLINK_STACKED,
-    protocol,
+    CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, Config, DropReason, FlowKey, ROUTE_OUTSIDE, Tail,
+    UPLINK_BARE, UPLINK_SIDE, UPLINK_STACKED, protocol,
 };
 
 use crate::frame::{
@@ -113,7 +113,12 @@ fn try_concerns_received(ctx: &TcContext, flags: u32) -> Result<bool, DropReason
     }
     // Nodes send such frames only after a probe, and none is answered here. A container on a bridge could forge them.
     if is_pod_frame(ctx)? || is_dr_frame(ctx)? {
-        return Err(DropReason::UnknownPeer);
+        // A random address may look like a mark. The stack gets such a frame, unless it would bypass a check.
+        let config = config::get()?;
+        if config.has(CONFIG_NODE_SUBJECT) || config.more_flags & CONFIG_NODE_GUARD != 0 {
+            return Err(DropReason::UnknownPeer);
+        }
+        return Ok(false);
     }
     if is_vxlan(config::get()?, packet) {
         // If this node dropped a foreign source probe itself, it would blame the network.
