@@ -89,7 +89,9 @@ pub(super) fn peers(cluster: &mut Cluster) -> Result<()> {
     apply(cluster, OWN)?;
     cluster.wait_for(Deadline::seconds(30), "the missing Service's event", || {
         let events = kubectl.ok("get events -n x")?;
-        Ok(events.contains("x/gone, which does not exist").then_some(()))
+        Ok(events
+            .contains("x/gone, which does not exist")
+            .then_some(()))
     })?;
     apply(cluster, SERVICE)?;
     let web = get("service web -n w", ".spec.clusterIP")?;
