@@ -44,6 +44,7 @@ pub mod service_cidr;
 pub mod source_filter;
 pub mod storage;
 mod stored;
+pub mod tenancy;
 #[cfg(test)]
 mod tests;
 pub mod traffic_policy;
