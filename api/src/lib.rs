@@ -23,6 +23,7 @@ mod field;
 pub mod flow_control;
 pub mod footprint;
 pub mod gateway;
+pub mod host_grant;
 pub mod indexes;
 pub mod ingress;
 mod kind;
