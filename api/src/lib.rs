@@ -61,6 +61,6 @@ pub use fairlead_machinery::{
 pub use fairlead_syntax::{names, quantity};
 pub use fairlead_types::{
     BackOff, BackendId, Generation, Index, NodeName, Pairs, Revision, RevisionedBytes, ServiceId,
-    VpcId, error_chain, floods,
+    VpcId, error_chain, floods, shares,
 };
 pub use k8s_openapi;

@@ -1,7 +1,6 @@
 //! Decides which Services give way when all together need more than a node holds.
 
-use std::collections::BTreeMap;
-
+use fairlead_api::shares::sort_in_turns;
 use fairlead_objects::ObjectName;
 
 /// Sorts so that the last is always the largest Service of the namespace that takes the most, also after the last was
@@ -11,15 +10,9 @@ pub(crate) fn sort_for_removal<T>(
     count: impl Fn(&T) -> usize,
 ) {
     services.sort_by_key(|(name, one)| (count(one), *name));
-    let mut totals = BTreeMap::<&str, usize>::new();
-    // What its namespace takes once the larger Services have gone.
-    let mut ranked = Vec::from_iter(services.drain(..).map(|(name, one)| {
-        let total = totals.entry(&name.namespace).or_default();
-        *total += count(&one);
-        (*total, (name, one))
-    }));
-    ranked.sort_by_key(|(total, _)| *total);
-    services.extend(ranked.into_iter().map(|(_, service)| service));
+    sort_in_turns(services, |&(name, ref one)| {
+        (name.namespace.as_str(), count(one))
+    });
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The types that the API shares with the store, the planner and the dataplane: ids, the form of a stored object,
-//! and the ways to balance a service. Also the pure helpers that all programs share: the [`BackOff`], and tables for
-//! a [`terminal`].
+//! and the ways to balance a service. Also the pure helpers that all programs share: the [`BackOff`], owners'
+//! [`shares`] of a limited thing, and tables for a [`terminal`].
 //!
 //! Refuses to know: kinds, schemas and JSON. An edit of a kind therefore rebuilds none of those three.
 
@@ -14,6 +14,7 @@ pub mod floods;
 pub mod health_check;
 mod identity;
 mod index;
+pub mod shares;
 mod stamp;
 pub mod terminal;
 

@@ -1,0 +1,237 @@
+//! Divides a limited thing among owners, such as namespaces. While there is room, an owner may use all of it. When
+//! there is none, the owner that holds the most gives way.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::poll_fn,
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Poll, Waker},
+};
+
+/// Sorts `items` so that the last always belongs to the owner that takes the most, also after the last was removed.
+/// `share` returns an item's owner and its amount.
+///
+/// The items of one owner keep their order, so list first what it should keep longest. Admit from the front, or remove
+/// from the back.
+pub fn sort_in_turns<T, Owner: Ord>(items: &mut Vec<T>, share: impl Fn(&T) -> (Owner, usize)) {
+    let mut totals = BTreeMap::<Owner, usize>::new();
+    // What its owner takes once the later items have gone.
+    let mut ranked = Vec::from_iter(items.drain(..).map(|item| {
+        let (owner, amount) = share(&item);
+        let total = totals.entry(owner).or_default();
+        *total = total.saturating_add(amount);
+        (*total, item)
+    }));
+    ranked.sort_by_key(|(total, _)| *total);
+    items.extend(ranked.into_iter().map(|(_, item)| item));
+}
+
+/// A fixed number of places for work in progress, such as connections.
+pub struct Places<Owner> {
+    capacity: usize,
+    taken: Arc<Mutex<Taken<Owner>>>,
+}
+
+struct Taken<Owner> {
+    count: usize,
+    /// The number of the newest place.
+    newest: u64,
+    /// The places that can be lost, by their numbers. No owner is listed without one.
+    of_owners: BTreeMap<Owner, BTreeMap<u64, Waker>>,
+    /// The places that cannot be lost.
+    secured: BTreeSet<u64>,
+}
+
+/// One of the [`Places`]. Dropping it frees it.
+pub struct Place<Owner: Ord> {
+    taken: Arc<Mutex<Taken<Owner>>>,
+    owner: Owner,
+    number: u64,
+}
+
+impl<Owner: Ord + Clone> Places<Owner> {
+    /// All `capacity` places are free.
+    #[must_use]
+    pub fn new(capacity: usize) -> Self {
+        let taken = Taken {
+            count: 0,
+            newest: 0,
+            of_owners: BTreeMap::new(),
+            secured: BTreeSet::new(),
+        };
+        Self {
+            capacity,
+            taken: Arc::new(Mutex::new(taken)),
+        }
+    }
+
+    /// Takes a free place, or else the oldest place of the owner that holds the most. Returns `None` if `owner` has a
+    /// place already, and would then hold more than that owner.
+    #[must_use]
+    pub fn take(&self, owner: Owner) -> Option<Place<Owner>> {
+        let mut taken = lock(&self.taken);
+        let mut displaced = None;
+        if taken.count >= self.capacity {
+            let (loser, number) = taken.loser_to(&owner)?;
+            displaced = taken.remove(&loser, number);
+        } else {
+            taken.count += 1;
+        }
+        taken.newest += 1;
+        let number = taken.newest;
+        let own = taken.of_owners.entry(owner.clone()).or_default();
+        own.insert(number, Waker::noop().clone());
+        drop(taken);
+        if let Some(waker) = displaced {
+            waker.wake();
+        }
+        Some(Place {
+            taken: Arc::clone(&self.taken),
+            owner,
+            number,
+        })
+    }
+}
+
+impl<Owner: Ord> Taken<Owner> {
+    fn loser_to(&self, newcomer: &Owner) -> Option<(Owner, u64)>
+    where
+        Owner: Clone,
+    {
+        let own = self.of_owners.get(newcomer).map_or(0, BTreeMap::len);
+        let all = self.of_owners.iter();
+        let all = all.filter_map(|(owner, held)| Some((owner, held.len(), *held.keys().next()?)));
+        let (owner, count, oldest) =
+            all.max_by_key(|(_, count, oldest)| (*count, std::cmp::Reverse(*oldest)))?;
+        (own == 0 || count > own + 1).then(|| (owner.clone(), oldest))
+    }
+
+    /// Takes a place off its owner's list. It still counts as taken.
+    fn remove(&mut self, owner: &Owner, number: u64) -> Option<Waker> {
+        let held = self.of_owners.get_mut(owner)?;
+        let waker = held.remove(&number);
+        if held.is_empty() {
+            self.of_owners.remove(owner);
+        }
+        waker
+    }
+}
+
+impl<Owner: Ord> Place<Owner> {
+    /// Runs `work`. If another owner takes the place meanwhile, drops the work and returns `None`.
+    pub async fn hold<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        poll_fn(|context| {
+            if self.is_held(context.waker()) {
+                work.as_mut().poll(context).map(Some)
+            } else {
+                Poll::Ready(None)
+            }
+        })
+        .await
+    }
+
+    /// From now on nobody can take this place, and it no longer counts against its owner. That suits a client that has
+    /// proved who it is.
+    pub fn secure(&self) {
+        let mut taken = lock(&self.taken);
+        if taken.remove(&self.owner, self.number).is_some() {
+            taken.secured.insert(self.number);
+        }
+    }
+
+    /// If the place is lost later, `waker` is woken.
+    fn is_held(&self, waker: &Waker) -> bool {
+        let mut taken = lock(&self.taken);
+        let held = taken.of_owners.get_mut(&self.owner);
+        if let Some(known) = held.and_then(|held| held.get_mut(&self.number)) {
+            known.clone_from(waker);
+            return true;
+        }
+        taken.secured.contains(&self.number)
+    }
+}
+
+impl<Owner: Ord> Drop for Place<Owner> {
+    fn drop(&mut self) {
+        let mut taken = lock(&self.taken);
+        let waker = taken.remove(&self.owner, self.number);
+        if waker.is_some() || taken.secured.remove(&self.number) {
+            taken.count -= 1;
+        }
+        // Dropping a waker may drop a task, and with it another place.
+        drop(taken);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        future::pending,
+        sync::atomic::{AtomicBool, Ordering},
+        task::{Context, Wake},
+    };
+
+    use super::*;
+
+    #[test]
+    fn owners_take_turns_by_their_amounts() {
+        let mut items = vec![('a', 3), ('a', 1), ('a', 4), ('b', 5), ('b', 1)];
+        sort_in_turns(&mut items, |item| *item);
+        assert_eq!(items, [('a', 3), ('a', 1), ('b', 5), ('b', 1), ('a', 4)]);
+    }
+
+    /// Each letter asks for one of four places. A dash stands for a place that was refused or lost.
+    #[test]
+    fn owner_with_the_most_places_gives_way() {
+        for (askers, expected) in [
+            ("aaaaa", "aaaa-"),
+            ("aaaab", "-aaab"),
+            ("aaaabbb", "--aabb-"),
+            ("aaaabba", "--aabb-"),
+            ("abbbc", "a-bbc"),
+            ("abcde", "-bcde"),
+            ("abcda", "abcd-"),
+        ] {
+            let places = Places::new(4);
+            let taken = Vec::from_iter(askers.chars().map(|owner| places.take(owner)));
+            let holder = |place: &Option<Place<char>>| match place {
+                Some(place) if place.is_held(Waker::noop()) => place.owner,
+                Some(_) | None => '-',
+            };
+            assert_eq!(String::from_iter(taken.iter().map(holder)), expected);
+            drop(taken);
+            assert_eq!(lock(&places.taken).count, 0, "{askers}");
+        }
+    }
+
+    #[test]
+    fn work_ends_when_its_place_is_lost() {
+        struct Flag(AtomicBool);
+        impl Wake for Flag {
+            fn wake(self: Arc<Self>) {
+                self.0.store(true, Ordering::SeqCst);
+            }
+        }
+        let flag = Arc::new(Flag(AtomicBool::new(false)));
+        let waker = Waker::from(Arc::clone(&flag));
+        let mut context = Context::from_waker(&waker);
+        let places = Places::new(1);
+        let first = places.take('a').unwrap();
+        let mut work = pin!(first.hold(pending::<()>()));
+        assert_eq!(work.as_mut().poll(&mut context), Poll::Pending);
+        let second = places.take('b').unwrap();
+        assert!(flag.0.load(Ordering::SeqCst));
+        assert_eq!(work.as_mut().poll(&mut context), Poll::Ready(None));
+
+        second.secure();
+        assert!(places.take('c').is_none());
+        drop(second);
+        assert!(places.take('c').is_some());
+    }
+}
