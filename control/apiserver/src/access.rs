@@ -3,6 +3,7 @@
 mod action;
 mod external_ips;
 mod impersonation;
+mod priority_classes;
 mod senders;
 mod signing_request;
 
@@ -18,7 +19,7 @@ use fairlead_api::{
     status::Status,
 };
 use fairlead_console::Secret;
-use fairlead_registry::{Context, Decision, Effect, Subject};
+use fairlead_registry::{Context, Decision, Effect, SnapshotState, Subject};
 use fairlead_store::Snapshot;
 use http::{HeaderMap, Method, header::AUTHORIZATION, request::Parts};
 use serde_json::Value;
@@ -169,6 +170,8 @@ pub(crate) fn check_write(
     }
     let resource = context.subject.resource;
     let may = |action: &Action<'_>| policy.allows(user, action);
+    let state = SnapshotState(context.snapshot);
+    priority_classes::check_write(may, &state, context.subject, old, &decision.object)?;
     if *resource == *LOG_PIPELINE || *resource == *CLUSTER_LOG_PIPELINE {
         senders::check_pipeline(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *BGP_PEER {

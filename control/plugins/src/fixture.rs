@@ -4,6 +4,7 @@ use fairlead_api::{
     Revision, kinds, metadata, patch,
     resource::{Resource, Schema},
     state::{State, Stored},
+    tenancy::{SEPARATION, SETTINGS_NAMESPACE, STRICT, Standing, TENANT},
 };
 use serde_json::{Value, json};
 
@@ -16,6 +17,17 @@ pub(crate) const NOW: &str = "2026-01-01T00:10:00Z";
 pub(crate) struct World(Vec<(String, String, Vec<u8>)>);
 
 impl World {
+    /// A world in which `shop` has this standing.
+    pub(crate) fn of(standing: Standing) -> Self {
+        let (namespace, labels) = match standing {
+            Standing::Trusted => ("shop", json!({})),
+            Standing::Separated => (SETTINGS_NAMESPACE, json!({SEPARATION: STRICT})),
+            Standing::Tenant => ("shop", json!({TENANT: "true"})),
+        };
+        let object = json!({"metadata": {"labels": labels}});
+        Self::default().with("namespaces", namespace, object)
+    }
+
     pub(crate) fn with(mut self, plural: &str, name: &str, mut object: Value) -> Self {
         metadata::set(&mut object, "name", Some(name.into()));
         let value = object.to_string().into_bytes();

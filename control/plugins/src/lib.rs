@@ -12,6 +12,7 @@
 
 mod amounts;
 mod awake_replicas;
+mod daemon_ids;
 mod default_class;
 pub mod default_tolerations;
 mod eager_probes;
@@ -100,6 +101,8 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
         (("", "pods"), None) => {
             limit_ranger::validate_pod(write, object)?;
             service_account::validate(write, object).map_err(forbidden)?;
+            priority::validate(write, object).map_err(forbidden)?;
+            daemon_ids::validate(write, object).map_err(forbidden)?;
             warnings.extend(runtime_class::warning(object));
         }
         (("", "pods"), Some(old)) => match write.section {
@@ -108,6 +111,7 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
                 node_capacity::validate(write, old, object)?;
             }
             Some(section) if section == EPHEMERAL_CONTAINERS => {
+                daemon_ids::validate(write, object).map_err(forbidden)?;
                 service_account::validate(write, object).map_err(forbidden)?;
             }
             Some(_) => {}

@@ -2,8 +2,9 @@
 
 use fairlead_api::{
     json::{number, set, text},
-    kinds::priority_class::SYSTEM_CLASSES,
+    kinds::{pod::mirror, priority_class::SYSTEM_CLASSES},
     metadata,
+    tenancy::Standing,
 };
 use serde_json::Value;
 
@@ -12,8 +13,8 @@ use crate::{Write, write::Kind};
 const CLASSES: Kind<'_> = ("scheduling.k8s.io", "priorityclasses");
 const NEVER: &str = "Never";
 
-/// Unlike upstream, a pod may always give up preemption, and a pod without a class may state its own priority.
-/// Such a priority only orders the scheduler's queue: evicting other pods takes a class.
+/// Unlike upstream, a pod may always give up preemption, and a pod without a class may state its own priority,
+/// as far as [`validate`] allows. Such a pod preempts no other.
 pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) -> Result<(), String> {
     let spec = &mut pod["spec"];
     let named = text(spec, "/priorityClassName");
@@ -49,6 +50,37 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) -> Result<(), String> {
     }
     set(spec, "priority", value);
     set(spec, "preemptionPolicy", policy);
+    Ok(())
+}
+
+/// Checks a new pod's priority. A node never evicts a pod with one of the system's priorities, and admits it without
+/// room, so no pod gets those without their class. Who may name a class is the API server's decision.
+pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
+    let (class, priority) = (
+        text(pod, "/spec/priorityClassName"),
+        number(pod, "/spec/priority"),
+    );
+    // A mirror only shows what its node runs anyway.
+    if mirror::static_uid(pod).is_some() {
+        return Ok(());
+    }
+    let mut system = SYSTEM_CLASSES.iter();
+    let is_critical = system.any(|(_, value)| priority >= i64::from(*value));
+    if !class.is_empty() {
+        if is_critical && write.standing() == Standing::Tenant {
+            return Err(format!(
+                "spec.priorityClassName: a tenant's pods cannot have the class {class}: name another, or none"
+            ));
+        }
+        return Ok(());
+    }
+    let default = default_class(write).map_or(0, |class| number(&class, "/value"));
+    if priority > default && (is_critical || write.standing() != Standing::Trusted) {
+        return Err(format!(
+            "spec.priority: {priority} is above the default priority {default}: remove the field, and name a \
+             PriorityClass in spec.priorityClassName"
+        ));
+    }
     Ok(())
 }
 
@@ -92,7 +124,10 @@ fn default_class(write: &Write<'_>) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::kinds::{POD, PRIORITY_CLASS};
+    use fairlead_api::{
+        kinds::{POD, PRIORITY_CLASS},
+        tenancy::Standing,
+    };
     use serde_json::json;
 
     use crate::fixture::{World, pod};
@@ -147,6 +182,38 @@ mod tests {
         ] {
             let refused = classes(false).create_pod(spec).unwrap_err();
             assert!(refused.starts_with(expected), "{refused}");
+        }
+    }
+
+    #[test]
+    fn only_a_class_gives_more_than_the_default_priority() {
+        const CRITICAL: &str = "system-node-critical";
+        let own = |priority: i32| json!({"priority": priority});
+        let named = || json!({"priorityClassName": CRITICAL});
+        for (standing, spec, refused) in [
+            (Standing::Trusted, own(1_000_000_000), None),
+            (
+                Standing::Trusted,
+                own(2_000_000_000),
+                Some("spec.priority:"),
+            ),
+            (
+                Standing::Separated,
+                own(6),
+                Some("spec.priority: 6 is above the default priority 5"),
+            ),
+            (Standing::Separated, named(), None),
+            (Standing::Tenant, own(5), None),
+            (Standing::Tenant, own(-1), None),
+            (Standing::Tenant, named(), Some("spec.priorityClassName:")),
+        ] {
+            let usual = json!({"value": 5, "globalDefault": true});
+            let world = World::of(standing)
+                .with("priorityclasses", "usual", usual)
+                .with("priorityclasses", CRITICAL, json!({"value": 2_000_001_000}));
+            let why = world.create_pod(spec).err();
+            assert_eq!(why.is_some(), refused.is_some(), "{standing:?}: {why:?}");
+            assert!(why.zip(refused).is_none_or(|(why, it)| why.starts_with(it)));
         }
     }
 

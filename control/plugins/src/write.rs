@@ -5,6 +5,7 @@ use fairlead_api::{
     resource::{Resource, Section},
     state::{State, Stored},
     status::Status,
+    tenancy::Standing,
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -35,6 +36,11 @@ impl Write<'_> {
     pub(crate) fn kind(&self) -> Kind<'_> {
         let stored = self.resource.stored();
         (&stored.group, &stored.plural)
+    }
+
+    /// Which rules for tenants hold in the object's namespace.
+    pub(crate) fn standing(&self) -> Standing {
+        Standing::of(self.state, self.namespace.unwrap_or_default())
     }
 
     /// One object of another kind.

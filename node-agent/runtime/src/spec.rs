@@ -25,7 +25,7 @@ use crate::machine::{CAPABILITIES, Machine};
 use crate::settings::Swap;
 pub(crate) use masks::{MASKED_PATHS, READ_ONLY_PATHS};
 pub(crate) use resources::Resources;
-pub(crate) use user::User;
+pub(crate) use user::{User, refuse_daemon_ids};
 
 /// The capabilities a container has unless it asks otherwise (as containerd's and Docker's).
 const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -71,6 +71,12 @@ pub enum SpecError {
     /// `runAsNonRoot` forbids the user.
     #[error("container has runAsNonRoot and image will run as root")]
     Root,
+    /// The image gives the container an id of the node's daemons.
+    #[error(
+        "the image gives the container the id {0}, which is reserved for the node's daemons: change the image, \
+         set runAsUser, runAsGroup and supplementalGroupsPolicy, or set hostUsers to false"
+    )]
+    Reserved(u32),
     /// A user or group id is too large for `hostUsers: false`.
     #[error("id {0} is not in the pod's user namespace, which ends at 65535")]
     Unmapped(u32),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use fairlead_api::tenancy::DAEMON_IDS;
 use fairlead_images::Image;
 use fairlead_shim::protocol::ContainerUser;
 use k8s_openapi::api::core::v1::{Container, Pod};
@@ -73,6 +74,8 @@ fn choose(
     if pods.supplemental_groups_policy.as_deref() != Some("Strict") {
         groups.extend(accounts.groups_of(account.name));
     }
+    let all = groups.iter().copied().chain([account.uid]);
+    refuse_daemon_ids(pod, container, all)?;
     Ok(User {
         ids: ContainerUser {
             uid: account.uid,
@@ -81,6 +84,30 @@ fn choose(
         },
         home: account.home.to_owned(),
     })
+}
+
+/// Refuses the daemons' ids among `ids`, unless the pod names them itself: admission has then allowed them.
+pub(crate) fn refuse_daemon_ids(
+    pod: &Pod,
+    container: &Container,
+    ids: impl IntoIterator<Item = u32>,
+) -> Result<(), SpecError> {
+    let spec = pod.spec.as_ref();
+    if spec.and_then(|spec| spec.host_users) == Some(false) {
+        return Ok(());
+    }
+    let mut named = Vec::new();
+    if let Some(own) = &container.security_context {
+        named.extend([own.run_as_user, own.run_as_group].into_iter().flatten());
+    }
+    if let Some(pods) = spec.and_then(|spec| spec.security_context.as_ref()) {
+        let single = [pods.run_as_user, pods.run_as_group, pods.fs_group];
+        named.extend(single.into_iter().flatten());
+        named.extend(pods.supplemental_groups.iter().flatten().copied());
+    }
+    let is_refused = |id: &u32| DAEMON_IDS.contains(id) && !named.contains(&i64::from(*id));
+    let refused = ids.into_iter().find(is_refused);
+    refused.map_or(Ok(()), |id| Err(SpecError::Reserved(id)))
 }
 
 /// The texts of an image's `/etc/passwd` and `/etc/group`.
@@ -206,6 +233,18 @@ mod tests {
         ] {
             assert_eq!(ids(of_image, &security).unwrap(), expected, "{of_image}");
         }
+    }
+
+    #[test]
+    fn image_cannot_choose_an_id_of_the_daemons() {
+        for (of_image, id) in [("65521", 65_521), ("app:65529", 65_529)] {
+            assert_eq!(ids(of_image, &json!({})), Err(SpecError::Reserved(id)));
+            assert!(ids(of_image, &json!({"runAsUser": 1000})).is_ok());
+        }
+        assert!(ids("65521", &json!({"runAsUser": 65_521})).is_ok());
+        let spec = json!({"hostUsers": false, "containers": []});
+        let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        assert!(choose(&pod, &Container::default(), "65521", &ACCOUNTS).is_ok());
     }
 
     #[test]
