@@ -21,7 +21,7 @@ use fairlead_store::{CommitError, Expect, Key, Op, Transaction};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Service, ServiceStatus},
-    apimachinery::pkg::apis::meta::v1::{Condition, Time},
+    apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time},
 };
 use tracing::{info, warn};
 
@@ -58,7 +58,12 @@ impl Controller for LoadBalancerController {
             // One of their addresses may be free now.
             Changed::NatGateway(_) | Changed::FloatingIp(_) => everything(),
             Changed::AddressPool(_) => everything(),
-            Changed::Namespace(_) if selects_namespaces(cache) => everything(),
+            Changed::Namespace(delta)
+                if selects_namespaces(cache)
+                    || delta.sides().any(|it| has_tenant_label(&it.metadata)) =>
+            {
+                everything()
+            }
             _ => Vec::new(),
         }
     }
@@ -118,6 +123,11 @@ async fn warn_of_class(context: &Context, service: &Service) {
     recorder(context)
         .record(&about, EventType::Warning, "AllocationFailed", message)
         .await;
+}
+
+fn has_tenant_label(namespace: &ObjectMeta) -> bool {
+    let labels = namespace.labels.as_ref();
+    labels.is_some_and(|labels| labels.contains_key(fairlead_api::tenancy::TENANT))
 }
 
 fn selects_namespaces(cache: &Cache) -> bool {

@@ -22,6 +22,7 @@ use fairlead_api::{
     service_cidr::added_ranges,
     state::{State, list},
     status::{FieldError, Status},
+    tenancy::Standing,
 };
 use fairlead_objects::api_address;
 use fairlead_registry::{Author, Context, SnapshotState, step_aside};
@@ -33,7 +34,7 @@ use crate::api::Api;
 
 /// Grants name this resource of Fairlead's group. It has no objects: a rule's `resourceNames` are addresses.
 const RESOURCE: &str = "externalips";
-/// The verb that a tenant's Service needs for any address.
+/// The verb for an address that nobody has given to a separated namespace, and for any address in a tenant's VPC.
 const USE: &str = "use";
 /// The verb for an address that a node, another namespace or its pool has.
 const SHARE: &str = "share";
@@ -154,6 +155,7 @@ struct Owners {
     namespace: String,
     /// The namespace's VPC.
     vpc: String,
+    standing: Standing,
     /// The cluster's own ranges, each with its purpose.
     ranges: Vec<(IpNetwork, String)>,
     /// The nodes' names.
@@ -161,6 +163,8 @@ struct Owners {
     services: Vec<Claim>,
     /// The pools that are for other namespaces.
     closed_pools: Vec<AddressPool>,
+    /// The pools whose addresses the namespace may list without a grant.
+    own_pools: Vec<AddressPool>,
 }
 
 impl Owners {
@@ -168,8 +172,16 @@ impl Owners {
         let stored = state.object("", "namespaces", None, namespace);
         let home = stored.and_then(|stored| serde_json::from_slice::<Namespace>(stored.value).ok());
         let labels = home.and_then(|home| home.metadata.labels);
-        let mut closed_pools = list::<AddressPool>(state);
-        closed_pools.retain(|pool| !pool.spec.admits_namespace(namespace, labels.as_ref()));
+        let standing = Standing::of(state, namespace);
+        let (mut own_pools, closed_pools): (Vec<_>, Vec<_>) = list::<AddressPool>(state)
+            .into_iter()
+            .partition(|pool| pool.spec.admits_namespace(namespace, labels.as_ref()));
+        // No quota counts external IPs, so a tenant could take every address of a pool that is open to all.
+        own_pools.retain(|AddressPool { spec, .. }| {
+            standing != Standing::Tenant
+                || !spec.namespaces.is_empty()
+                || spec.namespace_selector.is_some()
+        });
         let vpc = labels.and_then(|mut labels| labels.remove(VPC_LABEL));
         let vpc = vpc.unwrap_or_else(|| DEFAULT_VPC.to_owned());
 
@@ -206,10 +218,12 @@ impl Owners {
         Self {
             namespace: namespace.to_owned(),
             vpc,
+            standing,
             ranges,
             nodes: nodes.collect(),
             services: list::<Service>(state).iter().map(Claim::of).collect(),
             closed_pools,
+            own_pools,
         }
     }
 
@@ -242,14 +256,28 @@ impl Owners {
                 let why = format!("the namespace is in Vpc {}", self.vpc);
                 return refuse(Refusal::NeedsGrant(USE, why));
             }
-            if let Some(owner) = self.owner(address, holders)
-                && !may(SHARE, address)
-            {
-                let why = format!("{owner} has the address");
-                return refuse(Refusal::NeedsGrant(SHARE, why));
+            let is_taken_up = is_new || (new.is_announced && !old.is_announced);
+            if let Some(owner) = self.owner(address, holders) {
+                if !may(SHARE, address) {
+                    let why = format!("{owner} has the address");
+                    return refuse(Refusal::NeedsGrant(SHARE, why));
+                }
+            } else if is_taken_up && !self.is_given(address, holders) && !may(USE, address) {
+                let why = "no AddressPool for this namespace has the address".to_owned();
+                return refuse(Refusal::NeedsGrant(USE, why));
             }
         }
         Ok(())
+    }
+
+    /// Whether the namespace may have an address that no other has. Any further address could be a machine's, such as
+    /// the router's, whose traffic the Service would get.
+    fn is_given(&self, address: IpAddr, holders: &[(&Claim, bool)]) -> bool {
+        let mut ranges = self.own_pools.iter().flat_map(|pool| pool.spec.ranges());
+        let mut holders = holders.iter();
+        self.standing == Standing::Trusted
+            || ranges.any(|range| range.contains(&address))
+            || holders.any(|(holder, is_vip)| *is_vip && holder.namespace == self.namespace)
     }
 
     /// Why `new` cannot have an address, if either is the API's. That address is never shared: a node's or another

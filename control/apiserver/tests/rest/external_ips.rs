@@ -1,7 +1,9 @@
+use fairlead_api::balancing::ANNOUNCE_EXTERNAL_IPS;
 use serde_json::{Value, json};
 
 use crate::{
     fixture::{Answer, Client, Server},
+    identity::{make_strict, make_tenant},
     rbac::{assert_refused, bind, grant},
 };
 
@@ -107,4 +109,42 @@ async fn tenant_needs_a_grant_and_stays_out_of_its_pods_ranges() {
     assert_refused(refused, 422, "the range of Subnet red");
     // The default VPC does not see that subnet.
     expose(&jane, "default", "10.0.1.7", 80).await.expect(201);
+}
+
+#[tokio::test]
+async fn separated_namespace_needs_a_grant_or_a_pool() {
+    const ROUTER: &str = "192.0.2.254";
+    const NEEDS_USE: &str = r#"the verb "use" on externalips"#;
+    let server = Server::start().await;
+    let (admin, jane) = (server.admin(), server.client("jane", None));
+    bind(&admin, "edit", "jane").await.expect(201);
+    let pools = format!("{NETWORKS}/addresspools");
+    let open = json!({"addresses": ["203.0.113.16/28"]});
+    create(&admin, &pools, json!({"name": "open"}), open).await;
+    let own = json!({"addresses": ["203.0.113.32/28"], "namespaces": ["default"]});
+    create(&admin, &pools, json!({"name": "own"}), own).await;
+    let earlier = expose(&jane, "default", "192.0.2.9", 80).await.expect(201);
+    let earlier = earlier["metadata"]["name"].as_str().unwrap();
+    let earlier = format!("/api/v1/namespaces/default/services/{earlier}");
+
+    make_strict(&admin).await;
+    assert_refused(expose(&jane, "default", ROUTER, 53).await, 403, NEEDS_USE);
+    expose(&admin, "default", "192.0.2.8", 80).await.expect(201);
+    expose(&jane, "default", "203.0.113.17", 80)
+        .await
+        .expect(201);
+    let moved = json!({"spec": {"ports": [{"port": 81}]}});
+    jane.patch(&earlier, "merge", &moved).await.expect(200);
+    let announced = json!({"metadata": {"annotations": {ANNOUNCE_EXTERNAL_IPS: "true"}}});
+    let refused = jane.patch(&earlier, "merge", &announced).await;
+    assert_refused(refused, 403, NEEDS_USE);
+
+    make_tenant(&admin, "default").await;
+    let refused = expose(&jane, "default", "203.0.113.18", 80).await;
+    assert_refused(refused, 403, NEEDS_USE);
+    expose(&jane, "default", "203.0.113.33", 80)
+        .await
+        .expect(201);
+    grant(&server, "jane", rule("use", ROUTER)).await;
+    expose(&jane, "default", ROUTER, 53).await.expect(201);
 }

@@ -21,11 +21,17 @@ pub(super) struct Taken<'a> {
     holders: BTreeMap<IpAddr, Vec<&'a Service>>,
     /// The Services that name an address in `externalIPs`.
     external: BTreeMap<IpAddr, Vec<&'a Service>>,
+    /// The namespaces that share no address with another. Anybody can guess the key of a shared address.
+    tenants: BTreeSet<&'a str>,
 }
 
 impl<'a> Taken<'a> {
     /// The state before any Service holds a VIP.
-    pub(super) fn new(services: &[&'a Service], reserved: &'a BTreeSet<IpAddr>) -> Self {
+    pub(super) fn new(
+        services: &[&'a Service],
+        reserved: &'a BTreeSet<IpAddr>,
+        tenants: BTreeSet<&'a str>,
+    ) -> Self {
         let mut external: BTreeMap<IpAddr, Vec<&'a Service>> = BTreeMap::new();
         for &service in services {
             for address in external_ips(service) {
@@ -36,6 +42,7 @@ impl<'a> Taken<'a> {
             reserved,
             holders: BTreeMap::new(),
             external,
+            tenants,
         }
     }
 
@@ -47,6 +54,13 @@ impl<'a> Taken<'a> {
         let terms = Terms::of(service);
         let mut holders = self.holders.get(&address).into_iter().flatten();
         holders.find_map(|holder| {
+            let [own, other] = [service, *holder].map(|it| it.metadata.namespace.as_deref());
+            let is_tenant = |name: Option<&str>| name.is_some_and(|it| self.tenants.contains(it));
+            if own != other && (is_tenant(own) || is_tenant(other)) {
+                return Some(format!(
+                    "{address} is held by another namespace, and tenants share no address: ask for another"
+                ));
+            }
             let why = terms.obstacle(&Terms::of(holder))?;
             let name = holder.object_name();
             Some(format!("{address} is held by service {name}: {why}"))

@@ -147,7 +147,7 @@ pub(super) fn plan(
         .filter(|service| is_load_balancer(service) && !service.is_terminating())
         .map(|service| (service.object_name(), *service))
         .collect();
-    let mut taken = Taken::new(services, reserved);
+    let mut taken = Taken::new(services, reserved, pools.tenants());
     let mut has: BTreeMap<ObjectName, Vec<IpAddr>> = BTreeMap::new();
     let mut ignored = Ignored::new();
     for (&address, allocation) in held {

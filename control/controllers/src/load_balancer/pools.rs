@@ -7,7 +7,10 @@ use std::{
     ops::RangeInclusive,
 };
 
-use fairlead_api::address_pool::{AddressPool, overlap, range_of};
+use fairlead_api::{
+    address_pool::{AddressPool, overlap, range_of},
+    tenancy::{self, TENANT},
+};
 use fairlead_objects::Object;
 use ipnetwork::IpNetwork;
 use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::ObjectMeta};
@@ -75,6 +78,15 @@ impl<'a> Pools<'a> {
             namespaces: namespaces.into_iter().filter_map(named).collect(),
             of_nodes,
         }
+    }
+
+    /// The namespaces of tenants.
+    pub(super) fn tenants(&self) -> BTreeSet<&str> {
+        let tenants = self.namespaces.iter().filter(|(_, metadata)| {
+            let label = metadata.labels.as_ref().and_then(|all| all.get(TENANT));
+            tenancy::is_tenant(label.map(String::as_str))
+        });
+        tenants.map(|(name, _)| *name).collect()
     }
 
     /// Whether the AddressPool of this name lists an address.

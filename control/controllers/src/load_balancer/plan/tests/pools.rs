@@ -206,3 +206,33 @@ fn address_from_an_earlier_version_stays_until_the_annotation_changes() {
         assert_eq!(given, [IpAddr::from([198, 18, 100, expected])]);
     }
 }
+
+#[test]
+fn tenant_shares_an_address_only_within_its_namespace() {
+    let sharing = |namespace: &str, name: &str, port: u16| {
+        let annotations = json!({SHARED_ADDRESS: "key"});
+        service(json!({
+            "metadata": {"namespace": namespace, "name": name, "uid": name, "annotations": annotations},
+            "spec": {"ports": [{"port": port}]},
+        }))
+    };
+    let tenant = json!({"name": "red", "labels": {fairlead_api::tenancy::TENANT: "true"}});
+    let tenant: ObjectMeta = from_value(tenant).unwrap();
+    let configured = ["198.18.100.0/24".parse().unwrap()];
+    let pools = Pools::new(Vec::new(), &configured, [&tenant], BTreeSet::new());
+    for (first, second, expected) in [
+        ("shop", "bank", 1),
+        ("red", "red", 1),
+        ("red", "shop", 2),
+        ("bank", "red", 2),
+    ] {
+        let services = [&sharing(first, "a", 80), &sharing(second, "b", 81)];
+        let actions = plan(&services, &BTreeMap::new(), &pools, &BTreeSet::new());
+        let given = actions.into_iter().flat_map(|action| match action {
+            Action::Assign { addresses, .. } => addresses,
+            other => panic!("{other:?}"),
+        });
+        let given = BTreeSet::from_iter(given);
+        assert_eq!(given.len(), expected, "{first} and {second}");
+    }
+}
