@@ -1,6 +1,7 @@
 //! Keeps each Service's EndpointSlices, and its older Endpoints object.
 
 mod gate;
+mod leftovers;
 pub(crate) mod mirror;
 mod node_dns;
 mod slices;
@@ -15,7 +16,9 @@ use std::{
 };
 
 use fairlead_api::{balancing::ZONE_LABEL, kinds, metadata, object::without_managed_fields};
-use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError};
+use fairlead_objects::{
+    Cache, Change, Changed, Grace, Object, ObjectName, WriteError, held_addresses,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::{
     core::v1::{Endpoints, Node, Pod, Service},
@@ -63,12 +66,20 @@ impl Controller for EndpointsController {
                 .filter_map(|slice| slices::service(slice))
                 .map(|service| ObjectName::new(namespace, service))
                 .collect(),
-            Changed::Pod(delta) => cache
-                .services
-                .in_namespace(namespace)
-                .filter(|service| delta.sides().any(|pod| target::is_selected(service, pod)))
-                .map(|service| service.object_name())
-                .collect(),
+            Changed::Pod(delta) => {
+                let [before, after] = [&delta.previous, &delta.current]
+                    .map(|pod| pod.as_deref().map(held_addresses).unwrap_or_default());
+                let has_freed = before.iter().any(|address| !after.contains(address));
+                let is_affected = |service: &Service| {
+                    (has_freed && !follows_selector(service))
+                        || delta.sides().any(|pod| target::is_selected(service, pod))
+                };
+                let services = cache.services.in_namespace(namespace);
+                services
+                    .filter(|service| is_affected(service))
+                    .map(|service| service.object_name())
+                    .collect()
+            }
             Changed::Node(delta) => {
                 // Heartbeats change nodes as well.
                 let (before, after) = (delta.previous.as_deref(), delta.current.as_deref());
@@ -98,13 +109,15 @@ impl Controller for EndpointsController {
         let mut outcome = Outcome::default();
         outcome.wrote(self.remove_left_behind(context, name).await?);
         // Slices of a service that is gone go by garbage collection.
-        let Some(service) = cache
-            .services
-            .get(name)
-            .filter(|service| !service.is_terminating())
-        else {
+        let Some(service) = cache.services.get(name) else {
             return Ok(outcome);
         };
+        if !follows_selector(service) {
+            drop_leftovers(context, &cache, name, &mut outcome).await?;
+        }
+        if service.is_terminating() {
+            return Ok(outcome);
+        }
         if !target::has_selector(service) {
             // Another writer keeps its endpoints, as slices or as Endpoints.
             let present = slices_of(&cache, name, mirror::is_ours);
@@ -177,6 +190,35 @@ impl EndpointsController {
         self.left_behind().remove(name);
         Ok(written)
     }
+}
+
+/// Whether the Service's endpoints are the pods that it selects now.
+fn follows_selector(service: &Service) -> bool {
+    target::has_selector(service) && !service.is_terminating()
+}
+
+/// Removes the pods that have gone from what the controller wrote while the Service followed its selector.
+async fn drop_leftovers(
+    context: &Context,
+    cache: &Cache,
+    name: &ObjectName,
+    outcome: &mut Outcome,
+) -> Result<(), WriteError> {
+    let present = slices_of(cache, name, |slice| slices::is_ours(slice, name));
+    for action in leftovers::plan(&cache.pods, &present) {
+        outcome.wrote(apply(context, action).await?);
+    }
+    let Some(present) = endpoints_of(cache, name).filter(subsets::is_ours) else {
+        return Ok(());
+    };
+    let mut pruned = present.clone();
+    leftovers::prune(&cache.pods, &mut pruned);
+    if pruned != present {
+        let writer = context.writer.as_account("endpoint-controller");
+        let change = |stored: &mut Endpoints| leftovers::prune(&cache.pods, stored);
+        outcome.wrote(writer.update::<Endpoints>(name, None, change).await?);
+    }
+    Ok(())
 }
 
 /// Only this controller reads Endpoints, one at a time, so the cache does not decode them.

@@ -12,11 +12,12 @@ use fairlead_api::{
         self, DEFAULT_VPC, FloatingIp, PodSelection, SUBNET_LABEL, Subnet, VPC_LABEL, VpcRoute, age,
     },
     selector::LabelSelector,
+    tenancy::{self, Standing},
 };
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::{Cache, Object, ObjectName};
+use crate::{Cache, Object, ObjectName, pod_state};
 
 /// The pod behind a FloatingIp.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,14 @@ impl Cache {
     pub fn vpc_name_of(&self, namespace: &str) -> &str {
         self.namespace_label(namespace, VPC_LABEL)
             .unwrap_or(DEFAULT_VPC)
+    }
+
+    /// Which rules for tenants hold in a namespace.
+    pub fn standing_of(&self, namespace: &str) -> Standing {
+        Standing::by_labels(
+            self.namespace_label(namespace, tenancy::TENANT),
+            self.namespace_label(tenancy::SETTINGS_NAMESPACE, tenancy::SEPARATION),
+        )
     }
 
     /// The id of a namespace's VPC. `None` while that VPC does not exist; the namespace's pods then have no network.
@@ -163,6 +172,19 @@ pub fn pod_addresses(pod: &Pod) -> Vec<IpAddr> {
     let listed = status.and_then(|status| status.pod_ips.as_deref());
     let listed = listed.unwrap_or_default().iter();
     listed.filter_map(|one| one.ip.parse().ok()).collect()
+}
+
+/// The addresses that are a pod's now. Its node has freed those of a pod that has ended.
+pub fn held_addresses(pod: &Pod) -> Vec<IpAddr> {
+    if pod_state::has_ended(pod) {
+        return Vec::new();
+    }
+    let mut held = pod_addresses(pod);
+    if held.is_empty() {
+        let first = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
+        held.extend(first.and_then(|text| text.parse::<IpAddr>().ok()));
+    }
+    held
 }
 
 /// Whether a pod has a network of its own, not its node's.

@@ -4,6 +4,7 @@ mod capacity;
 mod claims;
 mod endpoints;
 mod input;
+mod manual_slices;
 mod ports;
 mod referrers;
 mod sctp;
@@ -24,6 +25,7 @@ use k8s_openapi::api::core::v1::Node;
 
 use self::{
     endpoints::{endpoints, slices_of},
+    manual_slices::ManualSlices,
     ports::{is_forwarded, port_keys},
     referrers::Referrers,
     services::{ServiceChanges, Services, changed_services},
@@ -61,6 +63,7 @@ pub(crate) struct Memory {
     nodes: HashMap<String, KnownNode>,
     referrers: Referrers,
     policies: policies::Memory,
+    manual_slices: ManualSlices,
     proxies: proxies::Memory,
     legs: Legs,
     logs: log_pipelines::Memory,
@@ -76,6 +79,7 @@ impl Memory {
 
     /// The first step of a compilation. The further steps must get `cache` as this leaves it.
     pub(crate) fn compile_proxies(&mut self, cache: &mut Cache) {
+        self.manual_slices.update(cache);
         self.proxies.update(cache);
     }
 
@@ -87,7 +91,9 @@ impl Memory {
     /// Adopts the ConfigMaps and Secrets of `cache`, unless a bound pod, a log pipeline, a BGP peer or the proxies use one that has
     /// changed. Returns whether it did; they then need no compilation.
     pub(crate) fn absorb_unused_objects(&mut self, cache: &Cache) -> bool {
-        if self.proxies.update(&mut cache.clone())
+        let mut checked = cache.clone();
+        self.manual_slices.update(&mut checked);
+        if self.proxies.update(&mut checked)
             || self.logs.uses_changes(&self.cache.others, &cache.others)
             || self.bgp.uses_changes(&self.cache.others, &cache.others)
         {
@@ -122,6 +128,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
             .collect()
     };
     memory.services = std::mem::take(&mut before.services);
+    memory.manual_slices = before.manual_slices;
     memory.proxies = before.proxies;
     memory.proxies.with_other_sleep.clear();
     let mut set_aside = before.set_aside;

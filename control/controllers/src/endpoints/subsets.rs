@@ -17,6 +17,8 @@ use crate::workload::owner_reference;
 const ADDRESSES_MAX: usize = 1000;
 /// Says that there are more.
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
+const MANAGED_BY_LABEL: &str = "endpoints.kubernetes.io/managed-by";
+const MANAGED_BY: &str = "endpoint-controller";
 
 type Ports = Vec<(Option<String>, i32, Option<String>, Option<String>)>;
 
@@ -96,10 +98,7 @@ pub(super) fn endpoints(service: &Service, pods: &[&Pod]) -> Endpoints {
         .collect();
     let name = service.object_name();
     let mut labels = target::labels(service);
-    labels.insert(
-        "endpoints.kubernetes.io/managed-by".to_owned(),
-        "endpoint-controller".to_owned(),
-    );
+    labels.insert(MANAGED_BY_LABEL.to_owned(), MANAGED_BY.to_owned());
     Endpoints {
         metadata: ObjectMeta {
             name: Some(name.name),
@@ -112,6 +111,13 @@ pub(super) fn endpoints(service: &Service, pods: &[&Pod]) -> Endpoints {
         },
         subsets: Some(subsets).filter(|subsets| !subsets.is_empty()),
     }
+}
+
+/// Whether this controller has written the Endpoints.
+pub(super) fn is_ours(endpoints: &Endpoints) -> bool {
+    let labels = endpoints.metadata.labels.as_ref();
+    let manager = labels.and_then(|labels| labels.get(MANAGED_BY_LABEL));
+    manager.is_some_and(|manager| manager == MANAGED_BY)
 }
 
 /// Whether `present` needs no [`update`].

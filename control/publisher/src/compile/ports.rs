@@ -179,7 +179,7 @@ fn weights_of_port(
     )
 }
 
-/// Describes the first address of a Service or its endpoints that the ports leave out as unusable.
+/// Describes the first address of a Service or its endpoints that is left out.
 pub(super) fn unusable_address(
     service: &Service,
     slices: &[&Arc<EndpointSlice>],
@@ -193,6 +193,10 @@ pub(super) fn unusable_address(
     first_unusable("spec.externalIPs", external_ips(service))
         .or_else(|| first_unusable("status.loadBalancer.ingress", allocated_vips(service)))
         .or_else(|| slices.iter().find_map(of_slice))
+        .or_else(|| {
+            let mut slices = slices.iter();
+            slices.find_map(|slice| super::manual_slices::problem(slice))
+        })
 }
 
 /// Whether the dataplane handles the Service. A headless Service has only DNS names.

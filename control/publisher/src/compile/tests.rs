@@ -1,5 +1,6 @@
 mod agent;
 mod any_objects;
+mod manual_slices;
 mod proxies;
 mod set_aside;
 

@@ -1,0 +1,150 @@
+//! Leaves out the endpoints of manual EndpointSlices that could lead to another namespace's pod.
+//!
+//! A node gives the address of a pod that has gone to a later pod, of any namespace. In a separated namespace, an
+//! endpoint in a range of pods therefore counts only while the right pod has the address. The controller of
+//! EndpointSlices sees to that in its own slices.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use fairlead_api::tenancy::Standing;
+use fairlead_objects::{Cache, Object, ObjectName, annotate, annotation, held_addresses};
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+
+use crate::set_aside::Problem;
+
+/// On a shortened copy, the first endpoint that it lacks. No stored object can have this key.
+const LEFT_OUT: &str = "left out";
+const MANAGED_BY_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
+const CONTROLLER: &str = "endpointslice-controller.k8s.io";
+
+/// The addresses of each namespace's pods, as far as a check has needed them.
+type Held = HashMap<String, HashSet<IpAddr>>;
+
+/// The slices that the controller of EndpointSlices does not keep.
+#[derive(Default)]
+pub(super) struct ManualSlices {
+    /// The cluster at the last update, with its stored slices.
+    before: Cache,
+    all: BTreeSet<ObjectName>,
+    /// Those with an endpoint that needs a pod.
+    of_pods: BTreeSet<ObjectName>,
+    /// What remains of those that lose an endpoint.
+    shortened: BTreeMap<ObjectName, Arc<EndpointSlice>>,
+}
+
+impl ManualSlices {
+    /// Follows `cache`, and takes the endpoints that do not count out of its slices.
+    pub(super) fn update(&mut self, cache: &mut Cache) {
+        let before = std::mem::replace(&mut self.before, cache.clone());
+        let mut due = BTreeSet::new();
+        for (name, _, now) in cache.endpoint_slices.since(&before.endpoint_slices) {
+            if now.is_some_and(|slice| is_manual(slice)) {
+                self.all.insert(name.clone());
+                due.insert(name.clone());
+            } else if self.all.remove(name) {
+                self.of_pods.remove(name);
+                self.shortened.remove(name);
+            }
+        }
+        let has_same_rules = cache.namespaces.is_same(&before.namespaces)
+            && cache.vpcs.is_same(&before.vpcs)
+            && cache.subnets.is_same(&before.subnets);
+        if !has_same_rules {
+            due.clone_from(&self.all);
+        } else if !self.of_pods.is_empty() && have_addresses_changed(&before, cache) {
+            due.extend(self.of_pods.iter().cloned());
+        }
+        let mut held = Held::new();
+        for name in due {
+            self.check(name, cache, &mut held);
+        }
+        for (name, slice) in &self.shortened {
+            cache
+                .endpoint_slices
+                .set(name.clone(), Some(Arc::clone(slice)));
+        }
+    }
+
+    fn check(&mut self, name: ObjectName, cache: &Cache, held: &mut Held) {
+        let (namespace, earlier) = (&name.namespace, self.shortened.remove(&name));
+        self.of_pods.remove(&name);
+        let standing = cache.standing_of(namespace);
+        let slice = cache.endpoint_slices.get(&name);
+        let Some(slice) = slice.filter(|_| standing != Standing::Trusted) else {
+            return;
+        };
+        let ranges = cache.ranges_of(cache.vpc_name_of(namespace));
+        let needs_pod = |address: &IpAddr| ranges.iter().any(|range| range.contains(*address));
+        let listed = slice.endpoints.as_deref().unwrap_or_default();
+        if !listed.iter().flat_map(addresses).any(|it| needs_pod(&it)) {
+            return;
+        }
+        let own = held.entry(namespace.clone()).or_insert_with(|| {
+            let pods = cache.pods.in_namespace(namespace);
+            pods.flat_map(|pod| held_addresses(pod)).collect()
+        });
+        let counts = |endpoint: &&Endpoint| {
+            addresses(endpoint).filter(needs_pod).all(|address| {
+                own.contains(&address)
+                    || (standing != Standing::Tenant && target_has(cache, endpoint, address))
+            })
+        };
+        let (kept, lost): (Vec<&Endpoint>, Vec<&Endpoint>) = listed.iter().partition(counts);
+        if let Some(first) = lost.first() {
+            let mut now = EndpointSlice {
+                endpoints: Some(kept.into_iter().cloned().collect()),
+                ..EndpointSlice::clone(slice)
+            };
+            annotate(&mut now, LEFT_OUT, &first.addresses.join(", "));
+            let same = earlier.filter(|earlier| **earlier == now);
+            let now = same.unwrap_or_else(|| Arc::new(now));
+            self.shortened.insert(name.clone(), now);
+        }
+        self.of_pods.insert(name);
+    }
+}
+
+/// Describes an endpoint that was taken out of a slice.
+pub(super) fn problem(slice: &EndpointSlice) -> Option<Problem> {
+    let (address, name) = (annotation(slice, LEFT_OUT)?, slice.object_name().name);
+    Some(Problem {
+        reason: "EndpointWithoutPod",
+        message: format!(
+            "EndpointSlice {name}: {address} is in a range of pods, but no pod of this namespace has it: remove the \
+             endpoint or, outside a tenant's namespace, name its pod in targetRef"
+        ),
+    })
+}
+
+fn is_manual(slice: &EndpointSlice) -> bool {
+    let labels = slice.metadata.labels.as_ref();
+    let manager = labels.and_then(|labels| labels.get(MANAGED_BY_LABEL));
+    manager.is_none_or(|manager| manager != CONTROLLER)
+}
+
+fn have_addresses_changed(before: &Cache, now: &Cache) -> bool {
+    now.pods.since(&before.pods).any(|(_, old, new)| {
+        let [old, new] = [old, new].map(|pod| pod.map(|pod| held_addresses(pod)));
+        old.unwrap_or_default() != new.unwrap_or_default()
+    })
+}
+
+fn addresses(endpoint: &Endpoint) -> impl Iterator<Item = IpAddr> {
+    let parsed = endpoint.addresses.iter().map(|text| text.parse::<IpAddr>());
+    parsed.flatten().map(|address| address.to_canonical())
+}
+
+/// Whether the pod that an endpoint names has the address. Knative leads Services to its activator in this way.
+fn target_has(cache: &Cache, endpoint: &Endpoint, address: IpAddr) -> bool {
+    let pod = endpoint.target_ref.as_ref().and_then(|target| {
+        let name = ObjectName::new(target.namespace.as_deref()?, target.name.as_deref()?);
+        let pod = cache.pods.get(&name)?;
+        let is_same = target.uid.as_deref().is_none_or(|uid| uid == pod.uid());
+        is_same.then_some(pod)
+    });
+    pod.is_some_and(|pod| held_addresses(pod).contains(&address))
+}
