@@ -145,6 +145,9 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
             nodes: Some(connected.clone()),
             front_proxy: Some(credentials.front_proxy()),
             aggregator: Some(credentials.aggregator()),
+            ranges: (config.cluster.cluster_cidr.iter())
+                .chain(config.cluster.service_cidr.iter())
+                .collect(),
         },
     );
     let scheduler_metrics = Arc::new(SchedulerMetrics::default());

@@ -71,6 +71,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         immutable(new, old?, &pointer, &format!("metadata.labels[{label}]"))
     });
     errors.extend(fixed.into_iter().flatten());
+    errors.extend(check_reachable(new));
     let finalizers = Located::root(new).get("spec.finalizers");
     for name in finalizers.items() {
         // Only the errors of `/finalize` have an index.
@@ -97,6 +98,13 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         }
     }
     errors
+}
+
+fn check_reachable(namespace: &Value) -> Option<FieldError> {
+    use crate::reachable::{ANNOTATION, broken_rule};
+    let value = namespace["metadata"]["annotations"][ANNOTATION].as_str()?;
+    let field = format!("metadata.annotations[{ANNOTATION}]");
+    Some(FieldError::invalid(field, value, &broken_rule(value)?))
 }
 
 fn prepare(namespace: &mut Value) {

@@ -34,6 +34,7 @@ pub(crate) fn explain(cause: &Cause) -> String {
         Cause::NoService(_) => "the receiver's Service does not exist".to_owned(),
         Cause::NoPort { .. } => "the receiver's Service does not have that TCP port".to_owned(),
         Cause::NoEndpoints(_) => "the receiver's Service has no ready pod".to_owned(),
+        Cause::Closed(why) => why.clone(),
         Cause::Connect { error, .. } => {
             // Only rustls names the host: `certificate not valid for name "…"; certificate is only valid for …`.
             let why = error_chain(error);

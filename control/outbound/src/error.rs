@@ -48,6 +48,9 @@ pub enum Cause {
         /// Why.
         error: io::Error,
     },
+    /// The namespace on whose behalf the member would connect may not reach the server. The text says what to do.
+    #[error("{0}")]
+    Closed(String),
     /// The path or a header cannot be part of a request.
     #[error("cannot build the request: {0}")]
     Malformed(http::Error),

@@ -11,6 +11,8 @@
 //!
 //! [`Outbound::post_json`] and [`Outbound::fetch`] read a whole answer within a deadline.
 //! [`Outbound::send`] streams. [`Outbound::dial`] gives a bare connection, for another protocol.
+//! All of these trust their target, so an administrator must have chosen it. Whatever a namespaced object names
+//! goes through [`Outbound::dial_for`].
 //!
 //! Refuses to know: users, what a request or an answer means.
 
@@ -24,8 +26,10 @@ mod holding;
 mod nodes;
 mod outbound;
 mod pool;
+mod reach;
 pub mod relay;
 mod socket;
+mod surroundings;
 mod target;
 mod tls;
 

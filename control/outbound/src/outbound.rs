@@ -1,5 +1,7 @@
 //! Sends requests: picks an endpoint, takes or makes a connection, and reads the answer.
 
+mod on_behalf;
+
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -15,6 +17,7 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
+use ipnetwork::IpNetwork;
 use serde_json::json;
 use tokio::{
     net::TcpStream,
@@ -29,6 +32,7 @@ use crate::{
     pool::{Key, Pool},
     relay,
     socket::{self, Socket},
+    surroundings::Surroundings,
 };
 
 /// How long a connection and its TLS handshake may take.
@@ -50,6 +54,8 @@ pub struct Config {
     pub front_proxy: Option<FrontProxy>,
     /// The client certificate for aggregated API servers.
     pub aggregator: Option<watch::Receiver<Arc<Leaf>>>,
+    /// The ranges of pods and Services. [`Outbound::dial_for`] counts them as private.
+    pub ranges: Vec<IpNetwork>,
 }
 
 /// A member's HTTP client. Clones share its connections.
@@ -58,6 +64,7 @@ pub struct Outbound {
     store: Store,
     config: Arc<Config>,
     pool: Pool,
+    surroundings: Surroundings,
 }
 
 impl Outbound {
@@ -67,6 +74,7 @@ impl Outbound {
             store,
             config: Arc::new(config),
             pool: Pool::default(),
+            surroundings: Surroundings::default(),
         }
     }
 

@@ -1,11 +1,6 @@
 //! The leader's way to the registry of a Trigger's image.
 
-use std::{
-    io,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use fairlead_api::trigger::{Image, Poll};
 use fairlead_images::{Dial, Error, Keyring, Remote, Stream};
@@ -14,10 +9,7 @@ use fairlead_oci::Digest;
 use fairlead_outbound::{Destination, Outbound};
 use fairlead_store::Snapshot;
 use http::Uri;
-use tokio::{
-    net::{TcpStream, lookup_host},
-    time::timeout,
-};
+use tokio::time::timeout;
 
 use crate::poll;
 
@@ -62,8 +54,10 @@ impl Registry {
             .map(|ca| secret(&ca.name, &ca.key))
             .transpose()?;
         let (outbound, service) = (outbound.clone(), service_of(image));
+        let namespace = namespace.to_owned();
         let dial: Dial = Arc::new(move |host, port| {
-            Box::pin(connect(outbound.clone(), service.clone(), host, port))
+            let (outbound, namespace) = (outbound.clone(), namespace.clone());
+            Box::pin(connect(outbound, namespace, service.clone(), host, port))
         });
         let server = Some(image.server.as_str()).filter(|it| !it.is_empty());
         Remote::new(
@@ -113,6 +107,7 @@ async fn in_time<T>(question: impl Future<Output = Result<T, Error>>) -> Result<
 /// A registry names further hosts in redirects and challenges. The Trigger's writer was authorised only for `service`.
 async fn connect(
     outbound: Outbound,
+    namespace: String,
     service: Option<(String, String)>,
     host: String,
     port: u16,
@@ -121,33 +116,16 @@ async fn connect(
     if let Destination::Service {
         namespace, name, ..
     } = &destination
+        && service != Some((namespace.clone(), name.clone()))
     {
-        if service != Some((namespace.clone(), name.clone())) {
-            return Err(io::Error::other(
-                "only the Service of spec.image.server may be asked",
-            ));
-        }
-        let socket = outbound.dial(&destination).await;
-        return Ok(Box::new(
-            socket.map_err(|cause| io::Error::other(cause.to_string()))?,
-        ));
-    }
-    let found = lookup_host((host.as_str(), port)).await?;
-    let addresses: Vec<SocketAddr> = found.filter(|it| !is_link_local(it.ip())).collect();
-    if addresses.is_empty() {
         return Err(io::Error::other(
-            "a registry may not have a link-local address",
+            "only the Service of spec.image.server may be asked",
         ));
     }
-    Ok(Box::new(TcpStream::connect(addresses.as_slice()).await?))
-}
-
-/// Clouds serve a machine's credentials at such addresses.
-fn is_link_local(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    }
+    let socket = outbound.dial_for(&namespace, &destination).await;
+    Ok(Box::new(
+        socket.map_err(|cause| io::Error::other(cause.to_string()))?,
+    ))
 }
 
 #[cfg(test)]

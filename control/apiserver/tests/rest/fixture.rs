@@ -249,6 +249,7 @@ impl Server {
                 nodes: Some(nodes.clone()),
                 front_proxy: Some(front_proxy),
                 aggregator: Some(tokio::sync::watch::channel(Arc::new(aggregator)).1),
+                ranges: Vec::new(),
             },
         );
         let config = Config {

@@ -10,7 +10,8 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use fairlead_outbound::Target;
+use fairlead_api::{reachable, tenancy};
+use fairlead_outbound::{Cause, Destination, Target};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -181,4 +182,58 @@ async fn relay_is_only_for_administrators() {
         let answer = client.post("/fairlead/v1/relay", &json!({})).await;
         answer.expect(code);
     }
+}
+
+/// `open`, `closed`, or another failure.
+async fn dial_for(server: &Server, namespace: &str, host: &str, port: u16) -> String {
+    let destination = Destination::of_host(host, port);
+    match server.outbound.dial_for(namespace, &destination).await {
+        Ok(_) => "open".to_owned(),
+        Err(Cause::Closed(_)) => "closed".to_owned(),
+        Err(other) => other.to_string(),
+    }
+}
+
+#[tokio::test]
+async fn namespace_reaches_the_members_loopback_only_if_it_is_listed() {
+    let server = Server::start().await;
+    let (admin, backend) = (server.admin(), backend::serve(None, hook));
+    let spec = json!({"type": "ExternalName", "externalName": "localhost"});
+    let alias = json!({"metadata": {"name": "alias"}, "spec": spec});
+    let services = "/api/v1/namespaces/default/services";
+    admin.post(services, &alias).await.expect(201);
+    let port = backend.port();
+    for (listed, code, expected) in [
+        ("localhost".to_owned(), 422, "closed"),
+        ("127.0.0.0/8".to_owned(), 200, "closed"),
+        (format!("127.0.0.1:{port}"), 200, "open"),
+    ] {
+        let patch = json!({"metadata": {"annotations": {reachable::ANNOTATION: listed}}});
+        let patched = admin.patch("/api/v1/namespaces/default", "merge", &patch);
+        patched.await.expect(code);
+        let hosts = "127.0.0.1 localhost [::ffff:127.0.0.1] 2130706433 alias.default.svc";
+        for host in hosts.split(' ') {
+            let found = dial_for(&server, "default", host, port).await;
+            assert_eq!(found, expected, "{host} with {listed}");
+        }
+    }
+    let of_another = dial_for(&server, "kube-public", "127.0.0.1", port).await;
+    assert_eq!(of_another, "closed");
+}
+
+#[tokio::test]
+async fn tenant_reaches_its_own_service_by_name_and_by_cluster_ip() {
+    let server = Server::start().await;
+    let (admin, backend) = (server.admin(), backend::serve(None, hook));
+    expose(&admin, "registry", backend.port()).await;
+    let patch = json!({"metadata": {"labels": {tenancy::TENANT: "true"}}});
+    let patched = admin.patch("/api/v1/namespaces/default", "merge", &patch);
+    patched.await.expect(200);
+    let service = admin.get("/api/v1/namespaces/default/services/registry");
+    let service = service.await.expect(200);
+    let cluster_ip = service["spec"]["clusterIP"].as_str().unwrap();
+    for host in ["registry.default.svc", cluster_ip] {
+        assert_eq!(dial_for(&server, "default", host, 443).await, "open");
+    }
+    assert_eq!(server.nodes.asked.lock().unwrap().len(), 2);
 }
