@@ -31,6 +31,7 @@ mod readiness_gate;
 mod runtime_class;
 mod service_account;
 mod storage;
+mod triggers;
 mod write;
 
 use fairlead_api::{
@@ -124,6 +125,7 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
         (("", "services" | "nodes"), _) => warnings = prefix_lists::warnings(write, object),
         (("networking.k8s.io", "ingresses"), _) => warnings = ingress::warnings(write, object),
         ((GROUP, "nodepolicies"), _) => warnings.extend(futile::node_policy(write, object)),
+        ((GROUP, "triggers"), None) => triggers::validate(write).map_err(forbidden)?,
         (("scheduling.k8s.io", "priorityclasses"), _) => {
             priority::validate_class(write, object).map_err(forbidden)?;
         }

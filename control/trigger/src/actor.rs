@@ -21,6 +21,7 @@ use crate::{
     plan::{Effect, Observed},
     readiness,
     registry::Registry,
+    turns::Turns,
     workload,
 };
 
@@ -35,6 +36,9 @@ pub(crate) struct Actor {
     pub authorizer: Authorizer,
     pub admission: Chain,
     pub service_cidr: FamilyRanges,
+    pub polls: Turns,
+    /// For the digests that runs need, so that no run waits for polls.
+    pub lookups: Turns,
 }
 
 /// The failure of an effect.
@@ -98,7 +102,9 @@ impl Actor {
                     .await?;
             }
             Effect::Resolve(tag) => {
-                run.values.digest = self.registry(trigger)?.digest(&tag).await?.to_string();
+                let registry = self.registry(trigger)?;
+                let digest = self.lookups.take(&namespace, registry.digest(&tag)).await?;
+                run.values.digest = digest.to_string();
             }
         }
         Ok(())

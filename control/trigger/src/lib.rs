@@ -16,6 +16,7 @@ mod queue;
 mod readiness;
 mod registry;
 mod term;
+mod turns;
 mod values;
 mod worker;
 mod workload;

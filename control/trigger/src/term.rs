@@ -14,7 +14,7 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
-use crate::{actor::Actor, worker::Worker};
+use crate::{actor::Actor, turns::Turns, worker::Worker};
 
 struct Task {
     /// The last write of its Trigger that it was told of.
@@ -41,6 +41,8 @@ pub fn run(
             authorizer: Authorizer::new(store.clone()),
             admission: Chain::new(store.clone(), registry.clone(), outbound.clone()),
             service_cidr,
+            polls: Turns::default(),
+            lookups: Turns::default(),
         })))
     };
     while_leading(informer, "triggers", Box::new(term), shutdown)

@@ -16,6 +16,7 @@ use crate::{
     plan::{self, Move},
     poll, queue,
     readiness::{self, Fault},
+    turns::QUESTIONS_MAX,
 };
 
 /// How often a run looks at its Job or its rollout.
@@ -149,16 +150,20 @@ impl Worker {
                 .as_ref()
                 .is_none_or(|it| it.at.elapsed().as_secs() >= u64::from(seconds))
             {
-                let (at, image) = (
+                let (due, image) = (
                     Instant::now(),
                     trigger.spec.image.clone().unwrap_or_default(),
                 );
-                let newest =
-                    async { self.actor.registry(trigger)?.newest(poll, &image).await }.await;
-                let fault = newest
-                    .as_ref()
-                    .err()
-                    .map(|error| ("PollFailed", error.to_string()));
+                let question = async {
+                    let at = Instant::now();
+                    let newest = async { self.actor.registry(trigger)?.newest(poll, &image).await };
+                    (at, newest.await)
+                };
+                let (at, newest) = self.actor.polls.take(&self.name.namespace, question).await;
+                let fault = match &newest {
+                    Ok(_) => delay(at - due, seconds),
+                    Err(error) => Some(("PollFailed", error.to_string())),
+                };
                 *polled = Some(Polled { spec, at, fault });
                 if let Ok((tag, digest)) = newest {
                     let take = |stored: &mut Trigger| {
@@ -195,6 +200,19 @@ impl Worker {
         let set = |stored: &mut Trigger| stored.status.conditions = vec![ready.clone()];
         writer.update(&self.name, uid, set).await.map(drop)
     }
+}
+
+/// The fault of a poll that has waited long for its namespace's turn. After a change of leader all polls are due at
+/// once, so a short wait is none.
+fn delay(waited: Duration, interval_seconds: u32) -> Option<Fault> {
+    let tolerated = interval_seconds.max(POLL_INTERVAL_SECONDS.unsigned_abs());
+    (waited.as_secs() > u64::from(tolerated)).then(|| {
+        let message = format!(
+            "polls are more than {tolerated} s late, because a namespace has at most {QUESTIONS_MAX} polls at once and \
+             {QUESTIONS_MAX} in a second: raise spec.poll.intervalSeconds of its Triggers, and suspend those whose registry does not answer"
+        );
+        ("PollDelayed", message)
+    })
 }
 
 fn event(run: &Run) -> Option<(EventType, &'static str, String)> {
