@@ -9,6 +9,7 @@ mod backup;
 mod certificates;
 mod config;
 mod credentials;
+mod descriptors;
 mod enrollment;
 mod init;
 mod join;

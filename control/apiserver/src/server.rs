@@ -7,7 +7,7 @@ use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 use fairlead_access::{Authorizer, User};
 use fairlead_admission::Chain;
 use fairlead_aggregator::Aggregator;
-use fairlead_credentials::{Gate, Holder, nodes};
+use fairlead_credentials::{Connection, Gate, Holder, nodes};
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
@@ -185,9 +185,7 @@ impl Endpoint {
                 () = self.draining.cancelled() => return self.accept_queued(listener),
             };
             match accepted {
-                Ok((stream, peer)) => {
-                    self.tasks.spawn(self.clone().converse(stream, peer));
-                }
+                Ok((stream, peer)) => self.begin(stream, peer),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -204,14 +202,23 @@ impl Endpoint {
         for (stream, peer) in std::iter::from_fn(|| listener.accept().ok()).take(QUEUED_MAX) {
             let adopted = stream.set_nonblocking(true);
             if let Ok(stream) = adopted.and_then(|()| TcpStream::from_std(stream)) {
-                self.tasks.spawn(self.clone().converse(stream, peer));
+                self.begin(stream, peer);
             }
         }
     }
 
-    async fn converse(self, stream: TcpStream, peer: SocketAddr) {
+    fn begin(&self, stream: TcpStream, peer: SocketAddr) {
+        let handshake = self.gate.accept(stream);
+        self.tasks.spawn(self.clone().converse(handshake, peer));
+    }
+
+    async fn converse(
+        self,
+        handshake: BoxFuture<'static, io::Result<Connection>>,
+        peer: SocketAddr,
+    ) {
         let stopping = self.api.stopping.clone();
-        let stream = match stopping.run_until_cancelled(self.gate.accept(stream)).await {
+        let stream = match stopping.run_until_cancelled(handshake).await {
             Some(Ok(stream)) => stream,
             Some(Err(error)) => {
                 tracing::debug!(%peer, %error, "the TLS handshake failed");

@@ -1,6 +1,7 @@
 //! The TLS side of a member's port.
 
 mod connection;
+mod room;
 
 use std::{
     collections::HashMap,
@@ -13,6 +14,7 @@ use std::{
 use fairlead_pki::{Clients, Identity, Leaf, Summary, TlsError};
 use futures::{
     StreamExt,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use rustls::{ServerConfig, pki_types::CertificateDer};
@@ -23,7 +25,10 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 pub use self::connection::Connection;
-use self::connection::Pass;
+use self::{
+    connection::Pass,
+    room::{Room, Source},
+};
 
 /// A client that does not finish its handshake by then is cut off.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
@@ -40,6 +45,7 @@ struct State {
     /// The open connections that have a [`Holder`], by their numbers.
     open: HashMap<u64, Arc<Pass>>,
     count: u64,
+    room: Arc<Room>,
 }
 
 struct Settings {
@@ -79,7 +85,16 @@ impl Gate {
             settings: Settings::new(leaf, authorities_pem)?,
             open: HashMap::new(),
             count: 0,
+            room: Arc::new(Room::new(usize::MAX)),
         }))))
+    }
+
+    /// Holds at most so many connections from now on. A further one ends the oldest connection of the source that has
+    /// the most. A source is the user of a verified certificate, or else an address.
+    #[must_use]
+    pub fn with_room(self, connections_max: usize) -> Self {
+        self.state().room = Arc::new(Room::new(connections_max));
+        self
     }
 
     /// Replaces what [`new`](Self::new) was given. If the authorities have changed, it verifies the certificate of
@@ -109,9 +124,29 @@ impl Gate {
 
     /// Performs the handshake. It lets every client in: [`Connection::caller`] tells who it is.
     ///
+    /// The connection counts from this call on, and not only when the result is awaited.
+    ///
     /// # Errors
-    /// The handshake has failed, or took too long.
-    pub async fn accept(&self, stream: TcpStream) -> io::Result<Connection> {
+    /// The handshake has failed or took too long, or the connection had to give way.
+    pub fn accept(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Connection>> {
+        let (gate, room) = (self.clone(), Arc::clone(&self.state().room));
+        let entered = stream.peer_addr().and_then(|peer| {
+            let entry = room.enter(peer.ip())?;
+            Ok((peer.ip(), entry, stream))
+        });
+        Box::pin(async move {
+            let (address, entry, stream) = entered?;
+            let shaken = entry.place.hold(gate.shake_hands(stream)).await;
+            let mut connection = shaken.ok_or_else(|| room.overflow(&Source::of(address)))??;
+            let holder = connection.caller().holder();
+            let user = holder.map(|holder| holder.identity.user.clone());
+            let switch = Arc::clone(&connection.switch);
+            connection._stay = Some(room.stay(entry, address, user, switch)?);
+            Ok(connection)
+        })
+    }
+
+    async fn shake_hands(&self, stream: TcpStream) -> io::Result<Connection> {
         // Small answers must not wait for the peer's delayed acknowledgement.
         stream.set_nodelay(true)?;
         let mut settings = Arc::clone(&self.state().settings);
@@ -152,10 +187,7 @@ impl Gate {
             }
         });
         let gate = self.clone();
-        let handshakes = accepted.map(move |stream| {
-            let gate = gate.clone();
-            tokio::spawn(async move { gate.accept(stream).await })
-        });
+        let handshakes = accepted.map(move |stream| tokio::spawn(gate.accept(stream)));
         let finished = handshakes.buffer_unordered(usize::MAX);
         let admitted = finished.filter_map(move |finished| {
             let connection = finished.ok().and_then(|handshake| {
@@ -262,5 +294,37 @@ mod tests {
         assert!(matches!(late.caller(), Caller::Stranger));
         drop((old, new));
         assert!(gate.state().open.is_empty());
+    }
+
+    #[tokio::test]
+    async fn crowd_behind_one_address_displaces_only_itself() {
+        let trust = &steps(0)[0];
+        let trusted = trust.cluster.trusted_pem();
+        let gate = Gate::new(&leaf(trust), &trusted).unwrap().with_room(4);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut incoming = gate.incoming(listener, |_| true);
+        let mut connect = async |own: Option<&Leaf>| {
+            let tls = fairlead_pki::client_config(own, &trusted).unwrap();
+            let stream = TcpStream::connect(address).await.unwrap();
+            let name = "localhost".try_into().unwrap();
+            let client = TlsConnector::from(Arc::new(tls)).connect(name, stream);
+            let (client, server) = tokio::join!(client, incoming.next());
+            (client.unwrap(), server.unwrap().unwrap())
+        };
+        let jane = leaf(trust);
+        let mut open = vec![connect(Some(&jane)).await];
+        for _ in 0..8 {
+            open.push(connect(None).await);
+        }
+        open.push(connect(Some(&jane)).await);
+        let mut kept = Vec::new();
+        for (number, (client, server)) in open.iter_mut().enumerate() {
+            client.write_u8(7).await.unwrap();
+            if server.read_u8().await.is_ok() {
+                kept.push(number);
+            }
+        }
+        assert_eq!(kept, [0, 7, 8, 9]);
     }
 }

@@ -70,10 +70,29 @@ impl<Owner: Ord + Clone> Places<Owner> {
     /// place already, and would then hold more than that owner.
     #[must_use]
     pub fn take(&self, owner: Owner) -> Option<Place<Owner>> {
+        self.take_or(owner, |_| None)
+    }
+
+    /// As [`take`](Self::take), but an owner that would be refused loses its own oldest place instead. That suits an
+    /// owner that may stand for several clients, such as an address. Returns `None` only if all places are secured.
+    #[must_use]
+    pub fn take_anyway(&self, owner: Owner) -> Option<Place<Owner>> {
+        self.take_or(owner, |own| own.keys().next().copied())
+    }
+
+    /// `sacrifice` chooses among the owner's own places, if no other owner gives way.
+    fn take_or(
+        &self,
+        owner: Owner,
+        sacrifice: fn(&BTreeMap<u64, Waker>) -> Option<u64>,
+    ) -> Option<Place<Owner>> {
         let mut taken = lock(&self.taken);
         let mut displaced = None;
         if taken.count >= self.capacity {
-            let (loser, number) = taken.loser_to(&owner)?;
+            let (loser, number) = match taken.loser_to(&owner) {
+                Some(found) => found,
+                None => (owner.clone(), sacrifice(taken.of_owners.get(&owner)?)?),
+            };
             displaced = taken.remove(&loser, number);
         } else {
             taken.count += 1;

@@ -16,19 +16,27 @@ use tokio::{
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::{Caller, Gate, Holder};
+use super::{Caller, Gate, Holder, room::Stay};
 
 /// A TLS stream that fails once its [`Gate`] has cut it.
 pub struct Connection {
     tls: TlsStream<TcpStream>,
     caller: Caller,
     pass: Option<(Gate, Arc<Pass>)>,
+    pub(super) switch: Arc<Switch>,
+    pub(super) _stay: Option<Stay>,
 }
 
 /// What a gate keeps of an open connection.
 pub(super) struct Pass {
     pub(super) number: u64,
     pub(super) holder: Arc<Holder>,
+    switch: Arc<Switch>,
+}
+
+/// Ends a connection from outside.
+#[derive(Default)]
+pub(super) struct Switch {
     is_cut: AtomicBool,
     reader: AtomicWaker,
 }
@@ -38,11 +46,16 @@ impl Pass {
         Self {
             number,
             holder: Arc::new(holder),
-            is_cut: AtomicBool::new(false),
-            reader: AtomicWaker::new(),
+            switch: Arc::default(),
         }
     }
 
+    pub(super) fn cut(&self) {
+        self.switch.cut();
+    }
+}
+
+impl Switch {
     pub(super) fn cut(&self) {
         self.is_cut.store(true, Ordering::Release);
         self.reader.wake();
@@ -56,26 +69,33 @@ impl Connection {
     }
 
     pub(super) fn new(tls: TlsStream<TcpStream>, caller: Caller) -> Self {
-        let pass = None;
-        Self { tls, caller, pass }
+        Self {
+            tls,
+            caller,
+            pass: None,
+            switch: Arc::default(),
+            _stay: None,
+        }
     }
 
     pub(super) fn with_pass(tls: TlsStream<TcpStream>, gate: Gate, pass: Arc<Pass>) -> Self {
         Self {
             tls,
             caller: Caller::Known(Arc::clone(&pass.holder)),
+            switch: Arc::clone(&pass.switch),
             pass: Some((gate, pass)),
+            _stay: None,
         }
     }
 
     fn uncut(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
-        match &self.pass {
-            Some((_, pass)) if pass.is_cut.load(Ordering::Acquire) => Err(io::Error::new(
+        if self.switch.is_cut.load(Ordering::Acquire) {
+            return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "the client's certificate counts no longer",
-            )),
-            Some(_) | None => Ok(Pin::new(&mut self.tls)),
+                "the client's certificate counts no longer, or the member has too many connections",
+            ));
         }
+        Ok(Pin::new(&mut self.tls))
     }
 }
 
@@ -101,9 +121,7 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some((_, pass)) = &self.pass {
-            pass.reader.register(context.waker());
-        }
+        self.switch.reader.register(context.waker());
         self.uncut()?.poll_read(context, buffer)
     }
 }
