@@ -2,7 +2,7 @@
 
 mod sign_in;
 
-use std::sync::Arc;
+use std::{net::IpAddr, pin::pin, sync::Arc};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use fairlead_access::User;
@@ -11,7 +11,7 @@ use fairlead_console::{
     SIGN_IN_PAGE,
     browser::{Site, forbidden},
     pages,
-    session::{self, Credential, Grant},
+    session::{self, Credential, Grant, Owner},
 };
 use fairlead_credentials::Holder;
 use http::{Method, StatusCode, header, request::Parts};
@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use crate::{
     access,
     api::Api,
+    fairness,
     open_session::secret,
     paths::{LINK_PATH, SESSION_PATH},
     query::Query,
@@ -63,6 +64,7 @@ impl<'a> Route<'a> {
 pub(crate) async fn answer(
     api: &Api,
     peer: Option<Arc<User>>,
+    source: IpAddr,
     route: Route<'_>,
     head: &Parts,
     body: Incoming,
@@ -80,7 +82,7 @@ pub(crate) async fn answer(
             ))
         }
         Route::BeginOidc => sign_in::begin_oidc(api, head).await,
-        Route::SignIn => sign_in::sign_in(api, head, body).await,
+        Route::SignIn => sign_in::sign_in(api, source, head, body).await,
         Route::Session => {
             let user = sender(api, peer, head, SESSION_PATH).await?;
             let expires = match secret(head).transpose()? {
@@ -92,23 +94,51 @@ pub(crate) async fn answer(
             Ok(ok(&json!({"user": *user, "expires": expires})))
         }
         Route::SignOut => {
-            sender(api, peer, head, SESSION_PATH).await?;
+            let user = sender(api, peer, head, SESSION_PATH).await?;
             let site = Site::of_own_page(head)?;
-            if let Some(secret) = secret(head).transpose()? {
-                session::close(&api.store, secret).await?;
-            }
-            let mut response = response::success(StatusCode::OK, json!({}));
-            let removal = site.cookie("", 0);
-            response.headers_mut().insert(header::SET_COOKIE, removal);
-            Ok(response)
+            let work = async {
+                if let Some(secret) = secret(head).transpose()? {
+                    session::close(&api.store, secret).await?;
+                }
+                let mut response = response::success(StatusCode::OK, json!({}));
+                let removal = site.cookie("", 0);
+                response.headers_mut().insert(header::SET_COOKIE, removal);
+                Ok(response)
+            };
+            Ok(seated(api, &user, head, work).await)
         }
         Route::Link => {
             let user = sender(api, peer, head, LINK_PATH).await?;
-            let (grant, now) = (grant_of_link(&user, head)?, Timestamp::now());
-            let (code, expires) = session::make_link(&api.store, &user.name, &grant, now).await?;
-            let path = format!("{SIGN_IN_PAGE}#link={code}");
-            Ok(ok(&json!({"path": path, "expires": expires})))
+            let grant = grant_of_link(&user, head)?;
+            let work = async {
+                let made = session::make_link(&api.store, owner(&user), &grant, Timestamp::now());
+                let (code, expires) = made.await?;
+                let path = format!("{SIGN_IN_PAGE}#link={code}");
+                Ok(ok(&json!({"path": path, "expires": expires})))
+            };
+            Ok(seated(api, &user, head, work).await)
         }
+    }
+}
+
+/// Runs a write of sessions or links under priority and fairness. It takes the seats of a list of all those records.
+async fn seated(
+    api: &Api,
+    user: &User,
+    head: &Parts,
+    work: impl Future<Output = Result<Response, Status>>,
+) -> Response {
+    let target = Target::Path(head.uri.path());
+    let flow = fairness::classify(api, user, &head.method, target, false);
+    let records = session::count(&api.store.snapshot(), fairness::OBJECTS_MAX);
+    let answered = fairness::over_objects(api, &flow, user, records, pin!(work)).await;
+    fairness::mark(&flow, answered.and_then(|answer| answer))
+}
+
+fn owner(user: &User) -> Owner<'_> {
+    Owner {
+        user: &user.name,
+        namespace: User::parse_service_account(&user.name).map(|(namespace, _)| namespace),
     }
 }
 

@@ -19,6 +19,7 @@ use crate::{
     access,
     api::{Api, one_request},
     audit::Trail,
+    body_budget::Payer,
     catalog, console,
     encoding::{self, Encoding},
     fairness, forecast,
@@ -35,7 +36,6 @@ use crate::{
     query::Query,
     request::{ObjectPath, Request, Target},
     response::{self, Response},
-    whole_body,
 };
 
 /// Names one request in logs on both sides.
@@ -124,7 +124,7 @@ async fn try_answer(
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
     if let Some(route) = console::Route::parse(&parts.method, raw_path) {
-        return Box::pin(console::answer(api, peer, route, &parts, incoming)).await;
+        return Box::pin(console::answer(api, peer, source, route, &parts, incoming)).await;
     }
     if raw_path == paths::LIVE_PATH {
         return Box::pin(live::open(api, peer, source, parts)).await;
@@ -177,12 +177,14 @@ async fn try_answer(
     let is_stream = watch || matches!(target, Target::Object(object) if object.is_long_running());
     let timeout = if is_stream { None } else { query.timeout()? };
     let begun = Instant::now();
+    let reading = api.bodies.read(|| Payer::of(&user), incoming, timeout);
+    let (body, _charge) = reading.await?;
     let request = Request {
         user,
         method: parts.method,
         query,
         headers: parts.headers,
-        body: whole_body::read(incoming, timeout).await?,
+        body,
         upgrade: parts.extensions.get().cloned(),
         session: parts.extensions.get().cloned(),
         notes: Notes::default(),

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body;
 
 /// The largest accepted body. It is upstream's limit, and exceeds the limit on one object.
-const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
+pub(crate) const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// How long a body may take to arrive, as upstream. Until then it holds memory, and no seat limits such requests.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 

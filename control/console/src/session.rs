@@ -22,8 +22,11 @@ const SESSION_LIFE: SignedDuration = SignedDuration::from_hours(12);
 const LINK_LIFE: SignedDuration = SignedDuration::from_mins(5);
 /// A user has at most this many sessions, and as many links. A further one ends the oldest.
 const OF_ONE_USER_MAX: usize = 16;
+/// The same for all service accounts of a namespace together. Whoever edits a namespace can make any number of them.
+const OF_ONE_NAMESPACE_MAX: usize = 128;
 
 /// Every read of the API begins with `/registry/`, so no request can reach these records.
+const RECORDS: &str = "/console/";
 const SESSIONS: &str = "/console/sessions/";
 const LINKS: &str = "/console/links/";
 const VERSION: u32 = 1;
@@ -53,6 +56,15 @@ pub struct Grant {
     pub credential_end: Option<Timestamp>,
 }
 
+/// Whose quota a session or a link counts against.
+#[derive(Clone, Copy)]
+pub struct Owner<'a> {
+    /// The user's name.
+    pub user: &'a str,
+    /// The namespace, if the user is a service account.
+    pub namespace: Option<&'a str>,
+}
+
 /// A new session's secrets.
 pub struct Opened {
     /// For the browser.
@@ -68,25 +80,28 @@ struct Record {
     version: u32,
     /// A hash of the user's name.
     owner: String,
+    /// A hash of a service account's namespace. The records of 0.2.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namespace: Option<String>,
     expires: Timestamp,
     /// The [`Grant`], encrypted with the record's [`Secret`].
     sealed: String,
 }
 
-/// Opens a session for `user`. If it comes from a `link`, the same transaction spends the link.
+/// Opens a session for `owner`. If it comes from a `link`, the same transaction spends the link.
 ///
 /// # Errors
 /// 401 if the link was spent meanwhile, or 503.
 pub async fn open(
     store: &Store,
-    user: &str,
+    owner: Owner<'_>,
     grant: &Grant,
     link: Option<&Secret>,
     now: Timestamp,
 ) -> Result<Opened, Status> {
     let (cookie, key) = (random_text(), random_text());
     let secret = Secret::of_session(&cookie, &key);
-    let record = Record::new(&secret, user, grant, now + SESSION_LIFE);
+    let record = Record::new(&secret, owner, grant, now + SESSION_LIFE);
     let mut ops = add(&store.snapshot(), SESSIONS, &secret, &record, now);
     ops.extend(link.map(|link| Op::Delete {
         key: key_of(LINKS, link),
@@ -121,19 +136,19 @@ pub fn find(
         .ok_or_else(|| refusal("the session has ended: sign in again"))
 }
 
-/// Makes a link for `user`, and returns its code and its end.
+/// Makes a link for `owner`, and returns its code and its end.
 ///
 /// # Errors
 /// 503.
 pub async fn make_link(
     store: &Store,
-    user: &str,
+    owner: Owner<'_>,
     grant: &Grant,
     now: Timestamp,
 ) -> Result<(String, Timestamp), Status> {
     let code = random_text();
     let secret = Secret::of_link(&code);
-    let record = Record::new(&secret, user, grant, now + LINK_LIFE);
+    let record = Record::new(&secret, owner, grant, now + LINK_LIFE);
     let ops = add(&store.snapshot(), LINKS, &secret, &record, now);
     commit(store, ops).await?;
     Ok((code, record.expires))
@@ -148,6 +163,11 @@ pub fn find_link(snapshot: &Snapshot, link: &Secret, now: Timestamp) -> Result<G
     found.map(|(grant, _)| grant).ok_or_else(spent_link)
 }
 
+/// Counts the sessions and links, up to `most`. A new one is compared with all of its kind.
+pub fn count(snapshot: &Snapshot, most: usize) -> usize {
+    snapshot.range(RECORDS, None).take(most).count()
+}
+
 /// A 401 that says why.
 pub fn refusal(message: impl Into<String>) -> Status {
     Status {
@@ -157,10 +177,11 @@ pub fn refusal(message: impl Into<String>) -> Status {
 }
 
 impl Record {
-    fn new(secret: &Secret, user: &str, grant: &Grant, latest_end: Timestamp) -> Self {
+    fn new(secret: &Secret, owner: Owner<'_>, grant: &Grant, latest_end: Timestamp) -> Self {
         Self {
             version: VERSION,
-            owner: BASE64.encode(derive("owner", user)),
+            owner: BASE64.encode(derive("owner", owner.user)),
+            namespace: (owner.namespace).map(|it| BASE64.encode(derive("namespace", it))),
             expires: grant.credential_end.unwrap_or(latest_end).min(latest_end),
             sealed: secret.seal(json!(grant).to_string().into_bytes()),
         }
@@ -201,7 +222,7 @@ fn add(
     let stored = stored.filter_map(|entry| Some((entry, Record::decode(entry)?)));
     let mut stored = Vec::from_iter(stored);
     stored.sort_by_key(|(entry, _)| entry.revision);
-    let outdated = outdated(stored, &new.owner, now).into_iter();
+    let outdated = outdated(stored, new, now).into_iter();
     let mut ops = Vec::from_iter(outdated.map(|entry| delete(entry.key.clone())));
     ops.push(Op::Put {
         key: key_of(prefix, secret),
@@ -215,17 +236,20 @@ fn add(
     ops
 }
 
-/// Chooses the expired records, and those that must make way for one more of `owner`. `stored` begins with the oldest.
-fn outdated<K>(stored: Vec<(K, Record)>, owner: &str, now: Timestamp) -> Vec<K> {
-    let (mut outdated, mut kept) = (Vec::new(), 0);
+/// Chooses the expired records, and those that must make way for `new`. `stored` begins with the oldest.
+fn outdated<K>(stored: Vec<(K, Record)>, new: &Record, now: Timestamp) -> Vec<K> {
+    let (mut outdated, mut of_user, mut of_namespace) = (Vec::new(), 1, 1);
     for (key, record) in stored.into_iter().rev() {
-        if record.expires <= now {
+        let is_of_user = record.owner == new.owner;
+        let is_of_namespace = new.namespace.is_some() && record.namespace == new.namespace;
+        if record.expires <= now
+            || (is_of_user && of_user >= OF_ONE_USER_MAX)
+            || (is_of_namespace && of_namespace >= OF_ONE_NAMESPACE_MAX)
+        {
             outdated.push(key);
-        } else if record.owner == owner {
-            kept += 1;
-            if kept >= OF_ONE_USER_MAX {
-                outdated.push(key);
-            }
+        } else {
+            of_user += usize::from(is_of_user);
+            of_namespace += usize::from(is_of_namespace);
         }
     }
     outdated
@@ -267,7 +291,9 @@ mod tests {
             credential: Credential::Token("the-token".to_owned()),
             credential_end: credential_end.map(at),
         };
-        Record::new(&Secret::of_link("code"), user, &grant, at(100))
+        let namespace = user.split_once('/').map(|(namespace, _)| namespace);
+        let owner = Owner { user, namespace };
+        Record::new(&Secret::of_link("code"), owner, &grant, at(100))
     }
 
     #[test]
@@ -281,12 +307,24 @@ mod tests {
 
     #[test]
     fn expired_records_and_a_users_oldest_make_way() {
-        let jane = record("jane", None).owner;
+        let jane = record("jane", None);
         for (of_jane, expected) in [(15, vec![0]), (16, vec![2, 0]), (17, vec![3, 2, 0])] {
             let mut stored = vec![record("joe", Some(10)), record("joe", None)];
             stored.extend((0..of_jane).map(|_| record("jane", None)));
             let stored = stored.into_iter().enumerate().collect();
             assert_eq!(outdated(stored, &jane, at(10)), expected, "{of_jane}");
         }
+    }
+
+    #[test]
+    fn accounts_of_a_namespace_share_a_quota() {
+        let of_0_2 = json!({"version": 1, "owner": "x", "expires": at(100), "sealed": ""});
+        let mut stored = vec![
+            serde_json::from_value(of_0_2).unwrap(),
+            record("other/a", None),
+        ];
+        stored.extend((0..128).map(|number| record(&format!("shop/{number}"), None)));
+        let stored = stored.into_iter().enumerate().collect();
+        assert_eq!(outdated(stored, &record("shop/new", None), at(10)), [2]);
     }
 }

@@ -1,6 +1,6 @@
 //! The three ways to a session: a link, a token, and OpenID Connect.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use fairlead_access::{Action, User};
 use fairlead_api::status::Status;
@@ -16,10 +16,10 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{claims, credential_of, grant_of_token, ok};
+use super::{claims, credential_of, grant_of_token, ok, owner, seated};
 use crate::{
-    api::Api, audit::Trail, authenticator::Oidc, paths::SESSION_PATH, request::Target,
-    response::Response, whole_body,
+    api::Api, audit::Trail, authenticator::Oidc, body_budget::Payer, paths::SESSION_PATH,
+    request::Target, response::Response,
 };
 
 /// Anybody may send this body, so it is small. An ID token with hundreds of groups fits.
@@ -39,16 +39,26 @@ pub(super) async fn begin_oidc(api: &Api, head: &Parts) -> Result<Response, Stat
     Ok(ok(&json!(departure)))
 }
 
-pub(super) async fn sign_in(api: &Api, head: &Parts, body: Incoming) -> Result<Response, Status> {
-    let proven = prove(api, head, body).await;
+pub(super) async fn sign_in(
+    api: &Api,
+    source: IpAddr,
+    head: &Parts,
+    body: Incoming,
+) -> Result<Response, Status> {
+    let proven = prove(api, source, head, body).await;
     if let Some(trail) = Trail::of(&head.extensions) {
         let user = proven.as_ref().ok().map(|proven| &proven.user);
         let action = Action::Path("post", SESSION_PATH);
         trail.identify(user, &action, Target::Path(SESSION_PATH));
     }
-    let (proven, now) = (proven?, Timestamp::now());
+    let proven = proven?;
+    Ok(seated(api, &proven.user, head, open(api, &proven)).await)
+}
+
+async fn open(api: &Api, proven: &Proven) -> Result<Response, Status> {
+    let now = Timestamp::now();
     let (user, link) = (&*proven.user, proven.link.as_ref());
-    let opened = session::open(&api.store, &user.name, &proven.grant, link, now).await?;
+    let opened = session::open(&api.store, owner(user), &proven.grant, link, now).await?;
     let mut response = ok(&json!({"key": opened.key, "user": user, "expires": opened.expires}));
     let lifetime = opened.expires.duration_since(now);
     let cookie = proven.site.cookie(&opened.cookie, lifetime.as_secs());
@@ -64,18 +74,19 @@ struct Proven {
     link: Option<Secret>,
 }
 
-async fn prove(api: &Api, head: &Parts, body: Incoming) -> Result<Proven, Status> {
+async fn prove(api: &Api, source: IpAddr, head: &Parts, body: Incoming) -> Result<Proven, Status> {
     // Another site could otherwise sign its visitors in as a user of its choice.
     let site = Site::of_own_page(head)?;
     let length = body.size_hint().upper();
     if length.is_none_or(|length| length > BODY_BYTES_MAX as u64) {
         return Err(Status::too_large(BODY_BYTES_MAX));
     }
+    let reading = api.bodies.read(|| Some(Payer::Address(source)), body, None);
+    let (body, _charge) = reading.await?;
     // The parser's message could quote a secret into the audit log.
-    let proof: Proof =
-        serde_json::from_slice(&whole_body::read(body, None).await?).map_err(|_| {
-            Status::bad_request("the body must have exactly one of the fields link, token and oidc")
-        })?;
+    let proof: Proof = serde_json::from_slice(&body).map_err(|_| {
+        Status::bad_request("the body must have exactly one of the fields link, token and oidc")
+    })?;
     let snapshot = api.latest().await?;
     let (grant, link) = match proof {
         Proof::Link(code) => {

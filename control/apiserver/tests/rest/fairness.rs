@@ -6,7 +6,10 @@ use http::{HeaderName, Request, Response, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    time::timeout,
+};
 
 use crate::{
     backend::{self, Secured},
@@ -148,4 +151,46 @@ async fn webhook_can_call_back_into_a_level_of_one_seat() {
         .await
         .expect(201);
     metric_becomes(&admin, "dispatched_requests_total", "", 2).await;
+}
+
+#[tokio::test]
+async fn consoles_link_needs_a_seat() {
+    let refusing = json!({"type": "Reject", "queuing": null});
+    let server = server(json!({"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": refusing})).await;
+    for (client, code) in [(server.client("jane", None), 429), (server.admin(), 200)] {
+        let answer = client.post("/console/api/link", &json!({})).await;
+        assert!(!uid(&answer, "flowschema").is_empty());
+        answer.expect(code);
+    }
+}
+
+#[tokio::test]
+async fn user_whose_bodies_do_not_arrive_hinders_no_other() {
+    let server = server(json!({})).await;
+    let jane = server.client("jane", None);
+    let head = format!(
+        "POST {CONFIG_MAPS} HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: {}\r\n\r\n",
+        2 << 20
+    );
+    let mut open = Vec::new();
+    for number in 0..=64 {
+        let mut stream = BufReader::new(jane.connect().await);
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.flush().await.unwrap();
+        let mut line = String::new();
+        let read = timeout(TIMEOUT, stream.read_line(&mut line)).await;
+        read.unwrap().unwrap();
+        let expected = if number < 64 { " 100 " } else { " 429 " };
+        assert!(line.contains(expected), "{number}: {line}");
+        open.push(stream);
+    }
+    let object = |name: &str| json!({"metadata": {"name": name}});
+    let refusal = jane.post(CONFIG_MAPS, &object("a")).await;
+    assert!(refusal.text.contains("128 MiB"), "{}", refusal.text);
+    jane.get(CONFIG_MAPS).await.expect(200);
+    let joe = server.client("joe", None);
+    joe.post(CONFIG_MAPS, &object("b")).await.expect(201);
+    drop(open);
+    let retrying = async { while jane.post(CONFIG_MAPS, &object("a")).await.code != 201 {} };
+    timeout(TIMEOUT, retrying).await.unwrap();
 }
