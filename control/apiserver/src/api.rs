@@ -15,7 +15,7 @@ use crate::{
     Agents, Findings, Forecaster, JoinTarget,
     aggregation::Aggregation,
     authenticator::Authenticator,
-    body_budget::BodyBudget,
+    budget::Budget,
     discovery::Discovery,
     live_seats::Seats,
     metrics::{Metrics, state::StatePages},
@@ -49,7 +49,10 @@ pub(crate) struct Api {
     pub(crate) outbound: Outbound,
     pub(crate) aggregation: Aggregation,
     pub(crate) fairness: Fairness,
-    pub(crate) bodies: BodyBudget,
+    /// The bytes of requests' bodies.
+    pub(crate) bodies: Budget,
+    /// The requests that another server answers.
+    pub(crate) passed_on: Budget,
     pub(crate) live_seats: Seats,
     pub(crate) metrics: Metrics,
     pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,

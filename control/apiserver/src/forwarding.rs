@@ -1,14 +1,14 @@
 //! The request and response handling that this server's proxies share: to the leader, to pods and Services, and to
 //! aggregated servers.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use fairlead_access::User;
 use fairlead_api::status::Status;
 use fairlead_console::browser::remove_set_cookies;
 use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, Target};
 use futures::StreamExt;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     body::{Body, Frame, Incoming},
@@ -19,7 +19,12 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::copy_bidirectional;
 use tokio_util::sync::CancellationToken;
 
-use crate::{api::Api, open_session::OpenSession, response::Response};
+use crate::{
+    api::Api,
+    budget::{Charge, Limits, Payer},
+    open_session::OpenSession,
+    response::Response,
+};
 
 const REMOTE_UID: &str = "x-remote-uid";
 /// The key follows, percent-encoded.
@@ -44,11 +49,52 @@ const BEARER_SUBPROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 /// The characters that must be escaped when the key of a user's extra becomes a header's name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
+/// In requests. Each may hold a connection of its own, and so one of the descriptors that the member's ports leave.
+pub(crate) const LIMITS: Limits = Limits {
+    of_one: 4096,
+    of_all: 6144,
+    assured: 32,
+    describe: |requests| format!("{requests} open requests that this member passes on"),
+};
+
+/// The charge for a request that another server answers. It lasts as long as the answer, or the upgraded connection.
+#[derive(Clone)]
+pub(crate) struct Passage(Option<Arc<Charge>>);
+
+impl Passage {
+    /// Puts a request together that is about to be passed on, or answers 429.
+    pub(crate) fn open(
+        api: &Api,
+        user: &User,
+        mut head: Parts,
+        body: Incoming,
+    ) -> Result<(Request<Incoming>, Self), Status> {
+        let charge = Payer::of(user).map(|payer| api.passed_on.charge(payer, 1));
+        let passage = Self(charge.transpose()?.map(Arc::new));
+        head.extensions.insert(passage.clone());
+        Ok((Request::from_parts(head, body), passage))
+    }
+
+    /// Keeps the charge until the answer's body is dropped.
+    pub(crate) fn follow(self, answered: Result<Response, Status>) -> Result<Response, Status> {
+        let Some(charge) = self.0 else {
+            return answered;
+        };
+        // Unlike `map_frame`, this keeps the body's length.
+        let holding = move |error: io::Error| {
+            let _held = &charge;
+            error
+        };
+        Ok(answered?.map(|body| body.map_err(holding).boxed_unsync()))
+    }
+}
+
 /// A client's pending upgrade.
 pub(crate) struct Upgrade {
     connection: OnUpgrade,
     /// The upgraded connection ends with this session.
     session: Option<OpenSession>,
+    passage: Option<Passage>,
 }
 
 /// Sends a client's request to `target`, without the client's credentials and with the headers `added`.
@@ -80,9 +126,11 @@ pub(crate) async fn send(
 pub(crate) fn take_upgrade(request: &mut Request<Incoming>) -> Option<Upgrade> {
     let connection = request.extensions_mut().remove::<OnUpgrade>()?;
     let session = request.extensions_mut().remove::<OpenSession>();
+    let passage = request.extensions_mut().remove::<Passage>();
     is_upgrade(request.headers()).then_some(Upgrade {
         connection,
         session,
+        passage,
     })
 }
 
@@ -167,10 +215,12 @@ pub(crate) fn pass_back(
         let Upgrade {
             connection,
             session,
+            passage,
         } = upgrade?;
         let copying = copy_upgraded(connection, hyper::upgrade::on(&mut answer));
         let copying = OpenSession::serve(session, copying);
         tokio::spawn(async move {
+            let _passage = passage;
             if let Some(Err(error)) = stopping.run_until_cancelled(copying).await {
                 tracing::debug!(%error, "an upgraded connection ended early");
             }
@@ -320,5 +370,19 @@ mod tests {
             vec!["a".to_owned(), "b".to_owned()],
         );
         assert_eq!(named_user(&identity(&user).unwrap()), Some(user));
+    }
+
+    #[test]
+    fn passage_is_charged_until_its_answer_is_dropped() {
+        let budget = crate::budget::Budget::new(Limits {
+            of_one: 1,
+            ..LIMITS
+        });
+        let charge = || budget.charge(Payer::User("jane".to_owned()), 1);
+        let passage = Passage(Some(Arc::new(charge().unwrap())));
+        let answer = passage.follow(Ok(Response::default()));
+        assert_eq!(charge().err().map(|status| status.code), Some(429));
+        drop(answer);
+        assert!(charge().is_ok());
     }
 }

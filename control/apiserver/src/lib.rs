@@ -14,7 +14,7 @@ mod api;
 mod audit;
 mod authenticator;
 mod body;
-mod body_budget;
+mod budget;
 mod catalog;
 mod config;
 mod console;

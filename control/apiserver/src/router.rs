@@ -19,11 +19,12 @@ use crate::{
     access,
     api::{Api, one_request},
     audit::Trail,
-    body_budget::Payer,
+    budget::Payer,
     catalog, console,
     encoding::{self, Encoding},
     fairness, forecast,
     forecaster::DryRuns,
+    forwarding::Passage,
     front_proxy::{self, Sender},
     handlers::{
         aggregated, authorities, bind, connect, create, delete, delete_collection, evict, findings,
@@ -36,6 +37,7 @@ use crate::{
     query::Query,
     request::{ObjectPath, Request, Target},
     response::{self, Response},
+    whole_body,
 };
 
 /// Names one request in logs on both sides.
@@ -144,19 +146,19 @@ async fn try_answer(
         && let Some(front_proxy) = api.outbound.front_proxy()
         && let Some(leader) = api.other_leader()
     {
-        let request = http::Request::from_parts(parts, incoming);
+        let (request, passage) = Passage::open(api, &user, parts, incoming)?;
         let (name, stopping) = (api.store.member_name(leader.id), api.stopping.clone());
         let forwarding =
             front_proxy::forward(front_proxy, &leader, &name, &user, request, stopping);
-        return Box::pin(forwarding).await;
+        return passage.follow(Box::pin(forwarding).await);
     }
     let watch = matches!(target, Target::Object(object) if object.is_watch(&query)?);
     let flow = fairness::classify(api, &user, &parts.method, target, watch);
     // A request that another server answers takes no seat: that server may call this one back.
     if let Some(remote) = api.aggregation.remote(&path) {
-        let request = http::Request::from_parts(parts, incoming);
+        let (request, passage) = Passage::open(api, &user, parts, incoming)?;
         let forwarding = Box::pin(aggregated::forward(api, &remote, &user, &path, request));
-        return Ok(fairness::mark(&flow, forwarding.await));
+        return Ok(fairness::mark(&flow, passage.follow(forwarding.await)));
     }
     if let Target::Object(object) = target
         && let Some(name) = object.subresource
@@ -168,16 +170,16 @@ async fn try_answer(
                 "a console's session cannot reach a pod's pages: use `kubectl proxy` or `kubectl port-forward`",
             ));
         }
-        let request = http::Request::from_parts(parts, incoming);
+        let (request, passage) = Passage::open(api, &user, parts, incoming)?;
         let forwarding = Box::pin(proxy::proxy(
             api, &user, request, resource, object, *proxied,
         ));
-        return Ok(fairness::mark(&flow, forwarding.await));
+        return Ok(fairness::mark(&flow, passage.follow(forwarding.await)));
     }
     let is_stream = watch || matches!(target, Target::Object(object) if object.is_long_running());
     let timeout = if is_stream { None } else { query.timeout()? };
     let begun = Instant::now();
-    let reading = api.bodies.read(|| Payer::of(&user), incoming, timeout);
+    let reading = whole_body::read_charged(&api.bodies, || Payer::of(&user), incoming, timeout);
     let (body, _charge) = reading.await?;
     let request = Request {
         user,

@@ -28,12 +28,13 @@ use crate::{
     aggregation::Aggregation,
     api::Api,
     authenticator::Authenticator,
-    body_budget::BodyBudget,
+    budget::Budget,
     discovery::Discovery,
+    forwarding,
     live_seats::Seats,
     metrics::{Metrics, state::StatePages},
     paths::LINK_PATH,
-    router,
+    router, whole_body,
 };
 
 /// A client that sends no head of a request by then is cut off.
@@ -98,7 +99,8 @@ async fn run(
         )),
         aggregation: Aggregation::new(Arc::clone(&aggregator)),
         fairness: Fairness::new(store.clone()),
-        bodies: BodyBudget::default(),
+        bodies: Budget::new(whole_body::LIMITS),
+        passed_on: Budget::new(forwarding::LIMITS),
         live_seats: Seats::default(),
         metrics: Metrics::default(),
         write_metrics: config.write_metrics,

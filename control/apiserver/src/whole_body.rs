@@ -5,12 +5,44 @@ use std::{error::Error, time::Duration};
 use bytes::Bytes;
 use fairlead_api::status::Status;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::body::Body;
+use hyper::body::{Body, Incoming};
+
+use crate::budget::{Budget, Charge, Limits, Payer};
 
 /// The largest accepted body. It is upstream's limit, and exceeds the limit on one object.
-pub(crate) const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
+const SIZE_BYTES_MAX: usize = 3 * 1024 * 1024;
 /// How long a body may take to arrive, as upstream. Until then it holds memory, and no seat limits such requests.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// A request takes memory even if its body is tiny.
+const CHARGE_BYTES_MIN: usize = 8 << 10;
+/// In bytes. What is assured is enough for a body of any size.
+pub(crate) const LIMITS: Limits = Limits {
+    of_one: 128 << 20,
+    of_all: 512 << 20,
+    assured: 4 << 20,
+    describe: |bytes| format!("{} MiB of bodies in open requests", bytes >> 20),
+};
+
+/// As [`read`], but first charges the body to its sender, which may fail with 429. A request without a body costs nothing.
+pub(crate) async fn read_charged(
+    budget: &Budget,
+    payer: impl FnOnce() -> Option<Payer>,
+    body: Incoming,
+    timeout: Option<Duration>,
+) -> Result<(Bytes, Option<Charge>), Status> {
+    if body.is_end_stream() {
+        return Ok((Bytes::new(), None));
+    }
+    let declared = body.size_hint().upper().unwrap_or(u64::MAX);
+    let bytes = declared.clamp(CHARGE_BYTES_MIN as u64, SIZE_BYTES_MAX as u64) as usize;
+    let mut charge = payer().map(|it| budget.charge(it, bytes)).transpose()?;
+    let body = read(body, timeout).await?;
+    if let Some(charge) = &mut charge {
+        charge.lower_to(body.len().max(CHARGE_BYTES_MIN));
+    }
+    Ok((body, charge))
+}
 
 /// Reads a body whole. `timeout` is the request's own, which can only shorten the wait.
 pub(crate) async fn read(

@@ -18,8 +18,8 @@ use serde_json::json;
 
 use super::{claims, credential_of, grant_of_token, ok, owner, seated};
 use crate::{
-    api::Api, audit::Trail, authenticator::Oidc, body_budget::Payer, paths::SESSION_PATH,
-    request::Target, response::Response,
+    api::Api, audit::Trail, authenticator::Oidc, budget::Payer, paths::SESSION_PATH,
+    request::Target, response::Response, whole_body,
 };
 
 /// Anybody may send this body, so it is small. An ID token with hundreds of groups fits.
@@ -81,7 +81,8 @@ async fn prove(api: &Api, source: IpAddr, head: &Parts, body: Incoming) -> Resul
     if length.is_none_or(|length| length > BODY_BYTES_MAX as u64) {
         return Err(Status::too_large(BODY_BYTES_MAX));
     }
-    let reading = api.bodies.read(|| Some(Payer::Address(source)), body, None);
+    let reading =
+        whole_body::read_charged(&api.bodies, || Some(Payer::Address(source)), body, None);
     let (body, _charge) = reading.await?;
     // The parser's message could quote a secret into the audit log.
     let proof: Proof = serde_json::from_slice(&body).map_err(|_| {

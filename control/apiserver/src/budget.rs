@@ -1,0 +1,152 @@
+//! Bounds what a sender's open requests hold before, or without, a seat: the memory of their bodies, and connections
+//! to other servers.
+
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use fairlead_access::User;
+use fairlead_api::status::Status;
+
+use crate::response::too_many_requests;
+
+/// Who is charged for a request.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Payer {
+    User(String),
+    /// All its service accounts together, because whoever edits a namespace can make any number of them.
+    Namespace(String),
+    /// A sender that is not known yet.
+    Address(IpAddr),
+}
+
+/// The amounts that a [`Budget`] allows.
+pub(crate) struct Limits {
+    pub(crate) of_one: usize,
+    /// Beyond this sum, a sender may hold only `assured`.
+    pub(crate) of_all: usize,
+    pub(crate) assured: usize,
+    /// Words an amount for a refusal.
+    pub(crate) describe: fn(usize) -> String,
+}
+
+/// The amounts that the senders hold.
+pub(crate) struct Budget {
+    limits: Limits,
+    held: Arc<Mutex<Held>>,
+}
+
+#[derive(Default)]
+struct Held {
+    of_all: usize,
+    of_payers: HashMap<Payer, usize>,
+}
+
+/// Gives its amount back when it is dropped.
+pub(crate) struct Charge {
+    held: Arc<Mutex<Held>>,
+    payer: Payer,
+    amount: usize,
+}
+
+impl Payer {
+    /// `None` for an administrator, whom fairness exempts too.
+    pub(crate) fn of(user: &User) -> Option<Self> {
+        if user.is_administrator() {
+            return None;
+        }
+        Some(match User::parse_service_account(&user.name) {
+            Some((namespace, _)) => Self::Namespace(namespace.to_owned()),
+            None => Self::User(user.name.clone()),
+        })
+    }
+}
+
+impl Budget {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let held = Arc::default();
+        Self { limits, held }
+    }
+
+    /// Answers 429 if the payer has no room.
+    pub(crate) fn charge(&self, payer: Payer, amount: usize) -> Result<Charge, Status> {
+        let mut held = lock(&self.held);
+        let own = held.of_payers.get(&payer).copied().unwrap_or(0) + amount;
+        let (limit, when) = if held.of_all + amount > self.limits.of_all {
+            (self.limits.assured, " while the member is short of room")
+        } else {
+            (self.limits.of_one, "")
+        };
+        if own > limit {
+            return Err(Status {
+                message: format!(
+                    "one user, or all service accounts of one namespace, may have {}{when}: send fewer requests at once",
+                    (self.limits.describe)(limit)
+                ),
+                ..too_many_requests()
+            });
+        }
+        held.of_all += amount;
+        held.of_payers.insert(payer.clone(), own);
+        Ok(Charge {
+            held: Arc::clone(&self.held),
+            payer,
+            amount,
+        })
+    }
+}
+
+impl Charge {
+    pub(crate) fn lower_to(&mut self, amount: usize) {
+        if amount >= self.amount {
+            return;
+        }
+        let freed = std::mem::replace(&mut self.amount, amount) - amount;
+        let mut held = lock(&self.held);
+        held.of_all -= freed;
+        if let Some(own) = held.of_payers.get_mut(&self.payer) {
+            *own -= freed;
+            if *own == 0 {
+                held.of_payers.remove(&self.payer);
+            }
+        }
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.lower_to(0);
+    }
+}
+
+fn lock(held: &Mutex<Held>) -> MutexGuard<'_, Held> {
+    held.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_senders_give_way_and_a_small_one_always_has_room() {
+        let budget = Budget::new(Limits {
+            of_one: 10,
+            of_all: 25,
+            assured: 2,
+            describe: |amount| amount.to_string(),
+        });
+        let mut charges = Vec::new();
+        for (namespace, expected) in [("a", 10), ("b", 10), ("c", 5), ("d", 2)] {
+            let accounts = (0..20).map(|it| User::service_account(namespace, &format!("r{it}")));
+            let charged = accounts.filter_map(|user| budget.charge(Payer::of(&user)?, 1).ok());
+            let charged = Vec::from_iter(charged);
+            assert_eq!(charged.len(), expected, "{namespace}");
+            charges.extend(charged);
+        }
+        drop(charges);
+        let held = lock(&budget.held);
+        assert!(held.of_all == 0 && held.of_payers.is_empty());
+    }
+}
