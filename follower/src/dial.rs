@@ -1,8 +1,9 @@
 //! Opens a pipeline's connections, in its network namespace and with its name servers.
 //!
-//! A socket stays in the namespace in which it was made. A short-lived thread enters the namespace for each new socket,
-//! so a namespace that appears late or is replaced needs no new configuration. This takes `CAP_SYS_ADMIN`.
+//! A socket stays in the namespace in which it was made. The `helper` enters the namespace for each new socket,
+//! so a namespace that appears late or is replaced needs no new configuration.
 
+pub(crate) mod helper;
 mod names;
 mod stream;
 mod tls;
@@ -12,21 +13,19 @@ use std::{
     fs::File,
     io::{self, ErrorKind},
     net::SocketAddr,
+    os::fd::OwnedFd,
     path::PathBuf,
-    thread,
     time::Duration,
 };
 
 use fairlead_proto_follower::Network;
-use nix::{
-    sched::{CloneFlags, setns},
-    sys::socket::{setsockopt, sockopt::TcpUserTimeout},
-};
+use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
 use tokio::{
     net::{TcpSocket, TcpStream},
     time::timeout,
 };
 
+use helper::Kind;
 use names::Resolver;
 pub(crate) use stream::{End, Stream, acknowledged, has_ended};
 pub(crate) use tls::Tls;
@@ -126,29 +125,28 @@ impl fmt::Display for Address {
 }
 
 impl Sockets {
-    /// Calls `make` in the namespace. It never falls back to the follower's own, where no policy applies.
-    fn make<T: Send>(&self, make: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    /// A socket of the namespace, in the family of `to`. It never falls back to the follower's own namespace, where no
+    /// policy applies.
+    fn make(&self, to: SocketAddr, is_tcp: bool) -> io::Result<OwnedFd> {
+        let is_ipv6 = to.is_ipv6();
+        let kind = Kind { is_ipv6, is_tcp };
         let Some(path) = &self.namespace else {
-            return make();
+            return Ok(kind.open()?);
         };
-        let enter =
-            || -> io::Result<()> { Ok(setns(File::open(path)?, CloneFlags::CLONE_NEWNET)?) };
-        thread::scope(|scope| {
-            let inside = thread::Builder::new().spawn_scoped(scope, || {
-                enter().map_err(|error| {
-                    io::Error::other(format!("cannot enter the pipeline's network: {error}"))
-                })?;
-                make()
-            })?;
-            inside.join().expect("making a socket does not panic")
+        let made = File::open(path).and_then(|namespace| helper::socket_in(&namespace, kind));
+        made.map_err(|error| {
+            io::Error::other(format!("cannot enter the pipeline's network: {error}"))
         })
     }
 
+    fn udp(&self, to: SocketAddr) -> io::Result<std::net::UdpSocket> {
+        let socket = std::net::UdpSocket::from(self.make(to, false)?);
+        socket.connect(to)?;
+        Ok(socket)
+    }
+
     async fn tcp(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        let socket = self.make(|| match to {
-            SocketAddr::V4(_) => TcpSocket::new_v4(),
-            SocketAddr::V6(_) => TcpSocket::new_v6(),
-        })?;
+        let socket = TcpSocket::from_std_stream(self.make(to, true)?.into());
         setsockopt(&socket, TcpUserTimeout, &UNACKNOWLEDGED_MS_MAX)?;
         let stream = socket.connect(to).await?;
         stream.set_nodelay(true)?;

@@ -9,6 +9,7 @@
 mod batch;
 mod claims;
 mod dial;
+mod folder;
 mod framing;
 mod log;
 mod output;
@@ -20,4 +21,5 @@ mod source;
 mod store;
 mod watches;
 
+pub use dial::helper::{HELPER_ARGUMENT, run_helper};
 pub use process::{Options, run};

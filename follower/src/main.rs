@@ -6,7 +6,6 @@ use clap::Parser;
 use tracing_subscriber::EnvFilter;
 
 fn main() -> ExitCode {
-    let options = fairlead_follower::Options::parse();
     let levels = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
@@ -15,12 +14,22 @@ fn main() -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_env_filter(levels)
         .init();
-    match fairlead_follower::run(&options) {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("the follower cannot run: {error:#}");
             ExitCode::FAILURE
         }
+    }
+}
+
+fn run() -> anyhow::Result<()> {
+    let arguments = Vec::from_iter(std::env::args_os().skip(1));
+    match &arguments[..] {
+        [first, user] if first == fairlead_follower::HELPER_ARGUMENT => Ok(
+            fairlead_follower::run_helper(user.to_string_lossy().parse()?)?,
+        ),
+        _ => fairlead_follower::run(&fairlead_follower::Options::parse()),
     }
 }
 

@@ -3,24 +3,23 @@
 use std::{
     collections::{BTreeMap, HashSet},
     fs, io, mem,
-    os::unix::fs::{PermissionsExt as _, chown},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use fairlead_privileges::{self as privileges, Calls, Capability, Identity, users};
 use fairlead_proto_follower::{Configuration, Reply, Request};
-use fairlead_supervisor::{
-    DAEMON_USER, Listener,
-    privileges::{self, Capability},
-};
+use fairlead_supervisor::Listener;
 use futures::future::{join_all, ready};
 use prost::Message as _;
 
 use crate::{
     claims::{self, Claims},
+    dial::helper,
+    folder::make_private,
     pipeline::{Handle, Order},
     store,
 };
@@ -31,8 +30,8 @@ const PIPELINE: &str = "pipeline.";
 const KEY_BYTES_MAX: usize = 200;
 /// The supervisor waits for 10 s.
 const STOP_WAIT: Duration = Duration::from_secs(5);
-/// To read pods' files, and to enter network namespaces.
-const CAPABILITIES: [Capability; 2] = [Capability::CAP_DAC_READ_SEARCH, Capability::CAP_SYS_ADMIN];
+/// To read pods' files, which have any owner and mode.
+const CAPABILITIES: [Capability; 1] = [Capability::CAP_DAC_READ_SEARCH];
 
 /// A node's log shipper. The node's agent starts it.
 #[derive(Debug, clap::Parser)]
@@ -46,7 +45,7 @@ pub struct Options {
     #[arg(long, value_name = "DIR")]
     state: PathBuf,
     /// The user and group to become, if started as root.
-    #[arg(long, value_name = "UID", default_value_t = DAEMON_USER, value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
+    #[arg(long, value_name = "UID", default_value_t = users::FOLLOWER, value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
     user: u32,
 }
 
@@ -73,7 +72,9 @@ pub fn run(options: &Options) -> Result<()> {
                 .with_context(|| format!("cannot use the folder {}", folder.display()))?;
         }
         let agents = Listener::bind(&options.socket).with_context(cannot_bind)?;
-        privileges::give_up(user, &CAPABILITIES)?;
+        helper::start(options.user).context("cannot start the helper for sockets")?;
+        let identity = Identity::User(options.user);
+        privileges::give_up(identity, &CAPABILITIES, &[Calls::Network])?;
         serve(Process::resume(options.state.clone()), agents).await;
         Ok(())
     })
@@ -196,10 +197,4 @@ fn check(configuration: &Configuration) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn make_private(folder: &Path, owner: Option<u32>) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?;
-    chown(folder, owner, owner)
 }

@@ -14,8 +14,9 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
+use fairlead_privileges::{self as privileges, Calls, Identity, users};
 use fairlead_proto_proxy::{Fault, Reply, Request, Traffic, Update, request};
-use fairlead_supervisor::{DAEMON_USER, Listener, privileges};
+use fairlead_supervisor::Listener;
 use prost::Message;
 use tokio::{
     net::UnixListener,
@@ -57,7 +58,7 @@ pub struct Options {
     #[arg(long = "address", value_name = "IP", required = true)]
     addresses: Vec<IpAddr>,
     /// The user and group to become, if started as root.
-    #[arg(long, value_name = "UID", default_value_t = DAEMON_USER, value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
+    #[arg(long, value_name = "UID", default_value_t = users::PROXY, value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
     user: u32,
     /// The threads that serve clients [default: one for each CPU, at most 8].
     #[arg(long, value_name = "N")]
@@ -141,7 +142,7 @@ fn start(
     let cannot_bind = || format!("cannot listen at {}", socket.display());
     let agents = Listener::bind(&socket).with_context(cannot_bind)?;
     let successors = handover::listen(&socket).with_context(cannot_bind)?;
-    privileges::give_up(user, &[])?;
+    privileges::give_up(Identity::User(options.user), &[], &[Calls::Network])?;
 
     let mut compiler = Compiler::new()?;
     if let Some(last) = store.load() {

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -119,13 +119,7 @@ async fn exchange(sockets: &Sockets, server: SocketAddr, query: &Query) -> io::R
     message.metadata.recursion_desired = true;
     message.add_query(query.clone());
     let question = message.to_vec().map_err(io::Error::other)?;
-    let any: IpAddr = match server {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = sockets.make(|| std::net::UdpSocket::bind((any, 0)))?;
-    socket.connect(server)?;
-    socket.set_nonblocking(true)?;
+    let socket = sockets.udp(server)?;
     let answer = over_udp(&UdpSocket::from_std(socket)?, &question, id, query).await?;
     if !answer.truncation {
         return Ok(answer);

@@ -15,11 +15,10 @@ mod connection;
 pub mod descriptors;
 mod life;
 mod listener;
-pub mod privileges;
 mod protocol;
 mod supervisor;
 
 pub use connection::{Connection, kill, stop};
 pub use life::mark_life;
-pub use listener::{DAEMON_USER, Listener, detach};
+pub use listener::{Listener, detach};
 pub use supervisor::{Daemon, Supervisor};

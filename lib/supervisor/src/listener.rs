@@ -1,6 +1,6 @@
 //! The daemon's end of its socket.
 
-use std::{fs, io, path::Path, sync::Arc, time::Duration};
+use std::{fs, io, os::unix::net, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
@@ -8,10 +8,6 @@ use prost::Message;
 use tokio::{net::UnixListener, sync::Notify};
 
 use crate::protocol::{self, Control, Frames, Hello, program_id};
-
-/// The user and group for a daemon that gives up root. Pods share `nobody`, images use 65532 and 65533, and neither
-/// distributions nor systemd hand this number out.
-pub const DAEMON_USER: u32 = 65_521;
 
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
@@ -33,10 +29,26 @@ impl Listener {
     /// # Errors
     /// The socket or its folder cannot be made.
     pub fn bind(path: &Path) -> io::Result<Self> {
+        Self::from_std(Self::bind_std(path)?)
+    }
+
+    /// The first half of [`bind`](Self::bind), which needs root but no runtime.
+    ///
+    /// # Errors
+    /// The socket or its folder cannot be made.
+    pub fn bind_std(path: &Path) -> io::Result<net::UnixListener> {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder)?;
         }
-        UnixListener::from_std(fairlead_config::bind_private(path)?).map(Self)
+        fairlead_config::bind_private(path)
+    }
+
+    /// The second half of [`bind`](Self::bind).
+    ///
+    /// # Errors
+    /// The runtime cannot watch the socket.
+    pub fn from_std(bound: net::UnixListener) -> io::Result<Self> {
+        UnixListener::from_std(bound).map(Self)
     }
 
     /// Passes each encoded request to `reply`, until an agent stops the daemon. The caller must then end the process,

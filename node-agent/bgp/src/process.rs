@@ -22,11 +22,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use fairlead_privileges::{Calls, Capability, Identity, give_up, users};
 use fairlead_proto_bgp::Settings;
-use fairlead_supervisor::{
-    DAEMON_USER, Listener,
-    privileges::{self, Capability},
-};
+use fairlead_supervisor::Listener;
 use nix::{
     errno::Errno,
     poll::{PollFd, PollFlags, PollTimeout, poll},
@@ -100,10 +98,11 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
         .create(true)
         .truncate(false)
         .open(files.memory())?;
-    // Unnumbered links need raw sockets.
-    privileges::give_up(
-        privileges::user_to_become(DAEMON_USER),
+    // An unnumbered link needs a raw socket whenever its interface appears. The filter admits only ICMPv6.
+    give_up(
+        Identity::User(users::SPEAKER),
         &[Capability::CAP_NET_RAW],
+        &[Calls::Network, Calls::NeighbourDiscovery],
     )?;
 
     let ((queue, orders), (ringer, bell)) = (mpsc::channel(), UnixStream::pair()?);

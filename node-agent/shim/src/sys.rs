@@ -125,7 +125,7 @@ pub(crate) fn set_niceness(niceness: i32) -> nix::Result<()> {
 /// Has the kernel ask `filter` about each system call of this process and its children (seccomp(2)). There is no
 /// way back.
 pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {
-    let mut instructions: Vec<libc::sock_filter> = filter
+    let instructions: Vec<libc::sock_filter> = filter
         .iter()
         .map(|one| libc::sock_filter {
             code: one.code,
@@ -134,18 +134,7 @@ pub(crate) fn install_filter(filter: &[Instruction]) -> io::Result<()> {
             k: one.value,
         })
         .collect();
-    let program = libc::sock_fprog {
-        len: instructions.len().try_into().map_err(io::Error::other)?,
-        filter: instructions.as_mut_ptr(),
-    };
-    let mode = libc::SECCOMP_SET_MODE_FILTER;
-    // SAFETY: the program and its instructions live for the call, which copies them.
-    let result = unsafe { libc::syscall(libc::SYS_seccomp, mode, 0, &raw const program) };
-    if result < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(())
-    }
+    fairlead_privileges::install_filter(&instructions)
 }
 
 /// Restores and unblocks all signals. A container would inherit those that Rust or the agent's parent ignores.

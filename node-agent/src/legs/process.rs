@@ -14,11 +14,11 @@ use std::{
     time::Duration,
 };
 
-use fairlead_supervisor::{DAEMON_USER, Listener};
+use fairlead_privileges::{Calls, Identity, give_up, users};
+use fairlead_supervisor::Listener;
 use nix::{
     sched::{CloneFlags, setns},
     sys::socket::{AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, sendmsg, socket},
-    unistd::{Gid, Uid, setgid, setgroups, setuid},
 };
 use tokio::net::{UnixListener, UnixStream};
 
@@ -70,9 +70,7 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
 async fn serve(sockets: &Path, control: &Path) -> io::Result<()> {
     let proxies = bind_for_all(sockets)?;
     let agents = Listener::bind(control)?;
-    setgroups(&[])?;
-    setgid(Gid::from_raw(DAEMON_USER))?;
-    setuid(Uid::from_raw(DAEMON_USER))?;
+    give_up(Identity::User(users::PROXY), &[], &[Calls::Network])?;
     tokio::spawn(async move {
         loop {
             match proxies.accept().await {

@@ -38,7 +38,12 @@ async fn no_thread_is_root_or_has_a_capability() {
     let uids = format!("Uid:\t{user}\t{user}\t{user}\t{user}");
     for thread in fs::read_dir(format!("/proc/{}/task", proxy.process.id().unwrap())).unwrap() {
         let status = fs::read_to_string(thread.unwrap().path().join("status")).unwrap();
-        for line in [&uids, "CapPrm:\t0000000000000000", "NoNewPrivs:\t1"] {
+        for line in [
+            &uids,
+            "CapPrm:\t0000000000000000",
+            "NoNewPrivs:\t1",
+            "Seccomp:\t2",
+        ] {
             assert!(status.contains(line), "{line} in {status}");
         }
     }

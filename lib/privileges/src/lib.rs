@@ -1,0 +1,39 @@
+//! How a process gives up root before it reads the bytes of outsiders.
+//!
+//! The process first opens what only root may open. [`give_up`] then makes it one of the [`users`], drops its
+//! capabilities, and limits it to the system calls of its job. There is no way back.
+//!
+//! Refuses to know: what a process does.
+
+#![deny(unsafe_code)] // `sys` is the exception
+
+mod calls;
+mod filter;
+mod identity;
+mod paths;
+mod sys;
+
+pub use calls::{Calls, arm64_number};
+pub use caps::Capability;
+pub use identity::{Identity, give_up, raise_file_limit, user_to_become};
+pub use paths::{is_open_to_all, is_open_to_roots_user};
+pub use sys::{in_child, install_filter};
+
+/// The users of our processes, among 65520 to 65529. Pods share `nobody`, images use 65532 and 65533, and neither
+/// distributions nor systemd hand these numbers out.
+pub mod users {
+    /// A node's DNS.
+    pub const DNS: u32 = 65_520;
+    /// The proxy and its legs.
+    pub const PROXY: u32 = 65_521;
+    /// The BGP speaker.
+    pub const SPEAKER: u32 = 65_522;
+    /// The log shipper.
+    pub const FOLLOWER: u32 = 65_523;
+    /// A member of the control plane.
+    pub const MEMBER: u32 = 65_524;
+    /// A node's registry.
+    pub const REGISTRY: u32 = 65_525;
+    /// The process that unpacks a layer.
+    pub const UNPACKER: u32 = 65_526;
+}
