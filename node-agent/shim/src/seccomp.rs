@@ -51,11 +51,7 @@ type Architecture = (u32, fn(&str) -> Option<u32>);
 
 fn architectures() -> &'static [Architecture] {
     if cfg!(target_arch = "aarch64") {
-        &[(ARCH_AARCH64, |name| {
-            name.parse::<syscalls::aarch64::Sysno>()
-                .ok()
-                .map(|one| one as u32)
-        })]
+        &[(ARCH_AARCH64, fairlead_privileges::arm64_number)]
     } else {
         &[
             (ARCH_X86_64, |name| {
