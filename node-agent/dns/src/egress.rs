@@ -13,7 +13,6 @@ mod shares;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -30,7 +29,10 @@ use self::{
     openings::{Loss, Openings},
     patterns::{Patterns, spelling},
 };
-use crate::{Config, NamePatterns, cache::TTL_MAX, counters::Counters, upstream::Upstream};
+use crate::{
+    Config, NamePatterns, cache::TTL_MAX, counters::Counters, map_source::MapSource,
+    upstream::Upstream,
+};
 
 const SWEEP_PERIOD: Duration = Duration::from_secs(5);
 
@@ -52,7 +54,7 @@ pub(crate) struct Egress {
 
 struct State {
     openings: Openings,
-    pin: PathBuf,
+    source: MapSource,
     grace_seconds: u32,
     counters: Arc<Counters>,
     /// The last address that was refused or displaced, as a sentence, until the agent fetches it.
@@ -60,12 +62,13 @@ struct State {
 }
 
 impl Egress {
+    /// Must be called before the process gives up root.
     pub(crate) fn new(config: &Config, counters: Arc<Counters>) -> Self {
         Self {
             has_patterns: AtomicBool::new(false),
             state: Mutex::new(State {
                 openings: Openings::default(),
-                pin: config.names_map.clone(),
+                source: MapSource::open(config),
                 grace_seconds: config.grace_seconds,
                 counters,
                 shortage: None,
@@ -77,7 +80,7 @@ impl Egress {
     /// Takes over an agent's settings. The map may be another one now, even at the same path.
     pub(crate) fn configure(&self, config: &Config) {
         let mut state = self.state();
-        state.pin.clone_from(&config.names_map);
+        state.source.refresh();
         state.grace_seconds = config.grace_seconds;
         if state.openings.has_map() || !state.openings.patterns.is_empty() {
             state.attach();
@@ -209,8 +212,8 @@ impl Egress {
 
 impl State {
     fn attach(&mut self) {
-        if let Err(error) = self.openings.attach(&self.pin) {
-            tracing::error!(pin = %self.pin.display(), %error, "names in egress rules may be denied");
+        if let Err(error) = self.openings.attach(self.source.newest()) {
+            tracing::error!(%error, "names in egress rules may be denied");
         }
     }
 

@@ -4,25 +4,29 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
+use fairlead_config::ResolvConf;
 use fairlead_metrics::{Page, Type};
+use fairlead_privileges::is_open_to_all;
 use fairlead_proto_node::DnsName;
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 use serde_json::Value;
 use tokio::{
     sync::{Notify, mpsc, oneshot},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use crate::{
     Changes, ClusterDns, Invalid, NamePatterns, check,
     config::Config,
+    keeper::Keeper,
+    map_source,
     process::PROCESS_ARGUMENT,
     protocol::{self, Command, Response},
 };
@@ -37,6 +41,8 @@ const VIEW_MAX: Duration = Duration::from_secs(6);
 const METRICS_MAX: Duration = Duration::from_secs(2);
 /// How long new rules wait for the process to learn their names.
 const PATTERNS_MAX: Duration = Duration::from_secs(1);
+/// How often the agent looks for a map that was missing.
+const MAP_PERIOD: Duration = Duration::from_secs(1);
 const AWAY: &str = "the DNS of this node does not run: the agent's log says why";
 /// The most views and scrapes that wait for the process.
 const VIEWS_MAX: usize = 16;
@@ -50,6 +56,7 @@ pub struct DnsHandle {
 struct Held {
     names: Mutex<Names>,
     changed: Notify,
+    keeper: Keeper,
 }
 
 #[derive(Default)]
@@ -75,8 +82,9 @@ impl DnsHandle {
     /// argument is [`PROCESS_ARGUMENT`]. Must be called in a runtime.
     pub fn start(program: OsString, config: Config) -> Self {
         let kept = protocol::kept(&config.state).ok().flatten();
-        let parameters = kept.and_then(|kept| kept.parameters);
-        let settings = parameters.and_then(|known| check::settings(&known).ok().flatten());
+        let kept = kept.unwrap_or_default();
+        let parameters = kept.parameters.as_ref();
+        let settings = parameters.and_then(|known| check::settings(known).ok().flatten());
         let names = Names {
             cluster: settings.map(|settings| settings.cluster),
             ..Names::default()
@@ -84,6 +92,7 @@ impl DnsHandle {
         let held = Arc::new(Held {
             names: Mutex::new(names),
             changed: Notify::new(),
+            keeper: Keeper::start(config.state.clone(), kept),
         });
         let (views, asked) = mpsc::channel(VIEWS_MAX);
         tokio::spawn(supervise(Arc::clone(&held), program, config, asked));
@@ -240,12 +249,32 @@ impl Held {
     }
 }
 
+/// The process follows the changes of `resolv_conf` if its user may read the file. Otherwise it gets the present servers.
+fn with_readable_upstreams(mut config: Config) -> Config {
+    if config.upstreams.is_empty() && !is_open_to_all(&config.resolv_conf) {
+        let servers = ResolvConf::read(&config.resolv_conf)
+            .unwrap_or_default()
+            .nameservers;
+        config.upstreams.extend(
+            servers
+                .into_iter()
+                .map(|server| SocketAddr::new(server, 53)),
+        );
+        tracing::warn!(
+            file = %config.resolv_conf.display(),
+            "the DNS sees changes of this file only after a restart of the agent: let all users read it"
+        );
+    }
+    config
+}
+
 async fn supervise(
     held: Arc<Held>,
     program: OsString,
     config: Config,
     mut asked: mpsc::Receiver<Asked>,
 ) {
+    let config = with_readable_upstreams(config);
     let argument = match serde_json::to_string(&config) {
         Ok(argument) => argument,
         Err(error) => return tracing::error!(%error, "the DNS of this node cannot be started"),
@@ -258,12 +287,12 @@ async fn supervise(
         name: "the DNS of this node",
         program: program.into(),
         arguments,
-        socket: config.socket,
+        socket: config.socket.clone(),
         pause_max: RESTART_PAUSE,
     })
     .minding(LISTEN_FLAG);
     // Once the `DnsHandle` is dropped, a process that ends has been stopped on purpose.
-    while let Err(error) = talk(&held, &argument, &mut supervisor, &mut asked).await
+    while let Err(error) = talk(&held, &config, &argument, &mut supervisor, &mut asked).await
         && !asked.is_closed()
     {
         supervisor.back_off(&error).await;
@@ -273,11 +302,13 @@ async fn supervise(
 /// Sends one process the names and the requests for views, until it is gone. `Ok` once the [`DnsHandle`] is dropped.
 async fn talk(
     held: &Held,
+    config: &Config,
     config_json: &str,
     supervisor: &mut Supervisor,
     asked: &mut mpsc::Receiver<Asked>,
 ) -> io::Result<()> {
     let connection = &mut supervisor.connect().await?;
+    let mut has_map = map_source::send(config).is_ok();
     // An adopted process was started with an earlier configuration.
     let command = Command {
         config: Some(config_json.to_owned().into()),
@@ -294,19 +325,22 @@ async fn talk(
         }
     };
     if !known.is_empty() {
-        tell(connection, known).await?;
+        tell(held, connection, known).await?;
     }
     supervisor.retire_predecessor().await?;
     // The configuration makes the process read its map, to which a predecessor has written until now.
     let _: Response = connection.request(&command).await?;
     loop {
+        has_map = has_map || map_source::send(config).is_ok();
         tell_untold(held, connection).await?;
         tokio::select! {
             () = held.changed.notified() => {}
+            () = sleep(MAP_PERIOD), if !has_map => {}
             question = asked.recv() => {
                 let Some(question) = question else {
                     return Ok(());
                 };
+                has_map = has_map || map_source::send(config).is_ok();
                 // A reply covers all changes from before its question.
                 tell_untold(held, connection).await?;
                 let response = connection.request(&question.command).await?;
@@ -330,16 +364,18 @@ async fn tell_untold(held: &Held, connection: &mut Connection) -> io::Result<()>
     if untold.is_empty() {
         return Ok(());
     }
-    tell(connection, untold).await
+    tell(held, connection, untold).await
 }
 
-async fn tell(connection: &mut Connection, changes: Changes) -> io::Result<()> {
+async fn tell(held: &Held, connection: &mut Connection, changes: Changes) -> io::Result<()> {
     let command = Command {
-        update: Some(changes.into()),
+        update: Some(changes.clone().into()),
         ..Command::default()
     };
     let response: Response = connection.request(&command).await?;
-    if !response.error.is_empty() {
+    if response.error.is_empty() {
+        held.keeper.add(changes);
+    } else {
         // What the agent has checked an older process may refuse.
         tracing::error!(
             error = response.error,

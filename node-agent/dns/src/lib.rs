@@ -24,8 +24,11 @@ mod egress;
 #[cfg(test)]
 mod examples;
 mod handle;
+mod keeper;
+mod map_source;
 mod message;
 mod overrides;
+mod port;
 pub mod process;
 mod protocol;
 mod record;

@@ -1,24 +1,27 @@
 //! The process that answers. It belongs to nobody: it ends when it is told to, and its names are in
-//! a file, so that it answers after a start before anybody has told it anything.
+//! a file, so that it answers after a start before anybody has told it anything. It gives up root before it
+//! reads a query.
 
 use std::{
     collections::BTreeSet,
     ffi::OsString,
     io,
-    sync::{Arc, Mutex, PoisonError},
+    os::unix::net::UnixListener,
+    sync::{Arc, PoisonError},
     time::Duration,
 };
 
 use bytes::Bytes;
+use fairlead_privileges::{Calls, Identity, give_up, users};
 use fairlead_supervisor::Listener;
 use prost::Message;
-use tokio::sync::Notify;
 
 use crate::{
     Changes,
     config::{Config, Listen},
     counters::Counters,
     egress::Egress,
+    port::Port,
     protocol::{self, Command, Response, Update},
     server::{Resolver, Sockets},
     upstream::{Servers, Upstream},
@@ -28,13 +31,12 @@ use crate::{
 /// The first argument of a program that is to be this process.
 pub const PROCESS_ARGUMENT: &str = "dns";
 
-/// How often changes are written down at most.
-const KEEP_PERIOD: Duration = Duration::from_millis(500);
 /// How often an address that cannot be listened at is tried again.
 const OPEN_PERIOD: Duration = Duration::from_secs(1);
 const THREADS: usize = 2;
 
-/// Runs the process; `arguments` are those after [`PROCESS_ARGUMENT`]. Returns its exit code.
+/// Runs the process; `arguments` are those after [`PROCESS_ARGUMENT`]. Returns its exit code. The program must not
+/// have started a thread.
 pub fn main(arguments: &[OsString]) -> u8 {
     match run(arguments) {
         Ok(()) => 0,
@@ -51,27 +53,54 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
     };
     let config: Config = serde_json::from_slice(config.as_encoded_bytes())?;
     fairlead_supervisor::detach();
+    let opened = Opened::as_root(&config)?;
+    let calls = [Calls::Network, Calls::MapEntries];
+    give_up(Identity::User(users::DNS), &[], &calls)?;
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
         .enable_all()
         .build()?
-        .block_on(serve(config))
+        .block_on(serve(config, opened))
+}
+
+/// What the process cannot open once it has given up root.
+struct Opened {
+    counters: Arc<Counters>,
+    egress: Egress,
+    kept: io::Result<Option<Changes>>,
+    ports: Vec<(Listen, Port)>,
+    agents: UnixListener,
+}
+
+impl Opened {
+    fn as_root(config: &Config) -> io::Result<Self> {
+        let counters = Arc::new(Counters::default());
+        let ports = config.listen.iter().filter_map(|listen| {
+            let port = Port::new(listen.address).inspect_err(|error| {
+                tracing::error!(address = %listen.address, %error, "cannot listen");
+            });
+            Some((*listen, port.ok()?))
+        });
+        Ok(Self {
+            egress: Egress::new(config, Arc::clone(&counters)),
+            counters,
+            kept: protocol::kept(&config.state),
+            ports: ports.collect(),
+            agents: Listener::bind_std(&config.socket)?,
+        })
+    }
 }
 
 /// A process at work.
 struct Process {
     config: Config,
     resolver: Arc<Resolver>,
-    /// All names, as they are kept.
-    whole: Mutex<Changes>,
-    changed: Notify,
 }
 
-async fn serve(config: Config) -> io::Result<()> {
-    let counters = Arc::new(Counters::default());
+async fn serve(config: Config, opened: Opened) -> io::Result<()> {
+    let (counters, egress) = (opened.counters, opened.egress);
     let upstream = Upstream::new(Servers::of(&config), Arc::clone(&counters));
     upstream.configure(&config);
-    let egress = Egress::new(&config, Arc::clone(&counters));
     let process = Arc::new(Process {
         resolver: Arc::new(Resolver::new(
             upstream,
@@ -79,27 +108,26 @@ async fn serve(config: Config) -> io::Result<()> {
             counters,
             config.node.clone(),
         )),
-        whole: Mutex::default(),
-        changed: Notify::new(),
         config,
     });
-    match protocol::kept(&process.config.state) {
+    match opened.kept {
         Ok(Some(changes)) => {
-            if let Err(error) = process.take(changes) {
+            if let Err(error) = process.take(&changes) {
                 tracing::error!(%error, "the names that were kept cannot be used");
             }
         }
         Ok(None) => {}
         Err(error) => tracing::error!(%error, "the names that were kept cannot be read"),
     }
-    for listen in process.config.listen.clone() {
-        tokio::spawn(answer(listen, Arc::clone(&process.resolver)));
+    for (listen, port) in opened.ports {
+        // Before the agent gets a reply, because it then ends the predecessor.
+        let first = Sockets::open(listen.vpc, &port);
+        tokio::spawn(answer(listen, port, first, Arc::clone(&process.resolver)));
     }
-    let listener = Listener::bind(&process.config.socket)?;
+    let listener = Listener::from_std(opened.agents)?;
     tracing::info!(listen = ?process.config.listen, "answering for names");
     let obeying = Arc::clone(&process);
     tokio::select! {
-        () = process.keep() => {}
         () = process.resolver.egress.keep_swept() => {}
         () = listener.serve(move |request| Arc::clone(&obeying).obey(request)) => {}
     }
@@ -107,21 +135,22 @@ async fn serve(config: Config) -> io::Result<()> {
     Ok(())
 }
 
-async fn answer(listen: Listen, resolver: Arc<Resolver>) {
-    let mut is_told = false;
-    let sockets = loop {
-        match Sockets::open(listen.vpc, listen.address) {
-            Ok(sockets) => break sockets,
-            Err(error) => {
-                if !is_told {
-                    tracing::warn!(address = %listen.address, %error, "cannot listen; trying again");
-                    is_told = true;
-                }
-                tokio::time::sleep(OPEN_PERIOD).await;
-            }
+async fn answer(
+    listen: Listen,
+    port: Port,
+    mut opened: io::Result<Sockets>,
+    resolver: Arc<Resolver>,
+) {
+    if let Err(error) = &opened {
+        tracing::warn!(address = %listen.address, %error, "cannot listen; trying again");
+    }
+    loop {
+        if let Ok(sockets) = opened {
+            return sockets.serve(resolver).await;
         }
-    };
-    sockets.serve(resolver).await;
+        tokio::time::sleep(OPEN_PERIOD).await;
+        opened = Sockets::open(listen.vpc, &port);
+    }
 }
 
 fn failed(error: String) -> Response {
@@ -185,16 +214,14 @@ impl Process {
     }
 
     fn update(&self, update: Update) -> Result<(), crate::Invalid> {
-        self.take(update.into())?;
-        self.changed.notify_one();
-        Ok(())
+        self.take(&update.into())
     }
 
-    fn take(&self, changes: Changes) -> Result<(), crate::Invalid> {
+    fn take(&self, changes: &Changes) -> Result<(), crate::Invalid> {
         let own = {
             let zones = &self.resolver.zones;
             let mut zones = zones.write().unwrap_or_else(PoisonError::into_inner);
-            zones.apply(&changes)?;
+            zones.apply(changes)?;
             zones.cluster().map(|cluster| cluster.addresses.clone())
         };
         self.resolver.upstream.set_own(own.unwrap_or_default());
@@ -204,9 +231,6 @@ impl Process {
             } = &*self.resolver;
             egress.set_patterns(patterns, &self.vpcs(), upstream);
         }
-        let mut whole = self.whole.lock().unwrap_or_else(PoisonError::into_inner);
-        whole.merge(changes);
-        whole.forget_removed();
         Ok(())
     }
 
@@ -216,22 +240,5 @@ impl Process {
         let zones = zones.unwrap_or_else(PoisonError::into_inner);
         let own = self.config.listen.iter().map(|listen| listen.vpc);
         own.chain(zones.clients.values().copied()).collect()
-    }
-
-    /// Writes the names down whenever they have changed.
-    async fn keep(&self) {
-        loop {
-            self.changed.notified().await;
-            let whole = {
-                let whole = self.whole.lock().unwrap_or_else(PoisonError::into_inner);
-                whole.clone()
-            };
-            let path = self.config.state.clone();
-            let kept = tokio::task::spawn_blocking(move || protocol::keep(&path, whole)).await;
-            if let Ok(Err(error)) = kept {
-                tracing::error!(%error, "the names cannot be written down");
-            }
-            tokio::time::sleep(KEEP_PERIOD).await;
-        }
     }
 }

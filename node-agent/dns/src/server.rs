@@ -3,7 +3,6 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    os::fd::{AsRawFd, OwnedFd},
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
@@ -14,10 +13,6 @@ use hickory_proto::{
     rr::{Record, RecordType},
 };
 use ipnetwork::IpNetwork;
-use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket,
-    sockopt,
-};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -30,6 +25,7 @@ use crate::{
     counters::Counters,
     egress::{Client, Egress},
     message::{Request, Transport, Unanswered},
+    port::Port,
     upstream::Upstream,
     zone::Zones,
 };
@@ -38,7 +34,6 @@ use crate::{
 const CONNECTIONS_MAX: usize = 512;
 /// How long a connection may be silent (RFC 7766 §6.2.3: a few seconds).
 const IDLE_MAX: Duration = Duration::from_secs(10);
-const CONNECTIONS_WAITING: i32 = 256;
 /// A query is short; what is longer is cut, and then no query.
 const QUERY_MAX: usize = 4_096;
 
@@ -67,14 +62,12 @@ impl Sockets {
     ///
     /// # Errors
     /// The address is not this node's, or somebody else has the port.
-    pub(crate) fn open(vpc: u32, at: SocketAddr) -> io::Result<Self> {
-        let udp = bound(at, SockType::Datagram)?;
-        let tcp = bound(at, SockType::Stream)?;
-        listen(&tcp, Backlog::new(CONNECTIONS_WAITING)?)?;
+    pub(crate) fn open(vpc: u32, port: &Port) -> io::Result<Self> {
+        let (udp, tcp) = port.bind()?;
         Ok(Self {
             vpc,
-            udp: UdpSocket::from_std(udp.into())?,
-            tcp: TcpListener::from_std(tcp.into())?,
+            udp: UdpSocket::from_std(udp)?,
+            tcp: TcpListener::from_std(tcp)?,
         })
     }
 
@@ -86,22 +79,6 @@ impl Sockets {
             connections(tcp, vpc, resolver)
         );
     }
-}
-
-fn bound(at: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
-    let family = match at {
-        SocketAddr::V4(_) => AddressFamily::Inet,
-        SocketAddr::V6(_) => AddressFamily::Inet6,
-    };
-    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-    let opened = socket(family, kind, flags, None)?;
-    setsockopt(&opened, sockopt::ReuseAddr, &true)?;
-    setsockopt(&opened, sockopt::ReusePort, &true)?;
-    if at.is_ipv6() {
-        setsockopt(&opened, sockopt::Ipv6V6Only, &true)?;
-    }
-    bind(opened.as_raw_fd(), &SockaddrStorage::from(at))?;
-    Ok(opened)
 }
 
 async fn datagrams(socket: Arc<UdpSocket>, vpc: u32, resolver: Arc<Resolver>) {

@@ -1,6 +1,6 @@
 //! The dataplane's map `policy_names`, and its clock.
 
-use std::{io, path::Path, time::Duration};
+use std::{io, os::fd::OwnedFd, time::Duration};
 
 use aya::maps::{self, HashMap, MapData, MapError};
 use fairlead_dataplane_common::{
@@ -15,8 +15,8 @@ use super::ledger::{Place, Slots};
 pub(super) struct Map(HashMap<MapData, EndpointKey, Patterns>);
 
 impl Map {
-    pub(super) fn open(pin: &Path) -> Result<Self, MapError> {
-        HashMap::try_from(maps::Map::HashMap(MapData::from_pin(pin)?)).map(Self)
+    pub(super) fn open(descriptor: OwnedFd) -> Result<Self, MapError> {
+        HashMap::try_from(maps::Map::HashMap(MapData::from_fd(descriptor)?)).map(Self)
     }
 
     /// All places that have an entry.

@@ -4,8 +4,9 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     error::Error,
+    io,
     net::IpAddr,
-    path::Path,
+    os::fd::OwnedFd,
     sync::Arc,
 };
 
@@ -96,12 +97,13 @@ impl Openings {
         self.ledger.len() == 0 && self.lapsed.is_empty()
     }
 
-    /// Opens the map at `pin`. Takes over what other processes have written there, and writes all leases, because it
+    /// Uses this map from now on. Takes over what other processes have written there, and writes all leases, because it
     /// may be a new map.
-    pub(super) fn attach(&mut self, pin: &Path) -> Result<(), Shortage> {
-        let map = Map::open(pin).inspect_err(|error| {
+    pub(super) fn attach(&mut self, descriptor: io::Result<OwnedFd>) -> Result<(), Shortage> {
+        let map = descriptor.map_err(MapError::IoError).and_then(Map::open);
+        let map = map.inspect_err(|error| {
             if !self.has_map() {
-                self.map = Err(format!("{}: {error}", pin.display()));
+                self.map = Err(error.to_string());
             }
         })?;
         let mut places = map.places()?;
