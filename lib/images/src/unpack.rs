@@ -1,10 +1,11 @@
 //! Unpacking layers into the store.
 //!
 //! A layer is unpacked over a mount of the layers below it. This runs in a step: a process of its own, whose
-//! mount namespace ends with it.
+//! mount namespace ends with it. The step leaves the layer's bytes to a child in a `jail`.
 
 mod compression;
 mod entries;
+mod jail;
 mod layer;
 
 use std::ffi::OsString;
@@ -14,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use fairlead_files::remove_tree_if_any;
 use fairlead_oci::{Archive, Digest, Hashing};
+use fairlead_privileges::in_child;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -112,14 +114,15 @@ fn unpack(blob: impl Read, layers_dir: &Path, diff_ids: &[Digest]) -> Result<(),
     let diff_id = diff_ids.last().expect("the callers name a layer");
     let unfinished = layers_dir.join(format!("{UNFINISHED}{}", std::process::id()));
     let root = prepare(&unfinished, layers_dir, below).map_err(cannot("prepare", &unfinished))?;
-    let found = compression::decompress(blob).and_then(|tar| {
-        let mut tar = Hashing::new(tar);
+    let found = in_child(|| {
+        let root = jail::enter(&unfinished, &root)?;
+        let mut tar = Hashing::new(compression::decompress(blob)?);
         layer::unpack(&mut tar, &root)?;
-        Ok(tar.finish())
+        Ok(tar.finish().to_string())
     });
     let checked = found
         .map_err(|error| Error::Io(format!("unpack {diff_id}"), error))
-        .and_then(|found| Ok(diff_id.check("a layer's content", found)?));
+        .and_then(|found| Ok(diff_id.check("a layer's content", found.parse::<Digest>()?)?));
     let finish = || -> io::Result<()> {
         if !below.is_empty() {
             nix::mount::umount(&root)?;

@@ -258,6 +258,7 @@ fn set_attributes(entry: &Entry, parent: &OwnedFd, name: &OsStr) -> io::Result<(
         match lsetxattr(&path, key, value, XattrFlags::empty()).map_err(io::Error::from) {
             // The file system or the kernel has no such attribute. containerd goes on too.
             Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {}
+            Err(error) if error.raw_os_error() == Some(libc::EPERM) && is_the_hosts(key) => {}
             Err(error) => {
                 return Err(io::Error::new(
                     error.kind(),
@@ -268,6 +269,12 @@ fn set_attributes(entry: &Entry, parent: &OwnedFd, name: &OsStr) -> io::Result<(
         }
     }
     Ok(())
+}
+
+/// Whether an attribute takes `CAP_SYS_ADMIN`, as a label of the machine that built the image does.
+fn is_the_hosts(key: &OsStr) -> bool {
+    let key = key.as_bytes();
+    key.starts_with(b"trusted.") || (key.starts_with(b"security.") && key != b"security.capability")
 }
 
 fn remove(parent: &OwnedFd, name: &OsStr) -> io::Result<()> {
