@@ -8,6 +8,7 @@ mod authority;
 mod backup;
 mod certificates;
 mod config;
+mod confinement;
 mod credentials;
 mod descriptors;
 mod enrollment;
@@ -207,8 +208,7 @@ fn server(text: &str) -> Result<std::net::SocketAddr, &'static str> {
         .map_err(|_| "must be an address with a port, such as 192.0.2.11:6444")
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal())
@@ -222,7 +222,16 @@ async fn main() -> anyhow::Result<()> {
         )
         .init();
     fairlead_pki::install_crypto_provider();
-    match Cli::parse().command {
+    let command = Cli::parse().command;
+    if let Command::Run(run) = &command {
+        confinement::enter(&run.data_dir.data_dir, run.options.clone())?;
+    }
+    execute(command)
+}
+
+#[tokio::main]
+async fn execute(command: Command) -> anyhow::Result<()> {
+    match command {
         Command::ApiAddress(command) => api_address::run(command).await,
         Command::Backup(command) => backup::run(command).await,
         Command::Init(init) => init::init(init),

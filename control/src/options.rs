@@ -140,6 +140,26 @@ impl Options {
         self
     }
 
+    /// The files and folders that the member uses.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        // The audit log is rotated within its folder.
+        let audit_folder = (self.audit_log_path.as_ref()).map(|log| log.with_file_name("."));
+        let named = [
+            &audit_folder,
+            &self.audit_log_path,
+            &self.audit_policy_file,
+            &self.backup_dir,
+            &self.backup_key_file,
+            &self.backup_s3_ca_file,
+            &self.backup_s3_credentials_file,
+            &self.encryption_key_file,
+            &self.oidc_ca_file,
+            &self.oidc_client_secret_file,
+            &self.scheduler_config_file,
+        ];
+        named.into_iter().flatten().cloned().collect()
+    }
+
     pub(crate) fn has_kind_in_list_items(&self) -> bool {
         self.kind_in_list_items.unwrap_or(false)
     }

@@ -6,9 +6,10 @@ use std::path::Path;
 use anyhow::Context;
 use fairlead_images::{Error, Images, Listed, NodeRegistry, Progress};
 use fairlead_ports::Listener;
+use fairlead_privileges::{Calls, Capability, Identity, give_up, users};
 use fairlead_views::images::{Change, Image, Origin};
 use k8s_openapi::api::core::v1::ContainerImage;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, runtime};
 
 use crate::config::Layout;
 
@@ -57,19 +58,40 @@ pub(crate) async fn change(images: &Images, change: Change) -> Result<Vec<String
     }
 }
 
-/// Serves the node's images to the other nodes until the process is ended.
-pub(crate) async fn serve_registry(
-    data_dir: &Path,
-    listen: Option<SocketAddr>,
-) -> anyhow::Result<()> {
+/// Serves the node's images to the other nodes until the process is ended. The program must not have started a thread.
+pub(crate) fn serve_registry(data_dir: &Path, listen: Option<SocketAddr>) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
     let mut config = layout.load_config()?;
-    config.follow_addresses(&layout).await?;
-    let registry = NodeRegistry::open(data_dir, config.images(&layout))?;
-    let address = listen.unwrap_or(SocketAddr::new(config.address, REGISTRY_PORT));
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
-    tracing::info!(%address, "serving images");
-    registry.serve(listener).await;
-    Ok(())
+    let as_root = runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let listener = as_root.block_on(async {
+        config.follow_addresses(&layout).await?;
+        let address = listen.unwrap_or(SocketAddr::new(config.address, REGISTRY_PORT));
+        let listener = TcpListener::bind(address).await;
+        let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
+        anyhow::Ok(listener.into_std()?)
+    })?;
+    // This ends the runtime's threads.
+    drop(as_root);
+    let settings = config.images(&layout);
+    confine_registry(!settings.credential_providers.is_empty())?;
+    runtime::Runtime::new()?.block_on(async {
+        let registry = NodeRegistry::open(data_dir, settings)?;
+        tracing::info!(address = %listener.local_addr()?, "serving images");
+        registry.serve(TcpListener::from_std(listener)?).await;
+        Ok(())
+    })
+}
+
+/// The registry shares the store and the node's key with the agent, so for files it stays root's user. An archive may
+/// appear at any time, and belong to whoever made it.
+fn confine_registry(has_providers: bool) -> std::io::Result<()> {
+    let kept = [Capability::CAP_DAC_READ_SEARCH];
+    if has_providers {
+        // A program that another user starts could not read root's credentials.
+        return give_up(Identity::Root, &kept, &[Calls::Network, Calls::Programs]);
+    }
+    let identity = Identity::WithRootsFiles(users::REGISTRY);
+    give_up(identity, &kept, &[Calls::Network])
 }

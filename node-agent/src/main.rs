@@ -278,7 +278,13 @@ fn main() -> ExitCode {
     if matches!(command, Command::Run(_)) {
         fairlead_pods::protect_agent();
     }
-    match serve(command) {
+    let served = match command {
+        Command::Registry(Registry { data_dir, listen }) => {
+            images::serve_registry(&data_dir.data_dir, listen)
+        }
+        command => serve(command),
+    };
+    match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -293,9 +299,7 @@ async fn serve(command: Command) -> anyhow::Result<()> {
         Command::Join(join) => join::join(*join).await,
         Command::Rejoin(rejoin) => join::rejoin(rejoin).await,
         Command::Run(DataDir { data_dir }) => run::run(&data_dir).await,
-        Command::Registry(Registry { data_dir, listen }) => {
-            images::serve_registry(&data_dir.data_dir, listen).await
-        }
+        Command::Registry(_) => unreachable!("it starts its own runtime"),
         Command::Standalone(Standalone { file, check, verb }) => match (verb, file) {
             (Some(StandaloneVerb::Import(import)), _) => import::run(&import),
             (None, Some(file)) if check => standalone::try_out(&file),
