@@ -19,6 +19,9 @@ kind! {
     AddressPool, "addresspools", AddressPoolSpec, AddressPoolStatus
 }
 
+/// In the store, each VIP that a Service holds has a record whose key is this prefix and the address.
+pub const VIP_RECORDS: &str = "/registry/ranges/vips/";
+
 /// The addresses, and the Services that may have them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

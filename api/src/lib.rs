@@ -35,6 +35,7 @@ pub mod network;
 pub mod node_policy;
 pub mod notifier;
 mod own_keys;
+pub mod peer_review;
 pub mod placement;
 pub mod policy;
 pub mod prefix_list;

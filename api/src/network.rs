@@ -36,6 +36,8 @@ pub const VNI_MAX: u32 = (1 << 12) - 1;
 
 /// The annotation of a Node that is not heard of, and may be dead: since when.
 pub const SILENT_SINCE: &str = "net.fairlead.io/silent-since";
+/// On a Node, since when it has each address that it did not register with: `ADDRESS=TIME`, separated by commas.
+pub const ADDRESSES_SINCE: &str = "net.fairlead.io/addresses-since";
 /// On a pod: states whether it redirects its own connections. Every value but `false` says that it does.
 pub const REDIRECTS_TRAFFIC: &str = "net.fairlead.io/redirects-traffic";
 /// The annotation of a Node that lists the ports at which its proxy listens: `1025,1026`.

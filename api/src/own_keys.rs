@@ -45,6 +45,7 @@ const ANNOTATIONS: Keys = &[
     balancing::SYN_COOKIE_THRESHOLD,
     announcement::UPLINKS,
     network::SILENT_SINCE,
+    network::ADDRESSES_SINCE,
     network::REDIRECTS_TRAFFIC,
     crate::ingress::ADDRESSES,
     crate::acme::ANNOTATION,

@@ -5,6 +5,9 @@
 /// With the value `true`, this label makes a namespace a tenant's.
 pub const TENANT: &str = "fairlead.io/tenant";
 
+/// With the value `true`, this label lets nodes show their static pods in a namespace. Any other value forbids that.
+pub const STATIC_PODS: &str = "fairlead.io/static-pods";
+
 /// The namespace whose label [`SEPARATION`] holds for the whole cluster.
 pub const SETTINGS_NAMESPACE: &str = "kube-system";
 /// With the value [`STRICT`], this label separates all namespaces. A new cluster has it, and an upgraded one does not.

@@ -2,12 +2,20 @@
 //!
 //! Source of the rules and messages: `k8s.io/kubernetes/plugin/pkg/auth/authorizer/node`.
 
+mod namespaces;
+mod own_node;
+mod own_pods;
 mod references;
 mod restriction;
 
+use fairlead_api::peer_review;
 use fairlead_store::Snapshot;
 
-pub use restriction::{is_reserved_label, restrict_action, restrict_token, restrict_write};
+pub use namespaces::MirrorConsent;
+pub use own_node::{Way, restrict_node};
+pub use own_pods::{may_tell_of, restrict_pod_status};
+pub use references::images_of;
+pub use restriction::{restrict_action, restrict_token, restrict_write};
 
 use crate::{Action, Objects, action::items, defaults};
 
@@ -33,6 +41,7 @@ pub fn authorize(
             let is_related = || references::is_related(snapshot, node, objects);
             narrow(node, verb, objects, selected_node, is_related)
         }
+        Action::Path("post", peer_review::PATH) => Ok(()),
         _ => Err(String::new()),
     }
 }

@@ -182,7 +182,8 @@ pub(crate) fn check_write(
         senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
     }
     if let Some(name) = user.node_name() {
-        node::restrict_write(name, context.subject, &old()?, &decision.object)?;
+        let (subject, snapshot) = (context.subject, context.snapshot);
+        node::restrict_write(name, subject, &old()?, &decision.object, snapshot)?;
     }
     check_grant(
         &policy,

@@ -32,7 +32,7 @@ use self::{
 };
 use crate::controller::{Context, Controller, Outcome, everything};
 
-const PREFIX: &str = "/registry/ranges/vips/";
+const PREFIX: &str = fairlead_api::address_pool::VIP_RECORDS;
 
 /// The controller of load balancer addresses. It reconciles all Services at once, so a freed address goes to the one
 /// that has waited longest.

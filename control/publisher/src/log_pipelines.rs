@@ -232,7 +232,8 @@ impl Memory {
                     .filter(|pod| pipeline.follows(pod)),
             );
             let has_records = pipeline.has_records_on(cache, name, self.proxies.contains(name));
-            if pods.is_empty() && !has_records && claim.is_none() {
+            let has_pods = pods.iter().any(|pod| pipeline.may_come_with(cache, pod));
+            if !has_pods && !has_records && claim.is_none() {
                 continue;
             }
             let mut message = node::LogPipeline {

@@ -6,10 +6,12 @@ use std::{
 };
 
 use fairlead_api::balancing::{SYN_COOKIES_FEATURE, ZONE_LABEL};
+use fairlead_api::network::ADDRESSES_SINCE;
 use fairlead_api::source_filter::PROBES_FEATURE;
-use fairlead_objects::{Cache, Object};
+use fairlead_objects::{Cache, Object, annotate, annotation};
 use fairlead_proto::octets;
 use fairlead_proto_node::{Encryption, NodeAddress};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 
 use crate::{
@@ -28,17 +30,18 @@ pub(crate) fn addresses(
     identities: &Identities,
     set_aside: &mut SetAside,
 ) -> BTreeMap<String, NodeAddress> {
-    // A machine that joins again under a new name takes over from its old, silent Node.
-    let rank = |node: &Node| {
+    // The first holder keeps an address. But a machine that joins again under a new name takes over from its old,
+    // silent Node.
+    let rank = |node: &Node, address: IpAddr| {
         let created = node.metadata.creation_timestamp.as_ref();
-        let is_lost = silence::is_silent(node) || is_declared_dead(node);
-        (is_lost, created.map(|time| time.0))
+        let since = changed_at(node, address).or(created.map(|time| time.0));
+        (silence::is_silent(node) || is_declared_dead(node), since)
     };
     let mut owners: HashMap<IpAddr, &Node> = HashMap::new();
     for node in cache.nodes.iter().map(|node| &**node) {
         for address in claimed(node) {
             let owner = owners.entry(address).or_insert(node);
-            if !std::ptr::eq(*owner, node) && rank(node) < rank(owner) {
+            if !std::ptr::eq(*owner, node) && rank(node, address) < rank(owner, address) {
                 *owner = node;
             }
         }
@@ -67,6 +70,31 @@ pub(crate) fn addresses(
         }
     }
     described
+}
+
+/// Notes the time on a Node whose addresses change, so that its age gives it no right to another node's address.
+pub(crate) fn note_new_addresses(old: &Node, new: &mut Node, now: Timestamp) {
+    if claimed(old).eq(claimed(new)) {
+        return;
+    }
+    let notes = claimed(new).filter_map(|address| {
+        let since = if claimed(old).any(|held| held == address) {
+            changed_at(old, address)?
+        } else {
+            now
+        };
+        Some(format!("{address}={since}"))
+    });
+    let text = Vec::from_iter(notes).join(",");
+    annotate(new, ADDRESSES_SINCE, &text);
+}
+
+/// When a node has reported an address. `None` if it has registered with it.
+fn changed_at(node: &Node, address: IpAddr) -> Option<Timestamp> {
+    let notes = annotation(node, ADDRESSES_SINCE)?.split(',');
+    let mut notes = notes.filter_map(|note| note.split_once('='));
+    let (_, time) = notes.find(|(noted, _)| noted.parse() == Ok(address))?;
+    time.parse().ok()
 }
 
 fn claimed(node: &Node) -> impl Iterator<Item = IpAddr> {

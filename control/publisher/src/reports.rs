@@ -1,5 +1,5 @@
 //! What agents report, written to the store: nodes, leases, pods' statuses, events. An agent can
-//! write only about its own node and the pods bound to it.
+//! write only about its own node and the pods bound to it, under the same [rules](fairlead_access::node) as by REST.
 
 mod encryption;
 mod mirrors;
@@ -7,7 +7,7 @@ mod proxy;
 mod storage;
 mod uplinks;
 
-use fairlead_access::node::is_reserved_label;
+use fairlead_access::node::{Way, may_tell_of, restrict_node, restrict_pod_status};
 use fairlead_api::{
     conditions::keep_time_or_none,
     footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
@@ -23,9 +23,13 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference},
 };
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
+
+use crate::nodes::note_new_addresses;
 
 const LEASES: &str = "kube-node-lease";
+/// A node records events in the namespaces of all Services, so it must not fill their share of the store.
+const MESSAGE_CHARS_MAX: usize = 4096;
 
 /// Why a report was not taken.
 #[derive(Debug, thiserror::Error)]
@@ -75,22 +79,6 @@ impl Reports {
     /// cordon, pod range) and the labels that the agent does not set.
     pub(crate) async fn register(&mut self, node_json: &[u8]) -> Result<(), Error> {
         let mut reported: Node = self.decode("the object", node_json)?;
-        // Other nodes route pod ranges, and workloads trust the reserved labels.
-        if let Some(spec) = &mut reported.spec {
-            (spec.pod_cidr, spec.pod_cidrs) = (None, None);
-        }
-        if let Some(labels) = &mut reported.metadata.labels {
-            labels.retain(|key, _| {
-                let is_reserved = is_reserved_label(key);
-                if is_reserved {
-                    warn!(
-                        node = self.node,
-                        key, "only an administrator may set this label"
-                    );
-                }
-                !is_reserved
-            });
-        }
         reported.metadata = ObjectMeta {
             name: Some(self.node.clone()),
             labels: reported.metadata.labels,
@@ -101,9 +89,13 @@ impl Reports {
         let name = ObjectName::cluster(&self.node);
         let before = self.writer.get::<Node>(&name).ok().flatten();
         if before.is_none() {
-            match self.writer.create(reported.clone()).await {
+            let (mut new, snapshot) = (reported.clone(), self.writer.store().snapshot());
+            let refused = restrict_node(&self.node, Way::Session, None, &mut new, &snapshot);
+            drop(snapshot);
+            match self.writer.create(new).await {
                 Ok(_) => {
                     info!(node = self.node, "node registered");
+                    self.tell_refused(refused).await;
                     return self.heartbeat().await;
                 }
                 Err(WriteError::Exists(_)) => {}
@@ -128,7 +120,7 @@ impl Reports {
                 set_node_status(node, status);
             }
         };
-        let written = self.writer.update::<Node>(&name, None, change).await;
+        let written = self.write_node(change).await;
         written.map_err(|source| self.not_written(source))?;
         self.tell_readiness(before.as_ref()).await;
         self.heartbeat().await
@@ -140,16 +132,53 @@ impl Reports {
         let name = ObjectName::cluster(&self.node);
         let change = |node: &mut Node| set_node_status(node, &status);
         let before = self.writer.get::<Node>(&name).ok().flatten();
-        let written = self.writer.update::<Node>(&name, None, change).await;
+        let written = self.write_node(change).await;
         self.last_status = Some(status.clone());
         self.done(written)?;
         self.tell_readiness(before.as_ref()).await;
         Ok(())
     }
 
+    /// Writes those of the node's changes to its Node that it may make, and records an event about each other one.
+    async fn write_node(&self, mut change: impl FnMut(&mut Node)) -> Result<(), WriteError> {
+        let (name, mut refused) = (ObjectName::cluster(&self.node), Vec::new());
+        let restricted = |node: &mut Node| refused = self.change_node(node, &mut change);
+        self.writer.update::<Node>(&name, None, restricted).await?;
+        self.tell_refused(refused).await;
+        Ok(())
+    }
+
+    /// Returns why parts of the change were taken back.
+    fn change_node(&self, node: &mut Node, change: impl FnOnce(&mut Node)) -> Vec<String> {
+        let (old, snapshot) = (node.clone(), self.writer.store().snapshot());
+        change(node);
+        let refused = restrict_node(&self.node, Way::Session, Some(&old), node, &snapshot);
+        note_new_addresses(&old, node, Timestamp::now());
+        refused
+    }
+
+    async fn tell_refused(&self, refused: Vec<String>) {
+        for why in refused {
+            warn!(node = self.node, why, "part of a report refused");
+            self.warn_on_node("ReportRefused", why).await;
+        }
+    }
+
+    async fn warn_on_node(&self, reason: &str, message: String) {
+        let node = self.writer.get::<Node>(&ObjectName::cluster(&self.node));
+        let Some(about) = node.ok().flatten().map(|node| About::object(&node)) else {
+            return;
+        };
+        self.recorder
+            .record(&about, EventType::Warning, reason, message)
+            .await;
+    }
+
     /// Records that the node became ready or not ready.
     async fn tell_readiness(&self, before: Option<&Node>) {
-        let (Some(before), Some(status)) = (before, &self.last_status) else {
+        let now = self.writer.get::<Node>(&ObjectName::cluster(&self.node));
+        let status = now.ok().flatten().and_then(|node| node.status);
+        let (Some(before), Some(status)) = (before, &status) else {
             return;
         };
         let was_ready = before.status.as_ref().is_some_and(is_ready);
@@ -190,7 +219,7 @@ impl Reports {
             .writer
             .update::<Node>(&ObjectName::cluster(&self.node), None, |node| {
                 if is_declared_dead(node) {
-                    set_node_status(node, &status);
+                    self.change_node(node, |node| set_node_status(node, &status));
                 }
             })
             .await;
@@ -201,13 +230,18 @@ impl Reports {
     pub(crate) async fn pod_status(&self, report: &node::PodStatus) -> Result<(), Error> {
         let status: PodStatus = self.decode("a pod's status", &report.status_json)?;
         let name = ObjectName::new(&report.namespace, &report.name);
+        let mut refused = Vec::new();
         let change = |pod: &mut Pod| {
             if self.is_ours(pod) && mirrors::stands_for(pod, &report.uid) {
-                let old = pod.status.take().unwrap_or_default();
-                pod.status = Some(merged(old, without_gates(pod, status.clone())));
+                let mut new = without_gates(pod, status.clone());
+                let snapshot = self.writer.store().snapshot();
+                refused = restrict_pod_status(&self.node, pod, &mut new, &snapshot);
+                pod.status = Some(merged(pod.status.take().unwrap_or_default(), new));
             }
         };
-        self.done(self.writer.update::<Pod>(&name, None, change).await)
+        self.done(self.writer.update::<Pod>(&name, None, change).await)?;
+        self.tell_refused(refused).await;
+        Ok(())
     }
 
     /// Handles a report that a pod has left its node. A terminating pod is now removed.
@@ -233,16 +267,26 @@ impl Reports {
 
     /// Records an event about the node, one of its pods, or a Service.
     pub(crate) async fn event(&self, event: &node::Event) -> Result<(), Error> {
+        let (kind, about) = (event.kind.as_str(), (&*event.namespace, &*event.name));
+        if !may_tell_of(&self.node, kind, about, &self.writer.store().snapshot()) {
+            // The object may just have been deleted.
+            debug!(
+                node = self.node,
+                kind,
+                name = event.name,
+                "event about something not the node's"
+            );
+            return Ok(());
+        }
         let (mut uid, mut field_path) = (event.uid.clone(), None);
-        let name = match event.kind.as_str() {
-            "Node" if event.name == self.node => ObjectName::cluster(&event.name),
+        let name = match kind {
             "Pod" => {
                 let name = ObjectName::new(&event.namespace, &event.name);
                 let pod = self
                     .writer
                     .get::<Pod>(&name)
                     .map_err(|source| self.not_written(source))?;
-                let Some(pod) = pod.filter(|pod| self.is_ours(pod)) else {
+                let Some(pod) = pod else {
                     return Ok(());
                 };
                 if uid.is_empty() || mirrors::stands_for(&pod, &uid) {
@@ -264,15 +308,7 @@ impl Reports {
                 uid = found;
                 name
             }
-            kind => {
-                warn!(
-                    node = self.node,
-                    kind,
-                    name = event.name,
-                    "event about something not the node's"
-                );
-                return Ok(());
-            }
+            _ => ObjectName::cluster(&event.name),
         };
         let about = About {
             api_version: "v1".to_owned(),
@@ -285,9 +321,11 @@ impl Reports {
         } else {
             EventType::Normal
         };
+        let [reason, message] = [&event.reason, &event.message]
+            .map(|text| text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         self.recorder
             .about_part(field_path)
-            .record(&about, event_type, &event.reason, event.message.clone())
+            .record(&about, event_type, &reason, message)
             .await;
         Ok(())
     }

@@ -269,7 +269,7 @@ async fn write(
         Message::NodeStorage(storage) => reports.node_storage(&storage).await,
         Message::StaticPods(pods) => reports.static_pods(&pods).await,
         Message::ProxyStatus(status) => reports.proxy_status(shared, status).await,
-        Message::EncryptionReport(report) => reports.encryption(&report).await,
+        Message::EncryptionReport(report) => reports.encryption(shared, &report).await,
         Message::UplinkReport(report) => reports.uplinks(&report).await,
         Message::Event(event) => reports.event(&event).await,
         Message::Acknowledgement(_)

@@ -78,6 +78,23 @@ pub(super) fn is_related(snapshot: &Snapshot, node: &str, objects: &Objects<'_>)
     }
 }
 
+/// The images that the pods of a node name. Mirror pods do not count, because the node itself wrote them.
+pub fn images_of(node: &str, snapshot: &Snapshot) -> Vec<String> {
+    const PLACES: [&str; 4] = [
+        "spec.initContainers.*.image",
+        "spec.containers.*.image",
+        "spec.ephemeralContainers.*.image",
+        "spec.volumes.*.image.reference",
+    ];
+    let pods = snapshot.range(&Key::prefix("", "pods", None), None);
+    pods.filter(|pod| is_on(pod, node))
+        .map(|pod| decode(Some(pod)))
+        .filter(|pod| fairlead_api::kinds::pod::mirror::static_uid(pod).is_none())
+        .flat_map(|pod| PLACES.map(|path| texts_at(&pod, path)))
+        .flatten()
+        .collect()
+}
+
 pub(super) fn pod<'a>(snapshot: &'a Snapshot, namespace: &str, name: &str) -> Option<&'a Entry> {
     snapshot.get(&Key::object("", "pods", Some(namespace), name))
 }
@@ -102,6 +119,12 @@ pub(super) fn values_at<'a>(root: &'a Value, path: &str) -> Vec<&'a Value> {
             member => values.filter_map(|value| value.get(member)).collect(),
         }
     })
+}
+
+/// The strings among the [values at](values_at) a path.
+pub(super) fn texts_at(root: &Value, path: &str) -> Vec<String> {
+    let texts = values_at(root, path).into_iter().filter_map(Value::as_str);
+    texts.map(str::to_owned).collect()
 }
 
 /// Whether a claim is that of one of the pod's `ephemeral` volumes.

@@ -2,40 +2,19 @@
 //!
 //! Source of the rules and messages: `k8s.io/kubernetes/plugin/pkg/admission/noderestriction`.
 
-use std::collections::BTreeSet;
-
 use fairlead_api::status::Status;
 use fairlead_registry::Subject;
 use fairlead_store::Snapshot;
+use k8s_openapi::api::core::v1::{Node, Pod};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    LEASE_NAMESPACE,
+    LEASE_NAMESPACE, Way, may_tell_of,
     references::{decode, is_on, pod, values_at},
+    restrict_node, restrict_pod_status,
 };
 use crate::Action;
-
-/// The labels of Kubernetes' own domains that a node may set.
-const OWN_LABELS: [&str; 11] = [
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "kubernetes.io/arch",
-    "beta.kubernetes.io/os",
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "node.kubernetes.io/instance-type",
-    "topology.kubernetes.io/zone",
-    "topology.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "failure-domain.beta.kubernetes.io/region",
-];
-/// The domains in which it may set any.
-const OWN_DOMAINS: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
-
-/// Whether a label of a Node is in the domain that workloads can trust, because only administrators set it.
-pub fn is_reserved_label(key: &str) -> bool {
-    is_in_domain(key, "node-restriction.kubernetes.io")
-}
 
 /// Refuses the writes that their path alone rules out.
 ///
@@ -98,25 +77,32 @@ pub fn restrict_write(
     subject: Subject<'_>,
     old: &Value,
     new: &Value,
+    snapshot: &Snapshot,
 ) -> Result<(), Status> {
     let Subject { resource, name, .. } = subject;
     let (group, plural) = (resource.group.as_str(), resource.plural.as_str());
     let namespace = subject.namespace.unwrap_or_default();
     let refusal = foreign_object(node, group, plural, namespace, name);
     let refusal = refusal.or_else(|| match (group, plural) {
-        ("", "nodes") => node_change(node, old, new),
+        ("", "nodes") => node_change(node, old, new, snapshot),
         ("", "pods") if old["spec"]["nodeName"] != node => Some(foreign_status(node)),
-        ("", "pods") if !changed_labels(old, new).is_empty() => Some(format!(
-            "node {node:?} cannot update labels through pod status"
-        )),
-        ("", "persistentvolumeclaims")
-            if ["labels", "annotations", "finalizers", "ownerReferences"]
-                .iter()
-                .any(|field| old["metadata"][field] != new["metadata"][field]) =>
-        {
-            Some(format!(
-                "node {node:?} cannot update the metadata of a claim"
-            ))
+        ("", "pods") => match changed_metadata(old, new) {
+            Some(field) => Some(format!(
+                "node {node:?} cannot update {field} through pod status"
+            )),
+            None => status_change(node, old, new, snapshot),
+        },
+        ("", "persistentvolumeclaims") => changed_metadata(old, new)
+            .map(|_| format!("node {node:?} cannot update the metadata of a claim")),
+        ("" | "events.k8s.io", "events") => {
+            let is_own = |event: &Value| {
+                let about = event.get("involvedObject").unwrap_or(&event["regarding"]);
+                let name = (namespace, text(&about["name"]));
+                event.is_null() || may_tell_of(node, text(&about["kind"]), name, snapshot)
+            };
+            (!is_own(old) || !is_own(new)).then(|| {
+                format!("node {node:?} can only record events about itself, its pods and Services")
+            })
         }
         _ => None,
     });
@@ -192,45 +178,32 @@ fn foreign_object(
     })
 }
 
-fn node_change(node: &str, old: &Value, new: &Value) -> Option<String> {
-    let mut forbidden = changed_labels(old, new);
-    forbidden.retain(|key| !is_own_label(key));
-    let forbidden = Vec::from_iter(forbidden).join(", ");
-    let differs = |path| values_at(old, path) != values_at(new, path);
-    let what = if differs("spec.podCIDRs.*") || differs("spec.podCIDR") {
-        // Other nodes route these addresses to it.
-        "modify podCIDRs".to_owned()
-    } else if old.is_null() {
-        (!forbidden.is_empty()).then(|| format!("set the following labels: {forbidden}"))?
-    } else if differs("spec.taints.*") {
-        "modify taints".to_owned()
-    } else if differs("metadata.ownerReferences.*") {
-        "modify ownerReferences".to_owned()
-    } else {
-        (!forbidden.is_empty()).then(|| format!("modify labels: {forbidden}"))?
-    };
-    Some(format!("node {node:?} is not allowed to {what}"))
+fn node_change(node: &str, old: &Value, new: &Value, snapshot: &Snapshot) -> Option<String> {
+    match (Option::<Node>::deserialize(old), Node::deserialize(new)) {
+        (Ok(old), Ok(mut new)) => {
+            let refused = restrict_node(node, Way::Rest, old.as_ref(), &mut new, snapshot);
+            refused.into_iter().next()
+        }
+        (Err(error), _) | (_, Err(error)) => Some(format!("cannot check the Node: {error}")),
+    }
 }
 
-fn changed_labels<'a>(old: &'a Value, new: &'a Value) -> BTreeSet<&'a str> {
-    let sides = [old, new].map(|object| &object["metadata"]["labels"]);
-    let keys = sides.into_iter().filter_map(Value::as_object).flatten();
-    keys.map(|(key, _)| key.as_str())
-        .filter(|key| sides[0][key] != sides[1][key])
-        .collect()
+fn status_change(node: &str, old: &Value, new: &Value, snapshot: &Snapshot) -> Option<String> {
+    match (Pod::deserialize(old), Pod::deserialize(new)) {
+        (Ok(old), Ok(new)) => {
+            let mut status = new.status.unwrap_or_default();
+            let refused = restrict_pod_status(node, &old, &mut status, snapshot);
+            refused.into_iter().next()
+        }
+        (Err(error), _) | (_, Err(error)) => Some(format!("cannot check the pod: {error}")),
+    }
 }
 
-fn is_own_label(key: &str) -> bool {
-    OWN_LABELS.contains(&key)
-        || OWN_DOMAINS.iter().any(|domain| is_in_domain(key, domain))
-        || !(is_in_domain(key, "kubernetes.io") || is_in_domain(key, "k8s.io"))
-}
-
-fn is_in_domain(key: &str, domain: &str) -> bool {
-    let rest = key
-        .split_once('/')
-        .and_then(|(own, _)| own.strip_suffix(domain));
-    rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+/// The first changed field of those in the metadata that decide about an object.
+fn changed_metadata(old: &Value, new: &Value) -> Option<&'static str> {
+    let fields = ["labels", "annotations", "finalizers", "ownerReferences"];
+    let differs = |field: &&str| old["metadata"][*field] != new["metadata"][*field];
+    fields.into_iter().find(differs)
 }
 
 fn text(value: &Value) -> &str {
@@ -239,37 +212,15 @@ fn text(value: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn node_sets_its_own_labels_and_those_of_other_domains() {
-        for (key, expected) in [
-            ("disk", true),
-            ("example.com/rack", true),
-            ("notkubernetes.io/a", true),
-            ("kubernetes.io/hostname", true),
-            ("a.node.kubernetes.io/b", true),
-            ("node-role.kubernetes.io/control-plane", false),
-            ("node-restriction.kubernetes.io/a", false),
-            ("k8s.io/a", false),
-        ] {
-            assert_eq!(is_own_label(key), expected, "{key}");
-        }
-    }
-
-    #[test]
-    fn node_changes_a_claims_status_but_not_its_owners() {
-        let subject = Subject {
-            resource: &fairlead_api::kinds::PERSISTENT_VOLUME_CLAIM,
-            namespace: Some("default"),
-            name: "data",
-        };
-        let write = |new: Value| restrict_write("a", subject, &serde_json::json!({}), &new);
-        assert_eq!(
-            write(serde_json::json!({"status": {"phase": "Bound"}})),
-            Ok(())
-        );
-        let adopted = serde_json::json!({"metadata": {"ownerReferences": [{"uid": "gone"}]}});
-        assert_eq!(write(adopted).unwrap_err().code, 403);
+    fn status_is_no_metadata_but_owners_are() {
+        let changed = |new: Value| changed_metadata(&json!({}), &new);
+        assert_eq!(changed(json!({"status": {"phase": "Bound"}})), None);
+        let adopted = json!({"metadata": {"ownerReferences": [{"uid": "gone"}]}});
+        assert_eq!(changed(adopted), Some("ownerReferences"));
     }
 }

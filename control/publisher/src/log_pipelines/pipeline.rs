@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use fairlead_api::{
-    kinds::SECRET,
+    kinds::{SECRET, pod::mirror::MIRROR_ANNOTATION},
     log_pipeline::{LogPipelineSpec, SecretKey},
     selector::LabelSelector,
+    tenancy::{SEPARATION, SETTINGS_NAMESPACE, TENANT, is_separated},
 };
-use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_objects::{Cache, Object, ObjectName, annotation};
 use fairlead_proto_node as node;
 use fairlead_store::Key;
 use k8s_openapi::{
@@ -104,9 +105,27 @@ impl Pipeline {
                 .is_some_and(|spec| self.spec.concerns(spec))
     }
 
+    /// Whether a pod that it covers may bring the pipeline to its node. A node makes up its mirror pods, so they must
+    /// not bring it a Secret.
+    pub(super) fn may_come_with(&self, cache: &Cache, pod: &Pod) -> bool {
+        if annotation(pod, MIRROR_ANNOTATION).is_none() || self.spec.output.secrets().is_empty() {
+            return true;
+        }
+        let label = |namespace: &str, key: &str| {
+            let namespace = cache.namespaces.get(&ObjectName::cluster(namespace))?;
+            Some(namespace.metadata.labels.as_ref()?.get(key)?.as_str())
+        };
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        !is_separated(
+            label(namespace, TENANT),
+            label(SETTINGS_NAMESPACE, SEPARATION),
+        )
+    }
+
     /// Whether a node writes access logs or flow records for it.
     pub(super) fn has_records_on(&self, cache: &Cache, node: &str, runs_proxy: bool) -> bool {
-        let has_pods = || cache.pods_on(node).any(|pod| self.covers(pod));
+        let brings = |pod: &Pod| self.covers(pod) && self.may_come_with(cache, pod);
+        let has_pods = || cache.pods_on(node).any(|pod| brings(pod));
         let has_namespaces = self
             .namespaces
             .as_ref()

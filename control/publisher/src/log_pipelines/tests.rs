@@ -132,6 +132,24 @@ fn leg(compiled: &Compiled) -> &node::Endpoint {
 }
 
 #[test]
+fn mirror_pod_brings_no_secret_where_namespaces_are_separated() {
+    use fairlead_api::{kinds::pod::mirror::MIRROR_ANNOTATION, tenancy};
+
+    let mut cluster = Cluster::new(&[("shop", "static", "n1"), ("shop", "web", "n2")]);
+    let name = ObjectName::new("shop", "static");
+    let mut mirror = (**cluster.cache.pods.get(&name).unwrap()).clone();
+    fairlead_objects::annotate(&mut mirror, MIRROR_ANNOTATION, "hash");
+    cluster.cache.pods.set(name, Some(Arc::new(mirror)));
+    assert_eq!(pipelines(&cluster.compile(), "n1").len(), 1);
+
+    let settings = json!({"name": "kube-system", "labels": {tenancy::SEPARATION: tenancy::STRICT}});
+    set(&mut cluster.cache.namespaces, json!({"metadata": settings}));
+    let compiled = cluster.compile();
+    assert!(pipelines(&compiled, "n1").is_empty());
+    assert_eq!(pipelines(&compiled, "n2").len(), 1);
+}
+
+#[test]
 fn only_nodes_with_sources_get_a_pipeline() {
     let mut cluster = Cluster::new(&[("shop", "web", "n1"), ("bank", "vault", "n2")]);
     let compiled = cluster.compile();

@@ -1,10 +1,14 @@
 //! Keeps a mirror pod for each static pod of a node.
 
-use fairlead_api::kinds::{
-    POD,
-    pod::mirror::{self, MIRROR_ANNOTATION},
+use fairlead_access::node::MirrorConsent;
+use fairlead_api::{
+    kinds::{
+        POD,
+        pod::mirror::{self, MIRROR_ANNOTATION},
+    },
+    tenancy::STATIC_PODS,
 };
-use fairlead_objects::{About, EventType, Grace, Object, ObjectName, WriteError};
+use fairlead_objects::{Grace, Object, ObjectName, WriteError};
 use fairlead_proto_node::StaticPods;
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Node, Pod, Toleration};
@@ -39,11 +43,7 @@ impl Reports {
             // A refusal must not end the session: the pod runs all the same, and the agent asks again.
             if let Err(why) = self.create_mirror(pod, &node).await {
                 let message = format!("Cannot create the mirror pod {name}: {why}");
-                let (about, reason) = (About::object(&node), "FailedMirrorPod");
-                let recording = self
-                    .recorder
-                    .record(&about, EventType::Warning, reason, message);
-                recording.await;
+                self.warn_on_node("FailedMirrorPod", message).await;
             }
         }
         Ok(())
@@ -60,7 +60,24 @@ impl Reports {
 
     async fn create_mirror(&self, mut pod: Value, node: &Node) -> Result<(), String> {
         mirror::check_references(&pod)?;
-        let given = pod.get_mut("metadata").map(Value::take).unwrap_or_default();
+        let name = name_of(&pod);
+        // Otherwise a node could take the name of a StatefulSet's next pod.
+        if !name.name.ends_with(&format!("-{}", self.node)) {
+            return Err("its name must end with a dash and the node's name".to_owned());
+        }
+        let remedy = format!(
+            "run `kubectl label namespace {} {STATIC_PODS}=true --overwrite`",
+            name.namespace
+        );
+        let mut given = pod.get_mut("metadata").map(Value::take).unwrap_or_default();
+        let consent = MirrorConsent::of(&self.writer.store().snapshot(), &name.namespace);
+        let dropped_labels = match consent {
+            MirrorConsent::Whole => None,
+            MirrorConsent::WithoutLabels => given.get_mut("labels").map(Value::take),
+            MirrorConsent::Refused => {
+                return Err(format!("its namespace takes no static pods; {remedy}"));
+            }
+        };
         let owner = json!({
             "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.uid(), "controller": true,
         });
@@ -86,8 +103,15 @@ impl Reports {
             effect: Some("NoExecute".to_owned()),
             ..Toleration::default()
         });
-        let name = pod.object_name();
         match self.writer.create(pod).await {
+            Ok(_) if dropped_labels.as_ref().is_some_and(Value::is_object) => {
+                let message = format!(
+                    "The mirror pod {name} has no labels, so no Service or policy selects it by them; {remedy}, \
+                     and delete the mirror pod"
+                );
+                self.warn_on_node("MirrorPodWithoutLabels", message).await;
+                Ok(())
+            }
             Ok(_) => Ok(()),
             Err(WriteError::Exists(_)) => Err(clash(self.writer.get(&name).ok().flatten())),
             Err(error) => Err(fairlead_api::error_chain(&error)),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_access::node::is_reserved_label;
 use fairlead_api::storage::{self, RESIZE_PENDING, SELECTED_NODE, local};
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, WriteError};
 use fairlead_proto_node::{CsiDriver, NodeStorage, VolumeStatus};
@@ -238,14 +237,14 @@ impl Reports {
             let in_use = Some(report.volumes_in_use.clone()).filter(|names| !names.is_empty());
             node.status.get_or_insert_default().volumes_in_use = in_use;
             let topology = report.drivers.iter().flat_map(|driver| &driver.topology);
-            for (key, value) in topology.filter(|(key, _)| !is_reserved_label(key)) {
+            for (key, value) in topology {
                 node.metadata
                     .labels
                     .get_or_insert_default()
                     .insert(key.clone(), value.clone());
             }
         };
-        self.writer.update(&name, None, change).await?;
+        self.write_node(change).await?;
         if report.drivers.is_empty() && self.writer.get::<CSINode>(&name)?.is_none() {
             return Ok(());
         }

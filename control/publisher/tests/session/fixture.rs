@@ -225,7 +225,7 @@ impl Agent {
         Self::connect_with(channel, name, hello).await
     }
 
-    /// Adds the node to `hello`.
+    /// Adds the node to `hello`, unless it has one.
     pub(crate) async fn connect_with(
         channel: Channel,
         name: &str,
@@ -236,17 +236,16 @@ impl Agent {
         // `n1` is at 198.18.0.101. A node with another's address would get no state.
         let address = format!("198.18.0.10{}", name.trim_start_matches('n'));
         let node = json!({
-            "metadata": {"name": name, "labels": {
-                "kubernetes.io/hostname": name, "node-restriction.kubernetes.io/trusted": "true",
-            }},
+            "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
             "status": {
                 "addresses": [{"type": "InternalIP", "address": address}],
                 "conditions": [{"type": "Ready", "status": "True"}],
             },
         });
+        let given = Some(hello.node_json.clone()).filter(|json| !json.is_empty());
         let hello = Hello {
             node_name: name.to_owned(),
-            node_json: node.to_string().into(),
+            node_json: given.unwrap_or_else(|| node.to_string().into()),
             ..hello
         };
         outgoing

@@ -10,6 +10,7 @@ mod resumption;
 mod service_cidrs;
 mod set_aside;
 mod storage;
+mod taken_node;
 mod tokens;
 mod tunnels;
 
@@ -350,13 +351,4 @@ async fn member_that_does_not_lead_refuses_sessions() {
         .expect("no session");
     assert_eq!(refused.code(), Code::FailedPrecondition);
     control.tasks.abort_all();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn agent_cannot_give_its_node_a_reserved_label() {
-    let control = Control::start().await;
-    let _agent = control.agent("n1").await;
-    let node = control.writer.get::<Node>(&ObjectName::cluster("n1"));
-    let labels = node.unwrap().unwrap().metadata.labels.unwrap();
-    assert!(labels.keys().eq(["kubernetes.io/hostname"]));
 }

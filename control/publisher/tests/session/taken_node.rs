@@ -1,0 +1,247 @@
+//! What an agent that lies can and cannot do to other nodes and to namespaces.
+
+use fairlead_api::{
+    encryption::keys_of,
+    k8s_openapi::api::core::v1::{Event, Namespace, Node, Pod},
+    network::{Subnet, VPC_LABEL, Vpc},
+    proxy_settings::{self, ProxySettings},
+    tenancy::{SEPARATION, STATIC_PODS, STRICT},
+};
+use fairlead_objects::{Object, ObjectName};
+use fairlead_proto_node::{
+    self as node, EncryptionReport, Hello, NodeKey, StaticPods, agent_message::Message,
+};
+use serde_json::{Value, json};
+
+use crate::fixture::{Agent, Control};
+
+async fn separate(control: &Control) {
+    let change = |namespace: &mut Namespace| {
+        namespace.metadata.labels = Some([(SEPARATION.to_owned(), STRICT.to_owned())].into());
+    };
+    let name = ObjectName::cluster("kube-system");
+    control.writer.update(&name, None, change).await.unwrap();
+}
+
+fn stored(control: &Control, name: &str) -> Node {
+    let node = control.writer.get(&ObjectName::cluster(name));
+    node.unwrap().unwrap()
+}
+
+fn status_at(address: &str) -> Message {
+    let status = json!({
+        "addresses": [{"type": "InternalIP", "address": address}],
+        "conditions": [{"type": "Ready", "status": "True"}],
+    });
+    Message::NodeStatus(node::NodeStatus {
+        status_json: status.to_string().into(),
+    })
+}
+
+async fn register(control: &Control, metadata: Value) -> Agent {
+    let hello = Hello {
+        node_json: json!({"metadata": metadata}).to_string().into(),
+        ..Hello::default()
+    };
+    let channel = control.channel(Some("system:node:n1")).await;
+    Agent::connect_with(channel, "n1", hello).await.unwrap()
+}
+
+/// Waits for an event about a node that says something.
+async fn told(control: &Control, node: &str, says: &str) {
+    let found = || {
+        let snapshot = control.writer.store().snapshot();
+        let mut events = snapshot
+            .range("/registry/core/events/", None)
+            .map(|entry| serde_json::from_slice::<Event>(&entry.value).unwrap());
+        events.find(|event| {
+            event.involved_object.name.as_deref() == Some(node)
+                && event.message.as_ref().is_some_and(|it| it.contains(says))
+        })
+    };
+    control.until(says, found).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn address_stays_with_the_node_that_had_it_first() {
+    let control = Control::start().await;
+    let older = control.agent("n1").await;
+    let _younger = control.agent("n2").await;
+    older.say(status_at("198.18.0.102")).await;
+    told(&control, "n1", "is the address of node n2").await;
+
+    let vpc = json!({"metadata": {"name": "default"}, "spec": {"cidrs": ["10.244.0.0/16"]}});
+    control.create::<Vpc>(vpc).await;
+    older.say(status_at("10.244.3.4")).await;
+    told(&control, "n1", "lies in the pods' range").await;
+    let status = json!(stored(&control, "n1").status);
+    assert_eq!(status["addresses"][0]["address"], "198.18.0.102");
+    assert!(status["conditions"].to_string().contains("AddressRefused"));
+
+    older.say(status_at("198.18.0.77")).await;
+    let follows = || {
+        let status = json!(stored(&control, "n1").status);
+        (status["addresses"][0]["address"] == "198.18.0.77").then_some(status)
+    };
+    let status = control.until("the new address", follows).await;
+    assert!(!status["conditions"].to_string().contains("AddressRefused"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_cannot_label_itself_into_trust() {
+    const ROLE: &str = "node-role.kubernetes.io/worker";
+    let control = Control::start().await;
+    let labels = json!({ROLE: "a", "node-restriction.kubernetes.io/trusted": "a"});
+    drop(register(&control, json!({"labels": labels})).await);
+    assert_eq!(
+        json!(stored(&control, "n1").metadata.labels),
+        json!({ROLE: "a"})
+    );
+
+    separate(&control).await;
+    let settings = json!({"metadata": {"name": proxy_settings::NAME}, "spec": {"nodeSelector": {"edge": "yes"}}});
+    control.create::<ProxySettings>(settings).await;
+    let metadata = json!({
+        "labels": {ROLE: "b", "edge": "yes", "kubernetes.io/hostname": "n2", "rack": "7"},
+        "annotations": {"net.fairlead.io/addresses-since": "198.18.0.102=2000-01-01T00:00:00Z"},
+    });
+    let _agent = register(&control, metadata).await;
+    let metadata = stored(&control, "n1").metadata;
+    assert_eq!(json!(metadata.labels), json!({ROLE: "a", "rack": "7"}));
+    assert!(
+        !json!(metadata.annotations)
+            .to_string()
+            .contains("addresses-since")
+    );
+    told(&control, "n1", "kubectl label node").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pod_has_only_addresses_that_its_node_may_give() {
+    let control = Control::start().await;
+    let own = json!({"metadata": {"name": "n1"}, "spec": {"podCIDRs": ["10.244.1.0/24"]}});
+    control.create::<Node>(own).await;
+    let agent = control.agent("n1").await;
+    let tenant = json!({"metadata": {"name": "blue", "labels": {VPC_LABEL: "blue"}}});
+    control.create::<Namespace>(tenant).await;
+    let vpc = json!({"metadata": {"name": "blue"}, "spec": {"cidrs": ["10.0.0.0/16"]}});
+    control.create::<Vpc>(vpc).await;
+    let subnet =
+        json!({"metadata": {"name": "blue"}, "spec": {"vpc": "blue", "cidrs": ["10.0.0.0/24"]}});
+    let subnet = control.create::<Subnet>(subnet).await.object_name();
+    let divide = |subnet: &mut Subnet| {
+        let blocks =
+            json!([{"cidr": "10.0.0.0/26", "node": "n1"}, {"cidr": "10.0.0.64/26", "node": "n2"}]);
+        subnet.status.blocks = serde_json::from_value(blocks).unwrap();
+    };
+    control.writer.update(&subnet, None, divide).await.unwrap();
+    let cases = [
+        ("default", false, "10.244.1.5", true),
+        ("default", false, "10.244.2.5", false),
+        ("default", false, "10.0.0.5", false),
+        ("default", true, "198.18.0.101", true),
+        ("default", true, "198.18.0.102", false),
+        ("blue", false, "10.0.0.5", true),
+        ("blue", false, "10.0.0.70", false),
+        ("blue", false, "10.244.1.5", false),
+    ];
+    for (index, (namespace, on_host, address, is_taken)) in cases.into_iter().enumerate() {
+        let spec = json!({"nodeName": "n1", "hostNetwork": on_host, "containers": [{"name": "c", "image": "i"}]});
+        let metadata = json!({"namespace": namespace, "name": format!("p{index}")});
+        let pod: Pod = control
+            .create(json!({"metadata": metadata, "spec": spec}))
+            .await;
+        let status = json!({"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]});
+        let report = node::PodStatus {
+            namespace: namespace.to_owned(),
+            name: pod.object_name().name,
+            uid: pod.uid().to_owned(),
+            status_json: status.to_string().into(),
+        };
+        agent.say(Message::PodStatus(report)).await;
+        let running = || {
+            let status = control
+                .writer
+                .get::<Pod>(&pod.object_name())
+                .unwrap()?
+                .status;
+            status.filter(|status| status.phase.as_deref() == Some("Running"))
+        };
+        let status = control.until("the status", running).await;
+        let found = [status.pod_ip.is_some(), status.pod_ips.is_some()];
+        assert_eq!(found, [is_taken; 2], "{namespace} {address}");
+    }
+    told(&control, "n1", "10.244.2.5").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn public_key_stays_with_the_node_that_had_it_first() {
+    let control = Control::start().await;
+    let (first, second) = (control.agent("n1").await, control.agent("n2").await);
+    let report = || {
+        let key = NodeKey {
+            generation: 1,
+            public_key: vec![7; 32].into(),
+        };
+        Message::EncryptionReport(EncryptionReport {
+            keys: vec![key],
+            step: 1,
+        })
+    };
+    first.say(report()).await;
+    let has_key = || keys_of(&stored(&control, "n1")).next();
+    control.until("the key", has_key).await;
+    // A node learns a key from a state, which follows the leader's cache. So does this event.
+    second.say(status_at("198.18.0.101")).await;
+    told(&control, "n2", "is the address of node n1").await;
+    second.say(report()).await;
+    told(&control, "n2", "the public key of node n1").await;
+    assert_eq!(keys_of(&stored(&control, "n2")).count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_pod_needs_the_consent_of_its_namespace() {
+    let control = Control::start().await;
+    separate(&control).await;
+    for metadata in [
+        json!({"name": "bank"}),
+        json!({"name": "open", "labels": {STATIC_PODS: "true"}}),
+    ] {
+        control
+            .create::<Namespace>(json!({"metadata": metadata}))
+            .await;
+    }
+    let agent = control.agent("n1").await;
+    let labels = json!({"app": "web"});
+    let cases = [
+        ("bank", "web-n1", None),
+        ("open", "web-0", None),
+        ("default", "web-n1", Some(Value::Null)),
+        ("open", "web-n1", Some(labels.clone())),
+        ("kube-system", "web-n1", Some(labels.clone())),
+    ];
+    let pods = cases.iter().map(|(namespace, name, _)| {
+        let metadata =
+            json!({"namespace": namespace, "name": name, "uid": "hash", "labels": labels});
+        let spec = json!({"containers": [{"name": "c", "image": "i"}]});
+        json!({"metadata": metadata, "spec": spec})
+            .to_string()
+            .into()
+    });
+    let pods_json = pods.collect();
+    agent
+        .say(Message::StaticPods(StaticPods { pods_json }))
+        .await;
+    let mirror = |namespace: &str, name: &str| {
+        let pod = control.writer.get::<Pod>(&ObjectName::new(namespace, name));
+        pod.unwrap().map(|pod| json!(pod.metadata.labels))
+    };
+    control
+        .until("the last mirror", || mirror("kube-system", "web-n1"))
+        .await;
+    for (namespace, name, expected) in cases {
+        assert_eq!(mirror(namespace, name), expected, "{namespace}/{name}");
+    }
+    told(&control, "n1", "kubectl label namespace bank").await;
+    told(&control, "n1", "default/web-n1 has no labels").await;
+}
