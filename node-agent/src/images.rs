@@ -1,5 +1,7 @@
 //! The node's images for `netctl image`, and `fairlead-agent registry`.
 
+mod referee;
+
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -11,6 +13,7 @@ use fairlead_views::images::{Change, Image, Origin};
 use k8s_openapi::api::core::v1::ContainerImage;
 use tokio::{net::TcpListener, runtime};
 
+use self::referee::ControlPlane;
 use crate::config::Layout;
 
 /// The port of `fairlead-agent registry`, unless `--listen` names another.
@@ -77,7 +80,8 @@ pub(crate) fn serve_registry(data_dir: &Path, listen: Option<SocketAddr>) -> any
     let settings = config.images(&layout);
     confine_registry(!settings.credential_providers.is_empty())?;
     runtime::Runtime::new()?.block_on(async {
-        let registry = NodeRegistry::open(data_dir, settings)?;
+        let referee = ControlPlane::new(config.control_endpoints, layout);
+        let registry = NodeRegistry::open(data_dir, settings, Box::new(referee))?;
         tracing::info!(address = %listener.local_addr()?, "serving images");
         registry.serve(TcpListener::from_std(listener)?).await;
         Ok(())

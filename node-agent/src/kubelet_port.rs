@@ -43,8 +43,6 @@ use crate::{
     work::Node,
 };
 
-/// The port of the Kubernetes API at each member.
-const API_PORT: u16 = fairlead_ports::Listener::Api.port();
 /// Between two attempts to open the port, or to accept a connection.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -69,12 +67,7 @@ struct Server {
 /// Serves at each of the node's addresses, unless the port is turned off. Never returns.
 pub(crate) async fn serve(node: &Arc<Node>, members: Arc<Members>, layout: Layout) {
     let config = &node.config;
-    let members = move || {
-        let lines = members.lines().into_iter();
-        lines
-            .map(|line| SocketAddr::new(line.member.ip(), API_PORT))
-            .collect()
-    };
+    let members = move || members.api_addresses();
     let source = Arc::clone(node);
     let server = Arc::new(Server {
         access: Access::new(config.node_name.as_str(), Box::new(members), layout.clone()),
@@ -136,7 +129,7 @@ async fn bind(node: &Node, at: SocketAddr) -> TcpListener {
 }
 
 /// The node's certificate and its authority, as the files have them now: certificates are renewed.
-fn credentials(layout: &Layout) -> Result<(Leaf, String), fairlead_config::Error> {
+pub(crate) fn credentials(layout: &Layout) -> Result<(Leaf, String), fairlead_config::Error> {
     let leaf = Leaf {
         certificate_pem: read(&layout.certificate())?,
         key_pem: read(&layout.key())?,

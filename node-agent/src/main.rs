@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod api_client;
 mod bandwidth;
 mod bgp;
 mod cleanup;

@@ -52,6 +52,15 @@ impl Members {
         self.lock().lines.clone()
     }
 
+    /// Where the members serve the API.
+    pub(crate) fn api_addresses(&self) -> Vec<SocketAddr> {
+        let port = fairlead_ports::Listener::Api.port();
+        let lines = self.lines().into_iter();
+        lines
+            .map(|line| SocketAddr::new(line.member.ip(), port))
+            .collect()
+    }
+
     /// The API's own address. A session through it depends on another node, and takes several attempts to reach the
     /// leader. So it is only for a node that knows no present member.
     pub(crate) fn last_resort(&self) -> Option<SocketAddr> {

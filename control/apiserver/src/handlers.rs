@@ -20,6 +20,7 @@ pub(crate) mod members;
 pub(crate) mod namespace_usage;
 pub(crate) mod nodes;
 pub(crate) mod patch;
+pub(crate) mod peer_review;
 pub(crate) mod proxy;
 pub(crate) mod review;
 pub(crate) mod root;

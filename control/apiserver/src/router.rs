@@ -28,8 +28,8 @@ use crate::{
     front_proxy::{self, Sender},
     handlers::{
         aggregated, authorities, bind, connect, create, delete, delete_collection, evict, findings,
-        get, health, join, list, log, log_search, members, namespace_usage, nodes, patch, proxy,
-        review, root, scale, scrape, token, trigger, update, usage, watch,
+        get, health, join, list, log, log_search, members, namespace_usage, nodes, patch,
+        peer_review, proxy, review, root, scale, scrape, token, trigger, update, usage, watch,
     },
     live, metrics,
     open_session::{self, OpenSession},
@@ -243,6 +243,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if request.method == Method::POST && path == members::HAND_OVER_PATH {
         return members::hand_over(api, request).await;
+    }
+    if request.method == Method::POST && path == fairlead_api::peer_review::PATH {
+        return peer_review::answer(api, request).await;
     }
     if request.method == Method::POST && path == join::PATH {
         return join::command(api, request).await;

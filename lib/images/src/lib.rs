@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 pub use blobs::Progress;
 pub use credentials::{Keyring, Login, PullSecret};
 pub use fairlead_oci::ImageConfig;
-pub use node_registry::NodeRegistry;
+pub use node_registry::{NodeRegistry, Referee};
 pub use overlay::mount_layers;
 pub use push::push;
 pub use registry::{Dial, Proxies, Remote, Stream};

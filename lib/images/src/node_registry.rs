@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_oci::{Archive, Digest, Document, Extent, Reference};
+use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
@@ -30,10 +31,18 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, which usually means that descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
+/// Knows which nodes the cluster has, and what their pods need.
+pub trait Referee: Send + Sync {
+    /// Whether a pod on the node with this certificate (DER) names an image at `location`, which is
+    /// `REGISTRY/REPOSITORY`. Fails if the certificate no longer counts.
+    fn review(&self, certificate: Vec<u8>, location: String) -> BoxFuture<'_, Result<bool, Error>>;
+}
+
 /// Serves the store in a node's data directory. It may run beside the agent, in another process.
 pub struct NodeRegistry {
     data_dir: PathBuf,
     certificate: NodeCertificate,
+    referee: Box<dyn Referee>,
     access: Access,
     blobs: Blobs,
 }
@@ -43,7 +52,11 @@ impl NodeRegistry {
     ///
     /// # Errors
     /// A setting is wrong, or the node's certificate cannot be used.
-    pub fn open(data_dir: &Path, mut settings: Settings) -> Result<Self, Error> {
+    pub fn open(
+        data_dir: &Path,
+        mut settings: Settings,
+        referee: Box<dyn Referee>,
+    ) -> Result<Self, Error> {
         let certificate = settings.node_certificate.take();
         let certificate = certificate
             .ok_or_else(|| Error::Other("a registry needs the node's certificate".to_owned()))?;
@@ -53,6 +66,7 @@ impl NodeRegistry {
         Ok(Self {
             data_dir: data_dir.to_owned(),
             certificate,
+            referee,
             access: Access::new(data_dir, settings)?,
             blobs: Blobs::open(&data_dir.join(STORE_DIR))?,
         })
@@ -86,13 +100,15 @@ impl NodeRegistry {
         let (tls, nodes) = self.certificate.server()?;
         let handshake = TlsAcceptor::from(tls).accept(stream);
         let stream = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
-        if !nodes.include(stream.get_ref().1.peer_certificates().unwrap_or_default()) {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let Some(client) = chain.first().filter(|_| nodes.include(chain)) else {
             return Err("the client is no node of this cluster".into());
-        }
+        };
+        let client = client.to_vec();
         let service = service_fn(move |request: Request<Incoming>| {
-            let registry = Arc::clone(&self);
+            let (registry, client) = (Arc::clone(&self), client.clone());
             async move {
-                let answer = registry.answer(&request.into_parts().0).await;
+                let answer = registry.answer(client, &request.into_parts().0).await;
                 Ok::<_, Infallible>(answer.unwrap_or_else(|error| refusal(&error)))
             }
         });
@@ -101,7 +117,12 @@ impl NodeRegistry {
         Ok(connection.await?)
     }
 
-    async fn answer(self: Arc<Self>, request: &Parts) -> Result<Response<Body>, Error> {
+    /// `client` is the certificate of the node that asks.
+    async fn answer(
+        self: Arc<Self>,
+        client: Vec<u8>,
+        request: &Parts,
+    ) -> Result<Response<Body>, Error> {
         let unknown = || Error::Other("only GET of manifests and blobs is served".to_owned());
         let path = request
             .uri
@@ -116,15 +137,18 @@ impl NodeRegistry {
             _ if request.method != Method::GET => Err(unknown()),
             [target, "manifests", repository] => {
                 let separator = if target.contains(':') { '@' } else { ':' };
-                let name = format!("{origin}/{repository}{separator}{target}").parse()?;
+                let name: Reference =
+                    format!("{origin}/{repository}{separator}{target}").parse()?;
+                self.referee.review(client, name.location()).await?;
                 let manifest = blocking(move || self.imported_manifest(&name)).await?;
                 let response =
                     Response::builder().header(CONTENT_TYPE, Document::media_type(&manifest));
                 respond(response, &Payload::Bytes(manifest.into()))
             }
             [digest, "blobs", repository] => {
-                let name = format!("{origin}/{repository}").parse()?;
-                let (path, extent) = self.blob(name, digest.parse()?).await?;
+                let name: Reference = format!("{origin}/{repository}").parse()?;
+                let is_needed = self.referee.review(client, name.location()).await?;
+                let (path, extent) = self.blob(name, digest.parse()?, is_needed).await?;
                 respond_with_range(request, path, extent)
             }
             _ => Err(unknown()),
@@ -144,17 +168,25 @@ impl NodeRegistry {
         Ok(Archive::open(&path)?.document(&digest)?)
     }
 
-    /// Finds a blob, or fetches it with this node's own credentials.
+    /// Finds a blob. If a pod of the client needs the repository, a missing blob is fetched with this node's own
+    /// credentials.
     async fn blob(
         self: Arc<Self>,
         name: Reference,
         digest: Digest,
+        is_needed: bool,
     ) -> Result<(PathBuf, Extent), Error> {
         let path = self.blobs.path(&digest);
         if !path.exists() {
             let (registry, wanted) = (Arc::clone(&self), digest.clone());
             if let Some(found) = blocking(move || registry.in_archives(&wanted)).await? {
                 return Ok(found);
+            }
+            if !is_needed {
+                return Err(Error::Other(format!(
+                    "the peer lacks this layer, and fetches it only for a node whose pods name {}",
+                    name.location()
+                )));
             }
             // In a task, so that the next node benefits even if this one stops waiting.
             let fetch = tokio::spawn(async move {

@@ -1,41 +1,29 @@
 //! Authenticates and authorises requests as kubelet does: by a TokenReview and a SubjectAccessReview.
 
-use std::{
-    net::SocketAddr,
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
-use anyhow::{Context, anyhow};
-use fairlead_client::{Client, Kubeconfig};
 use fairlead_pki::Identity;
 use http::{HeaderMap, Method, StatusCode, header::AUTHORIZATION, request::Parts};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
-use super::{cache::Cache, credentials, route};
-use crate::config::Layout;
+use super::{cache::Cache, route};
+use crate::{
+    api_client::{Addresses, ApiClient},
+    config::Layout,
+};
 
 /// How long answers are cached. These are kubelet's defaults.
 const TOKEN_LIFETIME: Duration = Duration::from_mins(2);
 const ALLOWED_LIFETIME: Duration = Duration::from_mins(5);
 const DENIED_LIFETIME: Duration = Duration::from_secs(30);
-/// After this long, the next member is asked.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
 
 /// The status and the body of the response to a request that is not let in.
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);
 
-/// Tells where the members serve the API now.
-type Addresses = Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>;
-
 /// Asks the API server about clients, with the node's own certificate.
 pub(super) struct Access {
     node: String,
-    members: Addresses,
-    /// The index of the member that has answered last.
-    preferred: AtomicUsize,
-    layout: Layout,
+    api: ApiClient,
     /// Each accepted token's user, as a UserInfo.
     users: Cache<Value>,
     /// By the spec of the review.
@@ -46,9 +34,7 @@ impl Access {
     pub(super) fn new(node: &str, members: Addresses, layout: Layout) -> Self {
         Self {
             node: node.to_owned(),
-            members,
-            preferred: AtomicUsize::new(0),
-            layout,
+            api: ApiClient::new(members, layout),
             users: Cache::default(),
             decisions: Cache::default(),
         }
@@ -135,34 +121,14 @@ impl Access {
     async fn review(&self, api_version: &str, kind: &str, spec: Value) -> Result<Value, Refusal> {
         let path = format!("/apis/{api_version}/{}s", kind.to_lowercase());
         let review = json!({"apiVersion": api_version, "kind": kind, "spec": spec});
-        let mut failure = anyhow!("control_endpoints is empty");
-        let addresses = (self.members)();
-        let members = addresses.iter().enumerate().cycle();
-        let first = self.preferred.load(Ordering::Relaxed);
-        for (index, member) in members.skip(first).take(addresses.len()) {
-            match self.post(*member, &path, &review).await {
-                Ok(mut answer) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(answer["status"].take());
-                }
-                Err(error) => failure = error,
-            }
-        }
+        let failure = match self.api.post(&path, &review).await {
+            Ok(mut answer) => return Ok(answer["status"].take()),
+            Err(failure) => failure,
+        };
         tracing::warn!("cannot check a client of kubelet's port: {failure:#}");
         let text =
             "the node cannot reach the API server to check this request: see the agent's log";
         Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, text.to_owned()))
-    }
-
-    async fn post(&self, member: SocketAddr, path: &str, body: &Value) -> anyhow::Result<Value> {
-        let (user, authority_pem) = credentials(&self.layout)?;
-        let client = Client::new(&Kubeconfig {
-            server: format!("https://{member}"),
-            authority_pem,
-            user,
-        })?;
-        let answer = timeout(ANSWER_MAX, client.post(path, body)).await;
-        Ok(answer.with_context(|| format!("{member} does not answer"))??)
     }
 }
 

@@ -125,6 +125,26 @@ async fn node_writes_only_its_own_objects_whatever_its_roles() {
             Some("podCIDRs"),
         ),
         (
+            "/api/v1/nodes/a",
+            json!({"metadata": {"finalizers": ["example.com/stay"]}}),
+            Some("modify finalizers"),
+        ),
+        (
+            "/api/v1/nodes/a",
+            json!({"metadata": {"annotations": {"net.fairlead.io/public-keys": "x"}}}),
+            Some("modify annotations"),
+        ),
+        (
+            "/api/v1/nodes/a/status",
+            json!({"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}),
+            Some("modify status.addresses"),
+        ),
+        (
+            "~/pods/a/status",
+            json!({"status": {"podIP": "10.244.2.5", "podIPs": [{"ip": "10.244.2.5"}]}}),
+            Some("outside the node's ranges"),
+        ),
+        (
             "/api/v1/nodes/b",
             labelled("disk"),
             Some("modify node \"b\""),
@@ -168,6 +188,61 @@ async fn node_writes_only_its_own_objects_whatever_its_roles() {
     for (name, code) in [("", 403), ("/b", 403), ("/a", 200)] {
         node.delete(&format!("{pods}{name}")).await.expect(code);
     }
+}
+
+#[tokio::test]
+async fn node_records_events_only_about_its_own() {
+    let server = Server::start().await;
+    let node = two_nodes(&server).await;
+    for (kind, name, code) in [("Pod", "a", 201), ("Pod", "b", 403), ("Secret", "a", 403)] {
+        let about = json!({"kind": kind, "namespace": "default", "name": name});
+        let event = json!({"metadata": {"generateName": "e"}, "involvedObject": about});
+        node.post(&format!("{DEFAULT}/events"), &event)
+            .await
+            .expect(code);
+    }
+}
+
+#[tokio::test]
+async fn registry_learns_whether_a_peer_needs_an_image() {
+    use fairlead_api::peer_review::PATH;
+    use fairlead_pki::{Authority, Subject, Usage};
+    use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
+
+    let server = Server::start().await;
+    let node = two_nodes(&server).await;
+    let mut private = pod("private");
+    private["spec"]["nodeName"] = "b".into();
+    private["spec"]["containers"][0]["image"] = "registry.example/team/app:1".into();
+    let pods = format!("{DEFAULT}/pods");
+    server.admin().post(&pods, &private).await.expect(201);
+    let authority = Authority::generate("test").unwrap();
+    let question = |peer: &str| {
+        let subject = Subject {
+            common_name: &format!("system:node:{peer}"),
+            organization: Some("system:nodes"),
+            names: &[],
+        };
+        let pem = authority
+            .issue(&subject, Usage::Client)
+            .unwrap()
+            .certificate_pem;
+        let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        json!({"certificate": der.to_vec(), "location": "registry.example/team/app"})
+    };
+    for (peer, is_needed) in [("a", false), ("b", true)] {
+        let verdict = node.post(PATH, &question(peer)).await.expect(200);
+        assert_eq!(verdict, json!({"refusal": null, "isNeeded": is_needed}));
+    }
+    let user = server.client("jane", None);
+    user.post(PATH, &question("b")).await.expect(403);
+
+    fairlead_credentials::nodes::tie_all(&server.store)
+        .await
+        .unwrap();
+    server.admin().delete("/api/v1/nodes/b").await.expect(200);
+    let verdict = node.post(PATH, &question("b")).await.expect(200);
+    assert!(verdict["refusal"].as_str().unwrap().contains("was deleted"));
 }
 
 #[tokio::test]

@@ -2,14 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::process::Command;
 
 use fairlead_images::{
-    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, RegistrySettings,
-    Settings,
+    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, Referee,
+    RegistrySettings, Settings,
 };
 use fairlead_oci::Recipe;
-use fairlead_pki::{Authority, Subject, Usage};
+use fairlead_pki::{Authority, Subject, Summary, Usage};
 use fairlead_pods::Objects;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -279,6 +280,23 @@ fn stalled_registry_holds_up_neither_imports_nor_deletion() {
     });
 }
 
+/// A cluster in which the node `gone` was deleted, and the node `idle` has no pods.
+struct Cluster;
+
+impl Referee for Cluster {
+    fn review(
+        &self,
+        certificate: Vec<u8>,
+        _location: String,
+    ) -> Pin<Box<dyn Future<Output = Result<bool, fairlead_images::Error>> + Send + '_>> {
+        let verdict = match Summary::of_der(&certificate).unwrap().subject.as_str() {
+            "system:node:gone" => Err(fairlead_images::Error::Other("deleted".to_owned())),
+            other => Ok(other != "system:node:idle"),
+        };
+        Box::pin(std::future::ready(verdict))
+    }
+}
+
 #[test]
 fn peer_serves_imports_and_layers_to_nodes_only() {
     on_node(|mut node| async move {
@@ -304,7 +322,7 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         settings.node_certificate = certificate("a", "system:nodes");
         let data_dir = node.config.data_dir.clone();
         tokio::spawn(
-            NodeRegistry::open(&data_dir, settings.clone())
+            NodeRegistry::open(&data_dir, settings.clone(), Box::new(Cluster))
                 .unwrap()
                 .serve(listener),
         );
@@ -330,14 +348,23 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         };
         assert_eq!(pull("b", "system:nodes", IMAGE).await, Ok(2));
         assert!(pull("d", "users", IMAGE).await.is_err());
+        assert!(pull("gone", "system:nodes", IMAGE).await.is_err());
+        // The peer fetches nothing for a node without such a pod, so that node goes to the registry.
+        write(&dir.join("idle"), "config.json", &login);
+        let repository = "storage/docker/registry/v2/repositories/team/data";
+        let (links, hidden) = (dir.join(repository).join("_layers"), dir.join("hidden"));
+        assert_eq!(pull("idle", "system:nodes", DATA).await, Ok(1));
+        fs::rename(&links, &hidden).unwrap();
+        write(&dir.join("early"), "config.json", &login);
+        assert!(pull("early", "system:nodes", DATA).await.is_err());
+        fs::rename(&hidden, &links).unwrap();
         let error = pull("b", "system:nodes", DATA).await.unwrap_err();
         assert!(error.contains("401 Unauthorized"), "{error}");
         write(&dir.join("b"), "config.json", &login);
         assert_eq!(pull("b", "system:nodes", DATA).await, Ok(1));
 
         // The registry loses its layers, but the peer has kept what it fetched for node b.
-        let links = "storage/docker/registry/v2/repositories/team/data/_layers";
-        fs::remove_dir_all(dir.join(links)).unwrap();
+        fs::remove_dir_all(links).unwrap();
         write(&dir.join("c"), "config.json", &login);
         assert_eq!(pull("c", "system:nodes", DATA).await, Ok(1));
     });
