@@ -1,6 +1,8 @@
 //! Enrols new nodes and members, and renews the nodes' certificates. A join token is stored as a Secret, with only
 //! the hash of its secret half.
 
+mod single_use;
+
 use std::{net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
@@ -18,6 +20,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tonic::Status;
 
+use self::single_use::FirstUse;
 use crate::{
     config::{Cluster, NODE_PORT, peer_ip},
     credentials::Credentials,
@@ -59,6 +62,10 @@ struct Record {
     role: Role,
     node: Option<String>,
     expires: jiff::Timestamp,
+    /// The name of its Secret.
+    name: String,
+    is_single_use: bool,
+    first_use: Option<FirstUse>,
 }
 
 impl Record {
@@ -76,6 +83,9 @@ impl Record {
             role: text("role")?.parse().ok()?,
             node: text("node"),
             expires: text("expires")?.parse().ok()?,
+            name: secret["metadata"]["name"].as_str()?.to_owned(),
+            is_single_use: text("single-use").is_some_and(|value| value == "true"),
+            first_use: FirstUse::read(text),
         })
     }
 }
@@ -138,17 +148,19 @@ impl Enroller {
             .map_err(|error| Status::invalid_argument(format!("csr_pem: {error}")))
     }
 
-    /// Gives the name to the holder of a certificate. `reserved` is the name in the token, if it has one.
-    async fn enrol(
-        &self,
-        name: &str,
-        certificate_pem: &str,
-        reserved: Option<&str>,
-    ) -> Result<(), Status> {
+    /// Gives the name to the holder of a certificate.
+    async fn enrol(&self, name: &str, certificate_pem: &str, token: &Record) -> Result<(), Status> {
+        let reserved = token.node.as_deref();
         if let Some(other) = reserved.filter(|reserved| *reserved != name) {
             let message = format!("node_name {name:?}: the token is only for the node {other}");
             return Err(Status::permission_denied(message));
         }
+        // A name that is taken must not use up the token.
+        if reserved.is_none() && nodes::check_registered(&self.store.snapshot(), name).is_ok() {
+            let taken = Error::Taken(name.to_owned());
+            return Err(Status::already_exists(taken.to_string()));
+        }
+        single_use::spend(&self.store, token, name).await?;
         let certificate = Summary::of_pem(certificate_pem);
         let certificate = certificate.ok_or_else(|| Status::internal("no certificate was made"))?;
         let enrolled = nodes::enrol(&self.store, name, &certificate, reserved.is_some()).await;
@@ -175,8 +187,8 @@ impl Enroller {
 #[async_trait]
 impl Enrollment for Enroller {
     async fn join(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
-        let Record { role, node, .. } = self.grant(&request.token).await?;
-        let name = request.node_name;
+        let token = self.grant(&request.token).await?;
+        let (role, name) = (token.role, request.node_name);
         if let Some(problem) = fairlead_api::names::dns_1123_subdomain(&name) {
             return Err(Status::invalid_argument(format!(
                 "node_name {name:?}: {problem}"
@@ -199,10 +211,16 @@ impl Enrollment for Enroller {
             }
             Role::Node => {
                 response.certificate_pem = self.certify(&name, &request.csr_pem)?;
-                self.enrol(&name, &response.certificate_pem, node.as_deref())
-                    .await?;
+                self.enrol(&name, &response.certificate_pem, &token).await?;
+            }
+            // The answer has the authorities' keys, which an agent must not get.
+            Role::Control if !request.csr_pem.is_empty() => {
+                return Err(Status::permission_denied(
+                    "the token is for a member of the control plane: make one of the role node",
+                ));
             }
             Role::Control => {
+                single_use::spend(&self.store, &token, &name).await?;
                 let bundle = MemberBundle {
                     cluster: self.cluster.clone(),
                     ca_pem: authorities.cluster.certificate_pem().to_owned(),
@@ -235,7 +253,7 @@ impl Enrollment for Enroller {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_apiserver::token_secret;
+    use fairlead_apiserver::{TokenUses, token_secret};
     use serde_json::json;
 
     use super::*;
@@ -244,10 +262,17 @@ mod tests {
     fn a_tokens_secret_reads_back_and_keeps_no_secret() {
         let authority = Authority::generate("test").unwrap();
         let token = JoinToken::generate(authority.certificate_pem()).unwrap();
-        let secret = token_secret(&token, Role::Control, None, "2030-01-01T00:00:00Z").to_string();
+        let secret = token_secret(
+            &token,
+            Role::Control,
+            None,
+            TokenUses::Many,
+            "2030-01-01T00:00:00Z",
+        )
+        .to_string();
         assert!(!secret.contains(&STANDARD.encode(&token.secret)));
         let record = Record::read(secret.as_bytes()).unwrap();
-        assert_eq!(record.role, Role::Control);
+        assert_eq!((record.role, record.is_single_use), (Role::Control, false));
         assert!(token.matches(&record.secret_hash));
         assert_eq!(record.expires.to_string(), "2030-01-01T00:00:00Z");
     }

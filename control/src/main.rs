@@ -181,6 +181,9 @@ struct TokenCreate {
     /// Make the token good for this node's name alone, even if the node exists. The join ends its earlier certificates.
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
+    /// Let only one machine join with the token.
+    #[arg(long)]
+    once: bool,
 }
 
 fn parse_advertised(text: &str) -> Result<IpAddr, &'static str> {

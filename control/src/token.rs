@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use fairlead_apiserver::{TOKEN_NAMESPACE, token_secret};
+use fairlead_apiserver::{TOKEN_NAMESPACE, TokenUses, token_secret};
 use fairlead_client::{Client, Error};
 use fairlead_config::read;
 use fairlead_pki::{JoinToken, Role};
@@ -28,10 +28,16 @@ pub(crate) async fn create(create: TokenCreate) -> anyhow::Result<()> {
     let expires = jiff::Timestamp::now()
         .checked_add(create.ttl)
         .context("--ttl ends after the end of time")?;
+    let uses = if create.once {
+        TokenUses::One
+    } else {
+        TokenUses::Many
+    };
     let secret = token_secret(
         &token,
         create.role,
         create.node.as_deref(),
+        uses,
         &expires.to_string(),
     );
     let kubeconfig = layout.load_admin()?;

@@ -145,6 +145,9 @@ struct JoinCommand {
     /// How long the command may be used, as 30m, 24h or 7d.
     #[arg(long, default_value = setup::TOKEN_LIFETIME)]
     ttl: String,
+    /// Let any number of machines join with the command, instead of one.
+    #[arg(long)]
+    reusable: bool,
 }
 
 #[derive(Args)]
@@ -190,10 +193,14 @@ async fn run(command: Command) -> Result<()> {
     match command {
         Command::Init(init) => setup::run(Goal::Init(&init), &installed).await,
         Command::Join(join) => setup::run(Goal::Join(&join), &installed).await,
-        Command::JoinCommand(JoinCommand { member, ttl }) => {
+        Command::JoinCommand(JoinCommand {
+            member,
+            ttl,
+            reusable,
+        }) => {
             let own = installed.member;
             let own = own.context("this machine is no member: run this command on one")?;
-            println!("{}", setup::join_command(&own, member, &ttl)?);
+            println!("{}", setup::join_command(&own, member, &ttl, reusable)?);
             Ok(())
         }
         Command::Reset(reset) => reset::run(&reset, &installed).await,

@@ -167,8 +167,8 @@ async fn own_token(member: &Member, place: &Place) -> Result<String> {
     let api = Api::as_admin(&[member.own.advertise])?;
     let node = api.get(&format!("{NODES}/{}", place.name)).await;
     match node.is_ok_and(|node| wait::check_ready(&node).is_err()) {
-        true => token(["--node", &place.name], OWN_TOKEN_LIFETIME),
-        false => token(["--role", "node"], OWN_TOKEN_LIFETIME),
+        true => token(&["--node", &place.name], OWN_TOKEN_LIFETIME),
+        false => token(&["--role", "node"], OWN_TOKEN_LIFETIME),
     }
 }
 
@@ -210,8 +210,9 @@ async fn welcome(member: &Member) -> Result<()> {
     }
     println!(
         "\nTo add a node, install the packages on it, and run this as root within {TOKEN_LIFETIME}:\n    {}\n\
-         For a new command, or one that adds a member too, run here:\n    fairlead join-command [--member]",
-        join_command(member, false, TOKEN_LIFETIME)?
+         The command works for one machine. For the next, for a member, or for many machines, run here:\n    \
+         fairlead join-command [--member] [--reusable]",
+        join_command(member, false, TOKEN_LIFETIME, false)?
     );
     Ok(())
 }
@@ -227,7 +228,12 @@ async fn reach_api(address: IpAddr) -> Result<()> {
 }
 
 /// Makes a token, and returns the command that joins a machine with it.
-pub(crate) fn join_command(member: &Member, as_member: bool, lifetime: &str) -> Result<String> {
+pub(crate) fn join_command(
+    member: &Member,
+    as_member: bool,
+    lifetime: &str,
+    is_reusable: bool,
+) -> Result<String> {
     let (role, flags) = match (as_member, &member.options.tls_san[..]) {
         (false, _) => ("node", String::new()),
         (true, []) => ("control", " --member".to_owned()),
@@ -237,12 +243,14 @@ pub(crate) fn join_command(member: &Member, as_member: bool, lifetime: &str) -> 
             format!(" --member --tls-san '{}'", commas(names)),
         ),
     };
+    let mut options = vec!["--role", role];
+    options.extend((!is_reusable).then_some("--once"));
     Ok(format!(
         "fairlead join{flags} --server {} --ranges {} --token {}",
         // Without the port, an IPv6 address needs no brackets, which a shell would take for a pattern.
         member.own.advertise,
         commas(member.cluster.ranges()),
-        token(["--role", role], lifetime)?
+        token(&options, lifetime)?
     ))
 }
 
@@ -250,8 +258,9 @@ fn server(member: &Member) -> SocketAddr {
     SocketAddr::new(member.own.advertise, ports::AGENTS)
 }
 
-fn token([flag, value]: [&str; 2], lifetime: &str) -> Result<String> {
-    let arguments = ["token", "create", flag, value, "--ttl", lifetime];
+fn token(options: &[&str], lifetime: &str) -> Result<String> {
+    let mut arguments = vec!["token", "create", "--ttl", lifetime];
+    arguments.extend(options);
     programs::run(CONTROL, &arguments).context("cannot make a token")
 }
 

@@ -53,7 +53,7 @@ pub use fairlead_outbound::Nodes;
 pub use forecaster::{Forecaster, Permissions};
 pub use front_proxy::FRONT_PROXY_USER;
 pub use handlers::authorities::AUTHORITIES_PATH;
-pub use handlers::join::{TOKEN_NAMESPACE, secret_name, token_secret};
+pub use handlers::join::{TOKEN_NAMESPACE, TokenUses, secret_name, token_secret};
 pub use handlers::members::{HAND_OVER_PATH, MemberList, MemberRow, REMOVAL_PATH};
 pub use handlers::token::ROTATION_PATH;
 pub use paths::MEMBERS_PATH;

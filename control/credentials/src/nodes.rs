@@ -58,6 +58,16 @@ pub fn check_registered(snapshot: &Snapshot, name: &str) -> Result<(), Error> {
         .ok_or_else(|| Error::Deleted(name.to_owned()))
 }
 
+/// Whether the last machine that joined as `name` has opened its first session after the store's revision `since`.
+///
+/// # Errors
+/// [`Error::Format`].
+pub fn has_arrived(snapshot: &Snapshot, name: &str, since: u64) -> Result<bool, Error> {
+    let entry = snapshot.get(&key(name));
+    let record: Option<Record> = record::read(entry.filter(|entry| entry.revision.0 > since))?;
+    Ok(record.is_some_and(|record| !record.issuer.is_empty()))
+}
+
 /// Gives a name to the holder of a new certificate, and ends all earlier certificates for it.
 ///
 /// # Errors

@@ -305,6 +305,39 @@ async fn rotation_fails_no_write_and_retires_a_leaked_kubeconfig() {
 }
 
 #[tokio::test]
+async fn token_can_be_for_one_machine() {
+    let cluster = Cluster::start(&["a"]).await;
+    let [one, many] = ["--once", ""].map(|flag| cluster.ok("a", &format!("token create {flag}")));
+    let (first, second) = tokio::join!(
+        join_node(&cluster, &one, "m"),
+        join_node(&cluster, &one, "n")
+    );
+    let (winner, refusal) = match (first, second) {
+        (Ok(()), Err(refusal)) => ("m", refusal),
+        (Err(refusal), Ok(())) => ("n", refusal),
+        both => panic!("exactly one must join: {both:?}"),
+    };
+    assert!(
+        refusal.contains(&format!("{winner} has used it")),
+        "{refusal}"
+    );
+    join_node(&cluster, &one, winner).await.unwrap();
+    for name in ["x", "y"] {
+        join_node(&cluster, &many, name).await.unwrap();
+    }
+
+    let token = cluster.ok("a", "token create --once --role control");
+    let (member, parsed) = (
+        SocketAddr::from((cluster.address(1), 6444)),
+        token.parse().unwrap(),
+    );
+    for (name, expected) in [("b", true), ("c", false), ("b", true)] {
+        let joined = fairlead_client::join(&[member], &parsed, name, "").await;
+        assert_eq!(joined.is_ok(), expected, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn token_takes_the_name_of_a_node_only_if_made_for_it() {
     let cluster = Cluster::start(&["a"]).await;
     let node = json!({"metadata": {"name": "n"}});

@@ -159,8 +159,8 @@ fn starts(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn nodes_join(cluster: &mut Cluster) -> Result<()> {
-    let token = cluster.token("node")?;
     for node in [Host::Node(3), Host::Node(2)] {
+        let token = cluster.token("node")?;
         cluster.join_node(node, &token, &format!("{ANNOUNCED}:6444"))?;
     }
     // As if all members had been replaced while this node was off.
@@ -184,10 +184,9 @@ fn start_member(cluster: &Cluster, host: Host) -> Result<ProcessId> {
 }
 
 fn members_join(cluster: &Cluster) -> Result<Vec<ProcessId>> {
-    let token = cluster.token("control")?;
     let mut members = Vec::new();
     for host in WITH_BOTH {
-        let own = ip(host);
+        let (own, token) = (ip(host), cluster.token("control")?);
         let join = format!(
             "join --name {host} --advertise {own} --token {token} --server {ANNOUNCED}:6444"
         );

@@ -120,6 +120,8 @@ fn rejoin(cluster: &mut Cluster, token_command: &str) -> Result<()> {
     cluster.wait_for(Deadline::seconds(60), "a session", || {
         cluster.node_view(NODE, "nodes").map(Some)
     })?;
+    let again = cluster.exec(NODE, cluster.workspace().binary("fairlead-agent")?, &words);
+    ensure!(again.is_err(), "the token has worked twice");
     check_code(cluster, &node(cluster)?, MEMBER, "200")
 }
 
@@ -175,7 +177,7 @@ fn misses_a_rotation(cluster: &mut Cluster) -> Result<()> {
     cluster.write_kubeconfig(MEMBER)?;
     cluster.restart(NODE)?;
     wait_for_log(cluster, "its authority was retired")?;
-    rejoin(cluster, "token create --node node-1")?;
+    rejoin(cluster, "token create --once --node node-1")?;
     ensure!(cluster.kubectl()?.ok(uid)? == before, "the Node is another");
     check_contains(
         &control(cluster, "rotate authority status")?,
@@ -190,7 +192,7 @@ fn is_deleted(cluster: &mut Cluster) -> Result<()> {
     wait_for_log(cluster, "node node-1 was deleted")?;
     let nodes = cluster.kubectl()?.ok("get nodes -o name")?;
     ensure!(nodes.is_empty(), "it has come back: {nodes}");
-    rejoin(cluster, "token create")?;
+    rejoin(cluster, "token create --once")?;
     check_code(cluster, &old, MEMBER, "401")?;
     cluster.wait_for_nodes(&Progress::start())
 }

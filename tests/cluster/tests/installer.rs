@@ -150,7 +150,9 @@ fn come_and_go_as_a_node(a: &Machine, b: &Machine, join: &str) -> Result<()> {
     )?;
     refused(b, "fairlead init", &["has joined a cluster"])?;
     a.run(&format!("{KUBECTL} delete node b"))?;
-    has(&b.run(join)?, &["Node b is Ready"])?;
+    refused(b, join, &["b has used it", "fairlead join-command"])?;
+    let again = a.run("fairlead join-command")?;
+    has(&b.run(&again)?, &["Node b is Ready"])?;
     has(&b.run("fairlead reset --yes")?, &["kubectl delete node b"])?;
     a.run(&format!("{KUBECTL} delete node b")).map(drop)
 }

@@ -23,6 +23,15 @@ const LIFETIME: SignedDuration = SignedDuration::from_hours(1);
 /// The namespace of tokens.
 pub const TOKEN_NAMESPACE: &str = "kube-system";
 
+/// How many machines a token lets join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenUses {
+    /// The first that presents it.
+    One,
+    /// Any number.
+    Many,
+}
+
 /// The name of a token's Secret.
 pub fn secret_name(token_id: &str) -> String {
     format!("join-token-{token_id}")
@@ -30,7 +39,13 @@ pub fn secret_name(token_id: &str) -> String {
 
 /// The Secret of a token that may be used until `expires` (RFC 3339). With a `node`, it is good for that name alone,
 /// even if the Node exists.
-pub fn token_secret(token: &JoinToken, role: Role, node: Option<&str>, expires: &str) -> Value {
+pub fn token_secret(
+    token: &JoinToken,
+    role: Role,
+    node: Option<&str>,
+    uses: TokenUses,
+    expires: &str,
+) -> Value {
     let mut secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",
@@ -42,6 +57,9 @@ pub fn token_secret(token: &JoinToken, role: Role, node: Option<&str>, expires: 
             "expires": STANDARD.encode(expires),
         },
     });
+    if uses == TokenUses::One {
+        secret["data"]["single-use"] = STANDARD.encode("true").into();
+    }
     if let Some(node) = node {
         secret["data"]["node"] = STANDARD.encode(node).into();
     }
@@ -59,7 +77,7 @@ pub(crate) async fn command(api: &Api, request: &Request) -> Result<Response, St
     let token = JoinToken::generate(signers.signer().map_err(internal)?.certificate_pem());
     let token = token.map_err(internal)?;
     let expires = (Timestamp::now() + LIFETIME).to_string();
-    let secret = token_secret(&token, Role::Node, None, &expires);
+    let secret = token_secret(&token, Role::Node, None, TokenUses::One, &expires);
     write::create(api, &SECRET, Some(TOKEN_NAMESPACE), secret, options).await?;
     let ranges = Vec::from_iter(target.ranges.iter().map(ToString::to_string)).join(",");
     let server = target.server;
