@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 pub struct Settings {
     /// The most pods on the node.
     pub max: u32,
+    /// The most processes and threads of one pod. 0 means no limit [default: an eighth of what the kernel allows, and
+    /// at least 4096].
+    pub processes: Option<u32>,
     /// The runtime of pods without a RuntimeClass: a name from `runtimes` [default: the embedded one].
     pub default_runtime: Option<String>,
     /// Quantities of `cpu`, `memory` and `ephemeral-storage` that pods cannot request.
@@ -120,10 +123,12 @@ pub struct RuntimeSettings {
 }
 
 impl Default for Settings {
-    /// Kubelet's, except for the sysctls: pods that set others than the safe ones must survive an upgrade.
+    /// Kubelet's, except for the limit on processes and for the sysctls. Pods that set others than the safe ones must
+    /// survive an upgrade.
     fn default() -> Self {
         Self {
             max: 110,
+            processes: None,
             default_runtime: None,
             reserved: BTreeMap::new(),
             overcommit_requests: false,

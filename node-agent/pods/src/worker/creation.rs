@@ -4,13 +4,15 @@ mod nesting;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use fairlead_images::Image;
 use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto_device_plugin::Allocation;
 use fairlead_runtime::{
-    ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, stop_signal,
+    ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, limit_processes,
+    stop_signal,
 };
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::Timestamp;
@@ -138,6 +140,7 @@ impl Creation<'_> {
         make_empty_file(&record.termination_message).map_err(unusable)?;
         self.add_own_mounts(container, record, &mut mounts);
         nesting::make_mount_points(&desired.pod, container, &mounts, lookups).await;
+        self.limit_processes().await?;
         let from = ContainerInputs {
             pod: &desired.pod,
             container,
@@ -162,6 +165,21 @@ impl Creation<'_> {
             }
             StartError::Spec(error) => not_created(error),
             StartError::Runtime(error) => not_created(error),
+        })
+    }
+
+    /// A pod with running containers keeps the limit that it has, because it may need more than today's.
+    async fn limit_processes(&self) -> Result<(), StartFailure> {
+        if self.runs.has_running() {
+            return Ok(());
+        }
+        let (groups, shared) = (self.cx.cgroups(), Arc::clone(&self.cx.shared));
+        let limit = move || limit_processes(&groups, &shared.config.settings);
+        let limited = tokio::task::spawn_blocking(limit).await;
+        limited.map_err(not_created)?.map_err(|error| {
+            not_created(format!(
+                "cannot limit the pod's processes: {error}; pods.processes = 0 in agent.toml turns the limit off"
+            ))
         })
     }
 

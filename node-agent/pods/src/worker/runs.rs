@@ -157,6 +157,13 @@ impl Runs {
         latest(&self.watched.borrow().containers, name).cloned()
     }
 
+    /// Whether any container runs.
+    pub(super) fn has_running(&self) -> bool {
+        let state = self.watched.borrow();
+        let mut runs = state.containers.iter();
+        runs.any(|run| matches!(run.phase, Phase::Running { .. }))
+    }
+
     /// The run `id` as its hooks see it, if it is running.
     pub(super) fn target(
         &self,

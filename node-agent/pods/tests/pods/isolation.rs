@@ -72,3 +72,32 @@ fn only_a_privileged_container_opens_a_device_of_the_node() {
         }
     });
 }
+
+#[test]
+fn pod_keeps_the_limit_on_processes_that_it_started_with() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let mut pods = Vec::new();
+        for (name, most) in [("earlier", Some(0)), ("usual", None), ("small", Some(50))] {
+            node.config.settings.processes = most;
+            node.restart_agent().await;
+            let spec = json!({"containers": [{"name": "a", "args": ["sleep"]}]});
+            pods.push(pod(name, spec));
+            node.assign(&Vec::from_iter(&pods)).await;
+            node.wait_until_ready(pods.last().unwrap()).await;
+        }
+        let limit = |name: &str| {
+            let groups = node.pod_cgroups().into_iter();
+            let mut own = groups.filter(|group| group.ends_with(format!("pod{name}-uid")));
+            let text = own.find_map(|group| fs::read_to_string(group.join("pids.max")).ok());
+            text.unwrap().trim().parse::<u32>().ok()
+        };
+        assert_eq!((limit("earlier"), limit("small")), (None, Some(50)));
+        assert!(limit("usual").is_some_and(|most| most >= 4096));
+        node.assign(&[]).await;
+        for pod in &pods {
+            node.wait_until_gone(pod).await;
+        }
+        node.assert_nothing_left();
+    });
+}
