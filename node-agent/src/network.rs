@@ -41,6 +41,8 @@ impl PodNetwork for DataplaneNetwork {
     async fn attach(&self, uid: &str, netns: &Path) -> Result<Vec<IpAddr>, NetworkError> {
         let attached = self.dataplane.attach_pod(uid, netns).await;
         self.tell_dns();
+        self.dns
+            .set_client_namespaces(self.dataplane.pod_namespaces());
         attached.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))
     }
 

@@ -370,6 +370,8 @@ impl Node {
             let error = error_chain(&error);
             tracing::error!(error, "what policies say of pods could not be put in force");
         }
+        self.dns
+            .set_client_namespaces(self.dataplane.pod_namespaces());
         let limits = crate::bandwidth::of(&pods);
         self.dataplane.set_pod_bandwidths(limits).await;
         if let Some(sent) = &workload.log_pipelines {

@@ -24,6 +24,8 @@ pub struct Changes {
     /// All clients that are in another VPC than the default one, by the addresses that the node knows
     /// them by; `None` if they are as before. The agent says so, not the control plane.
     pub clients: Option<BTreeMap<IpAddr, u32>>,
+    /// The namespaces of all pods of the node, by those addresses; `None` if they are as before.
+    pub client_namespaces: Option<BTreeMap<IpAddr, String>>,
     /// All name patterns of the node's egress rules; `None` if they are as before. They come from the agent too.
     pub patterns: Option<NamePatterns>,
 }
@@ -74,15 +76,19 @@ impl Changes {
     pub fn merge(&mut self, later: Self) {
         let clients = later.clients.clone().or_else(|| self.clients.take());
         let patterns = later.patterns.clone().or_else(|| self.patterns.take());
+        let client_namespaces = later.client_namespaces.clone();
+        let client_namespaces = client_namespaces.or_else(|| self.client_namespaces.take());
         if later.is_whole {
             *self = Self {
                 clients,
+                client_namespaces,
                 patterns,
                 ..later
             };
             return;
         }
         (self.clients, self.patterns) = (clients, patterns);
+        self.client_namespaces = client_namespaces;
         if later.parameters.is_some() {
             self.parameters = later.parameters;
         }

@@ -68,6 +68,8 @@ struct Names {
     cluster: Option<ClusterDns>,
     /// Once the agent knows them.
     clients: Option<BTreeMap<IpAddr, u32>>,
+    /// Once the agent knows them.
+    client_namespaces: Option<BTreeMap<IpAddr, String>>,
     /// Once the agent knows them. Until then the process goes by those that it has kept.
     patterns: Option<NamePatterns>,
 }
@@ -132,6 +134,19 @@ impl DnsHandle {
         }
         names.untold.clients = Some(clients.clone());
         names.clients = Some(clients);
+        drop(names);
+        self.held.changed.notify_one();
+    }
+
+    /// Says which namespace each pod of the node is in, by the same addresses. A namespace's pods have one share of
+    /// the forwarded questions and of the connections.
+    pub fn set_client_namespaces(&self, namespaces: BTreeMap<IpAddr, String>) {
+        let mut names = self.held.names();
+        if names.client_namespaces.as_ref() == Some(&namespaces) {
+            return;
+        }
+        names.untold.client_namespaces = Some(namespaces.clone());
+        names.client_namespaces = Some(namespaces);
         drop(names);
         self.held.changed.notify_one();
     }
@@ -320,6 +335,7 @@ async fn talk(
         names.untold = Changes::default();
         Changes {
             clients: names.clients.clone(),
+            client_namespaces: names.client_namespaces.clone(),
             patterns: names.patterns.clone(),
             ..names.whole.clone().unwrap_or_default()
         }

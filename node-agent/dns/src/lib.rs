@@ -34,6 +34,7 @@ mod protocol;
 mod record;
 mod reverse;
 mod server;
+mod shares;
 mod upstream;
 mod view;
 mod zone;

@@ -67,6 +67,33 @@ pub(crate) struct Update {
     pub(crate) clients: Option<Clients>,
     #[prost(message, optional, tag = "8")]
     pub(crate) patterns: Option<Patterns>,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) client_namespaces: Option<ClientNamespaces>,
+}
+
+/// The namespaces of all pods of the node.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ClientNamespaces {
+    /// By the addresses, as text.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub(crate) names: BTreeMap<String, String>,
+}
+
+impl From<BTreeMap<IpAddr, String>> for ClientNamespaces {
+    fn from(all: BTreeMap<IpAddr, String>) -> Self {
+        let names = all.into_iter().map(|(at, name)| (at.to_string(), name));
+        let names = names.collect();
+        Self { names }
+    }
+}
+
+impl ClientNamespaces {
+    fn by_address(self) -> BTreeMap<IpAddr, String> {
+        let names = self.names.into_iter();
+        names
+            .filter_map(|(at, name)| Some((at.parse().ok()?, name)))
+            .collect()
+    }
 }
 
 /// All name patterns of the node's egress rules.
@@ -135,6 +162,7 @@ impl From<Changes> for Update {
             is_whole: changes.is_whole,
             parameters: changes.parameters,
             clients,
+            client_namespaces: changes.client_namespaces.map(ClientNamespaces::from),
             patterns: changes.patterns.map(Patterns::from),
             ..Self::default()
         };
@@ -170,6 +198,7 @@ impl From<Update> for Changes {
             is_whole: update.is_whole,
             parameters: update.parameters,
             clients,
+            client_namespaces: update.client_namespaces.map(ClientNamespaces::by_address),
             patterns: update.patterns.map(NamePatterns::from),
             ..Self::default()
         };

@@ -16,7 +16,6 @@ use ipnetwork::IpNetwork;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
-    sync::Semaphore,
     time::timeout,
 };
 
@@ -26,6 +25,7 @@ use crate::{
     egress::{Client, Egress},
     message::{Request, Transport, Unanswered},
     port::Port,
+    shares::{Asker, Shares},
     upstream::Upstream,
     zone::Zones,
 };
@@ -45,7 +45,7 @@ pub(crate) struct Resolver {
     pub(crate) counters: Arc<Counters>,
     /// Who may ask besides pods: this node.
     pub(crate) node: Vec<IpAddr>,
-    connections: Semaphore,
+    connections: Shares,
 }
 
 /// A socket of each transport at one address. Clients that are not known to be in another VPC get the
@@ -136,11 +136,9 @@ async fn connections(listener: TcpListener, vpc: u32, resolver: Arc<Resolver>) {
         };
         let resolver = Arc::clone(&resolver);
         tokio::spawn(async move {
-            let Ok(_permit) = resolver.connections.try_acquire() else {
-                resolver.counters.add(Counter::Overloaded);
-                return;
-            };
-            if let Err(error) = converse(stream, asker, &resolver).await {
+            let owner = resolver.asker(asker);
+            let conversation = converse(stream, asker, &resolver);
+            if let Some(Err(error)) = resolver.connections.run(&owner, conversation).await {
                 tracing::debug!(%client, %error, "a connection broke");
             }
         });
@@ -207,9 +205,9 @@ impl Resolver {
             zones: RwLock::default(),
             upstream,
             egress,
+            connections: Shares::new("connections", CONNECTIONS_MAX, Arc::clone(&counters)),
             counters,
             node,
-            connections: Semaphore::new(CONNECTIONS_MAX),
         }
     }
 
@@ -227,6 +225,12 @@ impl Resolver {
         is_known.then_some(Client { address, vpc: own })
     }
 
+    fn asker(&self, client: Client) -> Asker {
+        let zones = self.zones.read().unwrap_or_else(PoisonError::into_inner);
+        let namespace = zones.client_namespaces.get(&client.address).cloned();
+        namespace.map_or(Asker::Address(client.address), Asker::Namespace)
+    }
+
     /// The answer to a question of this node's own.
     pub(crate) async fn look_up(&self, vpc: u32, query: Query) -> Reply {
         let answer = {
@@ -238,7 +242,8 @@ impl Resolver {
             Answer::Elsewhere { name, aliases } => {
                 let mut asked = query.clone();
                 asked.set_name(name);
-                self.ask(&Request::new(query), &asked, aliases).await
+                self.ask(&Asker::Agent, &Request::new(query), &asked, aliases)
+                    .await
             }
         }
     }
@@ -301,7 +306,8 @@ impl Resolver {
             aliases,
         } = *question;
         let is_external_name = !aliases.is_empty();
-        let mut reply = self.ask(&request, &query, aliases).await;
+        let asker = self.asker(client);
+        let mut reply = self.ask(&asker, &request, &query, aliases).await;
         self.egress
             .open(client, request.query.name(), &mut reply.answers);
         if is_external_name {
@@ -312,8 +318,14 @@ impl Resolver {
     }
 
     /// What others say, after the aliases that led to them.
-    async fn ask(&self, request: &Request, query: &Query, aliases: Vec<Record>) -> Reply {
-        let found = self.upstream.resolve(request, query).await;
+    async fn ask(
+        &self,
+        asker: &Asker,
+        request: &Request,
+        query: &Query,
+        aliases: Vec<Record>,
+    ) -> Reply {
+        let found = self.upstream.resolve(asker, request, query).await;
         let is_alias = !aliases.is_empty();
         let mut answers = aliases;
         answers.extend(found.answers);

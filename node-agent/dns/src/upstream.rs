@@ -16,7 +16,6 @@ use hickory_proto::{
 };
 use tokio::{
     net::{TcpStream, UdpSocket},
-    sync::Semaphore,
     time::{Instant, timeout, timeout_at},
 };
 
@@ -27,6 +26,7 @@ use crate::{
     counters::Counters,
     message::{Request, question},
     overrides::Overrides,
+    shares::{Asker, Shares},
 };
 
 /// How long one server may take.
@@ -67,7 +67,7 @@ pub(crate) struct Upstream {
     /// The file as it was last, by the time it was changed.
     read: Mutex<Option<(SystemTime, Vec<SocketAddr>)>>,
     cache: Mutex<Cache>,
-    permits: Semaphore,
+    questions: Shares,
     counters: Arc<Counters>,
 }
 
@@ -87,7 +87,7 @@ impl Upstream {
             own: Mutex::default(),
             read: Mutex::default(),
             cache: Mutex::default(),
-            permits: Semaphore::new(QUESTIONS_MAX),
+            questions: Shares::new("forwarded questions", QUESTIONS_MAX, Arc::clone(&counters)),
             counters,
         }
     }
@@ -164,7 +164,7 @@ impl Upstream {
     }
 
     /// The answer to a question: what is kept, or what a server says now. SERVFAIL if none does.
-    pub(crate) async fn resolve(&self, request: &Request, query: &Query) -> Reply {
+    pub(crate) async fn resolve(&self, asker: &Asker, request: &Request, query: &Query) -> Reply {
         if let Some(reply) = self.settings().1.answer(query) {
             return reply;
         }
@@ -172,7 +172,11 @@ impl Upstream {
         if let Some(reply) = self.kept(&key) {
             return reply;
         }
-        let reply = self.ask(request, query).await;
+        let asking = Box::pin(self.ask(request, query));
+        // A lack of room says nothing about the name, so it is not cached.
+        let Some(reply) = self.questions.run(asker, asking).await else {
+            return Reply::error(ResponseCode::ServFail);
+        };
         self.cache().insert(key, &reply, now());
         reply
     }
@@ -184,10 +188,6 @@ impl Upstream {
     }
 
     async fn ask(&self, request: &Request, query: &Query) -> Reply {
-        let Ok(_permit) = self.permits.try_acquire() else {
-            self.counters.add(Counter::Overloaded);
-            return Reply::error(ResponseCode::ServFail);
-        };
         self.counters.add(Counter::Forwarded);
         let started = Instant::now();
         let reply = self.ask_in_turn(request, query).await;

@@ -19,6 +19,8 @@ pub struct Zones {
     pub(crate) serial: u32,
     /// Who is in another VPC than the default one.
     pub(crate) clients: BTreeMap<IpAddr, u32>,
+    /// The namespaces of the node's pods.
+    pub(crate) client_namespaces: BTreeMap<IpAddr, String>,
     zones: BTreeMap<u32, Zone>,
 }
 
@@ -70,6 +72,9 @@ impl Zones {
         }
         if let Some(clients) = &changes.clients {
             self.clients.clone_from(clients);
+        }
+        if let Some(namespaces) = &changes.client_namespaces {
+            self.client_namespaces.clone_from(namespaces);
         }
         for ((vpc, name), is_there) in &changes.namespaces {
             let zone = self.zones.entry(*vpc).or_default();

@@ -119,6 +119,17 @@ impl Dataplane {
         self.pods.vpcs()
     }
 
+    /// The namespaces of the connected pods, by their [addresses](Self::host_addresses).
+    pub fn pod_namespaces(&self) -> BTreeMap<IpAddr, String> {
+        let named = self.state().pod_namespaces();
+        let mut namespaces = BTreeMap::new();
+        for (uid, namespace) in named {
+            let addresses = self.host_addresses(&uid).into_iter().flatten();
+            namespaces.extend(addresses.map(|address| (address, namespace.clone())));
+        }
+        namespaces
+    }
+
     /// Connects a pod: creates its network namespace at `netns` if needed, allocates addresses, and
     /// adds a veth with the programs attached. Returns one address per family. A repeated call
     /// repairs any missing part.

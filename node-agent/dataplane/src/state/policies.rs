@@ -110,6 +110,14 @@ impl State {
         self.follow_policies()
     }
 
+    /// The namespaces of the pods that have names, by uid.
+    pub(crate) fn pod_namespaces(&self) -> Vec<(String, String)> {
+        let names = self.pod_names.iter();
+        names
+            .map(|(uid, (namespace, _))| (uid.clone(), namespace.clone()))
+            .collect()
+    }
+
     /// Subscribes to the pods that can reach only this node, each with the reason. Pods that are no longer
     /// assigned to it are left out: the control plane has forgotten them on purpose.
     pub(crate) fn cut_off(&self) -> watch::Receiver<BTreeMap<(String, String), CutOff>> {

@@ -82,7 +82,9 @@ fn query() -> Query {
 }
 
 async fn resolve(upstream: &Upstream) -> Reply {
-    upstream.resolve(&Request::new(query()), &query()).await
+    upstream
+        .resolve(&Asker::Agent, &Request::new(query()), &query())
+        .await
 }
 
 fn address(message: &mut Message, last: u8) {
@@ -280,7 +282,9 @@ async fn hosts_come_first_then_the_longest_stub_domain() {
         ("notcorp.example.", RecordType::A, "192.0.2.1", [1, 1, 1]),
     ] {
         let query = Query::query(Name::from_ascii(name).unwrap(), kind);
-        let reply = upstream.resolve(&Request::new(query.clone()), &query).await;
+        let reply = upstream
+            .resolve(&Asker::Agent, &Request::new(query.clone()), &query)
+            .await;
         let found = String::from_iter(reply.answers.iter().map(|record| record.data.to_string()));
         assert_eq!(
             (reply.code, &*found),
@@ -289,4 +293,32 @@ async fn hosts_come_first_then_the_longest_stub_domain() {
         );
         assert_eq!([&general, &corp, &lab].map(Script::asked), asked, "{name}");
     }
+}
+
+#[tokio::test]
+async fn namespace_with_all_questions_gives_way_and_spoils_no_name() {
+    let script = Script::start(|_, message| {
+        address(message, 1);
+        true
+    })
+    .await;
+    let upstream = Arc::new(upstream(&[&script]));
+    let [noisy, quiet] = ["noisy", "quiet"].map(|name| Asker::Namespace(name.to_owned()));
+    let (entered, mut entries) = tokio::sync::mpsc::unbounded_channel();
+    let mut waiting = tokio::task::JoinSet::new();
+    for _ in 0..QUESTIONS_MAX {
+        let (upstream, noisy, entered) = (Arc::clone(&upstream), noisy.clone(), entered.clone());
+        let unanswered = async move {
+            entered.send(()).unwrap();
+            std::future::pending::<()>().await;
+        };
+        waiting.spawn(async move { upstream.questions.run(&noisy, unanswered).await });
+        entries.recv().await.unwrap();
+    }
+    let (request, query) = (Request::new(query()), query());
+    let refused = upstream.resolve(&noisy, &request, &query).await;
+    assert_eq!(refused.code, ResponseCode::ServFail);
+    let answered = upstream.resolve(&quiet, &request, &query).await;
+    assert_eq!(answered.answers.len(), 1);
+    assert_eq!(waiting.join_next().await.unwrap().unwrap(), None);
 }
