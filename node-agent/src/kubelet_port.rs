@@ -4,10 +4,17 @@ mod access;
 mod cache;
 mod route;
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::Context;
 use bytes::Bytes;
+use fairlead_api::shares::{Place, Places};
 use fairlead_config::read;
 use fairlead_pki::{Clients, Identity, Leaf};
 use fairlead_proto_node::Event;
@@ -26,7 +33,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::json;
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
     time::{sleep, timeout},
 };
 use tokio_rustls::{TlsAcceptor, rustls::pki_types::CertificateDer};
@@ -50,7 +56,7 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const IDLE_MAX: Duration = Duration::from_secs(90);
 /// The head of a request, with its token.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// Connections to one address at the same time; more wait.
+/// Connections to one address at the same time. A further one displaces a stranger's.
 const CLIENTS_MAX: usize = 256;
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
@@ -139,16 +145,19 @@ pub(crate) fn credentials(layout: &Layout) -> Result<(Leaf, String), fairlead_co
 
 impl Server {
     async fn accept(self: Arc<Self>, listener: TcpListener) {
-        let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
-        while let Ok(permit) = Arc::clone(&clients).acquire_owned().await {
+        let places = Places::new(CLIENTS_MAX);
+        loop {
             match listener.accept().await {
                 Ok((stream, client)) => {
-                    let server = Arc::clone(&self);
+                    let Some(place) = places.take(client.ip()).map(Arc::new) else {
+                        tracing::debug!(%client, "kubelet's port has its {CLIENTS_MAX} connections");
+                        continue;
+                    };
+                    let conversation = Arc::clone(&self).converse(stream, Arc::clone(&place));
                     tokio::spawn(async move {
-                        if let Err(error) = server.converse(stream).await {
+                        if let Some(Err(error)) = place.hold(conversation).await {
                             tracing::debug!(%client, "a connection to kubelet's port failed: {error:#}");
                         }
-                        drop(permit);
                     });
                 }
                 Err(error) => {
@@ -159,7 +168,11 @@ impl Server {
         }
     }
 
-    async fn converse(self: Arc<Self>, stream: TcpStream) -> anyhow::Result<()> {
+    async fn converse(
+        self: Arc<Self>,
+        stream: TcpStream,
+        place: Arc<Place<IpAddr>>,
+    ) -> anyhow::Result<()> {
         let (leaf, authority) = credentials(&self.layout)?;
         let clients = Arc::new(Clients::of_authority(&authority)?);
         let mut tls = fairlead_pki::server_config(&leaf, clients)?;
@@ -177,8 +190,8 @@ impl Server {
         let service = service_fn(move |request: Request<Incoming>| {
             // For each request, because a connection may outlive its certificate, or its authority.
             let (server, peer) = (Arc::clone(&self), self.identify(&chain));
-            let head = request.into_parts().0;
-            async move { Ok::<_, Infallible>(server.answer(peer, &head).await) }
+            let (head, place) = (request.into_parts().0, Arc::clone(&place));
+            async move { Ok::<_, Infallible>(server.answer(peer, &head, &place).await) }
         });
         let connection = hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
@@ -194,7 +207,12 @@ impl Server {
         Clients::of_authority(&authorities).ok()?.identity(chain)
     }
 
-    async fn answer(&self, peer: Option<Identity>, head: &Parts) -> Response<Body> {
+    async fn answer(
+        &self,
+        peer: Option<Identity>,
+        head: &Parts,
+        place: &Place<IpAddr>,
+    ) -> Response<Body> {
         let plain = |code, text: String| respond(code, route::PLAIN, whole(text));
         if let Err(Refusal(code, text)) = self.access.check(peer, head).await {
             // Otherwise strangers could hold all connections.
@@ -203,6 +221,7 @@ impl Server {
             refusal.headers_mut().insert(header::CONNECTION, close);
             return refusal;
         }
+        place.secure();
         match Route::of(&head.uri) {
             Err(text) => plain(StatusCode::NOT_FOUND, text),
             Ok(route) if matches!(head.method, Method::GET | Method::HEAD) => {

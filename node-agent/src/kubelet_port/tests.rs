@@ -243,3 +243,18 @@ async fn without_the_api_only_cached_answers_let_in() {
         );
     }
 }
+
+#[tokio::test]
+async fn silent_strangers_do_not_keep_a_scraper_out() {
+    let site = Site::start().await;
+    let mut strangers = Vec::new();
+    for _ in 0..CLIENTS_MAX {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        strangers.push(socket.connect(site.address).await.unwrap());
+    }
+    let scrape = site.ask(Method::GET, "/metrics", Some("scraper"), None);
+    // Once their handshakes have timed out, anybody gets in.
+    let (code, _) = timeout(HANDSHAKE_MAX / 2, scrape).await.unwrap();
+    assert_eq!(code, 200);
+}
