@@ -156,6 +156,7 @@ impl LogStore {
                 };
                 runs.push((pod, run));
                 kept.push(Kept {
+                    namespace: &pod.namespace,
                     since,
                     bytes: run.bytes,
                     // Until a state arrives, the agent does not know its pipelines.
