@@ -36,7 +36,7 @@ use imbl::ordmap::DiffItem;
 
 use self::blocks::Classes;
 use self::identities::{Identities, identity_at};
-use self::room::Room;
+use self::room::{Owners, Room};
 use crate::desired::{Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY, Subject};
 use crate::entries::PodEntries;
 use crate::left_out::{LeftOut, trie_capacity};
@@ -257,8 +257,8 @@ pub const REVISIONS: u32 = 2;
 /// Plans the actions that bring the maps from `held` to `desired`. The two may differ only within
 /// `extent`. `revision` must be one that no subject has had.
 ///
-/// If rules or address blocks do not fit, the subjects with the most are cut off. If a pod's address
-/// does not fit, no selector matches it.
+/// If rules or address blocks do not fit, the largest subjects of the namespace with the most are cut off. If a pod's
+/// address does not fit, no selector matches it.
 pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> Plan {
     let mut steps = Steps::default();
     let mut everything;
@@ -274,6 +274,7 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
                 .iter()
                 .map(|(&identity, one)| (identity, one));
             let (tiered, plain): (Vec<_>, Vec<_>) = subjects.partition(|(_, one)| one.is_tiered());
+            steps.owners = Owners::of(desired);
             steps.fit_blocks(&plain, held);
             let fitting = plain
                 .iter()
@@ -423,6 +424,7 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
 /// The planned changes of `policies`, `policy_tiers` and `identities`.
 #[derive(Default)]
 struct Steps {
+    owners: Owners,
     comes: Vec<Action>,
     goes: Vec<Action>,
     settled: Vec<Action>,
@@ -449,6 +451,13 @@ impl Steps {
         let subjects = subjects.map(|&(identity, one)| (blocks::prefixes_of(one), identity, one));
         let mut subjects = Vec::from_iter(subjects);
         subjects.sort_by_key(|(prefixes, ..)| prefixes.len());
+        // Subjects share equal blocks, so a namespace is charged once for each.
+        let mut charged = BTreeSet::new();
+        self.owners.sort(&mut subjects, |(prefixes, identity, _)| {
+            let owner = self.owners.of_subject(*identity);
+            let new = prefixes.iter().filter(|one| charged.insert((owner, **one)));
+            (*identity, new.count())
+        });
         let mut room = Room::new(trie_capacity(maps::POLICY_BLOCKS_MAX), held.blocks.len());
         let mut shared = BTreeSet::new();
         for (prefixes, identity, subject) in subjects {
@@ -504,6 +513,9 @@ impl Steps {
             (identity, subject, is_written)
         }));
         subjects.sort_by_cached_key(|(_, subject, _)| rules::weight(subject, classes));
+        self.owners.sort(&mut subjects, |(identity, subject, _)| {
+            (*identity, rules::weight(subject, classes))
+        });
         let mut room = Room::new(capacity, held.rules.values().map(BTreeMap::len).sum());
         for (identity, subject, is_written) in subjects {
             let before = held.rules.get(&identity).unwrap_or(NONE);

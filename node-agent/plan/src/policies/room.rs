@@ -1,6 +1,49 @@
 //! Shares out the space of one map among subjects.
 
-/// The space that is left. Subjects ask in the order of their size, so the largest go without.
+use std::collections::BTreeMap;
+
+use fairlead_types::shares::sort_in_turns;
+
+use crate::desired::Desired;
+
+/// The namespaces of a node's subjects, by identity.
+#[derive(Default)]
+pub(super) struct Owners(BTreeMap<u64, String>);
+
+impl Owners {
+    pub(super) fn of(desired: &Desired) -> Self {
+        let mut owners = BTreeMap::new();
+        if desired.subjects.len() > 1 {
+            for ((namespace, _), endpoint) in &desired.endpoints {
+                if desired.subjects.contains_key(&endpoint.identity) {
+                    let entry = owners.entry(endpoint.identity);
+                    entry.or_insert_with(|| namespace.clone());
+                }
+            }
+        }
+        Self(owners)
+    }
+
+    /// `None` for the node's own subjects.
+    pub(super) fn of_subject(&self, identity: u64) -> Option<&str> {
+        self.0.get(&identity).map(String::as_str)
+    }
+
+    /// Lets the namespaces take turns. `demand` returns a subject's identity and its number of entries.
+    pub(super) fn sort<T>(
+        &self,
+        subjects: &mut Vec<T>,
+        mut demand: impl FnMut(&T) -> (u64, usize),
+    ) {
+        let mut demands = Vec::from_iter(subjects.drain(..).map(|one| (demand(&one), one)));
+        sort_in_turns(&mut demands, |((identity, count), _)| {
+            (self.of_subject(*identity), *count)
+        });
+        subjects.extend(demands.into_iter().map(|(_, one)| one));
+    }
+}
+
+/// The space that is left. Subjects ask in the order of [`Owners::sort`], so the last go without.
 pub(super) struct Room {
     /// After the plan.
     finally: usize,

@@ -494,3 +494,33 @@ fn pod_of_a_peer_is_known_by_its_address_in_the_other_vpc_as_well() {
     assert_eq!(of(7, [10, 0, 0, 5]), Some(&CLIENT));
     assert_eq!(of(0, [10, 1, 0, 5]), None);
 }
+
+#[test]
+fn many_small_subjects_cut_off_no_other_namespace() {
+    // Seventeen subjects of `noisy` ask for more blocks than a node holds. `WEB` has more than each of them.
+    let subject = |identity: u64, count: u32| {
+        let cidr = |host: u32| format!("11.{}.{}.{}/32", identity % 256, host / 100, host % 100);
+        let cidrs = Vec::from_iter((0..count).map(cidr));
+        let blocks = Vec::from_iter(cidrs.iter().map(|cidr| (cidr.as_str(), &[][..])));
+        proto::SubjectPolicy {
+            identity,
+            isolates_ingress: true,
+            ingress: vec![rule(&[], &blocks, &[])],
+            ..proto::SubjectPolicy::default()
+        }
+    };
+    let (mut state, mut subjects) = (state(), vec![subject(WEB, 1_100)]);
+    state.endpoints = vec![endpoint("web", "10.244.1.2", WEB)];
+    for identity in 100..117 {
+        let address = format!("10.244.1.{identity}");
+        let mut noisy = endpoint(&address, &address, identity);
+        noisy.key.as_mut().unwrap().namespace = "noisy".to_owned();
+        state.endpoints.push(noisy);
+        subjects.push(subject(identity, 1_000));
+    }
+    let whole = Changes::whole(state).with_policies(subjects);
+    let desired = Desired::default().advance(&whole, &own()).unwrap().0;
+    let plan = plan(&desired, &held(), &Extent::Everything, 7);
+    assert!(!plan.left_out.is_empty());
+    assert_eq!(plan.cut_off, BTreeMap::new());
+}

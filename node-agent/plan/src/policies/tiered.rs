@@ -36,6 +36,9 @@ impl Steps {
             let audited = subject.audited.as_deref().map(table::weight);
             (table::weight(subject), audited)
         });
+        self.owners.sort(&mut subjects, |(identity, subject)| {
+            (*identity, table::weight(subject))
+        });
         let mut spare = spare_for_audit(desired, held, &subjects, capacity);
         for &(identity, subject) in &subjects {
             let before = held.tiers.get(&identity).unwrap_or(NONE);
