@@ -24,6 +24,10 @@ pub struct Settings {
     pub stall_seconds: NonZero<u32>,
     /// How many layers of one image are downloaded at once.
     pub parallel_layers: NonZero<usize>,
+    /// A pull fails if the layers that it unpacks have more GiB than this.
+    pub unpacked_gib_max: NonZero<u32>,
+    /// A pull fails if those layers have more files than this.
+    pub unpacked_files_max: NonZero<u32>,
     /// Collection starts when the disk is this full. 100 turns it off.
     pub gc_high_percent: u8,
     /// Collection ends when the disk is this full.
@@ -40,6 +44,12 @@ pub struct Settings {
     /// For [`Self::peers`]. The agent supplies it.
     #[serde(skip)]
     pub node_certificate: Option<NodeCertificate>,
+    /// The node evicts pods if less of the disk is free. The agent supplies it.
+    #[serde(skip)]
+    pub eviction_disk_percent: u8,
+    /// The same for inodes.
+    #[serde(skip)]
+    pub eviction_inodes_percent: u8,
 }
 
 /// How to reach one registry or mirror.
@@ -95,6 +105,8 @@ impl Default for Settings {
             peers: Vec::new(),
             stall_seconds: const { NonZero::new(60).unwrap() },
             parallel_layers: const { NonZero::new(3).unwrap() },
+            unpacked_gib_max: const { NonZero::new(256).unwrap() },
+            unpacked_files_max: const { NonZero::new(4_000_000).unwrap() },
             gc_high_percent: 85,
             gc_low_percent: 80,
             gc_unused_seconds: 120,
@@ -102,6 +114,8 @@ impl Default for Settings {
             credential_providers: Vec::new(),
             proxies: Proxies::default(),
             node_certificate: None,
+            eviction_disk_percent: 0,
+            eviction_inodes_percent: 0,
         }
     }
 }

@@ -4,6 +4,7 @@ mod collect;
 mod import;
 mod index;
 mod pull;
+mod room;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -7,6 +7,7 @@ mod compression;
 mod entries;
 mod jail;
 mod layer;
+mod tally;
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -20,6 +21,8 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use self::tally::Counted;
+pub(crate) use self::tally::Tally;
 use crate::{Error, Image, cannot, mount_layers};
 
 /// The first arguments that [`step_main`] accepts.
@@ -34,7 +37,8 @@ pub(crate) const EMPTY_LAYER: &str = "empty";
 /// Runs a step. The process must have one thread.
 ///
 /// - `import ARCHIVE STORE` unpacks an archive's images, and prints them as JSON.
-/// - `unpack BLOB STORE DIFF_ID…` unpacks the last of these layers. The others must be in the store.
+/// - `unpack BLOB STORE [TALLY] DIFF_ID…` unpacks the last of these layers. The others must be in the store. `TALLY` has
+///   the pull's counts and limits as JSON, and is printed with the layer added. An agent of 0.2.0 passes none.
 ///
 /// # Errors
 /// The arguments are wrong, or a layer is damaged or cannot be written.
@@ -47,11 +51,19 @@ pub fn step_main(args: &[OsString]) -> Result<(), Error> {
             println!("{json}");
             Ok(())
         }
-        [step, blob, store, diff_ids @ ..] if step == "unpack" && !diff_ids.is_empty() => {
+        [step, blob, store, first, rest @ ..] if step == "unpack" => {
+            let (mut tally, diff_ids) = match serde_json::from_str(&first.to_string_lossy()) {
+                Ok(tally) if !rest.is_empty() => (tally, rest),
+                Ok(_) | Err(_) => (Tally::UNLIMITED, &args[3..]),
+            };
             let diff_ids = diff_ids.iter().map(|id| id.to_string_lossy().parse());
             let diff_ids = diff_ids.collect::<Result<Vec<Digest>, _>>()?;
             let blob = File::open(blob).map_err(cannot("read", Path::new(blob)))?;
-            unpack(blob, &Path::new(store).join(LAYERS_DIR), &diff_ids)
+            let layers_dir = Path::new(store).join(LAYERS_DIR);
+            unpack(blob, &layers_dir, &diff_ids, &mut tally)?;
+            let json = serde_json::to_string(&tally).expect("a tally is plain data");
+            println!("{json}");
+            Ok(())
         }
         _ => Err(Error::Other(format!("not a step for images: {args:?}"))),
     }
@@ -84,7 +96,8 @@ fn import(path: &Path, layers_dir: &Path) -> Result<Vec<Image>, Error> {
         let layers = layer_names(&diff_ids);
         for (index, layer) in image.layers.iter().enumerate() {
             if !layers_dir.join(&layers[index]).exists() {
-                unpack(archive.layer(layer)?, layers_dir, &diff_ids[..=index])?;
+                let (blob, mut tally) = (archive.layer(layer)?, Tally::UNLIMITED);
+                unpack(blob, layers_dir, &diff_ids[..=index], &mut tally)?;
             }
         }
         images.push(Image {
@@ -108,21 +121,31 @@ fn isolate() -> io::Result<()> {
 }
 
 /// Unpacks the last layer of `diff_ids`. It gets its name only when it is complete and checked.
-fn unpack(blob: impl Read, layers_dir: &Path, diff_ids: &[Digest]) -> Result<(), Error> {
+fn unpack(
+    blob: impl Read,
+    layers_dir: &Path,
+    diff_ids: &[Digest],
+    tally: &mut Tally,
+) -> Result<(), Error> {
     let names = layer_names(diff_ids);
     let (name, below) = names.split_last().expect("the list is never empty");
     let diff_id = diff_ids.last().expect("the callers name a layer");
     let unfinished = layers_dir.join(format!("{UNFINISHED}{}", std::process::id()));
     let root = prepare(&unfinished, layers_dir, below).map_err(cannot("prepare", &unfinished))?;
-    let found = in_child(|| {
+    let counted = in_child(|| {
         let root = jail::enter(&unfinished, &root)?;
-        let mut tar = Hashing::new(compression::decompress(blob)?);
-        layer::unpack(&mut tar, &root)?;
-        Ok(tar.finish().to_string())
+        let mut tar = Hashing::new(Counted(compression::decompress(blob)?, &mut tally.bytes));
+        layer::unpack(&mut tar, &root, &mut tally.files)?;
+        let found = tar.finish().to_string();
+        Ok(serde_json::to_string(&(found, *tally))?)
     });
-    let checked = found
+    let checked = counted
+        .and_then(|json| Ok(serde_json::from_str::<(String, Tally)>(&json)?))
         .map_err(|error| Error::Io(format!("unpack {diff_id}"), error))
-        .and_then(|found| Ok(diff_id.check("a layer's content", found.parse::<Digest>()?)?));
+        .and_then(|(found, counts)| {
+            *tally = counts;
+            Ok(diff_id.check("a layer's content", found.parse::<Digest>()?)?)
+        });
     let finish = || -> io::Result<()> {
         if !below.is_empty() {
             nix::mount::umount(&root)?;

@@ -566,9 +566,14 @@ fn open_storage(config: &Config) -> Result<Storage, Error> {
 fn open_images(config: &Arc<Config>) -> Result<Arc<Images>, Error> {
     let own = Arc::clone(config);
     let in_use = Arc::new(move || layers_in_use(&own));
+    let settings = fairlead_images::Settings {
+        eviction_disk_percent: config.settings.eviction.disk_percent,
+        eviction_inodes_percent: config.settings.eviction.inodes_percent,
+        ..config.images.clone()
+    };
     Ok(Arc::new(Images::open(
         &config.data_dir,
-        config.images.clone(),
+        settings,
         config.shim_command.clone(),
         in_use,
     )?))

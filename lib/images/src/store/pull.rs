@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use fairlead_oci::{ConfigFile, DOCUMENT_BYTES_MAX, Descriptor, Digest, Reference};
 use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
-use super::Images;
+use super::collect::Spare;
+use super::{Images, room};
 use crate::sources::Sources;
-use crate::unpack::layer_names;
+use crate::unpack::{Tally, layer_names};
 use crate::{Error, Image, Progress, PullSecret, cannot};
+
+/// How long a killed step takes to end. Until then, a sweep spares its files.
+const STEP_END: Duration = Duration::from_secs(1);
 
 /// A lock for each name.
 #[derive(Default)]
@@ -54,7 +59,7 @@ impl Images {
             blobs: blobs.map(|digest| digest.hex().to_owned()).collect(),
             ..Image::default()
         };
-        let _blobs = self.reserve(image.clone()).await;
+        let leased_blobs = self.reserve(image.clone()).await;
         for (digest, document) in &resolved.documents {
             if !known.contains_key(digest) {
                 self.blobs.keep(digest, document);
@@ -64,8 +69,21 @@ impl Images {
         image.layers = layer_names(&config.diff_ids);
         image.config = config.config;
         let leased = self.reserve(image.clone()).await;
-        self.fetch_layers(&sources, layers, &config.diff_ids, progress)
-            .await?;
+        let fetched = tokio::select! {
+            biased;
+            fetched = self.fetch_layers(&sources, layers, &config.diff_ids, progress) => Ok(fetched),
+            error = room::runs_out(&self.dir, &self.access.settings, progress) => Err(error),
+        };
+        match fetched {
+            Ok(fetched) => fetched?,
+            Err(lack) => {
+                // Other pulls need the space, so not even the downloads stay.
+                drop((leased, leased_blobs));
+                tokio::time::sleep(STEP_END).await;
+                self.sweep(Spare::Nothing).await?;
+                return Err(lack);
+            }
+        }
         self.change(|index| index.add_pulled(&name, image, resolved.proofs, Timestamp::now()));
         self.announce();
         Ok(leased)
@@ -111,6 +129,11 @@ impl Images {
             .filter(|index| is_missing(*index))
             .collect();
         let total = total_size(missing.iter().map(|index| &layers[*index]));
+        let mut tally = Tally::new(&self.access.settings);
+        // No tar is much smaller than its download.
+        let mut downloaded = tally.bytes;
+        let fits = downloaded.add(total);
+        fits.map_err(|error| Error::Other(error.to_string()))?;
         progress.total.store(total, Ordering::Relaxed);
         let mut downloads = Vec::new();
         for index in missing {
@@ -134,8 +157,13 @@ impl Images {
             while let Some((index, blob)) = arrivals.recv().await {
                 let _turn = self.unpacking.take(&names[index]).await;
                 if is_missing(index) {
-                    let chain: Vec<_> = diff_ids[..=index].iter().map(Digest::to_string).collect();
-                    self.run_step("unpack", &blob, &chain).await?;
+                    let counts = serde_json::to_string(&tally).expect("a tally is plain data");
+                    let chain = diff_ids[..=index].iter().map(Digest::to_string);
+                    let args = Vec::from_iter([counts].into_iter().chain(chain));
+                    let output = self.run_step("unpack", &blob, &args).await?;
+                    tally = serde_json::from_slice(&output).map_err(|error| {
+                        Error::Other(format!("the unpacker printed no counts: {error}"))
+                    })?;
                 }
             }
             Ok::<_, Error>(())

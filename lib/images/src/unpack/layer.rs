@@ -26,14 +26,15 @@ use rustix::fs::{XattrFlags, lsetxattr};
 use tar::EntryType;
 
 use super::entries::{Entries, Entry, invalid};
+use super::tally::Files;
 
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
 const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
 /// Attributes of overlayfs itself: a layer that could set them could redirect directories.
 const RESERVED_ATTRIBUTE: &[u8] = b"trusted.overlay.";
 
-/// Unpacks the tar `layer` into `root`.
-pub(super) fn unpack(layer: impl Read, root: &Path) -> io::Result<()> {
+/// Unpacks the tar `layer` into `root`, and counts its files.
+pub(super) fn unpack(layer: impl Read, root: &Path, files: &mut Files) -> io::Result<()> {
     let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
     let root = nix::fcntl::open(root, flags, Mode::empty())?;
     let mut unpacking = Unpacking {
@@ -43,10 +44,12 @@ pub(super) fn unpack(layer: impl Read, root: &Path) -> io::Result<()> {
     };
     let mut entries = Entries::new(layer);
     while let Some(entry) = entries.read()? {
-        unpacking.apply(&entry, &mut entries).map_err(|error| {
-            let path = entry.path.display();
-            io::Error::new(error.kind(), format!("entry {path}: {error}"))
-        })?;
+        unpacking
+            .apply(&entry, &mut entries, files)
+            .map_err(|error| {
+                let path = entry.path.display();
+                io::Error::new(error.kind(), format!("entry {path}: {error}"))
+            })?;
     }
     unpacking.finish()?;
     entries.finish()
@@ -61,14 +64,26 @@ struct Unpacking {
 }
 
 impl Unpacking {
-    fn apply(&mut self, entry: &Entry, entries: &mut Entries<impl Read>) -> io::Result<()> {
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        entries: &mut Entries<impl Read>,
+        files: &mut Files,
+    ) -> io::Result<()> {
         let path = inside(&entry.path)?;
+        files.add(path.as_os_str().len())?;
         let Some(name) = path.file_name() else {
             return self.apply_root(entry);
         };
         let parent_path = path.parent().unwrap_or(Path::new(""));
         let parent = self.directory(parent_path)?;
-        self.touched.extend(path.ancestors().map(Path::to_owned));
+        self.touched.insert(path.clone());
+        for implied in parent_path.ancestors() {
+            if !self.touched.insert(implied.to_owned()) {
+                break;
+            }
+            files.add(implied.as_os_str().len())?;
+        }
         if name.as_bytes() == OPAQUE_WHITEOUT {
             return self.clear(parent_path);
         }

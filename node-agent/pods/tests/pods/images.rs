@@ -122,6 +122,22 @@ fn count(dir: PathBuf) -> usize {
 }
 
 #[test]
+fn image_beyond_the_limit_on_files_is_refused() {
+    on_node(|mut node| async move {
+        node.config.images.unpacked_files_max = 2.try_into().unwrap();
+        let upstream = Upstream::start(&mut node).await;
+        upstream.push_data("text").await;
+        let pod = sleeper("p", DATA, "IfNotPresent", json!([{"name": "login"}]));
+        node.assign_with(&[&pod], secret(Registry::PASSWORD)).await;
+        node.wait_for_event(
+            "Failed",
+            "more than 2 files: make it smaller, or raise images.",
+        )
+        .await;
+    });
+}
+
+#[test]
 fn private_image_runs_only_for_pods_with_its_secret() {
     on_node(|mut node| async move {
         let upstream = Upstream::start(&mut node).await;

@@ -1,6 +1,12 @@
 use std::os::unix::fs::MetadataExt;
 
 use super::*;
+use crate::unpack::Tally;
+
+fn unpack(layer: impl Read, root: &Path) -> io::Result<()> {
+    let mut tally = Tally::UNLIMITED;
+    super::unpack(layer, root, &mut tally.files)
+}
 
 struct Tar(tar::Builder<Vec<u8>>);
 
@@ -212,5 +218,21 @@ fn sparse_files_and_long_names_are_read_in_each_format() {
             fs::read(root.path().join("link")).unwrap() == expected,
             "{format}"
         );
+    }
+}
+
+#[test]
+fn implied_directories_count_towards_the_limit_on_files() {
+    // The root, three directories and two files.
+    for (most, fits) in [(6, true), (5, false)] {
+        let tar = Tar::new()
+            .entry(EntryType::Regular, "a/b/c/one", "", "")
+            .entry(EntryType::Regular, "a/b/two", "", "");
+        let (tar, root) = (tar.0.into_inner().unwrap(), tempfile::tempdir().unwrap());
+        let mut tally = Tally::with(u64::MAX, most);
+        match super::unpack(tar.as_slice(), root.path(), &mut tally.files) {
+            Ok(()) => assert!(fits),
+            Err(error) => assert!(!fits && error.to_string().contains("more than 5 files")),
+        }
     }
 }

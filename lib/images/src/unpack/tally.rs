@@ -1,0 +1,120 @@
+//! Counts what a pull unpacks, against the node's limits.
+
+use std::io::{self, Read};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Settings;
+
+/// The unpacker remembers the paths of one layer in its memory.
+const PATHS_BYTES_MAX: u64 = 512 << 20;
+
+/// The counts of one pull. Each step gets them, and prints them again with its own layer.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    pub(crate) bytes: Bytes,
+    pub(crate) files: Files,
+}
+
+/// The bytes of the layers' tars.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Bytes {
+    count: u64,
+    most: u64,
+}
+
+/// Files of any kind, including the directories that a path only implies.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Files {
+    count: u64,
+    most: u64,
+    /// Of the present layer alone.
+    #[serde(skip)]
+    paths_bytes: u64,
+}
+
+/// A reader that fails at the limit.
+pub(super) struct Counted<'a, R>(pub(super) R, pub(super) &'a mut Bytes);
+
+impl Tally {
+    /// For imports, which only the node's administrator starts.
+    pub(crate) const UNLIMITED: Self = Self::with(u64::MAX, u64::MAX);
+
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let bytes = u64::from(settings.unpacked_gib_max.get()) << 30;
+        Self::with(bytes, settings.unpacked_files_max.get().into())
+    }
+
+    pub(super) const fn with(bytes: u64, files: u64) -> Self {
+        Self {
+            bytes: Bytes {
+                count: 0,
+                most: bytes,
+            },
+            files: Files {
+                count: 0,
+                most: files,
+                paths_bytes: 0,
+            },
+        }
+    }
+}
+
+impl Bytes {
+    pub(crate) fn add(&mut self, bytes: u64) -> io::Result<()> {
+        self.count = self.count.saturating_add(bytes);
+        if self.count <= self.most {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the image has more than {} GiB: make it smaller, or raise images.unpacked_gib_max in agent.toml",
+            self.most >> 30
+        )))
+    }
+}
+
+impl Files {
+    /// Counts a file whose path has this length.
+    pub(super) fn add(&mut self, path_bytes: usize) -> io::Result<()> {
+        self.count += 1;
+        self.paths_bytes += path_bytes as u64;
+        let why = if self.count > self.most {
+            format!(
+                "the image has more than {} files: make it smaller, or raise images.unpacked_files_max in agent.toml",
+                self.most
+            )
+        } else if self.paths_bytes > PATHS_BYTES_MAX {
+            let most = PATHS_BYTES_MAX >> 20;
+            format!("the paths of one layer have more than {most} MiB: split the layer")
+        } else {
+            return Ok(());
+        };
+        Err(io::Error::other(why))
+    }
+}
+
+impl<R: Read> Read for Counted<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(buffer)?;
+        self.1.add(count as u64)?;
+        Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endless_layer_ends_at_the_limit_of_the_whole_image() {
+        let mut tally = Tally::with(1 << 30, 1);
+        tally.bytes.add((1 << 30) - 10).unwrap();
+        // The next step gets it as text.
+        let mut tally: Tally =
+            serde_json::from_str(&serde_json::to_string(&tally).unwrap()).unwrap();
+        let mut layer = Counted(io::repeat(0), &mut tally.bytes);
+        layer.read_exact(&mut [0; 10]).unwrap();
+        let error = io::copy(&mut layer, &mut io::sink()).unwrap_err();
+        assert!(error.to_string().contains("more than 1 GiB"), "{error}");
+    }
+}
