@@ -6,6 +6,7 @@
 mod legs;
 mod pipeline;
 mod reports;
+mod shares;
 mod status;
 
 use std::{
@@ -35,11 +36,6 @@ use crate::{
 pub(crate) type Claims = OrdMap<String, Arc<BTreeMap<String, node::LogClaim>>>;
 /// By uid: the generation of each pipeline that was compiled, and why it cannot send.
 pub(crate) type Verdicts = BTreeMap<String, (Option<i64>, Option<Problem>)>;
-
-/// In the default VPC, a leg takes one of the node's addresses for pods.
-const NODE_LEGS_MAX: usize = 64;
-/// One namespace must not take them all.
-const NAMESPACE_LEGS_MAX: usize = 8;
 
 /// The inputs of one update.
 pub(crate) struct Input<'a> {
@@ -222,7 +218,7 @@ impl Memory {
         let cache = input.cache;
         let node = cache.nodes.get(&ObjectName::cluster(name))?;
         let claims = self.claims.get(name);
-        let (mut pipelines, mut legs) = (Vec::new(), Vec::<(usize, PipelineLeg)>::new());
+        let (mut pipelines, mut legs) = (Vec::new(), BTreeMap::new());
         for pipeline in &self.pipelines {
             let claim = claims.and_then(|claims| claims.get(&pipeline.message.uid));
             let pods = Vec::from_iter(
@@ -241,18 +237,8 @@ impl Memory {
                 ..pipeline.message.clone()
             };
             if !message.namespace.is_empty() && message.problem.is_empty() {
-                let siblings = legs
-                    .iter()
-                    .filter(|(_, leg)| leg.pipeline.namespace == message.namespace)
-                    .count();
                 match input.networks.home(cache, &message.namespace) {
                     None => refuse(&mut message, "the VPC of its namespace does not exist"),
-                    Some(_) if legs.len() >= NODE_LEGS_MAX || siblings >= NAMESPACE_LEGS_MAX => {
-                        let why = format!(
-                            "a node runs {NODE_LEGS_MAX} LogPipelines, and {NAMESPACE_LEGS_MAX} of one namespace: merge some"
-                        );
-                        refuse(&mut message, &why);
-                    }
                     Some(home) => {
                         message.vpc = home.vpc;
                         let pods = legs::followed_labels(&pods, claim);
@@ -264,15 +250,19 @@ impl Memory {
                                 pods: pods.collect(),
                             }
                         });
-                        legs.push((
-                            pipelines.len(),
-                            PipelineLeg::new(pipeline, node, home.vpc, &pods, claim),
-                        ));
+                        let leg = PipelineLeg::new(pipeline, node, home.vpc, &pods, claim);
+                        legs.insert(message.uid.clone(), leg);
                     }
                 }
             }
             pipelines.push(message);
         }
+        shares::fit(&mut pipelines);
+        let sending = pipelines.iter().enumerate();
+        let sending = sending.filter(|(_, message)| message.problem.is_empty());
+        let legs = Vec::from_iter(
+            sending.filter_map(|(index, message)| Some((index, legs.remove(&message.uid)?))),
+        );
         let claimed = claims.into_iter().flat_map(|claims| claims.keys());
         let deleted = Vec::from_iter(
             claimed

@@ -1,7 +1,32 @@
-//! Decides which Services give way when all together need more than a node holds.
+//! The limits on a node's own state, and which Services give way when all together need more than a node holds.
 
 use fairlead_api::shares::sort_in_turns;
 use fairlead_objects::ObjectName;
+
+// An agent refuses a message above 256 MiB, and these three parts go in one.
+/// The bytes of a node's pods, with the objects that they refer to.
+pub(crate) const PODS_BYTES_MAX: usize = 192 << 20;
+/// The bytes of the rules for those pods.
+pub(crate) const POLICIES_BYTES_MAX: usize = 32 << 20;
+/// The bytes of a node's LogPipelines, with their Secrets.
+pub(crate) const PIPELINES_BYTES_MAX: usize = 16 << 20;
+
+/// Returns those of `items` that find no room within `most`, if their namespaces take turns. `share` returns an item's
+/// namespace and its amount. Each namespace keeps its earlier items rather than its later ones.
+pub(crate) fn beyond<'a, T>(
+    most: usize,
+    mut items: Vec<T>,
+    share: impl Fn(&T) -> (&'a str, usize),
+) -> Vec<T> {
+    sort_in_turns(&mut items, &share);
+    let mut room = most;
+    items.retain(|item| {
+        let rest = room.checked_sub(share(item).1);
+        room = rest.unwrap_or(room);
+        rest.is_none()
+    });
+    items
+}
 
 /// Sorts so that the last is always the largest Service of the namespace that takes the most, also after the last was
 /// removed. Many small Services of one namespace thus cannot push out another namespace's.
