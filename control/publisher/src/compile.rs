@@ -3,6 +3,7 @@
 mod capacity;
 mod claims;
 mod endpoints;
+mod fitting;
 mod input;
 mod manual_slices;
 mod ports;
@@ -36,7 +37,7 @@ use crate::{
     announcements::{self, Segments, Vip},
     bgp,
     carry::{carried, replaced},
-    digest,
+    crowded_out, digest,
     identities::{Identities, Wanted},
     legs::Legs,
     log_pipelines::{self, Claims},
@@ -207,6 +208,8 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     let dataplane = Arc::new(dataplane);
     let mut departures = BTreeMap::new();
     let mut workloads = BTreeMap::new();
+    let mut crowded_out = SetAside::default();
+    memory.policies.report_cut_off(&mut crowded_out);
     let mut referrers = before.referrers;
     let mut busy = nodes_with_changes(&before.cache, input.cache);
     busy.extend(referrers.of_changes(&before.cache.others, &input.cache.others));
@@ -250,6 +253,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
                 now
             }
         };
+        crowded_out::record(input.cache, &name, &known.left_out, &mut crowded_out);
         workloads.insert(name.clone(), Arc::clone(&known.workload));
         memory.nodes.insert(name, known);
     }
@@ -284,6 +288,7 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
         departures,
         announcers,
         set_aside,
+        crowded_out,
     }
 }
 

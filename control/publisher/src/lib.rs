@@ -19,6 +19,7 @@ mod bgp;
 mod carry;
 mod compile;
 mod config;
+mod crowded_out;
 mod delta;
 mod departures;
 mod digest;

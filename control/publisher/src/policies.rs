@@ -22,7 +22,7 @@ mod written;
 use std::{
     cell::LazyCell,
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use fairlead_api::{legs, log_pipeline, network::Vpc};
@@ -48,12 +48,22 @@ use crate::{
     log_pipelines::PipelineLeg,
     networks::DEFAULT_VPC,
     set_aside::{Problem, SetAside},
+    shares::{POLICIES_BYTES_MAX, beyond},
 };
 
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
 /// The identity of a node's node ports, as the subject of the NodePolicies that cover them.
 const NODE_PORTS: u64 = u64::MAX;
+
+/// Takes the place of the rules that a node's state has no room for.
+static NOTHING_ALLOWED: LazyLock<Arc<Rules>> = LazyLock::new(|| {
+    Arc::new(Rules::new(node::SubjectPolicy {
+        isolates_ingress: true,
+        isolates_egress: true,
+        ..node::SubjectPolicy::default()
+    }))
+});
 
 /// What is compiled from.
 pub(crate) struct Input<'a> {
@@ -109,6 +119,8 @@ pub(crate) struct Memory {
     /// The distinct rules of `subjects`. `None` stands for policies that have no effect.
     recipes: HashMap<Recipe, Option<Arc<Rules>>>,
     nodes: BTreeMap<String, BTreeMap<u64, Arc<Rules>>>,
+    /// The identities that get [`NOTHING_ALLOWED`], by node. Only nodes that have some.
+    cut_off: BTreeMap<String, BTreeSet<u64>>,
 }
 
 /// Compiles what the cluster's policies say.
@@ -197,6 +209,39 @@ impl Memory {
             let (reason, message) = ("UnusableService", message.clone());
             written.set_problem(set_aside, Problem { reason, message });
         }
+    }
+
+    /// Records the pods whose rules their nodes do not get.
+    pub(crate) fn report_cut_off(&self, problems: &mut SetAside) {
+        for (node, identities) in &self.cut_off {
+            for pod in self.cache.pods_on(node) {
+                let ObjectName { namespace, name } = pod.object_name();
+                let endpoint = self.endpoints.get(&(namespace, name));
+                if endpoint.is_some_and(|endpoint| identities.contains(&endpoint.identity)) {
+                    let message = format!(
+                        "the rules for the pods of {node} exceed {} MiB, and this namespace has the most, so the pod reaches \
+                         only its node: make the namespace's policies smaller",
+                        POLICIES_BYTES_MAX >> 20
+                    );
+                    let reason = "PolicyNotInForce";
+                    problems.set(&**pod, Some(Problem { reason, message }));
+                }
+            }
+        }
+    }
+
+    /// The identities among a node's `subjects` whose rules find no room in its state.
+    fn too_large(&self, subjects: &BTreeMap<u64, Arc<Rules>>) -> BTreeSet<u64> {
+        if subjects.values().map(|rules| rules.bytes).sum::<usize>() <= POLICIES_BYTES_MAX {
+            return BTreeSet::new();
+        }
+        let mut sizes = Vec::from_iter(subjects.iter().map(|(one, rules)| (rules.bytes, *one)));
+        sizes.sort_unstable();
+        let left_out = beyond(POLICIES_BYTES_MAX, sizes, |(bytes, identity)| {
+            let group = self.groups.get(identity);
+            (group.map_or("", |group| group.namespace.as_str()), *bytes)
+        });
+        left_out.into_iter().map(|(_, identity)| identity).collect()
     }
 
     /// Counts a pod out, and returns its endpoint.
@@ -343,8 +388,19 @@ impl Memory {
             let subject = self.subjects.get(identity)?;
             Some((*identity, Arc::clone(subject)))
         });
-        let own = self.nodes.get(&node).cloned().unwrap_or_default();
-        let now: BTreeMap<_, _> = subjects.chain(own).collect();
+        let mut now = BTreeMap::from_iter(subjects);
+        let cut_off = self.too_large(&now);
+        now.extend(
+            cut_off
+                .iter()
+                .map(|one| (*one, Arc::clone(&NOTHING_ALLOWED))),
+        );
+        if cut_off.is_empty() {
+            self.cut_off.remove(&node);
+        } else {
+            self.cut_off.insert(node.clone(), cut_off);
+        }
+        now.extend(self.nodes.get(&node).cloned().unwrap_or_default());
         let is_same = |before: &OfNode| {
             let messages = before.iter().zip(&now);
             before.len() == now.len() && { messages }

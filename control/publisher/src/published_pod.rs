@@ -25,6 +25,8 @@ pub(crate) struct PublishedPod {
     stored: Option<StoredSpec>,
     /// A hash of the pod. Of its status, only the readiness gates that are open count.
     wanted: u64,
+    /// The length of its JSON, or a little more.
+    pub(crate) bytes: usize,
     /// The ConfigMaps and Secrets that it refers to, whether or not they exist.
     pub(crate) references: Arc<[ObjectKey]>,
     /// The VPC it belongs to.
@@ -38,9 +40,9 @@ pub(crate) struct PublishedPod {
 impl PublishedPod {
     /// A pod of the default VPC, from the cache. `before` saves the work if it is of the same object.
     pub(crate) fn new(pod: &Arc<Pod>, stored: Option<&StoredSpec>, before: Option<&Self>) -> Self {
-        let (wanted, references) = match before {
+        let (wanted, bytes, references) = match before {
             Some(before) if Arc::ptr_eq(&before.object, pod) => {
-                (before.wanted, Arc::clone(&before.references))
+                (before.wanted, before.bytes, Arc::clone(&before.references))
             }
             Some(_) | None => {
                 let spec = whole_spec(pod, stored);
@@ -49,13 +51,16 @@ impl PublishedPod {
                 let references = spec
                     .iter()
                     .flat_map(|spec| references::of_spec(namespace, spec));
-                (hash(&json), references.collect())
+                let status =
+                    serde_json::to_vec(&pod.status).expect("an API type always serialises");
+                (hash(&json), json.len() + status.len(), references.collect())
             }
         };
         Self {
             object: Arc::clone(pod),
             stored: stored.cloned(),
             wanted,
+            bytes,
             references,
             vpc: 0,
             subnet: String::new(),

@@ -59,6 +59,14 @@ impl SetAside {
             .collect()
     }
 
+    /// The same, with the objects' uids.
+    pub(crate) fn with_uids<K: Object>(&self) -> Vec<(&ObjectName, &str, &Problem)> {
+        let all = self.0.range((K::KIND, ObjectName::cluster(""))..);
+        all.take_while(|((kind, _), _)| *kind == K::KIND)
+            .map(|((_, name), (about, problem))| (name, about.uid.as_str(), problem))
+            .collect()
+    }
+
     /// Checks the addresses of the pods and network objects that changed since `before`. The compilers of these kinds
     /// skip unusable addresses without a word.
     pub(crate) fn check_addresses(&mut self, before: &Cache, now: &Cache) {

@@ -101,6 +101,8 @@ pub(crate) struct Compiled {
     pub(crate) departures: BTreeMap<PodKey, BTreeSet<PodAddress>>,
     /// The objects that this state lacks, in whole or in part.
     pub(crate) set_aside: SetAside,
+    /// The pods that their nodes' states have no room for, or for whose policies.
+    pub(crate) crowded_out: SetAside,
 }
 
 impl Compiled {

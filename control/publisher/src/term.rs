@@ -104,11 +104,13 @@ impl Term<'_> {
             () = claiming => {}
             () = log_pipelines::keep_statuses(self.shared) => {}
             () = bgp::keep_statuses(self.shared) => {}
+            () = crate::crowded_out::keep_statuses(self.shared) => {}
             () = self.announce(informer) => {}
             () = self.mark_silence(informer, base) => {}
             () = self.let_pods_go() => {}
             () = self.report(Topic::SetAside, informer, base) => {}
             () = self.report(Topic::Unannounced, informer, base) => {}
+            () = self.report(Topic::CrowdedOut, informer, base) => {}
         }
     }
 

@@ -117,6 +117,14 @@ pub(super) fn secrets(cache: &Cache, pod: &Pod) -> Vec<ObjectKey> {
         .collect()
 }
 
+/// A pod's claims, whether or not they exist.
+pub(super) fn claims(pod: &Pod) -> Vec<ObjectKey> {
+    let (kind, namespace) = ("PersistentVolumeClaim", pod.object_name().namespace);
+    storage::claim_names(pod)
+        .map(|name| (kind.to_owned(), namespace.clone(), name))
+        .collect()
+}
+
 /// The volumes that are bound to a pod's claims.
 fn volumes<'a>(cache: &'a Cache, pod: &'a Pod) -> impl Iterator<Item = &'a PersistentVolume> {
     storage::claim_names(pod).filter_map(move |name| {

@@ -3,6 +3,7 @@ mod any_objects;
 mod manual_slices;
 mod proxies;
 mod set_aside;
+mod shares;
 
 use fairlead_objects::Serialized;
 use fairlead_proto::octets;

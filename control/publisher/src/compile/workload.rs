@@ -10,13 +10,14 @@ use fairlead_proto::octets;
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Node, Pod};
 
-use super::{input::Input, storage};
+use super::{fitting, input::Input, storage};
 use crate::{
     keys::{PodAddress, PodKey},
     networks::Networks,
     nodes::pod_cidrs,
     published_pod::PublishedPod,
     references,
+    shares::PODS_BYTES_MAX,
     state::Workload,
 };
 
@@ -25,6 +26,8 @@ pub(super) struct KnownNode {
     pub(super) workload: Arc<Workload>,
     /// The ConfigMaps and Secrets that its pods refer to, including missing ones.
     pub(super) references: BTreeSet<Key>,
+    /// The pods that are bound to it, but that its state has no room for.
+    pub(super) left_out: Vec<PodKey>,
 }
 
 /// The nodes whose pods or volumes were added, removed or changed.
@@ -98,8 +101,10 @@ pub(super) fn compile_node(
         }
         references.insert(key);
     }
+    let left_out = fitting::fit(input.cache, &mut workload, PODS_BYTES_MAX);
     KnownNode {
         workload: Arc::new(workload),
+        left_out,
         references,
     }
 }

@@ -23,6 +23,8 @@ use crate::hashing::hash;
 pub(crate) struct Rules {
     /// Comes first, so that comparing two different values rarely reads their messages.
     pub(crate) digest: u64,
+    /// The length of its encoding.
+    pub(super) bytes: usize,
     message: SubjectPolicy,
 }
 
@@ -31,8 +33,10 @@ impl Eq for Rules {}
 
 impl Rules {
     pub(super) fn new(message: SubjectPolicy) -> Self {
+        let encoded = message.encode_to_vec();
         Self {
-            digest: hash(&message.encode_to_vec()),
+            digest: hash(&encoded),
+            bytes: encoded.len(),
             message,
         }
     }

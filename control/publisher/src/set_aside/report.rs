@@ -19,6 +19,7 @@ use crate::state::Compiled;
 pub(crate) enum Topic {
     SetAside,
     Unannounced,
+    CrowdedOut,
 }
 
 impl Topic {
@@ -26,20 +27,21 @@ impl Topic {
         match self {
             Self::SetAside => &state.set_aside,
             Self::Unannounced => &state.unannounced,
+            Self::CrowdedOut => &state.crowded_out,
         }
     }
 
     /// A Service has this condition, with the status `False`, while it has such a problem.
     fn condition(self) -> &'static str {
         match self {
-            Self::SetAside => "net.fairlead.io/Published",
+            Self::SetAside | Self::CrowdedOut => "net.fairlead.io/Published",
             Self::Unannounced => announcement::CONDITION,
         }
     }
 
     fn words(self) -> &'static str {
         match self {
-            Self::SetAside => "set aside",
+            Self::SetAside | Self::CrowdedOut => "set aside",
             Self::Unannounced => "not announced",
         }
     }
@@ -90,6 +92,10 @@ impl Reporter {
             }
         }
         self.reported = set_aside.clone();
+        if matches!(topic, Topic::CrowdedOut) {
+            // It concerns no Service.
+            return Ok(None);
+        }
 
         let problems = set_aside.of_kind::<Service>();
         let concerned = || problems.keys().copied().cloned();
