@@ -48,6 +48,7 @@ pub mod source_filter;
 pub mod storage;
 mod stored;
 pub mod tenancy;
+pub mod tenant;
 #[cfg(test)]
 mod tests;
 pub mod traffic_policy;

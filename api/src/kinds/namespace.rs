@@ -1,5 +1,7 @@
 //! A scope for names.
 
+mod tenancy;
+
 use k8s_openapi::api::core::v1::Namespace;
 use serde_json::{Value, json};
 
@@ -72,6 +74,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     });
     errors.extend(fixed.into_iter().flatten());
     errors.extend(check_reachable(new));
+    errors.extend(tenancy::validate(new, old));
     let finalizers = Located::root(new).get("spec.finalizers");
     for name in finalizers.items() {
         // Only the errors of `/finalize` have an index.

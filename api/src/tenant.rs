@@ -1,0 +1,99 @@
+//! The objects that the control plane keeps for a tenant's namespace: their names, and the limits of its quota.
+
+use std::collections::BTreeMap;
+
+use crate::quantity::Quantity;
+
+/// The name of a tenant's ResourceQuota and LimitRange.
+pub const OBJECT_NAME: &str = "fairlead-tenant";
+/// A tenant's ClusterNetworkPolicy has this name, followed by that of the namespace.
+pub const POLICY_PREFIX: &str = "fairlead-tenant-";
+/// The annotation of a Namespace that changes the limits of its quota, such as `pods=200,secrets=none`.
+pub const QUOTA: &str = "fairlead.io/quota";
+/// As an amount in [`QUOTA`], it removes a limit.
+pub const NO_LIMIT: &str = "none";
+
+/// Amounts by the names of a ResourceQuota's `spec.hard`.
+pub type Limits = BTreeMap<String, String>;
+
+const DEFAULT_LIMITS: [(&str, &str); 23] = [
+    ("pods", "50"),
+    ("requests.cpu", "8"),
+    ("requests.memory", "16Gi"),
+    ("limits.memory", "32Gi"),
+    ("limits.ephemeral-storage", "100Gi"),
+    ("requests.storage", "100Gi"),
+    ("persistentvolumeclaims", "20"),
+    ("services", "50"),
+    ("services.loadbalancers", "2"),
+    ("services.nodeports", "10"),
+    ("configmaps", "200"),
+    ("secrets", "500"),
+    ("count/pods", "500"),
+    ("count/deployments.apps", "100"),
+    ("count/replicasets.apps", "1000"),
+    ("count/statefulsets.apps", "50"),
+    ("count/daemonsets.apps", "10"),
+    ("count/jobs.batch", "500"),
+    ("count/cronjobs.batch", "50"),
+    ("count/ingresses.networking.k8s.io", "100"),
+    ("count/networkpolicies.networking.k8s.io", "100"),
+    ("count/gateways.gateway.networking.k8s.io", "2"),
+    ("count/httproutes.gateway.networking.k8s.io", "100"),
+];
+
+/// The name of a tenant's ClusterNetworkPolicy.
+pub fn policy_name(namespace: &str) -> String {
+    format!("{POLICY_PREFIX}{namespace}")
+}
+
+/// The default limits, changed by a value of [`QUOTA`].
+///
+/// # Errors
+/// Names the first malformed entry.
+pub fn limits(changes: &str) -> Result<Limits, String> {
+    let defaults = DEFAULT_LIMITS.map(|(name, amount)| (name.to_owned(), amount.to_owned()));
+    let mut limits = Limits::from(defaults);
+    let entries = changes.split(',').map(str::trim);
+    for entry in entries.filter(|entry| !entry.is_empty()) {
+        let malformed = || {
+            format!(
+                "{entry:?} is not a limit; write RESOURCE=AMOUNT or RESOURCE={NO_LIMIT}, such as pods=200"
+            )
+        };
+        let (name, amount) = entry.split_once('=').ok_or_else(malformed)?;
+        let (name, amount) = (name.trim(), amount.trim());
+        if amount != NO_LIMIT {
+            Quantity::parse(amount).map_err(|_| malformed())?;
+            limits.insert(name.to_owned(), amount.to_owned());
+        } else if limits.remove(name).is_none() {
+            return Err(format!("{name:?} has no limit that could be removed"));
+        }
+    }
+    Ok(limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn annotation_changes_adds_and_removes_limits() {
+        let changed = limits("pods=7, limits.cpu=4,secrets=none,").unwrap();
+        for (name, amount) in [
+            ("pods", Some("7")),
+            ("limits.cpu", Some("4")),
+            ("secrets", None),
+            ("services", Some("50")),
+        ] {
+            assert_eq!(changed.get(name).map(String::as_str), amount, "{name}");
+        }
+        for (text, named) in [
+            ("pods", "pods"),
+            ("pods=many", "pods=many"),
+            ("pod=none", "pod"),
+        ] {
+            assert!(limits(text).unwrap_err().starts_with(&format!("{named:?}")));
+        }
+    }
+}
