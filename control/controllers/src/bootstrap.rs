@@ -16,6 +16,7 @@ use fairlead_api::{
     gateway::{self, GatewayClass},
     kinds::priority_class::SYSTEM_CLASSES,
     network::{DEFAULT_VPC, Vpc, VpcSpec, VpcStatus},
+    tenancy,
 };
 use fairlead_objects::{ObjectName, WriteError, Writer};
 use fairlead_store::{Expect, Key, Op, Store};
@@ -24,8 +25,8 @@ use ipnetwork::IpNetwork;
 use k8s_openapi::{
     api::{
         core::v1::{
-            EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Service, ServicePort,
-            ServiceSpec,
+            EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Namespace, Service,
+            ServicePort, ServiceSpec,
         },
         discovery::v1::{Endpoint, EndpointConditions, EndpointPort as SlicePort, EndpointSlice},
         scheduling::v1::PriorityClass,
@@ -76,7 +77,7 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
             .get(&namespace::key(name))
             .is_none()
         {
-            existing_is_fine(context.writer.create(namespace::named(name)).await)?;
+            existing_is_fine(context.writer.create(system_namespace(name)).await)?;
         }
     }
     let service = ObjectName::new("default", "kubernetes");
@@ -96,6 +97,16 @@ async fn ensure(context: &Context) -> Result<(), WriteError> {
     description::ensure(context).await?;
     ensure_roles(context).await?;
     ensure_gateway_class(context).await
+}
+
+/// A new cluster separates all its namespaces. An upgraded or restored one has these namespaces, and keeps their labels.
+fn system_namespace(name: &str) -> Namespace {
+    let mut namespace = namespace::named(name);
+    if name == tenancy::SETTINGS_NAMESPACE {
+        let label = (tenancy::SEPARATION.to_owned(), tenancy::STRICT.to_owned());
+        namespace.metadata.labels = Some([label].into());
+    }
+    namespace
 }
 
 /// Lists the members that serve now in the Service `kubernetes`. The leader does so every 10 s; a member that stops

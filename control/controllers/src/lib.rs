@@ -45,6 +45,7 @@ mod signer;
 mod sleep;
 mod stateful_set;
 mod storage;
+mod tenant;
 mod term;
 mod tokens;
 mod workload;

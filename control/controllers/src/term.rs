@@ -48,6 +48,7 @@ use crate::{
     sleep::SleepController,
     stateful_set::StatefulSetController,
     storage::{AttachmentController, Binder, EphemeralController},
+    tenant::TenantController,
     tokens::{self, TokenSecrets},
 };
 
@@ -91,6 +92,7 @@ pub(crate) async fn run(
         start(NamingController::default(), &context, &mut tasks),
         start(CleanupController, &context, &mut tasks),
         start(RootCaController, &context, &mut tasks),
+        start(TenantController, &context, &mut tasks),
         start(QuotaController, &context, &mut tasks),
         start(FlowControlController, &context, &mut tasks),
         start(token_secrets, &context, &mut tasks),

@@ -22,7 +22,11 @@ impl World {
         let (namespace, labels) = match standing {
             Standing::Trusted => ("shop", json!({})),
             Standing::Separated => (SETTINGS_NAMESPACE, json!({SEPARATION: STRICT})),
-            Standing::Tenant => ("shop", json!({TENANT: "true"})),
+            // Pod Security would refuse the plain pods of the tests.
+            Standing::Tenant => (
+                "shop",
+                json!({TENANT: "true", "pod-security.kubernetes.io/enforce": "privileged"}),
+            ),
         };
         let object = json!({"metadata": {"labels": labels}});
         Self::default().with("namespaces", namespace, object)

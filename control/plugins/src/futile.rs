@@ -1,6 +1,6 @@
 //! Warns of writes that are valid, but will not do what their author expects.
 
-use fairlead_api::{kinds::pod::mirror, selector::LabelSelector};
+use fairlead_api::{kinds::pod::mirror, selector::LabelSelector, tenant};
 use serde_json::Value;
 
 use crate::Write;
@@ -27,6 +27,21 @@ pub(crate) fn labels_of_mirror(old: &Value, new: &Value) -> Option<String> {
     (old["metadata"]["labels"] != new["metadata"]["labels"]).then(|| warning.to_owned())
 }
 
+/// The control plane restores the spec of a tenant's quota, limit range and cluster policy.
+pub(crate) fn safeguard_of_tenant(write: &Write<'_>, new: &Value) -> Option<String> {
+    let is_inside = write.name == tenant::OBJECT_NAME;
+    let instead = match write.kind().1 {
+        "resourcequotas" if is_inside => "set the namespace's annotation fairlead.io/quota",
+        "limitranges" if is_inside => "create a LimitRange of another name, which replaces it",
+        "clusternetworkpolicies" if write.name.starts_with(tenant::POLICY_PREFIX) => {
+            "create a policy of the tier Admin with a priority below 1000"
+        }
+        _ => return None,
+    };
+    (write.old?["spec"] != new["spec"])
+        .then(|| format!("the control plane undoes this change of a tenant's safeguard; {instead}"))
+}
+
 #[cfg(test)]
 mod tests {
     use fairlead_api::network::GROUP;
@@ -34,6 +49,24 @@ mod tests {
 
     use super::*;
     use crate::fixture::{World, kind};
+
+    #[test]
+    fn edit_of_a_tenants_quota_gets_a_warning() {
+        let (world, quotas) = (World::default(), kind("", "resourcequotas"));
+        let old = json!({"spec": {"hard": {"pods": "50"}}});
+        let new = json!({"spec": {"hard": {"pods": "70"}}});
+        for (name, new, is_warned) in [
+            (tenant::OBJECT_NAME, &new, true),
+            (tenant::OBJECT_NAME, &old, false),
+            ("own", &new, false),
+        ] {
+            let write = Write {
+                name,
+                ..world.write(&quotas, Some(&old))
+            };
+            assert_eq!(safeguard_of_tenant(&write, new).is_some(), is_warned);
+        }
+    }
 
     #[test]
     fn policy_that_selects_no_node_gets_a_warning() {

@@ -131,6 +131,7 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
         }
         _ => {}
     }
+    warnings.extend(futile::safeguard_of_tenant(write, object));
     let mut remarks = pod_security::validate(write, object)?;
     remarks.warnings.extend(warnings);
     Ok(remarks)

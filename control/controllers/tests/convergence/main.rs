@@ -16,6 +16,7 @@ mod scheduling;
 mod services;
 mod spelling;
 mod storage;
+mod tenants;
 mod workloads;
 
 use std::{future::Future, time::Duration};

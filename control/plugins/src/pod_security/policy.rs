@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use fairlead_api::status::FieldError;
+use fairlead_api::{status::FieldError, tenancy};
 use serde_json::Value;
 
 pub(super) const LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
@@ -71,10 +71,14 @@ impl fmt::Display for Standard {
 
 impl Policy {
     /// A malformed level is `restricted` for `enforce`, and `privileged` for the other modes. Without a label of
-    /// its own, `warn` follows `enforce`.
+    /// its own, `warn` follows `enforce`, and `enforce` is `restricted` in a tenant's namespace.
     pub(super) fn of(namespace: &Value) -> Self {
-        let label =
-            |key: &str| namespace["metadata"]["labels"][format!("{LABEL_PREFIX}{key}")].as_str();
+        let labels = &namespace["metadata"]["labels"];
+        let is_tenant = tenancy::is_tenant(labels[tenancy::TENANT].as_str());
+        let label = |key: &str| {
+            let implied = (is_tenant && key == "enforce").then_some("restricted");
+            labels[format!("{LABEL_PREFIX}{key}")].as_str().or(implied)
+        };
         let mut errors = Vec::new();
         let mut refuse = |key: &str, value: &str, rule: &str| {
             let field = format!("metadata.labels[{LABEL_PREFIX}{key}]");

@@ -40,6 +40,23 @@ fn context(settings: Value) -> Value {
 }
 
 #[test]
+fn tenant_is_restricted_unless_its_label_names_another_level() {
+    let enforce = format!("{LABEL_PREFIX}enforce");
+    for (labels, is_refused) in [
+        (json!({"fairlead.io/tenant": "true"}), true),
+        (json!({"fairlead.io/tenant": "false"}), false),
+        (
+            json!({"fairlead.io/tenant": "true", enforce: "baseline"}),
+            false,
+        ),
+    ] {
+        let namespace = json!({"metadata": {"labels": labels}});
+        let world = World::default().with("namespaces", "shop", namespace);
+        assert_eq!(world.create_pod(json!({})).is_err(), is_refused, "{labels}");
+    }
+}
+
+#[test]
 fn baseline_refuses_ways_to_the_node() {
     let none = || json!({});
     for (spec, container, expected) in [

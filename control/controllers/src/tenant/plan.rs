@@ -1,0 +1,172 @@
+//! The objects that a tenant's namespace should have.
+
+use fairlead_api::tenant::{self, Limits, OBJECT_NAME};
+use ipnetwork::IpNetwork;
+use k8s_openapi::{
+    api::core::v1::{
+        LimitRange, LimitRangeItem, LimitRangeSpec, ResourceQuota, ResourceQuotaSpec, Service,
+    },
+    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
+};
+
+use super::policy::Policy;
+
+pub(super) struct Tenant<'a> {
+    pub(super) name: &'a str,
+    pub(super) is_terminating: bool,
+    pub(super) is_in_default_vpc: bool,
+    /// The value of the annotation [`tenant::QUOTA`].
+    pub(super) quota_changes: &'a str,
+    /// Whether the administrator has given the namespace a LimitRange.
+    pub(super) has_other_range: bool,
+    /// The Services at which its pods may reach the proxy.
+    pub(super) entrances: Vec<&'a Service>,
+    /// The ranges of the default VPC's pods.
+    pub(super) pod_ranges: Vec<IpNetwork>,
+}
+
+#[derive(Default)]
+pub(super) struct Wanted {
+    pub(super) policy: Option<Policy>,
+    pub(super) quota: Option<ResourceQuota>,
+    pub(super) range: Option<LimitRange>,
+}
+
+/// The pods of a terminating namespace still run, so its policy stays.
+pub(super) fn plan(tenant: &Tenant<'_>) -> Wanted {
+    // An annotation from before its validation must not lift the quota.
+    let limits = tenant::limits(tenant.quota_changes).or_else(|_| tenant::limits(""));
+    let limits = limits.unwrap_or_default();
+    let is_active = !tenant.is_terminating;
+    Wanted {
+        policy: Some(Policy::of(tenant)),
+        range: (is_active && !tenant.has_other_range).then(|| range(tenant.name, &limits)),
+        quota: is_active.then(|| quota(tenant.name, limits)),
+    }
+}
+
+fn quota(namespace: &str, limits: Limits) -> ResourceQuota {
+    let limits = limits.into_iter();
+    let hard = limits.map(|(name, amount)| (name, Quantity(amount)));
+    ResourceQuota {
+        metadata: metadata(namespace),
+        spec: Some(ResourceQuotaSpec {
+            hard: Some(hard.collect()),
+            ..ResourceQuotaSpec::default()
+        }),
+        status: None,
+    }
+}
+
+/// Gives containers each request and limit that the quota demands of them.
+fn range(namespace: &str, limits: &Limits) -> LimitRange {
+    let amount = |(name, amount): (&str, &str)| (name.to_owned(), Quantity(amount.to_owned()));
+    let requests = [
+        ("cpu", "50m"),
+        ("memory", "64Mi"),
+        ("ephemeral-storage", "64Mi"),
+    ];
+    let mut defaults = vec![("memory", "512Mi"), ("ephemeral-storage", "2Gi")];
+    if limits.contains_key("limits.cpu") {
+        defaults.push(("cpu", "500m"));
+    }
+    let item = LimitRangeItem {
+        type_: "Container".to_owned(),
+        default_request: Some(requests.map(amount).into()),
+        default: Some(defaults.into_iter().map(amount).collect()),
+        ..LimitRangeItem::default()
+    };
+    LimitRange {
+        metadata: metadata(namespace),
+        spec: Some(LimitRangeSpec { limits: vec![item] }),
+    }
+}
+
+fn metadata(namespace: &str) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(OBJECT_NAME.to_owned()),
+        namespace: Some(namespace.to_owned()),
+        ..ObjectMeta::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_objects::Object;
+    use serde_json::json;
+
+    use super::*;
+
+    fn shop(quota_changes: &str) -> Tenant<'_> {
+        Tenant {
+            name: "shop",
+            is_terminating: false,
+            is_in_default_vpc: true,
+            quota_changes,
+            has_other_range: false,
+            entrances: Vec::new(),
+            pod_ranges: vec!["203.0.113.0/24".parse().unwrap()],
+        }
+    }
+
+    #[test]
+    fn policy_outlasts_the_quota_and_the_range_yields_to_another() {
+        for (is_terminating, has_other_range, expected) in [
+            (false, false, [true, true, true]),
+            (false, true, [true, true, false]),
+            (true, false, [true, false, false]),
+        ] {
+            let wanted = plan(&Tenant {
+                is_terminating,
+                has_other_range,
+                ..shop("")
+            });
+            let (policy, quota) = (wanted.policy.is_some(), wanted.quota.is_some());
+            assert_eq!([policy, quota, wanted.range.is_some()], expected);
+        }
+    }
+
+    #[test]
+    fn containers_get_what_the_quota_demands() {
+        for (changes, pods, cpu_limit) in [
+            ("", "50", None),
+            ("pods=3,limits.cpu=2", "3", Some("500m")),
+            ("rubbish", "50", None),
+        ] {
+            let wanted = plan(&shop(changes));
+            assert_eq!(json!(wanted.quota)["spec"]["hard"]["pods"], pods);
+            let range = json!(wanted.range);
+            let defaults = &range["spec"]["limits"][0]["default"];
+            assert_eq!(defaults["cpu"].as_str(), cpu_limit);
+        }
+    }
+
+    #[test]
+    fn policy_is_valid_and_opens_the_proxys_ports_only_in_the_default_vpc() {
+        let entrance = json!({
+            "metadata": {"namespace": "kube-system", "name": "ingress-a"}, "spec": {"ports": [{"port": 80}]},
+            "status": {"loadBalancer": {"ingress": [{"ip": "10.1.2.3"}]}},
+        });
+        let entrance: Service = serde_json::from_value(entrance).unwrap();
+        for (is_in_default_vpc, count, opened) in [
+            (true, 0, [false, false]),
+            (true, 40, [true, false]),
+            (false, 40, [false, true]),
+        ] {
+            let wanted = plan(&Tenant {
+                is_in_default_vpc,
+                entrances: vec![&entrance; count],
+                ..shop("")
+            });
+            let policy = json!(wanted.policy);
+            let errors = (Policy::resource().validate)(&policy, None);
+            assert!(errors.is_empty(), "{errors:?}");
+            let text = policy.to_string();
+            assert_eq!(
+                ["ingress-a", "10.1.2.3/32"].map(|it| text.contains(it)),
+                opened
+            );
+            assert!(text.contains("64:ff9b::a9fe:0/112"));
+        }
+    }
+}
