@@ -93,6 +93,12 @@ checks! {
     LogPipelineFailing,
     /// A notifier does not deliver.
     NotifierFailing,
+    /// A tenant's namespace lacks one of its safeguards.
+    TenantUnconfined,
+    /// A cluster with tenants lacks one of its safeguards.
+    ClusterUnhardened,
+    /// The rules that keep namespaces apart hold only for tenants.
+    SeparationOff,
 }
 
 impl fmt::Display for Check {

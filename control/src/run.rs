@@ -58,6 +58,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     let (audit, oidc) = (options.audit_log()?, options.oidc_provider()?);
     let profiles = options.scheduler_profiles()?;
     let keys = options.encryption_keys(&layout.store())?;
+    let encrypts_store = keys.encrypts();
     let backup_settings = backup::Settings::of(&options, &config.member, data_dir)?;
     let mut in_force = config.clone();
     in_force.options = options.clone();
@@ -102,6 +103,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         &layout.store(),
         Arc::clone(&credentials),
         Arc::clone(&backups),
+        encrypts_store,
     );
     store.answer_vitals_with(own_vitals);
     let registry = Registry::default();

@@ -11,6 +11,7 @@ pub(crate) fn source(
     store_dir: &Path,
     credentials: Arc<Credentials>,
     backups: Arc<backup::Service>,
+    encrypts_store: bool,
 ) -> VitalsSource {
     let store_dir = store_dir.to_owned();
     Box::new(move || {
@@ -18,6 +19,7 @@ pub(crate) fn source(
             disk: disk(&store_dir),
             certificates: credentials.certificates(),
             backups: backups.vitals(),
+            encrypts_store: Some(encrypts_store),
             ..Vitals::default()
         };
         vitals.encode(SystemTime::now())

@@ -9,8 +9,10 @@ mod pods;
 mod rollouts;
 mod segments;
 mod senders;
+mod separation;
 mod services;
 mod source_filter;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -22,7 +24,7 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 12] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 14] = [
         members::check,
         machines::check,
         versions::check,
@@ -35,6 +37,8 @@ pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
         pods::check,
         rollouts::check,
         senders::check,
+        tenants::check,
+        separation::check,
     ];
     let mut found = Vec::new();
     for check in checks {

@@ -1,6 +1,9 @@
 //! The input of the checks.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fairlead_api::doctor::Check;
 use fairlead_objects::Cache;
@@ -26,6 +29,8 @@ pub(crate) struct Facts {
     pub(crate) served: Vec<(Subject, Certificate)>,
     /// Log pipelines and notifiers.
     pub(crate) senders: Vec<Sender>,
+    /// The namespaces that have a LimitRange.
+    pub(crate) ranged: BTreeSet<String>,
 }
 
 pub(crate) struct MemberFacts {

@@ -55,6 +55,7 @@ impl Gatherer {
             quota_bytes: store.quota_bytes(),
             served: self.served(&objects, &snapshot),
             senders: senders(&snapshot),
+            ranged: ranged(&snapshot),
             objects,
         }
     }
@@ -129,6 +130,15 @@ fn certificate(secret_json: &[u8]) -> Option<Certificate> {
     let pem = secret.data?.remove(ENTRY)?.0;
     let valid = Validity::of_pem(str::from_utf8(&pem).ok()?)?;
     Some(Certificate::new(ENTRY, valid.begin, valid.end))
+}
+
+fn ranged(snapshot: &Snapshot) -> BTreeSet<String> {
+    let prefix = Key::prefix("", "limitranges", None);
+    let namespaces = snapshot.range(&prefix, None).filter_map(|entry| {
+        let (namespace, _) = entry.key.as_str().strip_prefix(&prefix)?.split_once('/')?;
+        Some(namespace.to_owned())
+    });
+    namespaces.collect()
 }
 
 fn senders(snapshot: &Snapshot) -> Vec<Sender> {

@@ -75,6 +75,8 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         SourcesFiltered => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
         PortsClosed => 1,
+        ClusterUnhardened | SeparationOff => 0,
+        TenantUnconfined => 1,
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
         BgpFailing | CrashLoop | ServiceWithoutAddress => 2,
         MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,

@@ -21,6 +21,9 @@ pub struct Vitals {
     pub certificates: Vec<Certificate>,
     /// A member's schedule of backups. `None` if it has none.
     pub backups: Option<Backups>,
+    /// Whether a member encrypts its store. Older members do not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypts_store: Option<bool>,
     /// A node's tables that are at least half full.
     pub tables: Vec<Table>,
     /// The lowest MTU of a node's uplinks.

@@ -583,3 +583,126 @@ fn pipeline_that_is_not_ready_is_found() {
         lasting(|facts| facts.senders.push(sender), &[found.as_str()]);
     }
 }
+
+fn put_namespace(facts: &mut Facts, name: &str, labels: Value) {
+    let namespace = json!({"metadata": {"name": name, "labels": labels}});
+    put(&mut facts.objects.namespaces, patched(namespace, &[]));
+}
+
+#[test]
+fn only_a_cluster_without_the_label_is_told_of_separation() {
+    let told =
+        "info SeparationOff Cluster: The rules that keep namespaces apart hold only for tenants";
+    for (labels, expected) in [
+        (json!({"fairlead.io/separation": "strict"}), vec![]),
+        (json!({"fairlead.io/separation": "tenants"}), vec![]),
+        (json!({}), vec![told]),
+    ] {
+        let change = |facts: &mut Facts| put_namespace(facts, "kube-system", labels);
+        lasting(change, &expected);
+    }
+}
+
+#[test]
+fn pods_that_separation_would_refuse_are_named() {
+    let change = |facts: &mut Facts| {
+        put_namespace(facts, "kube-system", json!({}));
+        for (name, spec) in [
+            ("a", json!({"priority": 5})),
+            ("b", json!({"priority": 5, "priorityClassName": "high"})),
+            ("c", json!({"securityContext": {"runAsUser": 65_521}})),
+        ] {
+            put(&mut facts.objects.pods, pod(name, &[json!({"spec": spec})]));
+        }
+    };
+    let found = "info SeparationOff Cluster: The rules that keep namespaces apart hold only for tenants, because \
+                 kube-system lacks the label fairlead.io/separation. They would affect pod shop/a (a priority without \
+                 a class), pod shop/c (a daemon's id).";
+    lasting(change, &[found]);
+}
+
+/// A tenant with all its safeguards, in a cluster with all of its own.
+fn put_tenant(facts: &mut Facts) {
+    put_namespace(
+        facts,
+        "kube-system",
+        json!({"fairlead.io/separation": "strict"}),
+    );
+    put_namespace(facts, "bank", json!({"fairlead.io/tenant": "true"}));
+    put_tenants_policy(facts, "Enforced");
+    facts.ranged.insert("bank".to_owned());
+    let objects = &mut facts.objects;
+    let quota = json!({"metadata": {"namespace": "bank", "name": "fairlead-tenant"}});
+    put(&mut objects.resource_quotas, patched(quota, &[]));
+    let settings = json!({"metadata": {"name": "default"}, "spec": {"nodeSelector": {"a": "b"}}});
+    put(&mut objects.proxy_settings, patched(settings, &[]));
+    let vpc = json!({
+        "metadata": {"name": "default"}, "spec": {"encryption": {"enabled": true}},
+        "status": {"encryption": {"phase": "Enforcing"}},
+    });
+    put(&mut objects.vpcs, patched(vpc, &[]));
+}
+
+fn put_tenants_policy(facts: &mut Facts, reason: &str) {
+    let policy = json!({
+        "metadata": {"name": "fairlead-tenant-bank"}, "spec": {},
+        "status": {"conditions": [{"type": "Accepted", "reason": reason}]},
+    });
+    let policies = &mut facts.objects.cluster_network_policies;
+    put(policies, patched(policy, &[]));
+}
+
+#[track_caller]
+fn with_tenant(change: impl FnOnce(&mut Facts), expected: &[&str]) {
+    let both = |facts: &mut Facts| {
+        put_tenant(facts);
+        change(facts);
+    };
+    lasting(both, expected);
+}
+
+#[test]
+fn tenant_that_lacks_a_safeguard_is_found() {
+    with_tenant(|_| {}, &[]);
+    let labels =
+        json!({"fairlead.io/tenant": "true", "pod-security.kubernetes.io/enforce": "baseline"});
+    with_tenant(
+        |facts| put_namespace(facts, "bank", labels),
+        &["warning TenantUnconfined Namespace bank: Its Pod Security level is baseline."],
+    );
+    with_tenant(
+        |facts| put_tenants_policy(facts, "Audited"),
+        &[
+            "warning TenantUnconfined Namespace bank: Its cluster policy fairlead-tenant-bank is Audited.",
+        ],
+    );
+    let on_host = json!({"metadata": {"namespace": "bank"}, "spec": {"hostNetwork": true}});
+    with_tenant(
+        |facts| put(&mut facts.objects.pods, pod("old", &[on_host])),
+        &["warning TenantUnconfined Namespace bank: Its pod old has access to its node."],
+    );
+    with_tenant(
+        |facts| put_namespace(facts, "new", json!({"fairlead.io/tenant": "true"})),
+        &[
+            "warning TenantUnconfined Namespace new: It has no cluster policy. It has no quota. It has no LimitRange.",
+        ],
+    );
+}
+
+#[test]
+fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
+    let plain = |facts: &mut Facts| {
+        facts.members[0].reading = Some(reading(json!({"encryptsStore": false})));
+        facts.objects.vpcs = Table::default();
+        facts.objects.proxy_settings = Table::default();
+        put_namespace(
+            facts,
+            "kube-system",
+            json!({"fairlead.io/separation": "tenants"}),
+        );
+    };
+    lasting(plain, &[]);
+    let found = "warning ClusterUnhardened Cluster: It has tenants. Its other namespaces are not separated. Its nodes \
+                 do not encrypt their traffic. Every node gets all TLS keys. A member stores Secrets unencrypted.";
+    with_tenant(plain, &[found]);
+}

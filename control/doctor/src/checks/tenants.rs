@@ -1,0 +1,151 @@
+//! The safeguards that a tenant's namespace lacks, and those that a cluster with tenants lacks.
+
+use fairlead_api::{
+    doctor::Check,
+    encryption::Phase,
+    tenancy::{self, SEPARATION, SETTINGS_NAMESPACE, STRICT, TENANT},
+    tenant::{OBJECT_NAME, policy_name},
+};
+use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_views::doctor::Subject;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
+
+use crate::{
+    facts::Facts,
+    symptom::{Symptom, subject_of},
+};
+
+const LEVEL: &str = "pod-security.kubernetes.io/enforce";
+const CONTROLLER_REMEDY: &str =
+    "The leader's log says why its controller `tenant` cannot write. A webhook may refuse it.";
+
+/// What is missing, and the next step.
+type Lack = (String, &'static str);
+
+pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
+    let namespaces = facts.objects.namespaces.iter();
+    let mut has_tenants = false;
+    for namespace in namespaces.filter(|one| is_tenant(one) && !one.is_terminating()) {
+        has_tenants = true;
+        let (subject, lacks) = (subject_of(&**namespace), of_namespace(facts, namespace));
+        found.extend(symptom(Check::TenantUnconfined, subject, "", &lacks));
+    }
+    if has_tenants {
+        let (subject, lacks) = (Subject::cluster(), of_cluster(facts));
+        let opening = "It has tenants. ";
+        found.extend(symptom(Check::ClusterUnhardened, subject, opening, &lacks));
+    }
+}
+
+pub(super) fn label<'a>(namespace: &'a Namespace, key: &str) -> Option<&'a str> {
+    Some(namespace.metadata.labels.as_ref()?.get(key)?.as_str())
+}
+
+pub(super) fn is_tenant(namespace: &Namespace) -> bool {
+    tenancy::is_tenant(label(namespace, TENANT))
+}
+
+fn symptom(check: Check, subject: Subject, opening: &str, lacks: &[Lack]) -> Option<Symptom> {
+    let message = Vec::from_iter(lacks.iter().map(|(what, _)| what.as_str())).join(" ");
+    let mut remedies = Vec::from_iter(lacks.iter().map(|(_, remedy)| *remedy));
+    remedies.dedup();
+    let (message, remedy) = (format!("{opening}{message}"), remedies.join(" "));
+    (!lacks.is_empty()).then(|| Symptom::new(check, subject, &message, &remedy))
+}
+
+fn of_namespace(facts: &Facts, namespace: &Namespace) -> Vec<Lack> {
+    let (objects, name) = (&facts.objects, namespace.object_name().name);
+    let mut lacks = Vec::new();
+    if let Some(level) = label(namespace, LEVEL).filter(|level| *level != "restricted") {
+        let remedy = "Remove its label pod-security.kubernetes.io/enforce.";
+        lacks.push((format!("Its Pod Security level is {level}."), remedy));
+    }
+    let mut pods = objects.pods.in_namespace(&name);
+    if let Some(pod) = pods.find(|pod| reaches_node(pod)) {
+        let what = format!("Its pod {} has access to its node.", pod.object_name().name);
+        lacks.push((what, "Delete the pods that the level would not admit."));
+    }
+    lacks.extend(of_policy(objects, &policy_name(&name)));
+    let quota = ObjectName::new(&name, OBJECT_NAME);
+    if objects.resource_quotas.get(&quota).is_none() {
+        lacks.push(("It has no quota.".to_owned(), CONTROLLER_REMEDY));
+    }
+    if !facts.ranged.contains(&name) {
+        lacks.push(("It has no LimitRange.".to_owned(), CONTROLLER_REMEDY));
+    }
+    lacks
+}
+
+fn of_policy(objects: &Cache, name: &str) -> Option<Lack> {
+    let policies = &objects.cluster_network_policies;
+    let Some(policy) = policies.get(&ObjectName::cluster(name)) else {
+        return Some(("It has no cluster policy.".to_owned(), CONTROLLER_REMEDY));
+    };
+    let mut conditions = policy.conditions.iter();
+    let accepted = conditions.find(|condition| condition["type"] == "Accepted")?;
+    let reason = accepted["reason"].as_str().filter(|it| *it != "Enforced")?;
+    let remedy = "`kubectl describe cnp` says why the policy does not hold.";
+    Some((format!("Its cluster policy {name} is {reason}."), remedy))
+}
+
+/// A pod can be older than its namespace's label.
+fn reaches_node(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else {
+        return false;
+    };
+    let containers = spec.containers.iter();
+    let containers = containers.chain(spec.init_containers.iter().flatten());
+    let mut contexts = containers.filter_map(|container| container.security_context.as_ref());
+    let mut volumes = spec.volumes.iter().flatten();
+    [spec.host_network, spec.host_pid, spec.host_ipc].contains(&Some(true))
+        || contexts.any(|context| context.privileged == Some(true))
+        || volumes.any(|volume| volume.host_path.is_some())
+}
+
+fn of_cluster(facts: &Facts) -> Vec<Lack> {
+    let objects = &facts.objects;
+    let mut lacks = Vec::new();
+    let mut lack = |what: &str, remedy| lacks.push((what.to_owned(), remedy));
+    let system = objects
+        .namespaces
+        .get(&ObjectName::cluster(SETTINGS_NAMESPACE));
+    if system.and_then(|system| label(system, SEPARATION)) != Some(STRICT) {
+        lack(
+            "Its other namespaces are not separated.",
+            "Run `kubectl label namespace kube-system fairlead.io/separation=strict --overwrite`.",
+        );
+    }
+    // A single node has no traffic to encrypt, and no other node to keep the keys from.
+    if objects.nodes.count() > 1 {
+        if !encrypts(objects) {
+            lack(
+                "Its nodes do not encrypt their traffic.",
+                "Set `spec.encryption.enabled` in the VPC `default`.",
+            );
+        }
+        let mut settings = objects.proxy_settings.iter();
+        if settings.all(|settings| settings.spec.node_selector.is_empty()) {
+            lack(
+                "Every node gets all TLS keys.",
+                "Choose the proxies' nodes with `spec.nodeSelector` in the ProxySettings.",
+            );
+        }
+    }
+    let mut members = facts.member_readings();
+    if members.any(|(_, reading)| reading.vitals.encrypts_store == Some(false)) {
+        lack(
+            "A member stores Secrets unencrypted.",
+            "Give each member `--encryption-key-file`.",
+        );
+    }
+    lacks
+}
+
+/// `EncryptionFailing` reports a phase that does not end.
+fn encrypts(objects: &Cache) -> bool {
+    objects.vpcs.iter().any(|vpc| {
+        let (spec, status) = (&vpc.spec.encryption, &vpc.status.encryption);
+        spec.as_ref().is_some_and(|spec| spec.enabled)
+            && status.as_ref().is_some_and(|it| it.phase != Phase::Plain)
+    })
+}
