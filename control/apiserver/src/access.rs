@@ -3,6 +3,7 @@
 mod action;
 mod external_ips;
 mod impersonation;
+mod namespace_settings;
 mod priority_classes;
 mod senders;
 mod signing_request;
@@ -12,8 +13,8 @@ use std::sync::Arc;
 use fairlead_access::{Action, Authorizer, Objects, User, check_grant, node, token::ISSUER};
 use fairlead_api::{
     kinds::{
-        BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NOTIFIER,
-        SERVICE, TRIGGER,
+        BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NAMESPACE,
+        NOTIFIER, SERVICE, TRIGGER,
     },
     resource::Resource,
     status::Status,
@@ -180,6 +181,8 @@ pub(crate) fn check_write(
         senders::check_notifier(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *TRIGGER {
         senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *NAMESPACE {
+        namespace_settings::check_write(may, context.subject, &old()?, &decision.object)?;
     }
     if let Some(name) = user.node_name() {
         let (subject, snapshot) = (context.subject, context.snapshot);

@@ -18,6 +18,7 @@ pub(crate) mod log;
 pub(crate) mod log_search;
 pub(crate) mod members;
 pub(crate) mod namespace_usage;
+pub(crate) mod namespace_views;
 pub(crate) mod nodes;
 pub(crate) mod patch;
 pub(crate) mod peer_review;

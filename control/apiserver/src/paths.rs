@@ -2,6 +2,7 @@
 
 pub(crate) mod log_search;
 pub(crate) mod namespace_usage;
+pub(crate) mod namespace_views;
 pub(crate) mod trigger;
 
 /// A GET answers with a [`MemberList`](crate::MemberList). Each member answers itself, even without a quorum.

@@ -28,8 +28,9 @@ use crate::{
     front_proxy::{self, Sender},
     handlers::{
         aggregated, authorities, bind, connect, create, delete, delete_collection, evict, findings,
-        get, health, join, list, log, log_search, members, namespace_usage, nodes, patch,
-        peer_review, proxy, review, root, scale, scrape, token, trigger, update, usage, watch,
+        get, health, join, list, log, log_search, members, namespace_usage, namespace_views, nodes,
+        patch, peer_review, proxy, review, root, scale, scrape, token, trigger, update, usage,
+        watch,
     },
     live, metrics,
     open_session::{self, OpenSession},
@@ -270,6 +271,9 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
     }
     if let Some(route) = paths::namespace_usage::Route::parse(path) {
         return Box::pin(namespace_usage::answer(api, &request.query, route)).await;
+    }
+    if let Some(route) = paths::namespace_views::Route::parse(path) {
+        return Box::pin(namespace_views::answer(api, &request.query, route)).await;
     }
     match segments.as_slice() {
         [] => Ok(root::index(api)),

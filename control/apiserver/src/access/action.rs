@@ -5,7 +5,7 @@ use fairlead_api::{catalog::Catalog, selector::FieldSelector};
 use http::Method;
 
 use crate::{
-    paths::{self, log_search, namespace_usage, trigger},
+    paths::{self, log_search, namespace_usage, namespace_views, trigger},
     query::Query,
     request::ObjectPath,
 };
@@ -21,8 +21,8 @@ pub(super) fn selector(
     FieldSelector::parse(path.resource(catalog)?, text).ok()
 }
 
-/// A path that names no resource is a permission of its own, unless it shows a namespace's findings, logs or
-/// usage, or starts a Trigger's run.
+/// A path that names no resource is a permission of its own, unless it shows a namespace's findings, logs,
+/// usage or views, or starts a Trigger's run.
 pub(crate) fn on_path<'a>(verb: &'a str, path: &'a str) -> Action<'a> {
     if let Some(namespace) = paths::namespace_of_findings(path) {
         let pods = Objects {
@@ -36,6 +36,9 @@ pub(crate) fn on_path<'a>(verb: &'a str, path: &'a str) -> Action<'a> {
         return route.action("run");
     }
     if let Some(route) = namespace_usage::Route::parse(path) {
+        return route.action();
+    }
+    if let Some(route) = namespace_views::Route::parse(path) {
         return route.action();
     }
     log_search::Route::parse(path).map_or(Action::Path(verb, path), log_search::Route::action)

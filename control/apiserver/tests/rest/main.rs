@@ -44,6 +44,7 @@ mod services;
 mod spelling;
 mod stopping;
 mod store_quota;
+mod tenants;
 mod tokens;
 mod triggers;
 mod versions;

@@ -1,0 +1,115 @@
+//! A namespace's users cannot lift its limits, and see only its part of the nodes' views.
+
+use serde_json::json;
+
+use crate::{
+    fixture::Server,
+    rbac::{assert_refused, bind, grant},
+};
+
+const DEFAULT: &str = "/api/v1/namespaces/default";
+const VIEWS: &str = "/fairlead/v1/namespaces/default/nodes";
+
+#[tokio::test]
+async fn no_role_of_a_namespace_changes_its_settings_by_any_subresource() {
+    let server = Server::start().await;
+    let admin = server.admin();
+    bind(&admin, "admin", "ann").await.expect(201);
+    bind(&admin, "cluster-admin", "bob").await.expect(201);
+    let labelled = |value: &str| json!({"metadata": {"labels": {"fairlead.io/tenant": value}}});
+    let mistyped = admin.patch(DEFAULT, "merge", &labelled("yes")).await;
+    assert_refused(mistyped, 422, "fairlead.io/tenant");
+    let stored = admin
+        .patch(DEFAULT, "merge", &labelled("true"))
+        .await
+        .expect(200);
+
+    let level = "pod-security.kubernetes.io/enforce";
+    for user in ["ann", "bob"] {
+        let user = server.client(user, None);
+        for (member, key, value) in [
+            ("labels", "fairlead.io/tenant", "false"),
+            ("labels", level, "privileged"),
+            ("annotations", "fairlead.io/quota", "pods=none"),
+        ] {
+            let mut changed = stored.clone();
+            changed["metadata"][member][key] = value.into();
+            user.put(DEFAULT, &changed).await.expect(403);
+            // A subresource may refuse the change, or ignore it.
+            for subresource in ["status", "finalize"] {
+                user.put(&format!("{DEFAULT}/{subresource}"), &changed)
+                    .await;
+            }
+            let now = admin.get(DEFAULT).await.expect(200);
+            assert_eq!(now["metadata"][member], stored["metadata"][member]);
+        }
+    }
+
+    let note = json!({"metadata": {"annotations": {"owner": "bob"}}});
+    let bob = server.client("bob", None);
+    bob.patch(DEFAULT, "merge", &note).await.expect(200);
+    let rule = json!({"verbs": ["patch"], "apiGroups": [""], "resources": ["namespaces"]});
+    grant(&server, "bob", rule).await;
+    bob.patch(DEFAULT, "merge", &labelled("false"))
+        .await
+        .expect(200);
+}
+
+#[tokio::test]
+async fn right_to_create_namespaces_gives_no_grant() {
+    let server = Server::start().await;
+    let rule = json!({"verbs": ["create"], "apiGroups": [""], "resources": ["namespaces"]});
+    grant(&server, "ci", rule).await;
+    let ci = server.client("ci", None);
+    let mut preview = json!({"metadata": {"name": "a", "labels": {"fairlead.io/tenant": "true"}}});
+    ci.post("/api/v1/namespaces", &preview).await.expect(201);
+    preview["metadata"]["name"] = "b".into();
+    preview["metadata"]["annotations"] = json!({"fairlead.io/hosts": "bank.example"});
+    let refused = ci.post("/api/v1/namespaces", &preview).await;
+    assert_refused(refused, 403, "fairlead.io/hosts");
+}
+
+#[tokio::test]
+async fn views_keep_to_the_namespace() {
+    let server = Server::start().await;
+    bind(&server.admin(), "view", "ann").await.expect(201);
+    let ann = server.client("ann", None);
+    assert_eq!(ann.get(VIEWS).await.expect(200), json!(["node-1"]));
+    for path in ["namespaces/other/nodes/node-1/http", "nodes/node-1/http"] {
+        ann.get(&format!("/fairlead/v1/{path}")).await.expect(403);
+    }
+    for (view, says) in [
+        ("samples", "is not divided by namespace"),
+        (
+            "services?service=other/web",
+            "is not in the namespace default",
+        ),
+        ("flows", "name one"),
+        (
+            "trace?from=10.244.1.7:1&to=10.244.1.8:1&pod=yes",
+            "no pod of the namespace",
+        ),
+    ] {
+        assert_refused(ann.get(&format!("{VIEWS}/node-1/{view}")).await, 400, says);
+    }
+    assert!(server.nodes.asked.lock().unwrap().is_empty());
+
+    let endpoints = ["default/web", "default-2/web"].map(|name| {
+        json!({"vpc": 0, "vpcName": "default", "name": name, "address": "10.244.1.7", "interface": 4, "mac": ""})
+    });
+    *server.nodes.pieces.lock().unwrap() = vec![Ok(json!(endpoints).to_string().into())];
+    let own = ann.get(&format!("{VIEWS}/node-1/endpoints")).await;
+    assert_eq!(own.expect(200), json!([endpoints[0]]));
+
+    let empty = json!({"records": [], "lostPackets": 0, "summarizedPackets": 0, "unreadable": []});
+    *server.nodes.pieces.lock().unwrap() = vec![Ok(empty.to_string().into())];
+    let path = format!("{VIEWS}/node-1/flow-history?namespace=other&to=other");
+    ann.get(&path).await.expect(200);
+    let (_, _, request) = server.nodes.asked.lock().unwrap().pop().unwrap();
+    let namespace = server.admin().get(DEFAULT).await.expect(200);
+    let since = &namespace["metadata"]["creationTimestamp"];
+    assert_eq!(
+        request["params"],
+        json!({"namespace": "default", "since": since})
+    );
+}
