@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 
 use crate::{
     commands::{
-        console, doctor, flows, images, import, logs, lvs, observe, suggest, trace, triggers,
-        upgrade,
+        console, doctor, flows, images, import, logs, lvs, observe, suggest, tenants, trace,
+        triggers, upgrade,
     },
     global::Global,
 };
@@ -42,6 +42,9 @@ pub(crate) enum Command {
     /// Triggers: start a run, or list the last ones.
     #[command(subcommand)]
     Trigger(triggers::Command),
+    /// Tenants: make a namespace fit for a stranger, list such namespaces, or issue a kubeconfig for one.
+    #[command(subcommand)]
+    Tenant(tenants::Command),
     /// Read the pools, BGP objects and policies of MetalLB, Cilium or Calico, and print Fairlead's. Warns of each setting that is lost.
     Import(import::Options),
     /// Print a shell completion script: `source <(netctl completion bash)`.
@@ -124,13 +127,26 @@ pub(crate) enum ViewCommand {
     Http(HttpCommand),
     /// Run a packet through a node's programs, or a request through its proxy's routes, and explain each decision.
     /// Changes nothing.
-    Trace(trace::Options),
+    Trace {
+        #[command(flatten)]
+        options: trace::Options,
+        #[command(flatten)]
+        only: Confinement,
+    },
+}
+
+/// The option of the commands that can show one namespace's part of a view.
+#[derive(Args)]
+pub(crate) struct Confinement {
+    /// Show only what this namespace's users may see. They get that without the flag, for their context's namespace.
+    #[arg(long, short)]
+    pub(crate) namespace: Option<String>,
 }
 
 #[derive(Subcommand)]
 pub(crate) enum HttpCommand {
     /// List all routes with their requests, errors and latency.
-    Ls,
+    Ls(Confinement),
     /// Show the routes of one Ingress, HTTPRoute, GRPCRoute or TLSRoute, and their endpoints.
     Show {
         /// NAMESPACE/NAME; the namespace is the context's unless given.
@@ -141,7 +157,7 @@ pub(crate) enum HttpCommand {
 #[derive(Subcommand)]
 pub(crate) enum ServiceCommand {
     /// List all service ports with their traffic.
-    Ls,
+    Ls(Confinement),
     /// Show one Service: its frontends, its backends and their shares.
     Show {
         /// NAMESPACE/NAME; the namespace is the context's unless given.

@@ -19,6 +19,7 @@ pub(crate) mod policies;
 pub(crate) mod prefixes;
 pub(crate) mod services;
 pub(crate) mod suggest;
+pub(crate) mod tenants;
 pub(crate) mod trace;
 pub(crate) mod triggers;
 pub(crate) mod upgrade;

@@ -29,7 +29,7 @@ use crate::{
     },
     commands::{
         backends, bgp, console, dns, doctor, drops, flows, http, images, import, logs, lvs,
-        networks, nodes, observe, policies, services, suggest, trace, triggers, upgrade,
+        networks, nodes, observe, policies, services, suggest, tenants, trace, triggers, upgrade,
     },
     global::Global,
     source::Source,
@@ -65,6 +65,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
         Command::Console(options) => console::run(&global, &options).await,
         Command::Prefixes(command) => commands::prefixes::run(&global, command).await,
         Command::Trigger(command) => triggers::run(&global, command).await,
+        Command::Tenant(command) => tenants::run(&global, command).await,
         Command::Import(options) => import::run(&options, global.output),
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),
@@ -75,14 +76,20 @@ async fn ask(global: Global, command: ViewCommand) -> anyhow::Result<()> {
     let source = Source::new(&global)?;
     let output = global.output;
     match command {
-        ViewCommand::Trace(options) => trace::run(&source, &options, output).await,
-        ViewCommand::Http(HttpCommand::Ls) => http::list(&source, output).await,
+        ViewCommand::Trace { options, only } => {
+            trace::run(&source.confined(only.namespace)?, &options, output).await
+        }
+        ViewCommand::Http(HttpCommand::Ls(only)) => {
+            http::list(&source.confined(only.namespace)?, output).await
+        }
         ViewCommand::Http(HttpCommand::Show { object }) => {
             http::show(&source, &object, output).await
         }
         ViewCommand::Observe(options) => observe::run(&source, &options, output).await,
         ViewCommand::Lvs(options) => lvs::run(&source, &options, output).await,
-        ViewCommand::Service(ServiceCommand::Ls) => services::list(&source, output).await,
+        ViewCommand::Service(ServiceCommand::Ls(only)) => {
+            services::list(&source.confined(only.namespace)?, output).await
+        }
         ViewCommand::Service(ServiceCommand::Show { service }) => {
             services::show(&source, &service, output).await
         }

@@ -42,7 +42,8 @@ pub(crate) fn manifest(object: &impl Serialize) -> anyhow::Result<()> {
     write_exactly(&format!("---\n{}", yaml(object, false)?)).map(drop)
 }
 
-fn yaml(document: &impl Serialize, is_yaml_12: bool) -> anyhow::Result<String> {
+/// Formats YAML. kubectl reads version 1.1.
+pub(crate) fn yaml(document: &impl Serialize, is_yaml_12: bool) -> anyhow::Result<String> {
     // Each value stays on its line, for `grep`.
     let options = serde_saphyr::ser_options! { yaml_12: is_yaml_12, no_lang_directive: true, prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(document, options).context("cannot write YAML")

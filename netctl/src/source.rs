@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, env, path::PathBuf, time::Duration};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use fairlead_client::{Client, Profile};
 use fairlead_views::{Query, merge::OnNode, query, status::NodeProgress};
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::{global::Global, objects::List};
 
@@ -21,9 +22,40 @@ pub(crate) enum Source {
         node: Option<String>,
         /// The namespace of the kubeconfig's context.
         namespace: Option<String>,
+        /// Whether the user has asked for only that namespace's part of the views.
+        is_confined: bool,
     },
     /// One agent's socket.
     Agent(Client),
+}
+
+/// Chooses between the whole cluster's routes and those of one namespace.
+#[derive(Clone, Copy)]
+struct Scope<'a> {
+    namespace: Option<&'a str>,
+    /// Whether only the namespace's routes are asked.
+    is_confined: bool,
+}
+
+impl Scope<'_> {
+    /// Fetches the cluster's route `whole`. A user who may not do that gets the namespace's route `own`, from now on.
+    async fn get(&mut self, client: &Client, whole: &str, own: &str) -> anyhow::Result<Value> {
+        if !self.is_confined {
+            match client.get(&format!("/fairlead/v1/{whole}")).await {
+                Err(fairlead_client::Error::Refused { code, message, .. }) if code == 403 => {
+                    ensure!(
+                        self.namespace.is_some(),
+                        "{message}; to see one namespace, give it by -n or in the kubeconfig's context"
+                    );
+                    self.is_confined = true;
+                }
+                reply => return Ok(reply?),
+            }
+        }
+        let namespace = self.namespace.unwrap_or_default();
+        let path = format!("/fairlead/v1/namespaces/{namespace}/{own}");
+        Ok(client.get(&path).await?)
+    }
 }
 
 /// The kubeconfig's context that the flags select.
@@ -46,7 +78,54 @@ impl Source {
             namespace: profile.namespace().map(str::to_owned),
             client: Client::of(profile)?,
             node: global.node.clone(),
+            is_confined: false,
         })
+    }
+
+    /// Shows only the part of the views that belongs to `chosen`, if that is given.
+    pub(crate) fn confined(mut self, chosen: Option<String>) -> anyhow::Result<Self> {
+        match (&mut self, chosen) {
+            (_, None) => {}
+            (Self::Agent(_), Some(_)) => {
+                bail!(
+                    "only the control plane divides views by namespace: leave out --socket or --namespace"
+                )
+            }
+            (
+                Self::Cluster {
+                    namespace,
+                    is_confined,
+                    ..
+                },
+                Some(chosen),
+            ) => {
+                (*namespace, *is_confined) = (Some(chosen), true);
+            }
+        }
+        Ok(self)
+    }
+
+    /// A query that names a namespace, or an object of one, is about that namespace.
+    fn scope<'a>(&'a self, query: &'a impl Query) -> Scope<'a> {
+        let is_confined = matches!(
+            self,
+            Self::Cluster {
+                is_confined: true,
+                ..
+            }
+        );
+        let named = query
+            .params()
+            .into_iter()
+            .find_map(|(key, text)| match key {
+                "namespace" => text,
+                "service" | "object" => Some(text?.split_once('/')?.0),
+                _ => None,
+            });
+        Scope {
+            namespace: named.or(self.namespace()),
+            is_confined,
+        }
     }
 
     /// The namespace that the kubeconfig's context sets.
@@ -71,6 +150,7 @@ impl Source {
     /// Sends `query` to every selected node. A node that fails causes a warning on stderr; the call
     /// fails only if no node answers.
     pub(crate) async fn view<Q: Query>(&self, query: &Q) -> anyhow::Result<Vec<OnNode<Q::Reply>>> {
+        let mut scope = self.scope(query);
         let (client, nodes) = match self {
             Self::Agent(client) => {
                 let body = ask_agent(client, query).await?;
@@ -82,7 +162,7 @@ impl Source {
                 node: Some(node),
                 ..
             } => {
-                let reply = through_control_plane(client, node.clone(), query).await;
+                let reply = through_control_plane(client, scope, node.clone(), query).await;
                 if reply.is_err() {
                     self.ensure_exists("node", node).await?;
                 }
@@ -90,13 +170,13 @@ impl Source {
             }
             Self::Cluster {
                 client, node: None, ..
-            } => (client, connected(client).await?),
+            } => (client, connected(client, &mut scope).await?),
         };
         let mut replies = Vec::new();
         let mut failures = Vec::new();
         // Ask concurrently, so that a dead node does not delay the other requests.
         let asked = nodes.into_iter();
-        let asked = asked.map(|node| through_control_plane(client, node, query));
+        let asked = asked.map(|node| through_control_plane(client, scope, node, query));
         for reply in join_all(asked).await {
             match reply {
                 Ok(reply) => replies.push(reply),
@@ -115,7 +195,8 @@ impl Source {
 
     /// Sends `query` to one node through the control plane.
     pub(crate) async fn ask<Q: Query>(&self, node: &str, query: &Q) -> anyhow::Result<Q::Reply> {
-        let reply = through_control_plane(self.control_plane()?, node.to_owned(), query).await?;
+        let (client, scope) = (self.control_plane()?, self.scope(query));
+        let reply = through_control_plane(client, scope, node.to_owned(), query).await?;
         Ok(reply.body)
     }
 
@@ -182,7 +263,7 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> anyhow::Result
     decode(client.get(path).await?)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(reply: serde_json::Value) -> anyhow::Result<T> {
+pub(crate) fn decode<T: DeserializeOwned>(reply: Value) -> anyhow::Result<T> {
     serde_path_to_error::deserialize(reply)
         .context("cannot read the reply (use the netctl of the cluster's version)")
 }
@@ -206,11 +287,12 @@ fn take_main_error(failures: &mut Vec<anyhow::Error>) -> Option<anyhow::Error> {
 
 async fn through_control_plane<Q: Query>(
     client: &Client,
+    mut scope: Scope<'_>,
     node: String,
     query: &Q,
 ) -> anyhow::Result<OnNode<Q::Reply>> {
-    let path = format!("/fairlead/v1/nodes/{node}/{}", query.path());
-    let reply = get(client, &path).await;
+    let path = format!("nodes/{node}/{}", query.path());
+    let reply = scope.get(client, &path, &path).await.and_then(decode);
     let body = reply.with_context(|| format!("ask node {node}"))?;
     Ok(OnNode { body, node })
 }
@@ -229,13 +311,15 @@ fn usual_kubeconfigs() -> Vec<PathBuf> {
     vec![home.join(".kube/config")]
 }
 
-async fn connected(client: &Client) -> anyhow::Result<Vec<String>> {
-    let nodes: Vec<String> = progress(client)
-        .await?
-        .into_iter()
-        .filter(|progress| progress.connected)
-        .map(|progress| progress.node)
-        .collect();
+async fn connected(client: &Client, scope: &mut Scope<'_>) -> anyhow::Result<Vec<String>> {
+    let reply = scope.get(client, "status", "nodes").await?;
+    let nodes: Vec<String> = if scope.is_confined {
+        decode(reply)?
+    } else {
+        let all = decode::<Vec<NodeProgress>>(reply)?.into_iter();
+        let connected = all.filter(|progress| progress.connected);
+        connected.map(|progress| progress.node).collect()
+    };
     if nodes.is_empty() {
         bail!("no agent is connected to the control plane (see `netctl status`)");
     }

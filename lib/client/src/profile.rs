@@ -226,6 +226,20 @@ impl Profile {
     pub fn namespace(&self) -> Option<&str> {
         Some(self.namespace.as_str()).filter(|namespace| !namespace.is_empty())
     }
+
+    /// The `cluster` of a kubeconfig for another user of the same server. It has no credentials, so it leaves out
+    /// the proxy, whose URL may contain a password.
+    pub fn cluster_entry(&self) -> Value {
+        let cluster = &self.cluster;
+        let mut entry = serde_json::json!({"server": cluster.server});
+        if let Some(pem) = &self.authority_pem {
+            entry["certificate-authority-data"] = STANDARD.encode(pem).into();
+        }
+        if !cluster.tls_server_name.is_empty() {
+            entry["tls-server-name"] = cluster.tls_server_name.as_str().into();
+        }
+        entry
+    }
 }
 
 impl File {

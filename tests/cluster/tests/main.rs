@@ -42,6 +42,7 @@ mod shop;
 mod sleep;
 mod streams;
 mod survival;
+mod tenants;
 mod three_controls;
 mod triggers;
 mod upgrade;

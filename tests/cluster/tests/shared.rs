@@ -5,7 +5,7 @@ use testbed::cluster::Spec;
 
 use crate::{
     certificates, clients, console, dual_stack, east_west, flow_history, inside, kubectl,
-    log_search, member_metrics, network_policy, notifier, streams, triggers,
+    log_search, member_metrics, network_policy, notifier, streams, tenants, triggers,
 };
 
 #[test]
@@ -13,6 +13,7 @@ fn pods_reach_services_and_each_other_and_leave_a_history() {
     Scenario::new(Spec::named("traffic").nodes(2), dual_stack::STEPS)
         .then(inside::STEPS)
         .then(east_west::STEPS)
+        .then(tenants::STEPS)
         .then(flow_history::STEPS)
         .run();
 }
