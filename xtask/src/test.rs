@@ -1,5 +1,6 @@
 //! `cargo xtask test`: the checks and the short suite, as CI runs them, or the [`long`] suite.
 
+mod advisories;
 mod arm64;
 mod due;
 mod lints;
@@ -77,6 +78,7 @@ fn short(runner: &mut Runner) -> Result<()> {
         lints::warnings_of_build(workspace)?;
         lints::ebpf(workspace)?;
         lints::dependencies(workspace)?;
+        advisories::check(workspace, progress)?;
         crates::save(workspace, progress)
     })?;
     runner

@@ -8,7 +8,7 @@ use testbed::Workspace;
 use crate::cargo;
 
 /// The eBPF programs are a workspace of their own.
-const EBPF: &str = "--manifest-path dataplane-ebpf/Cargo.toml";
+pub(super) const EBPF: &str = "--manifest-path dataplane-ebpf/Cargo.toml";
 const FUZZ: &str = "--manifest-path tests/fuzz/Cargo.toml";
 
 /// # Errors
