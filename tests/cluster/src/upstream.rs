@@ -18,7 +18,8 @@ pub const LARGE: u8 = 150;
 pub const NAMED_HOSTS: &str = "198.19.0.0/16";
 
 /// The nodes' upstream name server, on the client's host. Below `example.org` it knows `www`, `large`, `six` (the
-/// client's IPv6 address) and the [`NAMED_HOSTS`]. Queries for other domains fail. It runs until the test's process ends.
+/// client's IPv6 address) and the [`NAMED_HOSTS`]. It never answers below `silent`. Queries for other domains fail.
+/// It runs until the test's process ends.
 #[derive(Clone, Debug, Default)]
 pub struct NameServer {
     asked: Arc<AtomicUsize>,
@@ -100,6 +101,7 @@ impl NameServer {
             (name, RecordType::A) if let Some(number) = host_number(name) => {
                 message.answers = record(600, host(number));
             }
+            (name, _) if name.ends_with(".silent.example.org.") => return None,
             ("www.example.org.", RecordType::A) => message.answers = vec![address(80)],
             ("large.example.org.", RecordType::A) if is_datagram => {
                 message.metadata.truncation = true;

@@ -31,6 +31,7 @@ mod member_metrics;
 mod monitoring;
 mod network_policy;
 mod node;
+mod noisy_neighbour;
 mod notifier;
 mod packages;
 mod pipeline;

@@ -116,6 +116,7 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
                 "package(fairlead-follower) | (package(cluster-tests) & test(/^log_load::/))",
             )
         }
+        Part::Tenants => at_full_size("package(cluster-tests) & test(/^noisy_neighbour::/)"),
         Part::Pipeline => {
             setup::ensure_pipeline(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^pipeline::/)")

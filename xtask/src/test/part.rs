@@ -31,6 +31,8 @@ pub(super) enum Part {
     Backups,
     /// 5 million lines through a log pipeline to OpenSearch, while the follower, the agent and the receiver fail.
     Logs,
+    /// One namespace drives shared things to their limits, while another goes on working.
+    Tenants,
     /// The example pipeline: from a git push through buildah and a registry to a rollout.
     Pipeline,
     /// Every page of the console in Chromium.
@@ -117,6 +119,10 @@ impl Part {
             Self::Logs => {
                 "control/publisher/src/log_pipelines* follower lib/proto/follower node-agent/pods/src/logs* \
              node-agent/src/log_pipelines* tests/cluster/tests/log_load*"
+            }
+            Self::Tenants => {
+                "control/ingress control/publisher control/trigger lib/types/src/shares.rs node-agent/dns node-agent/pods \
+             node-agent/runtime tests/cluster/tests/noisy_neighbour.rs"
             }
             Self::Pipeline => {
                 "control/trigger deploy/examples/pipeline lib/images lib/oci tests/cluster/tests/pipeline*"
