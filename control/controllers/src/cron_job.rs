@@ -34,7 +34,7 @@ impl Controller for CronJobController {
         };
         let jobs: Vec<&Job> = cache
             .jobs
-            .controlled_by(cron_job.uid())
+            .controlled_by(cron_job.namespace_name(), cron_job.uid())
             .map(AsRef::as_ref)
             .collect();
         let plan = plan(cron_job, &jobs, Timestamp::now());

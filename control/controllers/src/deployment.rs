@@ -113,7 +113,7 @@ fn observe(cache: &Cache, deployment: &Deployment) -> Observed {
     let running = |set: &ReplicaSet| {
         cache
             .pods
-            .controlled_by(set.uid())
+            .controlled_by(set.namespace_name(), set.uid())
             .any(|pod| !fairlead_objects::pod_state::has_ended(pod))
     };
     let with_pods = sets

@@ -89,8 +89,14 @@ fn plan(
     }
     if node.waits_for_dependents() {
         // Each dependent is looked at by itself: it may have other owners, and dependents of its own.
+        // An object of another namespace can name the uid too, but has no right to hold up the deletion.
+        let is_foreign = |other: &Node| {
+            let namespaces = node.name.namespace().zip(other.name.namespace());
+            namespaces.is_some_and(|(own, other)| own != other)
+        };
         let is_blocked = graph
             .dependents_of(uid)
+            .filter(|(_, owned)| !is_foreign(owned))
             .any(|(dependent, owned)| owned.blocks(uid) && !graph.waits_for(dependent, uid));
         if is_blocked {
             return Vec::new();

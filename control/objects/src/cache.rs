@@ -139,10 +139,15 @@ impl<K: Object> Table<K> {
             .map(|(_, object)| object)
     }
 
-    /// The objects whose controlling owner has this uid.
-    pub fn controlled_by<'a>(&'a self, uid: &str) -> impl Iterator<Item = &'a Arc<K>> {
+    /// The objects whose controlling owner has this namespace and uid. A user of any namespace can write the uid.
+    pub fn controlled_by<'a>(
+        &'a self,
+        namespace: &str,
+        uid: &str,
+    ) -> impl Iterator<Item = &'a Arc<K>> {
         self.by_controller
             .names(uid)
+            .filter(move |name| name.namespace == namespace)
             .filter_map(|name| self.objects.get(name))
     }
 
@@ -545,4 +550,26 @@ fn parse(catalog: &Catalog, key: &Key) -> Option<(Resource, ObjectName)> {
         (name, None) => ObjectName::cluster(name),
     };
     Some((resource, name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn owner_controls_only_objects_of_its_namespace() {
+        let pods = ["shop", "bank"].map(|namespace| {
+            let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u", "controller": true});
+            let metadata = json!({"namespace": namespace, "name": "a", "ownerReferences": [owner]});
+            serde_json::from_value::<Pod>(json!({"metadata": metadata})).unwrap()
+        });
+        let cache = Cache::with([], pods);
+        let own = cache.pods.controlled_by("shop", "u");
+        assert_eq!(
+            Vec::from_iter(own.map(|pod| pod.namespace_name())),
+            ["shop"]
+        );
+    }
 }

@@ -28,6 +28,11 @@ pub trait Object:
         ObjectName::of(self.metadata())
     }
 
+    /// `metadata.namespace`, empty for a cluster-scoped object.
+    fn namespace_name(&self) -> &str {
+        self.metadata().namespace.as_deref().unwrap_or_default()
+    }
+
     /// `metadata.uid`, empty before it was created.
     fn uid(&self) -> &str {
         self.metadata().uid.as_deref().unwrap_or_default()

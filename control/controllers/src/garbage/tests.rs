@@ -88,6 +88,16 @@ fn foreground_waits_for_dependents_that_block() {
 }
 
 #[test]
+fn dependent_in_another_namespace_blocks_no_deletion() {
+    let mut waiting = graph(&[("set", &[], Some(FOREGROUND)), ("a", &["set"], Some(""))]);
+    let mut foreign = waiting.nodes.get("a").unwrap().clone();
+    foreign.name.namespace = "bank".to_owned();
+    waiting.remove("a");
+    waiting.put("a", foreign);
+    assert_eq!(check(&waiting, "set"), [unfinalize("set", FOREGROUND)]);
+}
+
+#[test]
 fn foreground_goes_all_the_way_down() {
     let deployment = graph(&[
         ("deployment", &[], Some(FOREGROUND)),

@@ -108,11 +108,10 @@ async fn write_slices(
     let stale = compiled
         .cache
         .endpoint_slices
-        .controlled_by(owner.uid())
+        .controlled_by(owner.namespace_name(), owner.uid())
         .filter(|stored| {
             let labels = stored.metadata.labels.as_ref();
             labels.is_some_and(|labels| labels.contains_key(ENTRANCE_LABEL))
-                && stored.metadata.namespace == owner.metadata.namespace
                 && wanted
                     .iter()
                     .all(|one| one.metadata.name != stored.metadata.name)

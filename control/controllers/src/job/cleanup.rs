@@ -29,7 +29,7 @@ impl Controller for JobPodCleanup {
                 let uid = delta.sides().next().map_or("", |job| job.uid());
                 cache
                     .pods
-                    .controlled_by(uid)
+                    .controlled_by(&change.name.namespace, uid)
                     .filter_map(|pod| left(pod))
                     .collect()
             }

@@ -72,11 +72,10 @@ pub(crate) fn candidates<'a, K: Object>(
     owner: &'a impl Object,
     objects: &'a Table<K>,
 ) -> Vec<&'a K> {
-    let namespace = &owner.metadata().namespace;
-    let controlled = objects.controlled_by(owner.uid());
+    let namespace = owner.namespace_name();
+    let controlled = objects.controlled_by(namespace, owner.uid());
     controlled
-        .filter(|object| object.metadata().namespace == *namespace)
-        .chain(objects.orphans_in(namespace.as_deref().unwrap_or_default()))
+        .chain(objects.orphans_in(namespace))
         .map(AsRef::as_ref)
         .collect()
 }

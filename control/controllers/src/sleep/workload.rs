@@ -126,11 +126,12 @@ impl<'a> Workload<'a> {
     pub(super) fn pods(&self, cache: &'a Cache) -> Vec<&'a Pod> {
         let sets = cache
             .replica_sets
-            .controlled_by(self.uid)
+            .controlled_by(self.namespace, self.uid)
             .map(|set| set.uid());
         let mut pods = Vec::new();
         for owner in sets.chain([self.uid]) {
-            pods.extend(cache.pods.controlled_by(owner).map(|pod| &**pod));
+            let own = cache.pods.controlled_by(self.namespace, owner);
+            pods.extend(own.map(|pod| &**pod));
         }
         pods.retain(|pod| pod_state::is_active(pod));
         pods
@@ -138,7 +139,7 @@ impl<'a> Workload<'a> {
 
     /// Whether no controller is still acting on an earlier spec, by which it might delete a pod.
     pub(super) fn is_settled(&self, cache: &Cache) -> bool {
-        let mut sets = cache.replica_sets.controlled_by(self.uid);
+        let mut sets = cache.replica_sets.controlled_by(self.namespace, self.uid);
         self.is_observed && sets.all(|set| Workload::of_replica_set(set).is_observed)
     }
 }

@@ -50,8 +50,11 @@ fn deployment(deployment: &Deployment, facts: &Facts) -> Option<Symptom> {
     if spec.paused == Some(true) || deployment.is_terminating() {
         return None;
     }
-    let sets = facts.objects.replica_sets.controlled_by(deployment.uid());
-    let own = sets.flat_map(|set| facts.objects.pods.controlled_by(set.uid()));
+    let (objects, namespace) = (&facts.objects, deployment.namespace_name());
+    let sets = objects
+        .replica_sets
+        .controlled_by(namespace, deployment.uid());
+    let own = sets.flat_map(|set| objects.pods.controlled_by(namespace, set.uid()));
     let subject = subject_of(deployment);
     let (cause, remedy) = match (refusal, slowest(own)) {
         (None, Some((_, pod))) => (pods::account(pod, 1, facts), pods::remedy(pod)),
@@ -85,7 +88,8 @@ fn without_deadline<K: Object>(
         return None;
     }
     let subject = subject_of(workload);
-    let ((cause, remedy), began) = match slowest(facts.objects.pods.controlled_by(workload.uid())) {
+    let (namespace, uid) = (workload.namespace_name(), workload.uid());
+    let ((cause, remedy), began) = match slowest(facts.objects.pods.controlled_by(namespace, uid)) {
         // Until then the rollout is in progress, and the pod's own symptom mentions it.
         Some((since, _)) if facts.now.duration_since(since) < grace(Check::RolloutStuck) => {
             return None;
