@@ -56,6 +56,11 @@ pub(super) fn plan(claim: &PersistentVolumeClaim, cache: &Cache, now: Timestamp)
             "ClaimLost",
             "Bound claim has lost its PersistentVolume. Data on the volume is lost!",
         ),
+        // The claim's author can write the annotation, but not the status. Without this check, a small claim could
+        // take a large volume of any class, and so pass by its quota.
+        (Some(Some(volume)), true) if storage::claim_of(volume).is_none() && !is_bound(claim) => {
+            plan.request(claim, volume, now);
+        }
         (Some(Some(volume)), true)
             if storage::claim_of(volume).is_none()
                 || volume_matching::is_reserved(volume, claim) =>
@@ -73,6 +78,11 @@ pub(super) fn plan(claim: &PersistentVolumeClaim, cache: &Cache, now: Timestamp)
         (Some(Some(volume)), false) => plan.request(claim, volume, now),
     }
     plan
+}
+
+fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    let status = claim.status.as_ref();
+    status.and_then(|status| status.phase.as_deref()) == Some("Bound")
 }
 
 fn is_in_use(claim: &PersistentVolumeClaim, cache: &Cache) -> bool {

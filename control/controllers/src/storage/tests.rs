@@ -77,6 +77,11 @@ fn claim_gets_a_volume_or_an_event() {
         (named(), vec![("v", json!({}))], "Bound v"),
         (named(), vec![("v", size("1Mi"))], "Pending VolumeMismatch"),
         (named(), vec![("v", foreign())], "Pending FailedBinding"),
+        (
+            patched(bound(), &[json!({"status": {"phase": "Pending"}})]),
+            vec![("v", of_class("now"))],
+            "Pending VolumeMismatch",
+        ),
         (bound(), vec![], "Lost ClaimLost"),
         (bound(), vec![("v", foreign())], "Lost ClaimMisbound"),
     ] {
