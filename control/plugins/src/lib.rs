@@ -23,6 +23,7 @@ mod ingress;
 mod limit_ranger;
 mod node_capacity;
 mod pod;
+mod pod_affinity;
 mod pod_security;
 mod prefix_lists;
 mod priority;
@@ -104,6 +105,7 @@ pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
             service_account::validate(write, object).map_err(forbidden)?;
             priority::validate(write, object).map_err(forbidden)?;
             daemon_ids::validate(write, object).map_err(forbidden)?;
+            pod_affinity::validate(write, object).map_err(forbidden)?;
             warnings.extend(runtime_class::warning(object));
         }
         (("", "pods"), Some(old)) => match write.section {
