@@ -47,6 +47,7 @@ mod store_quota;
 mod tenants;
 mod tokens;
 mod triggers;
+mod trust;
 mod versions;
 mod watches;
 mod webhooks;
