@@ -8,10 +8,8 @@ mod line;
 
 use std::time::Duration;
 
-pub(crate) use self::{
-    joining::Joining,
-    line::{Format, Parser},
-};
+pub use self::line::Format;
+pub(crate) use self::{joining::Joining, line::Parser};
 use crate::record::{SPAN_BYTES_MAX, Stream};
 
 /// A later line does not continue a record.
@@ -54,6 +52,25 @@ pub(crate) struct Frame<'a> {
 }
 
 impl Framer {
+    fn all(mut self, format: Format, mut data: &[u8]) -> Vec<Vec<u8>> {
+        let (mut taken, mut records) = (Taken::default(), Vec::new());
+        while !data.is_empty() {
+            let span = &data[..data.len().min(SPAN_BYTES_MAX)];
+            let bytes = match self.next(format, span, taken, true) {
+                Step::Record(frame) => {
+                    records.push(frame.text.to_vec());
+                    taken[frame.stream as usize] = frame.end;
+                    frame.first_end
+                }
+                Step::Skip(bytes) => bytes,
+                Step::Open { .. } | Step::Unfinished => unreachable!("the data is final"),
+            };
+            taken = taken.map(|end| end.saturating_sub(bytes));
+            data = &data[bytes..];
+        }
+        records
+    }
+
     /// `data` is not empty, and at most [`SPAN_BYTES_MAX`] long. If it `is_final`, the record ends within it.
     pub(crate) fn next<'a>(
         &'a mut self,
@@ -123,6 +140,11 @@ impl Framer {
             text: if lines == 1 { first.text } else { &self.joined },
         })
     }
+}
+
+/// The texts of all records in a finished file, with stack traces joined.
+pub fn records(format: Format, file: &[u8]) -> Vec<Vec<u8>> {
+    Framer::default().all(format, file)
 }
 
 /// The end of a line without a line feed. A line that is too long is split between two characters.

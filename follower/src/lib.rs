@@ -23,3 +23,14 @@ mod watches;
 
 pub use dial::helper::{HELPER_ARGUMENT, run_helper};
 pub use process::{Options, run};
+
+/// The readers of pods' and receivers' bytes, for the fuzzer.
+pub mod codec {
+    pub use crate::{
+        framing::{Format, records},
+        output::kafka::{
+            messages::{first_partitions_code, partition_leaders},
+            sasl::scram_proof,
+        },
+    };
+}

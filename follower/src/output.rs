@@ -8,7 +8,7 @@ mod elasticsearch;
 mod endpoint;
 #[cfg(test)]
 mod fixtures;
-mod kafka;
+pub(crate) mod kafka;
 mod lines;
 mod loki;
 mod otlp;

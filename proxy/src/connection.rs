@@ -2,7 +2,7 @@
 
 mod batch;
 mod download;
-mod framing;
+pub(crate) mod framing;
 mod held;
 mod http1;
 mod http2;

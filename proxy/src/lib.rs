@@ -45,3 +45,13 @@ mod workers;
 
 pub use allocator::Allocator;
 pub use process::{Options, run};
+
+/// The readers of clients' and pods' bytes, for the fuzzer.
+pub mod codec {
+    pub use crate::{
+        connection::framing::count_requests,
+        proxy_protocol::{Start, header as proxy_header, parse as parse_proxy_header},
+        tls::version1::version1_algorithm,
+        upstream::http1::decoder::whole::Decoded,
+    };
+}

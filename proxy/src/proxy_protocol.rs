@@ -13,16 +13,17 @@ const V2_TCP6: u8 = 0x21;
 
 /// The meaning of a connection's first bytes.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Start {
+pub enum Start {
     /// More bytes must decide.
     Incomplete,
+    /// It begins as a header, and is none.
     Malformed,
     /// A header of this length, which is 0 if there is none. A balancer's own connections have no source.
     Header(usize, Option<SocketAddr>),
 }
 
 /// Reads version 1 or 2.
-pub(crate) fn parse(bytes: &[u8]) -> Start {
+pub fn parse(bytes: &[u8]) -> Start {
     let may_be = |signature: &[u8]| bytes.iter().zip(signature).all(|(a, b)| a == b);
     if may_be(V1_SIGNATURE) {
         let line = &bytes[..bytes.len().min(V1_BYTES_MAX)];
@@ -40,7 +41,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Start {
 }
 
 /// A header of version 2.
-pub(crate) fn header(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
+pub fn header(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
     let v6 = |address| match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => address.octets(),

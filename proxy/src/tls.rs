@@ -4,7 +4,7 @@ mod authority;
 mod hello;
 mod revocations;
 mod upstream;
-mod version1;
+pub(crate) mod version1;
 mod x25519;
 
 use std::sync::{Arc, LazyLock};

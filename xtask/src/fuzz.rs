@@ -10,18 +10,31 @@ use testbed::{Progress, Workspace};
 use crate::cargo;
 
 /// Each target, and the length of its longest input in bytes. Short inputs keep the runs fast.
-const TARGETS: [(&str, usize); 13] = [
+const TARGETS: [(&str, usize); 26] = [
+    ("annotations", 256),
     ("apply", 160),
     ("bfd", 96),
     ("bgp", 256),
     ("cel", 80),
+    ("certificate", 512),
+    ("challenge", 128),
     ("continue_token", 128),
+    ("dns_query", 256),
     ("flow_sync", 256),
     ("frames", 256),
+    ("html", 256),
+    ("http_answer", 384),
+    ("http_requests", 384),
     ("json", 384),
+    ("kafka", 256),
+    ("location", 128),
+    ("log_records", 384),
+    ("passwords", 192),
     ("patch", 256),
     ("protobuf", 256),
+    ("proxy_protocol", 128),
     ("selector", 128),
+    ("tar", 512),
     ("vrrp", 128),
     ("yaml", 128),
 ];
@@ -81,6 +94,54 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Each parser of our own that reads outsiders' bytes, and its target. A new parser belongs here.
+    const PARSERS: &[(&str, &str)] = &[
+        ("api/machinery/src/ownership.rs", "apply"),
+        ("api/machinery/src/continuation.rs", "continue_token"),
+        ("api/machinery/src/json.rs", "json"),
+        ("api/machinery/src/patch.rs", "patch"),
+        ("api/machinery/src/decode", "protobuf"),
+        ("api/machinery/src/selector.rs", "selector"),
+        ("api/machinery/src/decode", "yaml"),
+        ("api/src/ingress/syntax.rs", "annotations"),
+        ("control/apiserver/src/handlers/proxy/html.rs", "html"),
+        ("control/connect", "frames"),
+        ("follower/src/framing.rs", "log_records"),
+        ("follower/src/output/kafka/messages.rs", "kafka"),
+        ("follower/src/output/kafka/sasl.rs", "kafka"),
+        ("lib/cel", "cel"),
+        ("lib/images/src/registry/challenge.rs", "challenge"),
+        ("lib/images/src/unpack/entries.rs", "tar"),
+        ("lib/routing/src/path.rs", "location"),
+        ("lib/routing/src/users/hash.rs", "passwords"),
+        ("lib/stream", "frames"),
+        ("node-agent/bgp/src/bfd.rs", "bfd"),
+        ("node-agent/bgp/src/session.rs", "bgp"),
+        ("node-agent/dns/src/message.rs", "dns_query"),
+        ("node-agent/vrrp/src/advertisement.rs", "vrrp"),
+        ("node-agent/vrrp/src/sync.rs", "flow_sync"),
+        ("proxy/src/connection/framing.rs", "http_requests"),
+        ("proxy/src/proxy_protocol.rs", "proxy_protocol"),
+        ("proxy/src/tls/version1.rs", "certificate"),
+        ("proxy/src/upstream/http1/decoder.rs", "http_answer"),
+    ];
+
+    #[test]
+    fn every_parser_has_a_target_that_is_replayed_and_documented() {
+        let workspace = Workspace::locate().unwrap();
+        let read = |path: &str| fs::read_to_string(workspace.root().join(path)).unwrap();
+        let (replays, page) = (read("tests/decoders/src/tests.rs"), read("docs/fuzzing.md"));
+        for (path, target) in PARSERS {
+            assert!(workspace.root().join(path).exists(), "{path}");
+            assert!(TARGETS.iter().any(|(name, _)| name == target), "{target}");
+        }
+        for (name, _) in TARGETS {
+            assert!(PARSERS.iter().any(|(_, target)| *target == name), "{name}");
+            assert!(replays.contains(&format!("replay(\"{name}\"")), "{name}");
+            assert!(page.contains(&format!("| `{name}` |")), "{name}");
+        }
+    }
 
     /// libFuzzer would cut a longer seed without a word.
     #[test]

@@ -55,6 +55,7 @@ pub use front_proxy::FRONT_PROXY_USER;
 pub use handlers::authorities::AUTHORITIES_PATH;
 pub use handlers::join::{TOKEN_NAMESPACE, TokenUses, secret_name, token_secret};
 pub use handlers::members::{HAND_OVER_PATH, MemberList, MemberRow, REMOVAL_PATH};
+pub use handlers::proxy::html::rewrite as rewrite_page;
 pub use handlers::token::ROTATION_PATH;
 pub use paths::MEMBERS_PATH;
 pub use server::{Error, serve};

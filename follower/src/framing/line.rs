@@ -11,11 +11,14 @@ const TIME_KEY: &[u8] = br#""time":""#;
 /// .NET begins its files with one, which would make a first line of JSON plain text.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
+/// The form of a file's lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     /// `TIME STREAM F|P TEXT`. A line of another form is text.
     Cri,
+    /// Lines without a time.
     Text,
+    /// An object on each line, which may have a `time`.
     JsonLines,
 }
 

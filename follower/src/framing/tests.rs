@@ -3,27 +3,13 @@ use fairlead_proto_follower::{self as follower, Pipeline};
 use super::*;
 
 /// All records of a finished file.
-fn records(joining: Joining, format: Format, mut data: &[u8]) -> Vec<String> {
-    let mut framer = Framer {
+fn records(joining: Joining, format: Format, data: &[u8]) -> Vec<String> {
+    let framer = Framer {
         joining,
         ..Framer::default()
     };
-    let (mut taken, mut records) = (Taken::default(), Vec::new());
-    while !data.is_empty() {
-        let span = &data[..data.len().min(SPAN_BYTES_MAX)];
-        let bytes = match framer.next(format, span, taken, true) {
-            Step::Record(frame) => {
-                records.push(String::from_utf8(frame.text.to_vec()).unwrap());
-                taken[frame.stream as usize] = frame.end;
-                frame.first_end
-            }
-            Step::Skip(bytes) => bytes,
-            Step::Open { .. } | Step::Unfinished => panic!("the data is final"),
-        };
-        taken = taken.map(|end| end.saturating_sub(bytes));
-        data = &data[bytes..];
-    }
-    records
+    let texts = framer.all(format, data).into_iter();
+    texts.map(|text| String::from_utf8(text).unwrap()).collect()
 }
 
 fn pattern(continuation: &str) -> Result<Joining, String> {

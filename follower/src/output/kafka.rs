@@ -3,8 +3,8 @@
 //! It is our own, because rskafka opens its connections and resolves its names by itself, outside the pipeline's network.
 
 mod broker;
-mod messages;
-mod sasl;
+pub(crate) mod messages;
+pub(crate) mod sasl;
 mod wire;
 
 use std::{

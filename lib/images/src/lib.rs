@@ -38,6 +38,11 @@ pub use store::{
 };
 pub use unpack::{STEPS, step_main};
 
+/// The readers of a registry's bytes, for the fuzzer.
+pub mod codec {
+    pub use crate::{registry::challenge::Challenge, unpack::listing::list_layer};
+}
+
 /// An image whose layers are unpacked. The store's index holds it in this form.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Image {

@@ -3,7 +3,7 @@
 //! It uses the HTTP and TLS crates of the rest of the agent. `oci-client` would add reqwest, a second HTTP
 //! client, and would still leave mirrors, credentials and stalls to this crate.
 
-mod challenge;
+pub(crate) mod challenge;
 mod login;
 mod proxy;
 mod remote;

@@ -7,6 +7,7 @@ mod compression;
 mod entries;
 mod jail;
 mod layer;
+pub(crate) mod listing;
 mod tally;
 
 use std::ffi::OsString;

@@ -74,6 +74,15 @@ impl Users {
         Ok(Self { challenge, by_name })
     }
 
+    /// The users in a file of htpasswd, without a realm.
+    pub fn of_file(text: &str) -> Self {
+        let spec = proto::BasicAuthentication {
+            realm: String::new(),
+            users: text.lines().map(str::to_owned).collect(),
+        };
+        Self::new(&spec, &mut Vec::new()).expect("an empty realm fits into a header")
+    }
+
     /// Reads a request's `Authorization` header.
     pub fn login(&self, headers: &HeaderMap) -> Login {
         let Some((name, password)) = credentials(headers) else {

@@ -6,7 +6,10 @@ use hickory_proto::{
     serialize::binary::{BinEncodable, BinEncoder},
 };
 
-use crate::answer::Reply;
+use crate::{
+    Zones,
+    answer::{Answer, Reply},
+};
 
 /// What fits a datagram on every path, as all agree since 2020 (<https://www.dnsflagday.net/2020/>).
 pub(crate) const PAYLOAD_MAX: u16 = 1232;
@@ -133,6 +136,20 @@ impl Request {
             Transport::Tcp => u16::MAX,
         };
         cut(message, size_max)
+    }
+}
+
+impl Zones {
+    /// The response to a datagram from the default VPC. `None` if it gets none, or if others must be asked.
+    pub fn respond(&self, datagram: &[u8]) -> Option<Vec<u8>> {
+        match Request::read(datagram) {
+            Ok(request) => match self.answer(0, &request.query) {
+                Answer::Here(reply) => Some(request.response(reply, Transport::Udp).0),
+                Answer::Elsewhere { .. } => None,
+            },
+            Err(Unanswered::Refused(response, _)) => Some(response),
+            Err(Unanswered::Ignored) => None,
+        }
     }
 }
 

@@ -148,6 +148,19 @@ impl Framing {
     }
 }
 
+/// The requests whose heads are complete in `pieces`, and whether the last piece ends between two requests.
+///
+/// # Errors
+/// The offset of the refused byte.
+pub fn count_requests(pieces: &[&[u8]]) -> Result<(u64, bool), usize> {
+    let (mut framing, mut offset) = (Framing::new(), 0);
+    for piece in pieces {
+        framing.scan(piece).map_err(|Refused(at)| offset + at)?;
+        offset += piece.len();
+    }
+    Ok((framing.heads(), framing.is_between_requests()))
+}
+
 fn value_of<'a>(line: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let (start, value) = line.split_at_checked(name.len())?;
     start.eq_ignore_ascii_case(name).then(|| value.trim_ascii())

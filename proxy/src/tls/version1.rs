@@ -61,3 +61,9 @@ impl<'a> Key<'a> {
         Some(Any::from_der(info.data).ok()?.1.data)
     }
 }
+
+/// The algorithm of the key in such a certificate. `None` for any other certificate.
+pub fn version1_algorithm(der: &[u8]) -> Option<Vec<u8>> {
+    let leaf = CertificateDer::from(der);
+    Key::of(&leaf)?.algorithm().map(<[u8]>::to_vec)
+}

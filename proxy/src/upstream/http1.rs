@@ -3,7 +3,7 @@
 //! It has no task: the task of the request that uses it polls it. hyper's client is not used, because its channels
 //! and its copy of each head cost more than a tenth of a request's time.
 
-mod decoder;
+pub(crate) mod decoder;
 mod encoder;
 
 use std::{

@@ -12,11 +12,17 @@ mod apply;
 mod bgp;
 mod body;
 mod cel;
+mod dns;
 mod failover;
 mod fixture;
 mod frames;
+mod images;
+mod logs;
+mod page;
 mod patch;
+mod proxy;
 mod query;
+mod routing;
 #[cfg(test)]
 mod tests;
 
@@ -26,10 +32,16 @@ pub use self::apply::apply;
 pub use self::bgp::{bfd, bgp};
 pub use self::body::{json, protobuf, yaml};
 pub use self::cel::cel;
+pub use self::dns::dns_query;
 pub use self::failover::{flow_sync, vrrp};
 pub use self::frames::frames;
+pub use self::images::{challenge, tar};
+pub use self::logs::{kafka, log_records};
+pub use self::page::html;
 pub use self::patch::patch;
+pub use self::proxy::{certificate, http_answer, http_requests, proxy_protocol};
 pub use self::query::{continue_token, selector};
+pub use self::routing::{annotations, location, passwords};
 
 /// The reason that an input had no effect.
 #[derive(Debug)]

@@ -88,3 +88,44 @@ fn failover_messages_keep_their_properties() {
     replay("vrrp", crate::vrrp);
     replay("flow_sync", crate::flow_sync);
 }
+
+#[test]
+fn proxys_readers_keep_their_properties() {
+    replay("http_requests", crate::http_requests);
+    replay("http_answer", crate::http_answer);
+    replay("proxy_protocol", crate::proxy_protocol);
+    replay("certificate", crate::certificate);
+}
+
+#[test]
+fn routings_readers_keep_their_properties() {
+    replay("annotations", crate::annotations);
+    replay("location", crate::location);
+    replay("passwords", crate::passwords);
+}
+
+#[test]
+fn registries_bytes_keep_their_properties() {
+    replay("tar", crate::tar);
+    replay("challenge", crate::challenge);
+}
+
+#[test]
+fn logs_and_brokers_replies_keep_their_properties() {
+    replay("log_records", crate::log_records);
+    replay("kafka", crate::kafka);
+}
+
+#[test]
+fn queries_and_pages_keep_their_properties() {
+    replay("dns_query", crate::dns_query);
+    replay("html", crate::html);
+}
+
+#[test]
+fn extended_headers_of_one_entry_are_bounded_together() {
+    let header = format!("Hx|pax|1750~1000 a={}\n~", "b".repeat(992));
+    let layer = |count: usize| crate::tar((header.repeat(count) + "H0|file").as_bytes());
+    layer(1_000).unwrap();
+    assert!(layer(1_100).unwrap_err().0.contains("exceed 1 MiB"));
+}

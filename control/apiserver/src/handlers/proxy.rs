@@ -1,6 +1,6 @@
 //! `pods/proxy`, `services/proxy` and `nodes/proxy`.
 
-mod html;
+pub(crate) mod html;
 mod links;
 mod node;
 

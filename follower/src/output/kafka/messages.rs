@@ -160,6 +160,20 @@ pub(super) fn read_produce(reader: &mut Reader<'_>, shares: &[Share]) -> Option<
     shares.iter().map(code).collect()
 }
 
+/// The leader of each partition, by the body of a reply to Metadata.
+pub fn partition_leaders(reply: &[u8]) -> Option<Vec<i32>> {
+    Some(read_metadata(&mut Reader(reply))?.leaders)
+}
+
+/// The error code of partition 0, by the body of a reply to Produce.
+pub fn first_partitions_code(reply: &[u8]) -> Option<i16> {
+    Some(
+        read_produce(&mut Reader(reply), &[Share::default()])?
+            .pop()?
+            .0,
+    )
+}
+
 /// A record batch after its length: <https://kafka.apache.org/documentation/#recordbatch>.
 fn write_records(out: &mut Vec<u8>, batch: &Batch, share: &Share) {
     let items = || share.items.iter().map(|&index| &batch.items[index]);

@@ -122,6 +122,21 @@ impl<'a> Scram<'a> {
     }
 }
 
+/// The reply of a client with this nonce and an empty password to a broker's challenge, by SCRAM-SHA-256.
+///
+/// # Errors
+/// The challenge is malformed, or for another nonce.
+pub fn scram_proof(nonce: &str, challenge: &str) -> Result<String, &'static str> {
+    let user = Basic::default();
+    let scram = Scram {
+        user: &user,
+        derivation: pbkdf2::PBKDF2_HMAC_SHA256,
+        signing: hmac::HMAC_SHA256,
+        nonce: nonce.to_owned(),
+    };
+    Ok(scram.prove(challenge)?.0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

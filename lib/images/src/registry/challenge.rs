@@ -4,18 +4,23 @@ use http::HeaderValue;
 
 /// How a registry wants its clients to log in.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Challenge {
+pub enum Challenge {
+    /// With a name and a password.
     Basic,
-    /// With a token from the URL `realm`.
+    /// With a token.
     Bearer {
+        /// The URL that hands it out.
         realm: String,
+        /// The registry's name there.
         service: Option<String>,
+        /// What the token must allow.
         scopes: Vec<String>,
     },
 }
 
 impl Challenge {
-    pub(super) fn parse(header: &HeaderValue) -> Option<Self> {
+    /// `None` for another scheme, or without a realm.
+    pub fn parse(header: &HeaderValue) -> Option<Self> {
         let text = header.to_str().ok()?;
         let (scheme, parameters) = text.split_once(' ').unwrap_or((text, ""));
         match scheme.to_ascii_lowercase().as_str() {

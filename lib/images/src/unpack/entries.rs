@@ -61,13 +61,19 @@ impl<R: Read> Entries<R> {
 
     /// The next entry, with its extended headers applied.
     pub(super) fn read(&mut self) -> io::Result<Option<Entry>> {
-        let mut records = Records::new();
+        let (mut records, mut extended_bytes) = (Records::new(), 0);
         while let Some(header) = self.header()? {
             let long_name = match header.entry_type() {
                 EntryType::GNULongName => "path",
                 EntryType::GNULongLink => "linkpath",
                 EntryType::XHeader => {
-                    records = parse_records(&self.metadata(&header)?, records)?;
+                    // Their records add up, and a small compressed layer can hold any number of them.
+                    let content = self.metadata(&header)?;
+                    extended_bytes += content.len() as u64;
+                    if extended_bytes > METADATA_BYTES_MAX {
+                        return Err(invalid("the extended headers of one entry exceed 1 MiB"));
+                    }
+                    records = parse_records(&content, records)?;
                     continue;
                 }
                 EntryType::XGlobalHeader => {

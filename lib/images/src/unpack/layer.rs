@@ -230,7 +230,7 @@ impl Unpacking {
 }
 
 /// `path` without its leading slash or dots; refused if it climbs out of the root.
-fn inside(path: &Path) -> io::Result<PathBuf> {
+pub(super) fn inside(path: &Path) -> io::Result<PathBuf> {
     let mut clean = PathBuf::new();
     for component in path.components() {
         match component {

@@ -1,5 +1,7 @@
 //! Reads answers (RFC 9112). It refuses one whose end is in doubt, because the next answer is another client's.
 
+pub(crate) mod whole;
+
 use std::mem::{self, MaybeUninit};
 
 use bytes::{Buf, Bytes, BytesMut};

@@ -21,7 +21,7 @@ const URL_ATTRIBUTES: [&str; 14] = [
 const RAW_TEXT: [&str; 4] = ["script", "style", "textarea", "title"];
 
 /// The page with every URL for which `replace` has another.
-pub(super) fn rewrite(page: &[u8], replace: impl Fn(&str) -> Option<String>) -> Vec<u8> {
+pub fn rewrite(page: &[u8], replace: impl Fn(&str) -> Option<String>) -> Vec<u8> {
     let mut scanner = Scanner { page, at: 0 };
     let (mut rewritten, mut copied) = (Vec::with_capacity(page.len()), 0);
     while scanner.skip_past(b"<") {

@@ -1,6 +1,6 @@
 //! Points the links in a pod's answer back at the proxy.
 
-use std::io::Read;
+use std::{cell::Cell, io::Read};
 
 use bytes::Bytes;
 use fairlead_api::status::Status;
@@ -73,7 +73,7 @@ impl Links {
         Ok(Response::from_parts(parts, body))
     }
 
-    /// `None` if the page cannot be unpacked within the limit.
+    /// `None` if the page cannot be unpacked within the limit, or if its new links would exceed it.
     fn page(&self, body: &[u8], is_gzip: bool) -> Option<Vec<u8>> {
         let mut unpacked = Vec::new();
         if is_gzip {
@@ -84,7 +84,14 @@ impl Links {
                 .filter(|length| *length <= PAGE_BYTES_MAX)?;
         }
         let page = if is_gzip { &unpacked } else { body };
-        Some(html::rewrite(page, |url| self.url(url)))
+        // Each link grows by the prefix, and a page may consist of nothing else.
+        let link_bytes = Cell::new(0);
+        let rewritten = html::rewrite(page, |url| {
+            let url = self.url(url)?;
+            link_bytes.set(link_bytes.get() + url.len());
+            (link_bytes.get() <= PAGE_BYTES_MAX).then_some(url)
+        });
+        (link_bytes.get() <= PAGE_BYTES_MAX).then_some(rewritten)
     }
 
     /// `None` for a URL that is right as it is: a relative one, or one of another host.
@@ -139,6 +146,17 @@ mod tests {
         ] {
             assert_eq!(links().url(url).as_deref().unwrap_or(url), expected);
         }
+    }
+
+    #[test]
+    fn page_whose_new_links_exceed_the_limit_stays_as_it_is() {
+        let links = Links {
+            prefix: "/p".repeat(1_000),
+            ..links()
+        };
+        let page = |count: usize| links.page("<a href=/>".repeat(count).as_bytes(), false);
+        assert!(page(2_000).is_some());
+        assert_eq!(page(2_100), None);
     }
 
     #[test]

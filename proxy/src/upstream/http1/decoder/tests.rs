@@ -1,4 +1,4 @@
-use super::*;
+use super::{whole::Decoded, *};
 use crate::mutation::check_any_split;
 
 const CHUNKED: &str = "HTTP/1.1 200 OK|Transfer-Encoding: Chunked||";
@@ -114,46 +114,6 @@ fn unclear_or_cut_answer_is_refused() {
     }
 }
 
-/// All that the proxy learns of an answer, also of one that fails.
-#[derive(Debug, Default, PartialEq)]
-struct Decoded {
-    head: Option<(StatusCode, HeaderMap)>,
-    body: Vec<u8>,
-    trailers: Option<HeaderMap>,
-    /// Whether the connection is reusable, and the bytes after the answer.
-    end: Option<(bool, Vec<u8>)>,
-}
-
-fn decode_into(decoded: &mut Decoded, pieces: &[&[u8]]) -> Option<()> {
-    let (mut decoder, mut input) = (Decoder::new(200), BytesMut::new());
-    let mut pieces = pieces.iter().copied();
-    decoder.begin(false);
-    while decoded.head.is_none() {
-        input.extend_from_slice(pieces.next()?);
-        let head = decoder.head(&mut input).ok()?;
-        decoded.head = head.map(|head| (head.status(), head.headers().clone()));
-    }
-    decoded
-        .body
-        .extend(decoder.whole_body(&mut input).unwrap_or_default());
-    loop {
-        match decoder.body(&mut input).ok()? {
-            Piece::Frame(frame) => match frame.into_data() {
-                Ok(data) => decoded.body.extend(data),
-                Err(frame) => decoded.trailers = frame.into_trailers().ok(),
-            },
-            Piece::Incomplete => match pieces.next() {
-                Some(piece) => input.extend_from_slice(piece),
-                None => decoder.end_of_stream().ok()?,
-            },
-            Piece::End => break,
-        }
-    }
-    pieces.for_each(|piece| input.extend_from_slice(piece));
-    decoded.end = Some((decoder.is_reusable(), input.to_vec()));
-    Some(())
-}
-
 #[test]
 fn damaged_answer_is_the_same_in_any_pieces() {
     let samples = [
@@ -164,11 +124,7 @@ fn damaged_answer_is_the_same_in_any_pieces() {
         &format!("{CHUNKED}1;a=b|a|A|0123456789|0||"),
         &format!("{CHUNKED}2 |ab|0|Sum: 1|Sum: 2||"),
     ];
-    let results = check_any_split(&samples, |pieces| {
-        let mut decoded = Decoded::default();
-        decode_into(&mut decoded, pieces);
-        decoded
-    });
+    let results = check_any_split(&samples, Decoded::of);
     let fails_in_body = |one: &Decoded| one.head.is_some() && one.end.is_none();
     assert!(results.iter().any(fails_in_body));
     assert!(results.iter().any(|one| one.head.is_none()));
