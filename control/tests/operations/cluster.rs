@@ -133,6 +133,11 @@ impl Cluster {
         assert!(self.running.insert(name.to_owned(), child).is_none());
     }
 
+    pub(crate) fn rights(&self, name: &str) -> String {
+        let process = testbed::ProcessId::of(self.running[name].id().cast_signed());
+        process.unwrap().rights().unwrap()
+    }
+
     /// Signals a member, and returns its exit status.
     pub(crate) fn stop(&mut self, name: &str, signal: Signal) -> Option<i32> {
         let pid = i32::try_from(self.running[name].id()).unwrap();

@@ -1,10 +1,15 @@
 //! The process: several pipelines, bad settings, upgrades and many sources.
 
-use std::{fs, net::TcpListener};
+use std::{
+    fs,
+    net::TcpListener,
+    os::unix::fs::{MetadataExt, chown},
+};
 
 use fairlead_proto_follower::log_output::{Http, Output, output::Receiver};
 use fairlead_proto_follower::{Joining, Pipeline};
 use follower_kit::pipeline;
+use testbed::ProcessId;
 
 use crate::setup::{Setup, numbers};
 
@@ -95,4 +100,38 @@ async fn five_hundred_containers_are_followed_in_order() {
     records.sort_by_key(|record| record["pod"].to_string());
     let messages = Vec::from_iter(records.iter().map(|r| r["message"].as_str().unwrap()));
     assert_eq!(messages, ["0", "1", "2", "3"].repeat(500));
+}
+
+#[tokio::test]
+async fn follower_takes_over_an_earlier_users_places_and_only_its_helper_enters_namespaces() {
+    if testbed::skip_without_root() {
+        return;
+    }
+    let mut setup = Setup::new().await;
+    let web = setup.container("web");
+    web.print(numbers(0..10));
+    setup.follow([web.source()]).await;
+    setup.settled(10).await;
+    setup.follower.kill().await;
+    let folder = setup.follower.state().join("pipeline.main");
+    let files = fs::read_dir(&folder).unwrap();
+    for path in files
+        .map(|file| file.unwrap().path())
+        .chain([folder.clone()])
+    {
+        chown(path, Some(65_521), Some(65_521)).unwrap();
+    }
+    drop(setup.follower.start_again().await);
+    assert_eq!(fs::metadata(&folder).unwrap().uid(), 65_523);
+    web.print(numbers(10..20));
+    let receiver = &setup.receiver;
+    follower_kit::until(async || receiver.messages(20).await.ends_with(&numbers(10..20))).await;
+
+    let follower = ProcessId::of(setup.follower.pid().cast_signed()).unwrap();
+    let rights = |bits: &str| format!("user 65523, files 65523, capabilities {bits}");
+    assert_eq!(follower.rights().unwrap(), rights("0x4"));
+    let helper = follower.child().unwrap();
+    follower_kit::until(async || helper.rights().ok() == Some(rights("0x200000"))).await;
+    setup.follower.kill().await;
+    follower_kit::until(async || !helper.is_running()).await;
 }

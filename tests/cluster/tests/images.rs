@@ -81,6 +81,11 @@ pub(crate) fn from_a_peer(cluster: &mut Cluster) -> Result<()> {
         .start(&log)?;
     let is_serving = || fs::read_to_string(&log).is_ok_and(|log| log.contains("serving images"));
     Deadline::seconds(60).until("the node's registry", is_serving)?;
+    let rights = registry.rights()?;
+    ensure!(
+        rights == "user 65525, files 0, capabilities 0x4",
+        "{rights}"
+    );
     let peer = address(FIRST).context("a node has an address")?;
     configure(
         cluster,

@@ -47,6 +47,41 @@ impl ProcessId {
         Self::of(self.pid) == Some(*self)
     }
 
+    /// Its rights, as `user 65524, files 0, capabilities 0x0`.
+    ///
+    /// # Errors
+    /// It has ended, its threads differ, or one has no seccomp filter or may gain privileges.
+    pub fn rights(&self) -> Result<String> {
+        let mut all = Vec::new();
+        for thread in fs::read_dir(format!("/proc/{}/task", self.pid))? {
+            let Ok(status) = fs::read_to_string(thread?.path().join("status")) else {
+                continue;
+            };
+            let word = |key: &str, index: usize| {
+                let line = status.lines().find_map(|line| line.strip_prefix(key));
+                let word = line.and_then(|line| line.split_whitespace().nth(index));
+                word.unwrap_or_default().to_owned()
+            };
+            let is_filtered = word("Seccomp:", 0) == "2" && word("NoNewPrivs:", 0) == "1";
+            anyhow::ensure!(is_filtered, "a thread has no filter: {status}");
+            let (user, files) = (word("Uid:", 1), word("Uid:", 3));
+            let bits = u64::from_str_radix(&word("CapPrm:", 0), 16)?;
+            all.push(format!(
+                "user {user}, files {files}, capabilities {bits:#x}"
+            ));
+        }
+        all.dedup();
+        anyhow::ensure!(all.len() == 1, "its threads have the rights {all:?}");
+        Ok(all.remove(0))
+    }
+
+    /// A running child of its first thread.
+    pub fn child(&self) -> Option<Self> {
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.pid)).ok()?;
+        let mut children = children.split_whitespace();
+        children.find_map(|pid| Self::of(pid.parse().ok()?))
+    }
+
     /// Sends a signal, unless the process has ended.
     ///
     /// # Errors

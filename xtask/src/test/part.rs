@@ -117,7 +117,7 @@ impl Part {
             }
             Self::Backups => "control/backup control/src/backup* tests/cluster/tests/backups.rs",
             Self::Logs => {
-                "control/publisher/src/log_pipelines* follower lib/proto/follower node-agent/pods/src/logs* \
+                "control/publisher/src/log_pipelines* follower lib/privileges lib/proto/follower node-agent/pods/src/logs* \
              node-agent/src/log_pipelines* tests/cluster/tests/log_load*"
             }
             Self::Tenants => {

@@ -71,6 +71,8 @@ fn upgrade_keeps_the_connection_without_graceful_restart() {
         node.set_peers(std::slice::from_ref(&peer));
         network.await_hosts(&[2]);
         let (before, old) = (node.await_up(), node.process().unwrap());
+        let expected = "user 65522, files 65522, capabilities 0x2000";
+        assert_eq!(old.rights().unwrap(), expected);
         let monitor = Monitor::start(&network);
 
         node.restart_agent(Path::new(PROGRAM));

@@ -455,3 +455,26 @@ async fn adopted_process_takes_the_new_agents_hosts() {
     assert_eq!(node.pid(), pid);
     node.end(handle).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_answers_without_root_and_shares_its_port_with_roots() {
+    use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrStorage, sockopt};
+    if testbed::skip_without_root() {
+        return;
+    }
+    let node = Node::new();
+    // The socket of a release whose DNS runs as root.
+    let flags = SockFlag::SOCK_CLOEXEC;
+    let former = socket::socket(AddressFamily::Inet, SockType::Stream, flags, None).unwrap();
+    socket::setsockopt(&former, sockopt::ReusePort, &true).unwrap();
+    let number = std::os::fd::AsRawFd::as_raw_fd(&former);
+    socket::bind(number, &SockaddrStorage::from(node.address)).unwrap();
+    socket::listen(&former, socket::Backlog::MAXCONN).unwrap();
+    let handle = node.handle();
+    handle.update(whole()).unwrap();
+    node.wait_for(WEB, 1, ResponseCode::NoError).await;
+    let process = testbed::ProcessId::of(node.pid().unwrap().as_raw()).unwrap();
+    let expected = "user 65520, files 65520, capabilities 0x0";
+    assert_eq!(process.rights().unwrap(), expected);
+    node.end(handle).await;
+}

@@ -1,9 +1,12 @@
-//! Images with as many layers as Docker allows.
+//! Images with as many layers as Docker allows, and the rights of the process that unpacks one.
 
 use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
 
 use fairlead_oci::Digest;
 use serde_json::json;
+use testbed::{Deadline, ProcessId};
 
 use crate::node::{append, on_node, pod, program};
 
@@ -53,4 +56,47 @@ fn image_with_127_layers_runs() {
             node.wait_for_log(&pod, "1\n126\n").await;
         }
     });
+}
+
+#[test]
+fn layer_is_read_in_a_jail_with_few_capabilities() {
+    if testbed::skip_without_root() {
+        return;
+    }
+    let mut layer = tar::Builder::new(Vec::new());
+    let label = ("SCHILY.xattr.trusted.label", &b"of the builder"[..]);
+    layer.append_pax_extensions([label]).unwrap();
+    append(&mut layer, "file", 0o644, b"text");
+    let (layer, store) = (layer.into_inner().unwrap(), tempfile::tempdir().unwrap());
+    let digest = Digest::of(&layer);
+    let mut step = Command::new(env!("CARGO_BIN_EXE_fairlead-pods-shim"))
+        .args([fairlead_pods::SHIM_ARGUMENT, "unpack", "/dev/stdin"])
+        .arg(store.path())
+        .arg(digest.to_string())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    // The reader waits for the layer's first byte.
+    let parent = ProcessId::of(step.id().cast_signed()).unwrap();
+    let confined = || Ok(parent.child().filter(|child| child.rights().is_ok()));
+    let reader = Deadline::seconds(30)
+        .wait_for("the reader", confined)
+        .unwrap();
+    let expected = "user 65526, files 0, capabilities 0x8800001b";
+    assert_eq!(reader.rights().unwrap(), expected);
+    let visible = fs::read_dir(format!("/proc/{}/root", reader.pid)).unwrap();
+    let mut visible = Vec::from_iter(visible.map(|entry| entry.unwrap().file_name()));
+    visible.sort();
+    assert_eq!(visible, ["proc", "upper"]);
+    let mounts = fs::read_to_string(format!("/proc/{}/mounts", reader.pid)).unwrap();
+    let mut writable = mounts
+        .lines()
+        .filter(|line| !line.contains(" /proc/self/fd "));
+    assert!(writable.all(|line| line.contains("nodev")), "{mounts}");
+
+    step.stdin.take().unwrap().write_all(&layer).unwrap();
+    assert!(step.wait().unwrap().success());
+    let file = format!("layers/{}/file", &digest.hex()[..32]);
+    assert_eq!(fs::read(store.path().join(file)).unwrap(), b"text");
 }
