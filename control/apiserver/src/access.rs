@@ -2,6 +2,7 @@
 
 mod action;
 mod external_ips;
+mod hosts;
 mod impersonation;
 mod namespace_settings;
 mod priority_classes;
@@ -13,8 +14,8 @@ use std::sync::Arc;
 use fairlead_access::{Action, Authorizer, Objects, User, check_grant, node, token::ISSUER};
 use fairlead_api::{
     kinds::{
-        BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, LOG_PIPELINE, NAMESPACE,
-        NOTIFIER, SERVICE, TRIGGER,
+        BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, INGRESS, LOG_PIPELINE,
+        NAMESPACE, NOTIFIER, SERVICE, TRIGGER,
     },
     resource::Resource,
     status::Status,
@@ -143,6 +144,9 @@ pub(crate) fn check_write(
 ) -> Result<(), Status> {
     if *context.subject.resource == *SERVICE && decision.effect == Effect::Put {
         external_ips::check_write(api, user, context, &decision.object)?;
+    }
+    if *context.subject.resource == *INGRESS && decision.effect == Effect::Put {
+        hosts::check_write(api, user, context, decision)?;
     }
     let is_signing_request = *context.subject.resource == *CERTIFICATE_SIGNING_REQUEST;
     if (user.is_administrator() && !is_signing_request) || decision.effect != Effect::Put {

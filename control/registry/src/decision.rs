@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use fairlead_api::{
-    FamilyRanges, metadata, object,
+    FamilyRanges, RevisionedBytes, metadata, object,
     ownership::{Manager, Tracker},
     resource::{Admission, Resource, Subresource},
     schema::{self, Type},
@@ -228,6 +228,27 @@ impl Decision {
             checks: Vec::new(),
             records,
             released,
+        }
+    }
+
+    /// Makes the write fail, and so be decided again, if a write of another namespace has taken a turn at `key` since
+    /// the snapshot. The writes of one namespace do not hold each other up.
+    pub fn take_turn(&mut self, context: &Context<'_>, key: String) {
+        let holder = format!("{} ", context.subject.namespace.unwrap_or_default());
+        let raw = Key::raw(key.as_str());
+        match context.snapshot.get(&raw) {
+            Some(last) if last.value.starts_with(holder.as_bytes()) => {
+                let expect = Expect::Revision(last.revision);
+                self.checks.push(Check { key: raw, expect });
+            }
+            last => self.records.push(Record {
+                key,
+                replaces: last.map(|last| last.revision),
+                value: RevisionedBytes {
+                    head: holder.into(),
+                    tail: Default::default(),
+                },
+            }),
         }
     }
 

@@ -19,6 +19,7 @@ mod fixture;
 mod forecast;
 mod front_proxy;
 mod gateway_api;
+mod hosts;
 mod identity;
 mod kinds;
 mod lists;

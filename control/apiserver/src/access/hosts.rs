@@ -1,0 +1,151 @@
+//! Decides on the hosts that a write adds to an Ingress, and records the claims to them. Only what a write adds is
+//! checked, so a stored Ingress can always be updated.
+
+use std::collections::BTreeSet;
+
+use fairlead_access::{Action, Objects, User};
+use fairlead_api::{
+    host_claims::{self, ANNOTATION, Claims, Register},
+    host_rights::{self, HostRights},
+    ingress::class_name,
+    k8s_openapi::api::{
+        core::v1::Namespace,
+        networking::v1::{Ingress, IngressClass},
+    },
+    metadata,
+    proxy_settings::CONTROLLER,
+    state::State,
+    status::Status,
+};
+use fairlead_registry::{Context, Decision, SnapshotState, step_aside};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::api::Api;
+
+const GROUP: &str = "networking.k8s.io";
+/// With more new hosts, it is quicker to decode all Ingresses than to search them first.
+const SEARCHED_HOSTS_MAX: usize = 16;
+/// Hosts are spread over this many records of the store, at which namespaces take turns.
+const TURNS: u16 = 1024;
+/// The turns that one write takes. The compiler still settles a race for its other hosts.
+const TURNS_OF_WRITE_MAX: usize = 32;
+
+/// Checks the outcome of a write to an Ingress, and replaces whatever the client has put into [`ANNOTATION`].
+pub(super) fn check_write(
+    api: &Api,
+    user: &User,
+    context: &Context<'_>,
+    decision: &mut Decision,
+) -> Result<(), Status> {
+    let new = Ingress::deserialize(&decision.object);
+    let new = new.map_err(|error| Status::internal(error.to_string()))?;
+    let stored = context.snapshot.get(&context.subject.key());
+    let old = stored.and_then(|entry| serde_json::from_slice::<Ingress>(&entry.value).ok());
+    // Each class has hosts of its own.
+    let old = old.filter(|old| class_name(old) == class_name(&new));
+    let old = old.unwrap_or_default();
+    let (mut added, known) = (host_claims::hosts(&new), host_claims::hosts(&old));
+    let mut claims = host_claims::recorded(&old);
+    claims.retain(|host, _| added.contains_key(host) && known.contains_key(host));
+    added.retain(|host, _| !known.contains_key(host));
+    if let Some(class) = class_name(&new).filter(|_| !added.is_empty()) {
+        let state = SnapshotState(context.snapshot);
+        let hosts = Vec::from_iter(added.keys().map(String::as_str));
+        let (rights, register) = step_aside(|| (rights(&state), register(&state, class, &hosts)));
+        let policy = api.authorizer.policy()?;
+        let may_write = |namespace: &str| {
+            let objects = Objects {
+                group: GROUP,
+                resource: "ingresses",
+                namespace,
+                ..Objects::default()
+            };
+            policy.allows(user, &Action::Resource("create", objects))
+        };
+        let (subject, now) = (context.subject, context.now.as_second());
+        let namespace = subject.namespace.unwrap_or_default();
+        for (host, field) in &added {
+            let (claim, obstacle) = register.admit(&rights, (namespace, host), now, may_write);
+            // The claims of other classes are recorded too, because a class can be made anew as ours.
+            if let Some(why) = obstacle.filter(|_| is_ours(&state, class)) {
+                let why = format!("{field}: {why}");
+                return Err(subject.resource.forbidden_because(subject.name, &why));
+            }
+            claims.extend(claim.map(|claim| (host.clone(), claim)));
+        }
+        if rights.separates_any() {
+            let turns = hosts.iter().take(TURNS_OF_WRITE_MAX).map(|host| turn(host));
+            for key in BTreeSet::from_iter(turns) {
+                decision.take_turn(context, key);
+            }
+        }
+    }
+    record(&mut decision.object, &claims);
+    Ok(())
+}
+
+fn rights(state: &dyn State) -> HostRights {
+    let all = state.objects("", "namespaces", None);
+    let named = all.filter(|stored| mentions(stored.value, &host_rights::KEYS));
+    let decoded = named.filter_map(|stored| serde_json::from_slice::<Namespace>(stored.value).ok());
+    HostRights::of(&Vec::from_iter(decoded.map(|namespace| namespace.metadata)))
+}
+
+/// The claims of a class's Ingresses: at least those that overlap with `hosts`.
+fn register(state: &dyn State, class: &str, hosts: &[&str]) -> Register {
+    // An alias may be in upper case, so that its Ingress has none of the other texts.
+    let mut texts = vec!["server-alias".to_owned()];
+    for host in hosts {
+        let domain = host_claims::domain(host);
+        if host.starts_with('*') {
+            texts.push(domain.to_owned());
+        } else {
+            texts.push(host.strip_prefix("www.").unwrap_or(host).to_owned());
+            texts.push(format!("*.{domain}"));
+        }
+    }
+    let mut register = Register::default();
+    for stored in state.objects(GROUP, "ingresses", None) {
+        if (hosts.len() > SEARCHED_HOSTS_MAX || mentions(stored.value, &texts))
+            && let Ok(ingress) = serde_json::from_slice::<Ingress>(stored.value)
+            && class_name(&ingress) == Some(class)
+        {
+            let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
+            let name = ingress.metadata.name.as_deref().unwrap_or_default();
+            register.enter(namespace, name, &host_claims::of(&ingress));
+        }
+    }
+    register
+}
+
+fn mentions(json: &[u8], texts: &[impl AsRef<str>]) -> bool {
+    let json = std::str::from_utf8(json).unwrap_or_default();
+    texts.iter().any(|text| json.contains(text.as_ref()))
+}
+
+fn is_ours(state: &dyn State, class: &str) -> bool {
+    let stored = state.object(GROUP, "ingressclasses", None, class);
+    let class = stored.and_then(|stored| serde_json::from_slice::<IngressClass>(stored.value).ok());
+    class.and_then(|class| class.spec?.controller).as_deref() == Some(CONTROLLER)
+}
+
+/// The key of the record at which namespaces take turns for `host`. All members must arrive at the same.
+fn turn(host: &str) -> String {
+    let digest = Sha256::digest(host);
+    let number = u16::from_be_bytes([digest[0], digest[1]]) % TURNS;
+    format!("/turns/hosts/{number}")
+}
+
+fn record(ingress: &mut Value, claims: &Claims) {
+    if !claims.is_empty() {
+        ingress["metadata"]["annotations"][ANNOTATION] = json!(claims).to_string().into();
+    } else if !ingress["metadata"]["annotations"][ANNOTATION].is_null() {
+        let annotations = metadata::member_mut(ingress, "annotations");
+        annotations.shift_remove(ANNOTATION);
+        if annotations.is_empty() {
+            metadata::set(ingress, "annotations", None);
+        }
+    }
+}
