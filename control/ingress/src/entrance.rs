@@ -107,7 +107,8 @@ impl EntranceName {
                 is_serving = false;
                 problem.get_or_insert_with(|| {
                     format!(
-                        "the proxies have no port left for port {}: remove other Gateways or listeners",
+                        "the proxies have no port left for port {}: a namespace may have 256 listeners, and \
+                         all together 1,000; remove other Gateways or listeners",
                         port.port
                     )
                 });

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_api::kinds;
+use fairlead_api::{kinds, shares::sort_in_turns};
 use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::LISTENER_PORTS;
 use k8s_openapi::{api::core::v1::ConfigMap, apimachinery::pkg::apis::meta::v1::ObjectMeta};
@@ -77,7 +77,8 @@ impl NodePorts {
         self.ports.values().copied()
     }
 
-    /// The ports for the listeners of `entrances`. A listener keeps the port that it has.
+    /// The ports for the listeners of `entrances`. A listener keeps the port that it has, unless the ports run out and its
+    /// namespace has the most.
     pub fn allocate(&self, entrances: &BTreeMap<EntranceName, Entrance>) -> Self {
         let mut listeners = Vec::new();
         for (name, entrance) in entrances {
@@ -92,6 +93,7 @@ impl NodePorts {
             }
         }
         listeners.sort_by_key(|(key, _)| !self.ports.contains_key(*key));
+        sort_in_turns(&mut listeners, |&(_, namespace)| (namespace, 1));
         let mut next = Self {
             ports: BTreeMap::new(),
             last: self.last,
@@ -166,6 +168,18 @@ mod tests {
         let ports = NodePorts::default().allocate(&gateways(&[("a", 2_000), ("b", 1)]));
         assert_eq!(ports.iter().count(), OF_NAMESPACE_MAX + 1);
         assert!(ports.get("b/0").is_some());
+    }
+
+    #[test]
+    fn the_largest_namespaces_give_ports_to_a_newcomer() {
+        let mut counts = vec![("a", 256), ("b", 256), ("c", 256), ("d", 256)];
+        let full = NodePorts::default().allocate(&gateways(&counts));
+        counts.push(("e", 2));
+        let ports = full.allocate(&gateways(&counts));
+        assert!(ports.get("e/0").is_some() && ports.get("e/1").is_some());
+        assert_eq!(ports.iter().count(), OF_GATEWAYS_MAX);
+        assert_eq!(ports.get("a/0"), full.get("a/0"));
+        assert_eq!(ports.allocate(&gateways(&counts)), ports);
     }
 
     #[test]
