@@ -70,7 +70,11 @@ pub(crate) async fn serve(
     let (limits, is_tls, may_be_proxied) = {
         let state = worker.state_of(port);
         let table = &state.table;
-        let is_tls = (table.listener(&port.listener)).is_some_and(|listener| listener.spec.tls);
+        let listener = table.listener(&port.listener);
+        if listener.is_some_and(|listener| !table.admits(listener, peer.ip())) {
+            return;
+        }
+        let is_tls = listener.is_some_and(|listener| listener.spec.tls);
         let may_be_proxied =
             table.settings().accepts_proxy_protocol && table.trusted_networks().contains(peer.ip());
         (state.limits, is_tls, may_be_proxied)

@@ -22,5 +22,6 @@ pub(crate) fn compile(cache: &Cache) -> Settings {
         logs_requests: spec.access_log.unwrap_or(true),
         compresses: spec.compression.unwrap_or(false),
         connections_max: number(spec.max_connections),
+        node_addresses: Vec::new(),
     }
 }

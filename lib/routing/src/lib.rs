@@ -28,6 +28,7 @@ mod refusal;
 mod request;
 mod route;
 mod rule;
+mod sources;
 mod table;
 mod target;
 mod template;

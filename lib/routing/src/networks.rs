@@ -7,7 +7,7 @@ use ipnetwork::IpNetwork;
 use crate::unusable::Unusable;
 
 /// A set of addresses. An IPv4-mapped address counts as IPv4.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Networks {
     /// Disjoint inclusive ranges in ascending order. Every IPv4 address sorts before IPv6.
     ranges: Vec<(IpAddr, IpAddr)>,

@@ -1,6 +1,6 @@
 //! Listeners, sites, routes and challenges, as requests look them up.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
 
 use fairlead_proto_proxy::{self as proto, Fault, SiteMode, Traffic, Update, item::Value};
 use http::{HeaderMap, Method};
@@ -13,6 +13,7 @@ use crate::{
     names::Names,
     path,
     rule::{Matched, Rule},
+    sources::Sources,
 };
 
 /// The state that requests are routed by. It leaves upstreams and certificates to its user.
@@ -38,6 +39,7 @@ pub struct Listener {
     pub key: Arc<str>,
     /// Its item.
     pub spec: proto::Listener,
+    sources: Option<Sources>,
 }
 
 /// A host name of a listener.
@@ -64,6 +66,7 @@ struct Settings {
     key: Option<Arc<str>>,
     spec: proto::Settings,
     trusted: Networks,
+    nodes: Networks,
 }
 
 struct Challenge {
@@ -101,6 +104,15 @@ impl Table {
     /// The peers whose statements about their clients are believed.
     pub fn trusted_networks(&self) -> &Networks {
         &self.settings.trusted
+    }
+
+    /// Whether `peer` may connect to `listener`. A node or a trusted peer always may, because it stands for other clients.
+    pub fn admits(&self, listener: &Listener, peer: IpAddr) -> bool {
+        listener.sources.as_ref().is_none_or(|sources| {
+            sources.admit(peer)
+                || self.settings.nodes.contains(peer)
+                || self.settings.trusted.contains(peer)
+        })
     }
 
     /// All listeners, in no order.
@@ -257,11 +269,7 @@ impl Table {
             Some(Value::Route(spec)) => self.put_route(key, spec),
             Some(Value::Settings(spec)) => self.put_settings(key.into(), spec),
             Some(Value::Site(spec)) => self.put_site(key.into(), spec.clone()),
-            Some(Value::Listener(spec)) => {
-                let (key, spec) = (Arc::<str>::from(key), spec.clone());
-                self.listeners
-                    .insert(key.clone(), Arc::new(Listener { key, spec }));
-            }
+            Some(Value::Listener(spec)) => self.put_listener(key.into(), spec.clone()),
             Some(Value::Challenge(spec)) if !spec.token.is_empty() => {
                 let challenge = Challenge {
                     listener: spec.listener.clone(),
@@ -283,8 +291,31 @@ impl Table {
             self.faults.insert(key.clone(), reason);
             Networks::default()
         });
+        let nodes = Networks::new(&spec.node_addresses).unwrap_or_else(|unusable| {
+            let reason = format!("no peer counts as a node: {unusable}");
+            self.faults.insert(key.clone(), reason);
+            Networks::default()
+        });
         let (key, spec) = (Some(key), spec.clone());
-        self.settings = Arc::new(Settings { key, spec, trusted });
+        self.settings = Arc::new(Settings {
+            key,
+            spec,
+            trusted,
+            nodes,
+        });
+    }
+
+    fn put_listener(&mut self, key: Arc<str>, spec: proto::Listener) {
+        self.faults.remove(&key);
+        let sources = spec.sources.as_ref().map(|sources| {
+            Sources::new(sources).unwrap_or_else(|unusable| {
+                let reason = format!("no client is admitted: {unusable}");
+                self.faults.insert(key.clone(), reason);
+                Sources::nobody()
+            })
+        });
+        self.listeners
+            .insert(key.clone(), Arc::new(Listener { key, spec, sources }));
     }
 
     fn put_site(&mut self, key: Arc<str>, spec: proto::Site) {

@@ -227,6 +227,45 @@ async fn client_with_nearly_all_connections_leaves_the_rest_to_others() {
 }
 
 #[tokio::test]
+async fn listener_closes_the_connections_of_sources_that_its_service_refuses() {
+    let pod = Pod::start("a").await;
+    let settings = Settings {
+        node_addresses: vec!["127.0.1.1".to_owned()],
+        trusted_networks: vec!["127.0.1.2/32".to_owned()],
+        ..Settings::default()
+    };
+    let mut proxy = proxy_with(&pod, settings).await;
+    let mut restricted = listener(HTTP);
+    restricted.sources = Some(fairlead_proto_proxy::Sources {
+        ranges: vec!["127.0.0.0/24".to_owned()],
+        has_allow_lists: true,
+        allowed: vec!["127.0.0.0/29".to_owned()],
+        blocked: vec!["127.0.0.3".to_owned()],
+        exempt: vec!["127.0.0.9".to_owned(), "127.0.1.9".to_owned()],
+    });
+    proxy.put([item("http", restricted)]).await;
+    for (source, is_served) in [
+        ([127, 0, 0, 2], true),
+        ([127, 0, 0, 3], false),
+        ([127, 0, 0, 8], false),
+        ([127, 0, 0, 9], true),
+        ([127, 0, 1, 1], true),
+        ([127, 0, 1, 2], true),
+        ([127, 0, 1, 9], false),
+    ] {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((source, 0).into()).unwrap();
+        let mut stream = socket.connect(proxy.at(HTTP)).await.unwrap();
+        let _closed = stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        assert_eq!(
+            in_time(stream.read_u8()).await.is_ok(),
+            is_served,
+            "{source:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn client_that_keeps_cancelling_requests_is_closed() {
     let pod = Pod::start("a").await;
     let proxy = Proxy::before(&[&pod]).await;

@@ -30,7 +30,7 @@ impl Parts {
     }
 }
 
-pub(super) fn listener(Listener { key, spec }: &Listener) -> Step {
+pub(super) fn listener(Listener { key, spec, .. }: &Listener) -> Step {
     let mut parts = Parts::default();
     let protocol = if spec.tls { "TLS" } else { "HTTP" };
     parts.add(format!("{protocol} at port {}", spec.public_port));

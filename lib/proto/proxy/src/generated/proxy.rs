@@ -70,6 +70,9 @@ pub struct Settings {
     /// Open connections of clients. Default: 50,000.
     #[prost(uint32, tag = "8")]
     pub connections_max: u32,
+    /// The nodes' addresses, if a listener has `sources`.
+    #[prost(string, repeated, tag = "9")]
+    pub node_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A port that clients connect to.
 #[allow(clippy::all)]
@@ -97,6 +100,28 @@ pub struct Listener {
     /// Whether a wildcard stands for exactly one label. Otherwise it stands for one or more.
     #[prost(bool, tag = "7")]
     pub single_label_wildcards: bool,
+    /// Absent: it admits every peer.
+    #[prost(message, optional, tag = "8")]
+    pub sources: ::core::option::Option<Sources>,
+}
+/// The source ranges and the guard's lists of a listener's Service, as CIDRs. The connection of a peer that they refuse is
+/// closed, unless the peer is a node or is in the trusted networks.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sources {
+    /// If there are any, a peer must be in one of them.
+    #[prost(string, repeated, tag = "1")]
+    pub ranges: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether a peer must be in `allowed`, which may be empty.
+    #[prost(bool, tag = "2")]
+    pub has_allow_lists: bool,
+    #[prost(string, repeated, tag = "3")]
+    pub allowed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub blocked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The peers that `allowed` and `blocked` spare.
+    #[prost(string, repeated, tag = "5")]
+    pub exempt: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A host name of a listener. A connection or a request belongs to the one site that matches best: the exact name,
 /// then the longest wildcard, then the site without a name.
