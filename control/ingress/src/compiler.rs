@@ -1,5 +1,8 @@
 //! Keeps a plan current.
 
+use std::sync::Arc;
+
+use fairlead_api::host_rights::HostRights;
 use fairlead_objects::Cache;
 use fairlead_proto_proxy::item::Value;
 
@@ -19,6 +22,7 @@ use crate::{
 #[derive(Default)]
 pub struct Compiler {
     before: Cache,
+    rights: Arc<HostRights>,
     draft: Draft,
     ingresses: Ingresses,
     gateways: Gateways,
@@ -33,13 +37,34 @@ impl Compiler {
             before: &self.before,
             now: cache,
         };
-        self.ingresses.update(changes, &mut self.draft);
-        self.gateways.update(changes, &mut self.draft);
+        let have_rights_changed = update_rights(changes, &mut self.rights);
+        let (rights, draft) = (&self.rights, &mut self.draft);
+        // Ingresses get their routes only after the budget is settled, because those may be large.
+        let outdated = self.ingresses.read_changes(changes, rights, draft);
+        self.gateways.update(changes, rights, draft);
+        let cut = draft.budget.settle(rights, have_rights_changed);
+        let (ingresses, others): (Vec<_>, Vec<_>) =
+            cut.into_iter().partition(|one| one.kind == "Ingress");
+        self.ingresses.update(changes, outdated, ingresses, draft);
+        self.gateways.apply_cuts(changes, others, draft);
         self.challenges.update(changes, &mut self.draft);
         update_settings(changes, &mut self.settings, &mut self.draft);
         self.before = cache.clone();
         &self.draft.plan
     }
+}
+
+/// Returns whether they have changed. Otherwise `rights` stays the same allocation.
+fn update_rights(Changes { before, now }: Changes<'_>, rights: &mut Arc<HostRights>) -> bool {
+    if now.namespaces.is_same(&before.namespaces) {
+        return false;
+    }
+    let current = HostRights::of(now.namespaces.iter().map(|namespace| &namespace.metadata));
+    let has_changed = current != **rights;
+    if has_changed {
+        *rights = Arc::new(current);
+    }
+    has_changed
 }
 
 /// The plan has settings only while a proxy has a listener.

@@ -5,13 +5,14 @@ use std::{collections::HashMap, mem, sync::Arc};
 use fairlead_proto_proxy::Item;
 use serde_json::Value;
 
-use crate::{Notice, Plan, Source, Wish, part::Part};
+use crate::{Notice, Plan, Source, Wish, budget::Budget, part::Part};
 
 /// It leaves equal entries untouched, so that the plan keeps sharing them with its earlier copies.
 #[derive(Default)]
 pub(crate) struct Draft {
     /// Only its entrances are changed directly.
     pub(crate) plan: Plan,
+    pub(crate) budget: Budget,
     /// The number of parts that have each key.
     holders: HashMap<String, usize>,
 }

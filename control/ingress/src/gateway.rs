@@ -22,6 +22,7 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_api::host_rights::HostRights;
 use fairlead_objects::{Cache, ObjectName};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -34,7 +35,7 @@ use self::{
     route::Direct,
 };
 use crate::{
-    EntranceName, Observed, PortUse, Source,
+    EntranceName, Notice, Observed, PortUse, Source, budget,
     changes::Changes,
     draft::{Draft, Held},
     part::Part,
@@ -68,6 +69,7 @@ pub(crate) struct Gateways {
     /// The accepted routes of each listener.
     attached: Links<ListenerName>,
     direct: BTreeMap<Source, Direct>,
+    rights: Arc<HostRights>,
 }
 
 /// The remaining work of one compilation.
@@ -91,8 +93,12 @@ impl Work {
 }
 
 impl Gateways {
-    pub(crate) fn update(&mut self, changes: Changes<'_>, draft: &mut Draft) {
-        let cache = changes.now;
+    pub(crate) fn update(
+        &mut self,
+        changes: Changes<'_>,
+        rights: &Arc<HostRights>,
+        draft: &mut Draft,
+    ) {
         let mut work = Work {
             objects: input::changed_objects(changes),
             ..Work::default()
@@ -102,6 +108,34 @@ impl Gateways {
                 self.invalidate(&input, &mut work);
             }
         }
+        if !Arc::ptr_eq(&self.rights, rights) {
+            self.rights = Arc::clone(rights);
+            self.invalidate(&Input::Rights, &mut work);
+        }
+        self.compile(changes, work, draft);
+    }
+
+    /// Compiles the objects again about which the budget has decided anew.
+    pub(crate) fn apply_cuts(&mut self, changes: Changes<'_>, cut: Vec<Source>, draft: &mut Draft) {
+        if cut.is_empty() {
+            return;
+        }
+        for source in &cut {
+            let notice = draft.budget.cut(source).map(|_| Notice {
+                reason: budget::REASON,
+                message: budget::MESSAGE.to_owned(),
+            });
+            draft.set_notices(source.clone(), Vec::from_iter(notice));
+        }
+        let work = Work {
+            objects: cut.into_iter().collect(),
+            ..Work::default()
+        };
+        self.compile(changes, work, draft);
+    }
+
+    fn compile(&mut self, changes: Changes<'_>, mut work: Work, draft: &mut Draft) {
+        let cache = changes.now;
         for source in work.of_kinds(&[CLASS]) {
             let class = cache.gateway_classes.get(&source.name);
             let status = class.and_then(|class| class::status(class));
@@ -154,10 +188,12 @@ impl Gateways {
             }
         }
         for gateway in gateways {
-            let mut reader = Reader::new(cache);
+            let mut reader = Reader::new(cache, &self.rights);
             let mut part = Part::default();
             let sets = self.sets.sources(&gateway.name);
-            if let Some(front) = Front::compile(&gateway, sets, &mut reader, &mut part) {
+            if let Some(front) =
+                Front::compile(&gateway, sets, &mut reader, &draft.budget, &mut part)
+            {
                 for (source, parent) in front.parents() {
                     if earlier.get(&source) != Some(&parent) {
                         self.invalidate(&Input::Parent(source.clone()), work);
@@ -166,6 +202,8 @@ impl Gateways {
                 }
                 for owner in front.owners() {
                     draft.set_wish(owner.source.clone(), owner.wish.clone());
+                    let cost = (owner.cost.served > 0).then_some(owner.cost);
+                    draft.budget.set(&owner.source, cost);
                 }
                 self.fronts.insert(gateway.name.clone(), front);
             }
@@ -177,6 +215,7 @@ impl Gateways {
             if !self.parents.contains_key(&source) {
                 self.invalidate(&Input::Parent(source.clone()), work);
                 draft.set_wish(source.clone(), None);
+                draft.budget.set(&source, None);
                 draft.set_status(source, None);
             }
         }
@@ -184,7 +223,7 @@ impl Gateways {
 
     fn update_policies(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
         for source in work.of_kinds(&[POLICY]) {
-            let mut reader = Reader::new(cache);
+            let mut reader = Reader::new(cache, &self.rights);
             for service in self.policies.update(&source, &mut reader) {
                 self.invalidate(&Input::Policies(service.clone()), work);
                 work.services.insert(service);
@@ -198,8 +237,10 @@ impl Gateways {
 
     fn update_routes(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
         for source in work.of_kinds(&ROUTES) {
-            let mut reader = Reader::new(cache);
-            let route = route::compile(&source, &mut reader, &self.parents, &self.policies);
+            let mut reader = Reader::new(cache, &self.rights);
+            let is_cut = draft.budget.cut(&source).is_some();
+            let route = route::compile(&source, &mut reader, &self.parents, &self.policies, is_cut);
+            draft.budget.set(&source, route.cost);
             self.readers.set(&source, reader.inputs);
             self.hold(&source, route.part, draft);
             let listeners = self.attached.set(&source, route.listeners);

@@ -1,10 +1,13 @@
 //! Compiles Ingresses.
 //!
-//! Each Ingress is first read alone ([`Reading`]). Its hosts then settle the claims of all their Ingresses ([`Host`]),
+//! The [`Ledger`] says which hosts an Ingress may have. Each Ingress is then read alone ([`Reading`]).
+//! Its hosts then settle the claims of all their Ingresses ([`Host`]),
 //! and last each Ingress gets its routes. A step runs only for what the step before it changed.
 
 mod backend;
+mod claims;
 mod class;
+mod cost;
 mod extent;
 mod host;
 mod lookup;
@@ -21,6 +24,7 @@ use std::{
 };
 
 use fairlead_api::{
+    host_rights::HostRights,
     ingress::{self, Path},
     proxy_settings,
 };
@@ -29,9 +33,10 @@ use fairlead_proto_proxy::Item;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use self::{
+    claims::Ledger,
     class::Class,
     host::{Host, HostName},
-    lookup::{Certificates, Lookup, Need},
+    lookup::{Certificates, Lookup, Need, counted_bytes},
     reading::Reading,
 };
 use crate::{
@@ -49,6 +54,8 @@ pub(crate) struct Ingresses {
     /// Only those that have an Ingress.
     classes: BTreeMap<String, Class>,
     hosts: HashMap<HostName, Host>,
+    rights: Arc<HostRights>,
+    ledger: Ledger,
     /// The Ingresses to read again when an object changes.
     readers: HashMap<Need, HashSet<ObjectName>>,
     certificates: Certificates,
@@ -64,26 +71,59 @@ struct Entry {
 
 /// The parts that must be compiled again.
 #[derive(Default)]
-struct Outdated {
+pub(crate) struct Outdated {
     hosts: HashSet<HostName>,
     paths: HashSet<(HostName, Path)>,
     ingresses: HashSet<ObjectName>,
+    secrets: BTreeSet<ObjectName>,
 }
 
 impl Ingresses {
-    pub(crate) fn update(&mut self, changes: Changes<'_>, draft: &mut Draft) {
-        let mut secrets = BTreeSet::new();
+    /// Reads the Ingresses that `changes` concern, and tells the budget their costs.
+    pub(crate) fn read_changes(
+        &mut self,
+        changes: Changes<'_>,
+        rights: &Arc<HostRights>,
+        draft: &mut Draft,
+    ) -> Outdated {
+        let mut outdated = Outdated::default();
         let mut unread = changed_ingresses(changes);
+        for name in &unread {
+            self.ledger
+                .set(name, ours(changes.now, name).map(|(object, _)| object));
+        }
+        let entries = &self.entries;
+        unread.extend(self.ledger.take_outdated(rights, |name, host| {
+            entries.get(name)?.reading.tenure.barred.get(host)
+        }));
+        if !Arc::ptr_eq(&self.rights, rights) {
+            self.rights = Arc::clone(rights);
+            unread.extend(self.entries.keys().cloned());
+        }
         if !self.entries.is_empty() {
-            secrets.extend(changes.secrets());
-            let needs = self.changed_needs(changes, &secrets, draft);
+            outdated.secrets.extend(changes.secrets());
+            let needs = self.changed_needs(changes, &outdated.secrets, draft);
             let readers = needs.iter().filter_map(|need| self.readers.get(need));
             unread.extend(readers.flatten().cloned());
         }
-        let mut outdated = Outdated::default();
         for name in unread {
             self.read(name, changes.now, draft, &mut outdated);
         }
+        outdated
+    }
+
+    /// Completes what [`read_changes`](Self::read_changes) began. The budget has decided anew about those in `cut`.
+    pub(crate) fn update(
+        &mut self,
+        changes: Changes<'_>,
+        mut outdated: Outdated,
+        cut: Vec<Source>,
+        draft: &mut Draft,
+    ) {
+        for source in cut {
+            self.read(source.name, changes.now, draft, &mut outdated);
+        }
+        let secrets = std::mem::take(&mut outdated.secrets);
         self.update_classes(changes, draft, &mut outdated);
         self.update_default_certificate(changes.now, &secrets, draft, &mut outdated);
         for (host, path) in outdated.paths {
@@ -98,7 +138,8 @@ impl Ingresses {
         }
     }
 
-    /// A renewed certificate keeps its key, so it goes into the plan at once, and no Ingress is read again for it.
+    /// A renewed certificate keeps its key, so it goes into the plan at once, and no Ingress is read again for it
+    /// unless its size has changed.
     fn changed_needs(
         &mut self,
         changes: Changes<'_>,
@@ -113,7 +154,12 @@ impl Ingresses {
             if let Some(known) = self.certificates.get_mut(name) {
                 let current = secret::certificate(now, name);
                 match (&*known, &current) {
-                    (Ok(_), Ok(renewed)) => draft.refresh(Arc::clone(renewed)),
+                    (Ok(earlier), Ok(renewed)) => {
+                        draft.refresh(Arc::clone(renewed));
+                        if counted_bytes(earlier) != counted_bytes(renewed) {
+                            needs.push(Need::Certificate(name.clone()));
+                        }
+                    }
                     _ => needs.push(Need::Certificate(name.clone())),
                 }
                 *known = current;
@@ -123,6 +169,9 @@ impl Ingresses {
             if before.vpc_name_of(&namespace.name) != now.vpc_name_of(&namespace.name) {
                 needs.push(Need::Vpc(namespace.name.clone()));
             }
+        }
+        for (grant, _, _) in now.reference_grants.since(&before.reference_grants) {
+            needs.push(Need::Grants(grant.namespace.clone()));
         }
         if settings::spec(before) != settings::spec(now) {
             needs.push(Need::Settings);
@@ -137,11 +186,17 @@ impl Ingresses {
         draft: &mut Draft,
         outdated: &mut Outdated,
     ) {
-        let reading = cache.ingresses.get(&name).and_then(|object| {
-            let class = ingress::class_name(object).filter(|class| class::is_ours(cache, class))?;
-            let lookup = Lookup::new(cache, &name.namespace, &mut self.certificates);
-            Some(Arc::new(Reading::new(object, class, lookup)))
+        let reading = ours(cache, &name).map(|(object, class)| {
+            let tenure = self.ledger.tenure(&name, &self.rights);
+            let lookup = Lookup::new(cache, &self.rights, &name.namespace, &mut self.certificates);
+            let mut reading = Reading::new(object, class, tenure, lookup);
+            if let Some(cut) = draft.budget.cut(&source(&name)) {
+                reading.give_way(cut);
+            }
+            Arc::new(reading)
         });
+        let cost = reading.as_ref().map(|reading| reading.cost);
+        draft.budget.set(&source(&name), cost);
         let earlier = self.entries.remove(&name);
         if earlier.is_none() && reading.is_none() {
             return;
@@ -284,7 +339,7 @@ impl Ingresses {
         draft.replace(held, part);
         draft.set_notices(source(&name), notices);
         draft.set_wish(source(&name), wishes::compile(reading, &self.hosts));
-        let status = if reading.is_refused {
+        let status = if reading.is_refused || reading.hosts.is_empty() {
             Some(class::status(&[]))
         } else {
             self.classes[&reading.class].status.clone()
@@ -302,6 +357,13 @@ impl Outdated {
             self.hosts.insert(name);
         }
     }
+}
+
+/// An Ingress and its class, if that is ours.
+fn ours<'a>(cache: &'a Cache, name: &ObjectName) -> Option<(&'a Ingress, &'a str)> {
+    let object: &Ingress = cache.ingresses.get(name)?;
+    let class = ingress::class_name(object).filter(|class| class::is_ours(cache, class))?;
+    Some((object, class))
 }
 
 /// The Ingresses that changed in more than their status, and those whose class became ours or ceased to be.

@@ -4,7 +4,8 @@ use fairlead_objects::ObjectName;
 
 use crate::{EntranceName, ServicePort, Source};
 
-pub(crate) const SETTINGS: &str = "settings";
+/// The key of the proxies' settings.
+pub const SETTINGS: &str = "settings";
 
 /// `listener/IngressClass/fairlead/443`, `listener/Gateway/shop/front/443`.
 pub(crate) fn listener(entrance: &EntranceName, port: u16) -> String {

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod authorities;
+mod budget;
 mod challenges;
 mod changes;
 mod compiler;
@@ -18,6 +19,7 @@ mod names;
 mod node_ports;
 mod part;
 mod plan;
+mod reference_grant;
 mod secret;
 mod service;
 mod settings;
@@ -28,6 +30,7 @@ mod wish;
 pub use challenges::{CHALLENGE_NAMESPACE, CHALLENGE_PREFIX};
 pub use compiler::Compiler;
 pub use entrance::{Observed, PROXY_PORT_PREFIX, port_name};
+pub use keys::SETTINGS as SETTINGS_KEY;
 pub use names::{EntranceName, ServicePort, Source};
 pub use node_ports::NodePorts;
 pub use plan::{Entrance, Notice, Plan, PortUse};

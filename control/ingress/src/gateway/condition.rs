@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::budget;
+
 /// Why a condition is false.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Problem {
@@ -13,6 +15,10 @@ impl Problem {
     pub(super) fn new(reason: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { reason, message }
+    }
+
+    pub(super) fn over_budget() -> Self {
+        Self::new(budget::REASON, budget::MESSAGE)
     }
 
     /// For a field that Fairlead does not honour.

@@ -6,6 +6,7 @@ use std::{iter, net::IpAddr};
 
 use fairlead_api::gateway::{self, Gateway, GatewayClass, ListenerSet};
 use fairlead_objects::{Object, ObjectName};
+use fairlead_proto_proxy::item::Value;
 
 use super::{
     LISTENER_SET, class,
@@ -15,7 +16,11 @@ use super::{
     listener::{Claims, Listener, Slot, is_insecure, mark_overlaps},
     reference,
 };
-use crate::{Entrance, Source, Wish, part::Part};
+use crate::{
+    Entrance, Source, Wish,
+    budget::{Budget, Cost},
+    part::Part,
+};
 
 /// The label by which tools find what was made for a Gateway (GEP-1762).
 const NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
@@ -46,6 +51,10 @@ pub(super) struct Owner {
     pub(super) refusal: Option<Problem>,
     pub(super) listeners: Vec<Listener>,
     pub(super) wish: Option<Wish>,
+    /// Of its sites and their certificates.
+    pub(super) cost: Cost,
+    /// Whether the budget has no room for those. Its ports stay, and with them the Gateway's address.
+    pub(super) is_cut: bool,
 }
 
 /// All that routes know of a Gateway or a ListenerSet.
@@ -71,6 +80,7 @@ impl Front {
         source: &Source,
         sets: impl Iterator<Item = &'s Source>,
         reader: &mut Reader<'_>,
+        budget: &Budget,
         part: &mut Part,
     ) -> Option<Self> {
         let cache = reader.cache;
@@ -94,6 +104,8 @@ impl Front {
             refusal: refusal(gateway, class).or_else(|| (!is_accepted).then(no_valid_listener)),
             listeners,
             wish: None,
+            cost: Cost::of(created(&gateway.metadata), 0),
+            is_cut: false,
         };
         let mut sets = Vec::from_iter(sets.filter_map(|set| cache.listener_sets.get(&set.name)));
         sets.sort_by_key(|set| created(&set.metadata));
@@ -118,17 +130,20 @@ impl Front {
         mark_overlaps(owners.flat_map(|owner| owner.listeners.iter_mut()));
         if front.gateway.refusal.is_none() {
             wishes::compile(&mut front, gateway, reader);
-            front.open(gateway, part);
+            front.open(gateway, budget, part);
         } else if refusal(gateway, class).is_none()
             && (front.gateway.listeners.iter()).any(Listener::lacks_authorities)
         {
             // Nothing is served, but a failed download of a revocation list must not cost the address.
-            front.open(gateway, part);
+            front.open(gateway, budget, part);
         }
         if let Some(secret) = &spec.tls.backend.client_certificate_ref {
             match reference::certificate(reader, source, secret, "InvalidClientCertificateRef") {
                 Ok(item) if front.entrance.is_some() => {
-                    front.identity = Identity::Certificate(part.add_item(item))
+                    front.identity = Identity::Certificate(item.key.clone());
+                    let mut own = Part::default();
+                    own.add_item(item);
+                    front.gateway.add_within(budget, own, part);
                 }
                 Ok(_) => {}
                 Err(problem) => {
@@ -154,7 +169,7 @@ impl Front {
         })
     }
 
-    fn open(&mut self, gateway: &Gateway, part: &mut Part) {
+    fn open(&mut self, gateway: &Gateway, budget: &Budget, part: &mut Part) {
         let (infrastructure, name) = (&gateway.spec.infrastructure, &self.gateway.source.name.name);
         let mut entrance = Entrance {
             owner_uid: gateway.uid().to_owned(),
@@ -171,14 +186,29 @@ impl Front {
         self.surplus_address = addresses.next();
         let owners = iter::once(&mut self.gateway).chain(&mut self.sets);
         for owner in owners {
+            let mut own = Part::default();
             for listener in &mut owner.listeners {
                 // A ListenerSet is not accepted while all its listeners wait for their certificates.
                 if owner.refusal.is_none() || listener.is_wished || listener.lacks_authorities() {
-                    listener.open(&mut entrance, part);
+                    listener.open(&mut entrance, &mut own);
                 }
             }
+            owner.add_within(budget, own, part);
         }
         self.entrance = Some(entrance);
+    }
+}
+
+impl Owner {
+    /// Counts its `own` items, and adds those to `part` that the budget has room for.
+    fn add_within(&mut self, budget: &Budget, own: Part, part: &mut Part) {
+        self.cost.served += own.bytes();
+        self.is_cut = budget.cut(&self.source).is_some();
+        for item in own.items.into_values() {
+            if !self.is_cut || matches!(item.value, Some(Value::Listener(_))) {
+                part.add_item(item);
+            }
+        }
     }
 }
 
@@ -277,6 +307,8 @@ fn compile_set(
         refusal,
         listeners: Vec::new(),
         wish: None,
+        cost: Cost::of(created(&set.metadata), 0),
+        is_cut: false,
     };
     if owner.refusal.is_none() {
         let (specs, unknown) = (&set.spec.listeners, &set.unknown_fields);

@@ -1,8 +1,16 @@
 //! The other inputs of an object's compilation, and their changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use fairlead_api::{acme, gateway::Namespaces, selector::LabelSelector};
+use fairlead_api::{
+    acme,
+    gateway::Namespaces,
+    host_rights::{HostRights, Right},
+    selector::LabelSelector,
+};
 use fairlead_objects::{Cache, ObjectName};
 
 use super::{
@@ -24,6 +32,8 @@ pub(super) enum Input {
     Parent(Source),
     /// The compiled policies of a Service.
     Policies(ObjectName),
+    /// The namespaces' grants of hosts.
+    Rights,
     /// The ProxySettings.
     Settings,
 }
@@ -32,12 +42,34 @@ pub(super) enum Input {
 pub(super) struct Reader<'a> {
     pub(super) cache: &'a Cache,
     pub(super) inputs: BTreeSet<Input>,
+    rights: Arc<HostRights>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(cache: &'a Cache) -> Self {
-        let inputs = BTreeSet::new();
-        Self { cache, inputs }
+    pub(super) fn new(cache: &'a Cache, rights: &Arc<HostRights>) -> Self {
+        Self {
+            cache,
+            inputs: BTreeSet::new(),
+            rights: Arc::clone(rights),
+        }
+    }
+
+    /// Why `namespace` must not use `host` at `gateway`. The Gateway's own namespace may use any, because the address
+    /// is its own.
+    pub(super) fn denial(
+        &mut self,
+        gateway: &ObjectName,
+        namespace: &str,
+        host: &str,
+    ) -> Option<String> {
+        if gateway.namespace == namespace {
+            return None;
+        }
+        self.inputs.insert(Input::Rights);
+        match self.rights.right(namespace, host) {
+            Right::Denied(why) => Some(why),
+            Right::Granted | Right::Open => None,
+        }
     }
 
     /// The cache, for reading `input`.

@@ -129,6 +129,15 @@ impl Listener {
             certificates: None,
             client_authentication: None,
         };
+        if matches!(wire, Some(Wire::Http | Wire::Tls)) {
+            // As a conflict, so that the listener does not hold the host against its owner.
+            let denial = reader.denial(
+                &listener.slot.name.gateway,
+                &owner.name.namespace,
+                &spec.hostname,
+            );
+            listener.refuse(denial.map(|why| Problem::new("HostnameConflict", why)));
+        }
         if wire == Some(Wire::Tls) && mode != SiteMode::Passthrough {
             listener.load_certificates(spec, owner, reader);
         }

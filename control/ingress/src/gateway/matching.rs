@@ -2,6 +2,7 @@
 
 use fairlead_api::{
     gateway::{self, FieldMatch, GrpcMethod, Method, PathMatch},
+    host_grant,
     ingress::check_pattern,
 };
 use fairlead_proto_proxy::{Field, Match, r#match::Path};
@@ -38,6 +39,12 @@ pub(super) fn intersect(first: &str, second: &str) -> bool {
             .is_some_and(|end| name.ends_with(end))
     };
     first == second || covers(first, second) || covers(second, first)
+}
+
+/// The hosts that two [intersecting](intersect) names have in common. An empty name stands for any host.
+pub(super) fn narrower<'a>(first: &'a str, second: &'a str) -> &'a str {
+    let is_wider = first.is_empty() || host_grant::is_below(second, first);
+    if is_wider { second } else { first }
 }
 
 fn path(given: &PathMatch) -> Result<Path, String> {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use fairlead_api::{
-    gateway::{GROUP, Reference, ReferenceGrant},
+    gateway::{GROUP, Reference},
     kinds,
 };
 use fairlead_objects::{Cache, ObjectName};
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Source,
     authorities::{Authorities, Unusable},
-    secret,
+    reference_grant, secret,
 };
 
 pub(super) const NOT_PERMITTED: &str = "RefNotPermitted";
@@ -48,30 +48,10 @@ pub(super) fn follow(
         reference.kind.as_deref().unwrap_or(kinds[0]),
     );
     let group = reference.group.as_deref().unwrap_or_default();
-    let is_granted = |grant: &ReferenceGrant| {
-        let is_from = |entry: &Reference| {
-            entry.group.as_deref() == Some(GROUP)
-                && entry.kind.as_deref() == Some(from.kind)
-                && entry.namespace.as_ref() == Some(&from.name.namespace)
-        };
-        let is_to = |entry: &Reference| {
-            entry.group.as_deref().unwrap_or_default() == group
-                && entry.kind.as_deref() == Some(kind)
-                && (entry.name.is_empty() || entry.name == name.name)
-        };
-        // An unknown field may narrow the grant.
-        grant.unknown_fields.is_empty()
-            && grant.spec.from.iter().any(is_from)
-            && grant.spec.to.iter().any(is_to)
-    };
     if name.namespace != from.name.namespace {
-        let grants = &reader
-            .read(Input::Grants(name.namespace.clone()))
-            .reference_grants;
-        if !grants
-            .in_namespace(&name.namespace)
-            .any(|grant| is_granted(grant))
-        {
+        let cache = reader.read(Input::Grants(name.namespace.clone()));
+        let own = ((GROUP, from.kind), from.name.namespace.as_str());
+        if !reference_grant::permits(cache, own, ((group, kind), &name)) {
             let message = format!(
                 "{kind} {name} is in another namespace: add a ReferenceGrant there for the kind {} of namespace {}",
                 from.kind, from.name.namespace

@@ -20,7 +20,7 @@ use super::{
     policy::{Policies, Use},
     reference, rule,
 };
-use crate::{ServicePort, Source, keys, part::Part};
+use crate::{ServicePort, Source, budget::Cost, keys, part::Part};
 
 /// The API's limit on `status.parents`.
 const PARENTS_MAX: usize = 32;
@@ -36,6 +36,8 @@ pub(super) struct Compiled {
     pub(super) listeners: BTreeSet<ListenerName>,
     pub(super) uses: BTreeSet<Use>,
     pub(super) direct: Option<Direct>,
+    /// `None` if it has no items.
+    pub(super) cost: Option<Cost>,
 }
 
 /// A TCPRoute or a UDPRoute.
@@ -60,11 +62,13 @@ struct Binding<'a> {
     slots: Result<Vec<&'a Slot>, Problem>,
 }
 
+/// `is_cut` says whether the budget has no room for it.
 pub(super) fn compile(
     source: &Source,
     reader: &mut Reader<'_>,
     parents: &BTreeMap<Source, Parent>,
     policies: &Policies,
+    is_cut: bool,
 ) -> Compiled {
     let mut compiled = Compiled::default();
     let Some(route) = Object::find(source, reader.cache) else {
@@ -84,7 +88,9 @@ pub(super) fn compile(
         Some(protocol) => compiled.direct = Some(route.direct(protocol, &mut backends)),
         None => items = route.items(&bindings, &matches, refusal.is_some(), &mut backends),
     }
-    compiled.status = Some(route.status(&bindings, refusal.as_ref(), backends.unresolved.as_ref()));
+    let over_budget = is_cut.then(Problem::over_budget);
+    let obstacle = refusal.as_ref().or(over_budget.as_ref());
+    compiled.status = Some(route.status(&bindings, obstacle, backends.unresolved.as_ref()));
     if refusal.is_none() {
         for slot in bindings
             .iter()
@@ -102,6 +108,11 @@ pub(super) fn compile(
     }
     for (key, item) in items {
         compiled.part.add(key, item::Value::Route(item));
+    }
+    let bytes = compiled.part.bytes();
+    compiled.cost = (bytes > 0).then(|| Cost::of(created(route.metadata), bytes));
+    if is_cut {
+        (compiled.part, compiled.listeners, compiled.uses) = Default::default();
     }
     compiled
 }
@@ -215,7 +226,29 @@ impl<'a> Object<'a> {
             "NoMatchingListenerHostname",
             "no listener's hostname matches one of spec.hostnames",
         )?;
+        let mut denial = None;
+        if self.direct_protocol().is_none() {
+            slots.retain(|slot| {
+                let found = self.denial_on(slot, reader);
+                let is_allowed = found.is_none();
+                denial = denial.take().or(found);
+                is_allowed
+            });
+        }
+        require(&slots, NOT_ALLOWED, &denial.unwrap_or_default())?;
         Ok(slots)
+    }
+
+    /// Why the route must not have one of the hosts that it would get at a listener.
+    fn denial_on(self, slot: &Slot, reader: &mut Reader<'_>) -> Option<String> {
+        let mut names = self.hostnames_on(slot);
+        if names.is_empty() {
+            names.push(String::new());
+        }
+        names.iter().find_map(|name| {
+            let host = matching::narrower(name, &slot.hostname);
+            reader.denial(&slot.name.gateway, &self.source.name.namespace, host)
+        })
     }
 
     /// They are not narrowed to the listener's name, because the route's own names decide its precedence.

@@ -19,12 +19,14 @@ pub(super) fn compile(
     let obstacle = obstacle(front, observed);
     let pending = (obstacle.as_ref()).map(|obstacle| Problem::new("Pending", &obstacle.message));
     let listeners = |owner: &Owner| {
+        let pending = over_budget(owner).or_else(|| pending.clone());
         let status = |listener: &Listener| of_listener(listener, owner, pending.as_ref(), attached);
         Vec::from_iter(owner.listeners.iter().map(status))
     };
     let mut statuses = Vec::new();
     for set in &front.sets {
         let mut conditions = acceptance(set);
+        let pending = over_budget(set).or_else(|| pending.clone());
         conditions.add_unless("Programmed", set.refusal.as_ref().or(pending.as_ref()));
         let status = json!({"conditions": conditions.list, "listeners": listeners(set)});
         statuses.push((set.source.clone(), status));
@@ -44,7 +46,7 @@ pub(super) fn compile(
     );
     let status = json!({
         "addresses": addresses,
-        "conditions": of_gateway(front, obstacle),
+        "conditions": of_gateway(front, over_budget(&front.gateway).or(obstacle)),
         "listeners": listeners(&front.gateway),
         "attachedListenerSets": accepted_sets,
     });
@@ -78,6 +80,10 @@ fn obstacle(front: &Front, observed: &Observed) -> Option<Problem> {
         (_, None) => ("AddressNotAssigned", "waiting for an address".to_owned()),
     };
     Some(Problem::new(reason, message))
+}
+
+fn over_budget(owner: &Owner) -> Option<Problem> {
+    owner.is_cut.then(Problem::over_budget)
 }
 
 fn acceptance(owner: &Owner) -> Conditions {

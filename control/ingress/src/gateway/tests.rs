@@ -966,11 +966,13 @@ fn one_changed_route_compiles_no_other() {
         world.store(HTTP_ROUTE, &format!("r{number}"), route("/"));
     }
     let (mut gateways, mut draft) = (Gateways::default(), Draft::default());
+    let rights = Arc::default();
     gateways.update(
         Changes {
             before: &Cache::default(),
             now: &world.cache,
         },
+        &rights,
         &mut draft,
     );
     // A route that is compiled again gets its status back.
@@ -983,6 +985,7 @@ fn one_changed_route_compiles_no_other() {
             before: &before,
             now: &world.cache,
         },
+        &rights,
         &mut draft,
     );
     let names = Vec::from_iter(
@@ -1042,4 +1045,70 @@ fn listener_that_awaits_its_certificate_answers_only_challenges() {
     assert_eq!(ordered(&world, "shop"), ["a.test"]);
     world.put(GATEWAY, "front", Value::Null);
     assert!(world.plan.wishes.is_empty());
+}
+
+fn make_tenant(world: &mut World, name: &str, hosts: &str) {
+    let metadata = json!({"labels": {"fairlead.io/tenant": "true"}, "annotations": {"fairlead.io/hosts": hosts}});
+    world.put("Namespace", name, json!({"metadata": metadata}));
+}
+
+#[test]
+fn route_gets_only_granted_hosts_of_a_gateway_in_another_namespace() {
+    let mut world = World::http();
+    world.route(HTTP_ROUTE, "other/r", "{}");
+    assert_eq!(world.verdict(HTTP_ROUTE, "other/r"), "");
+    make_tenant(&mut world, "/other", "*.other.example");
+    let refused = "Accepted!NotAllowedByListeners";
+    assert_eq!(world.verdict(HTTP_ROUTE, "other/r"), refused);
+    for (route, hostnames, expected) in [
+        ("other/r", "[a.other.example]", ""),
+        ("other/r", "[a.other.example, shop.example]", refused),
+        ("other/r", "['*.example']", refused),
+        ("tenant/r", "[a.other.example]", refused),
+        ("tenant/r", "[shop.example]", ""),
+        ("shop/r", "[a.other.example]", ""),
+    ] {
+        world.route(HTTP_ROUTE, route, &format!("{{hostnames: {hostnames}}}"));
+        assert_eq!(
+            world.verdict(HTTP_ROUTE, route),
+            expected,
+            "{route} {hostnames}"
+        );
+    }
+}
+
+#[test]
+fn listener_set_does_not_hold_a_host_that_is_granted_to_another_namespace() {
+    let mut world = World::http();
+    let listeners = "[{name: http, port: 80, protocol: HTTP}]";
+    world.gateway(listeners, "{allowedListeners: {namespaces: {from: All}}}");
+    let spec = "{parentRef: {name: front, namespace: shop}, \
+        listeners: [{name: a, port: 80, protocol: HTTP, hostname: a.example}]}";
+    world.spec(LISTENER_SET, "other/set", spec);
+    world.spec(LISTENER_SET, "tenant/set", spec);
+    let is_accepted = |world: &World, name: &str| {
+        world.status(LISTENER_SET, name)["conditions"][0]["status"] == "True"
+    };
+    assert!(is_accepted(&world, "other/set") && !is_accepted(&world, "tenant/set"));
+    make_tenant(&mut world, "/tenant", "a.example");
+    assert!(!is_accepted(&world, "other/set") && is_accepted(&world, "tenant/set"));
+}
+
+#[test]
+fn route_beyond_its_tenants_budget_says_so_and_returns_when_there_is_room() {
+    let mut world = World::http();
+    make_tenant(&mut world, "/shop", "");
+    let matches = json!([{"headers": [{"name": "a", "value": "x".repeat(17 << 20)}]}]);
+    for name in ["a", "b"] {
+        let spec = json!({"parentRefs": [{"name": "front"}], "rules": [{"matches": matches}]});
+        world.store(HTTP_ROUTE, name, json!({"spec": spec}));
+    }
+    world.route(HTTP_ROUTE, "other/r", "{}");
+    let verdicts = ["a", "b", "other/r"].map(|name| world.verdict(HTTP_ROUTE, name));
+    assert_eq!(verdicts, ["", "Accepted!OverBudget", ""]);
+    assert!(world.item("route/HTTPRoute/shop/b/0").is_none());
+    assert_eq!(world.plan.notices.len(), 1);
+    world.put(HTTP_ROUTE, "a", Value::Null);
+    assert_eq!(world.verdict(HTTP_ROUTE, "b"), "");
+    assert!(world.plan.notices.is_empty());
 }

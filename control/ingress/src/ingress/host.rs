@@ -26,7 +26,7 @@ pub(super) struct HostName {
 
 #[derive(Default)]
 pub(super) struct Host {
-    /// Its Ingresses but the canaries, the oldest first.
+    /// Its Ingresses but the canaries, in the order in which they have claimed it.
     members: BTreeMap<Age, Arc<Reading>>,
     paths: BTreeMap<Path, Claims>,
     pub(super) terms: Terms,
@@ -39,7 +39,7 @@ type Claims = BTreeMap<(Rank, Age, usize), Arc<Reading>>;
 /// The settings for all Ingresses of a host, each with the Ingress that decided it.
 #[derive(Default, PartialEq)]
 pub(super) struct Terms {
-    /// The namespace of the oldest Ingress.
+    /// The namespace of the first claim.
     pub(super) owner: String,
     /// The Secrets.
     pub(super) certificates: Option<(ObjectName, Vec<ObjectName>)>,
@@ -85,21 +85,22 @@ impl Terms {
 
 impl Host {
     pub(super) fn enter(&mut self, name: &str, reading: &Arc<Reading>) {
+        let age = reading.age_at(name);
         if !reading.is_canary() {
-            self.members
-                .insert(reading.age.clone(), Arc::clone(reading));
+            self.members.insert(age.clone(), Arc::clone(reading));
         }
         for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
             let claims = self.paths.entry(rule.path.clone()).or_default();
-            claims.insert((rule.rank, reading.age.clone(), index), Arc::clone(reading));
+            claims.insert((rule.rank, age.clone(), index), Arc::clone(reading));
         }
     }
 
     pub(super) fn withdraw(&mut self, name: &str, reading: &Reading) {
-        self.members.remove(&reading.age);
+        let age = reading.age_at(name);
+        self.members.remove(&age);
         for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
             let claims = self.paths.get_mut(&rule.path).expect("it was entered");
-            claims.remove(&(rule.rank, reading.age.clone(), index));
+            claims.remove(&(rule.rank, age.clone(), index));
             if claims.is_empty() {
                 self.paths.remove(&rule.path);
             }

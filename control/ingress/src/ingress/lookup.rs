@@ -6,14 +6,17 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::{cluster_dns, ingress::ONLY_SERVICES, kinds, network::DEFAULT_VPC};
+use fairlead_api::{
+    cluster_dns, host_rights::HostRights, ingress::ONLY_SERVICES, kinds, network::DEFAULT_VPC,
+};
 use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::Item;
 use k8s_openapi::api::{core::v1::ConfigMap, networking::v1::IngressBackend};
+use prost::Message;
 
 use super::backend::Backend;
 use crate::{
-    secret,
+    reference_grant, secret,
     service::{self, Wanted},
     settings,
 };
@@ -32,12 +35,15 @@ pub(super) enum Need {
     Certificate(ObjectName),
     /// The VPC of a namespace.
     Vpc(String),
+    /// The ReferenceGrants of a namespace.
+    Grants(String),
     Settings,
 }
 
 pub(super) struct Lookup<'a> {
     pub(super) cache: &'a Cache,
     pub(super) needs: BTreeSet<Need>,
+    rights: &'a HostRights,
     namespace: &'a str,
     certificates: &'a mut Certificates,
 }
@@ -45,12 +51,14 @@ pub(super) struct Lookup<'a> {
 impl<'a> Lookup<'a> {
     pub(super) fn new(
         cache: &'a Cache,
+        rights: &'a HostRights,
         namespace: &'a str,
         certificates: &'a mut Certificates,
     ) -> Self {
         Self {
             cache,
             needs: BTreeSet::new(),
+            rights,
             namespace,
             certificates,
         }
@@ -74,6 +82,15 @@ impl<'a> Lookup<'a> {
         }
     }
 
+    /// The size of a certificate that [`certificate`](Self::certificate) has found.
+    pub(super) fn certificate_bytes(&self, secret: &ObjectName) -> usize {
+        let item = self
+            .certificates
+            .get(secret)
+            .and_then(|found| found.as_ref().ok());
+        item.map_or(0, |item| counted_bytes(item))
+    }
+
     pub(super) fn config_map(&mut self, name: &str) -> Result<BTreeMap<String, String>, String> {
         let name = ObjectName::new(self.namespace, name);
         self.needs.insert(Need::ConfigMap(name.clone()));
@@ -93,13 +110,25 @@ impl<'a> Lookup<'a> {
         self.service(ObjectName::new(self.namespace, &service.name), wanted)
     }
 
-    /// The server of a URL. It may be a Service of another namespace, if that is in the same VPC.
+    /// The server of a URL. It may be a Service of another namespace, if that is in the same VPC. If
+    /// the two are apart, that namespace must consent, because its policies admit the proxy as such.
     pub(super) fn server(&mut self, host: &str, port: i32) -> Result<Backend, String> {
         let Some(service) = service_named(host) else {
             return self.external(host, port);
         };
         if self.vpc_of(&service.namespace) != self.vpc_of(self.namespace) {
             return Err(format!("Service {service} is in another VPC"));
+        }
+        if self.rights.are_apart(self.namespace, &service.namespace) {
+            self.needs.insert(Need::Grants(service.namespace.clone()));
+            let from = (("networking.k8s.io", "Ingress"), self.namespace);
+            if !reference_grant::permits(self.cache, from, (("", "Service"), &service)) {
+                return Err(format!(
+                    "Service {service} is in another namespace; add a ReferenceGrant there for the kind Ingress of \
+                     the group networking.k8s.io in the namespace {}",
+                    self.namespace
+                ));
+            }
         }
         self.service(service, Wanted::Number(port))
     }
@@ -157,6 +186,11 @@ impl<'a> Lookup<'a> {
         self.needs.insert(Need::Vpc(namespace.to_owned()));
         self.cache.vpc_name_of(namespace)
     }
+}
+
+/// A certificate's size in whole KiB, so that a renewal seldom changes the cost of its Ingresses.
+pub(super) fn counted_bytes(certificate: &Item) -> usize {
+    certificate.encoded_len().next_multiple_of(1024)
 }
 
 /// The Service of `NAME.NAMESPACE.svc`, with or without the cluster's domain.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::{
+    host_claims,
     ingress::{Finding, Key, Options, Path},
     kinds,
 };
@@ -13,10 +14,16 @@ use prost::Message;
 
 use super::{
     backend::{Backend, Speech},
+    claims::Tenure,
+    cost,
     lookup::{Lookup, Need},
     template,
 };
-use crate::{EntranceName, Notice, Wish, part::Part};
+use crate::{
+    EntranceName, Notice, Wish,
+    budget::{self, Cost, Cut, ROUTES_MAX},
+    part::Part,
+};
 
 /// Bounds what one Ingress repeats for its rules, its hosts or its aliases. A few large objects could otherwise take all
 /// memory of the leader and the proxies.
@@ -26,15 +33,15 @@ const ITEM_BYTES: usize = 1024;
 /// Roughly what it costs that a TLS entry applies to a host.
 const TLS_USE_BYTES: usize = 128;
 
-/// A route and its canary's variants.
-pub(super) const ROUTES_MAX: usize = 5;
-
-/// The creation time in seconds, and the name. The least wins a conflict.
+/// A time in seconds, and the Ingress's name. The least wins a conflict.
 pub(super) type Age = (i64, ObjectName);
 
 #[derive(Default)]
 pub(super) struct Reading {
+    /// By its creation.
     pub(super) age: Age,
+    pub(super) tenure: Tenure,
+    pub(super) cost: Cost,
     pub(super) class: String,
     pub(super) options: Options,
     /// Whether it is not served. It still has its hosts and paths, so that no other route gets their requests.
@@ -109,12 +116,18 @@ impl Rule {
 }
 
 impl Reading {
-    pub(super) fn new(ingress: &Ingress, class: &str, mut lookup: Lookup<'_>) -> Self {
+    pub(super) fn new(
+        ingress: &Ingress,
+        class: &str,
+        tenure: Tenure,
+        mut lookup: Lookup<'_>,
+    ) -> Self {
         let name = ObjectName::of(&ingress.metadata);
         let created = ingress.metadata.creation_timestamp.as_ref();
         let (options, mut findings) = Options::read(&name.namespace, ingress);
         let mut reading = Self {
             age: (created.map_or(0, |time| time.0.as_second()), name),
+            tenure,
             class: class.to_owned(),
             options,
             is_refused: findings.iter().any(|finding| finding.stops),
@@ -130,14 +143,36 @@ impl Reading {
             reading.read_wish(ingress, spec, &mut lookup);
             findings.extend(reading.read_certificates(spec, &mut lookup).err());
             reading.imply_rules();
+            reading.leave_barred_hosts();
             findings.extend(reading.read_annotations(&mut lookup).err());
         }
         for Finding { stops, message } in findings {
             reading.is_refused |= stops;
             reading.note(if stops { "NotServed" } else { "Ignored" }, message);
         }
+        reading.cost = cost::of(&reading, &lookup);
         reading.needs = lookup.needs;
         reading
+    }
+
+    /// Leaves out what the budget has no room for.
+    pub(super) fn give_way(&mut self, cut: Cut) {
+        self.is_refused = true;
+        (self.template, self.speech, self.part) = Default::default();
+        for request in self.hosts.values_mut() {
+            request.forward = None;
+        }
+        if cut == Cut::Removed {
+            (self.hosts, self.clients) = Default::default();
+        }
+        let (reason, message) = (budget::REASON, budget::MESSAGE.to_owned());
+        self.notices = vec![Notice { reason, message }];
+    }
+
+    /// Its age at one of its hosts, which an edit may have added later.
+    pub(super) fn age_at(&self, host: &str) -> Age {
+        let since = self.tenure.since.get(host).copied();
+        (since.unwrap_or(self.age.0), self.name().clone())
     }
 
     pub(super) fn name(&self) -> &ObjectName {
@@ -338,9 +373,10 @@ impl Reading {
         let mut further = Vec::new();
         let mut named = self.hosts.iter().filter(|(host, _)| !host.is_empty());
         if self.options.is_on(Key::WwwRedirect) {
-            for (host, request) in named.clone().filter(|(host, _)| !host.starts_with('*')) {
-                let twin = host.strip_prefix("www.");
-                let twin = twin.map_or_else(|| format!("www.{host}"), str::to_owned);
+            for (host, request) in named.clone() {
+                let Some(twin) = host_claims::www_twin(host) else {
+                    continue;
+                };
                 let url = format!("$scheme://{host}$request_uri");
                 let request = HostRequest {
                     rules: vec![redirect(format!("www@{twin}"), Path::root(), 308, url)],
@@ -370,6 +406,15 @@ impl Reading {
         }
         for (host, request) in further {
             self.hosts.entry(host).or_insert(request);
+        }
+    }
+
+    fn leave_barred_hosts(&mut self) {
+        for (host, why) in &self.tenure.barred {
+            if self.hosts.remove(host).is_some() {
+                let (reason, message) = ("NotServed", why.clone());
+                self.notices.push(Notice { reason, message });
+            }
         }
     }
 

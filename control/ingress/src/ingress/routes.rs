@@ -15,10 +15,10 @@ use super::{
     class::{HTTP, HTTPS},
     extent::{self, CHALLENGES},
     host::{self, Claim, Host, HostName},
-    reading::{Action, HostRequest, ROUTES_MAX, Rank, Reading, Rule},
+    reading::{Action, HostRequest, Rank, Reading, Rule},
     source,
 };
-use crate::{Notice, keys, part::Part};
+use crate::{Notice, budget::ROUTES_MAX, keys, part::Part};
 
 const NOT_FOUND: u32 = 404;
 const UNAVAILABLE: u32 = 503;
@@ -167,7 +167,7 @@ impl Compilation<'_> {
         route.origin = Some(host::origin(reading.name(), label));
         route.attachments = attachments;
         route.matches = vec![matching(rule)];
-        route.created = reading.age.0;
+        route.created = reading.age_at(&self.name.host).0;
         route.position = u32::try_from(index * ROUTES_MAX).unwrap_or_default();
         if host.is_guest(&self.name.host, reading) && extent::may_span_challenges(&rule.path) {
             self.add(&format!("{}/challenges", rule.id), shield(&route, rule));
@@ -238,7 +238,7 @@ impl Compilation<'_> {
         let route = Route {
             origin: Some(host::origin(reading.name(), self.name.host.clone())),
             attachments: vec![self.name.attachment(HTTPS)],
-            created: reading.age.0,
+            created: reading.age_at(&self.name.host).0,
             guards: Some(Guards {
                 allowed_networks: guards.allowed_networks,
                 denied_networks: guards.denied_networks,

@@ -39,6 +39,9 @@ fn obstacle(
     name: &str,
     hosts: &HashMap<HostName, Host>,
 ) -> Option<String> {
+    if let Some(why) = reading.tenure.barred.get(name) {
+        return Some(why.clone());
+    }
     if !reading.hosts.contains_key(name) {
         return Some("no rule has exactly this host; add one".to_owned());
     }
