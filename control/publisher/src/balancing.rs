@@ -141,7 +141,7 @@ fn affinity_seconds(spec: &ServiceSpec) -> u32 {
     number(client.and_then(|client| client.timeout_seconds))
 }
 
-fn source_ranges(service: &Service) -> Vec<String> {
+pub(crate) fn source_ranges(service: &Service) -> Vec<String> {
     let spec = service.spec.as_ref();
     let given = spec.and_then(|spec| spec.load_balancer_source_ranges.as_deref());
     let annotations = service.metadata.annotations.as_ref();

@@ -1,5 +1,6 @@
 //! Completes the [plan](fairlead_ingress) with ports, addresses and endpoints, for the nodes' proxies.
 
+mod sources;
 mod upstream;
 
 use std::{
@@ -8,7 +9,7 @@ use std::{
 };
 
 use fairlead_api::network::Subnet;
-use fairlead_ingress::{Compiler, Plan, PortUse, ServicePort, Wiring, port_name};
+use fairlead_ingress::{Compiler, Plan, PortUse, SETTINGS_KEY, ServicePort, Wiring, port_name};
 use fairlead_objects::{Cache, Object, ObjectName, Table};
 use fairlead_proto_node::Sleep;
 use fairlead_proto_proxy::{Item, Origin, item::Value};
@@ -44,6 +45,9 @@ pub(crate) struct Memory {
     upstreams: OrdMap<String, ServicePort>,
     proxies: Proxies,
     has_listeners: bool,
+    /// The keys of the listeners that admit only some sources, and the cache that this followed from.
+    restricted: BTreeSet<String>,
+    before: Cache,
     /// The entrances' ports that lead straight to Services that may sleep, by the entrance's Service and the port's name.
     sleeping_ports: BTreeMap<ObjectName, BTreeMap<String, Sleep>>,
     /// The entrances for which those have changed since the last compilation.
@@ -54,6 +58,20 @@ pub(crate) struct Memory {
     /// The cluster's slices, and the same with the entrances' derived slices in the place of their stored ones.
     stored_slices: Table<EndpointSlice>,
     slices: Table<EndpointSlice>,
+}
+
+impl ProxyState {
+    /// Puts the nodes' addresses into its settings, if it has those.
+    fn name_nodes(&mut self, addresses: Vec<String>) {
+        let mut item = self.items.get(SETTINGS_KEY).map(|item| Item::clone(item));
+        if let Some(Value::Settings(settings)) = item.as_mut().and_then(|item| item.value.as_mut())
+            && settings.node_addresses != addresses
+        {
+            settings.node_addresses = addresses;
+            self.items
+                .extend(item.map(|item| (item.key.clone(), Arc::new(item))));
+        }
+    }
 }
 
 impl Proxies {
@@ -141,12 +159,18 @@ impl Memory {
         }
         let listeners = listeners(plan);
         self.has_listeners = !listeners.is_empty();
+        let earlier = std::mem::replace(&mut self.before, cache.clone());
+        let are_all_due = !(cache.namespaces.is_same(&earlier.namespaces)
+            && cache.prefix_lists.is_same(&earlier.prefix_lists)
+            && cache.vpcs.is_same(&earlier.vpcs));
         let due = listeners
             .iter()
-            .filter(|(_, service)| changed.contains(*service));
+            .filter(|(_, service)| are_all_due || changed.contains(*service));
         keys.extend(due.map(|(key, _)| *key));
         let before = self.proxies.clone();
         let state = &mut self.proxies.state;
+        let was_restricted = !self.restricted.is_empty();
+        let have_settings_changed = keys.iter().any(|key| *key == SETTINGS_KEY);
         for key in keys {
             let service = listeners.get(key);
             let item = complete(key, plan, &self.wiring, cache, service);
@@ -158,11 +182,27 @@ impl Memory {
                     self.tenants.remove(key);
                 }
             }
+            match item.as_ref().and_then(|item| item.value.as_ref()) {
+                Some(Value::Listener(listener)) if listener.sources.is_some() => {
+                    self.restricted.insert(key.clone());
+                }
+                _ => {
+                    self.restricted.remove(key);
+                }
+            }
             match item {
                 Some(item) if state.items.get(key) == Some(&item) => {}
                 Some(item) => drop(state.items.insert(key.clone(), item)),
                 None => drop(state.items.remove(key)),
             }
+        }
+        let is_restricted = !self.restricted.is_empty();
+        let have_nodes_changed = !cache.nodes.is_same(&earlier.nodes);
+        if is_restricted != was_restricted
+            || (is_restricted && (have_settings_changed || have_nodes_changed))
+        {
+            let addresses = is_restricted.then(|| sources::of_nodes(cache));
+            state.name_nodes(addresses.unwrap_or_default());
         }
         state.digest = digest(&before.state, &state.items);
         (self.items, self.upstreams) = (plan.items.clone(), plan.upstreams.clone());
@@ -263,6 +303,7 @@ fn complete(
                 .into_iter()
                 .flat_map(|one| crate::compile::allocated_vips(one));
             listener.addresses = addresses.map(|address| address.to_string()).collect();
+            listener.sources = service.and_then(|service| sources::of(service, cache));
             Value::Listener(listener)
         }
         (Some(Value::Upstream(bare)), Some(port)) => {

@@ -5,6 +5,7 @@ use fairlead_api::{
     network::{ENTRANCE_LABEL, PROXY_PORTS},
 };
 use fairlead_ingress::{Compiler, NodePorts};
+use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::item::Value as Kind;
 use k8s_openapi::api::networking::v1::Ingress;
 
@@ -77,6 +78,46 @@ fn only_selected_nodes_get_listeners_and_endpoints() {
         "{listeners:?}"
     );
     assert!(endpoints > 0);
+}
+
+#[test]
+fn listener_of_a_separated_entrance_admits_only_its_sources_and_the_nodes() {
+    let (mut cache, mut memory) = (served(), Memory::default());
+    allocate(&mut cache);
+    let name = ObjectName::new("kube-system", "ingress-door");
+    let mut service = json!(**cache.services.get(&name).unwrap());
+    service["spec"]["loadBalancerSourceRanges"] = json!(["192.0.2.0/24"]);
+    service["metadata"]["annotations"] = json!({"net.fairlead.io/allow-lists": "office"});
+    set(&mut cache.services, service);
+    for (separation, office, expected) in [
+        ("tenants", "192.0.2.1", ""),
+        ("strict", "192.0.2.1", "192.0.2.0/24 192.0.2.1"),
+        ("strict", "192.0.2.2", "192.0.2.0/24 192.0.2.2"),
+        ("tenants", "192.0.2.2", ""),
+    ] {
+        let metadata =
+            json!({"name": "kube-system", "labels": {"fairlead.io/separation": separation}});
+        set(&mut cache.namespaces, json!({"metadata": metadata}));
+        let list = json!({"metadata": {"name": "office"}, "spec": {"prefixes": [office]}});
+        set(&mut cache.prefix_lists, list);
+        let proxies = published(&cache, &mut memory).proxies;
+        assert_eq!(proxies, published(&cache, &mut Memory::default()).proxies);
+        for item in proxies.state.items.values() {
+            if let Some(Kind::Listener(listener)) = &item.value {
+                let sources = listener.sources.clone().unwrap_or_default();
+                assert_eq!(
+                    [sources.ranges, sources.allowed].concat().join(" "),
+                    expected
+                );
+            } else if let Some(Kind::Settings(settings)) = &item.value {
+                let has_node = settings
+                    .node_addresses
+                    .iter()
+                    .any(|one| one == "198.18.0.102");
+                assert_eq!(has_node, !expected.is_empty());
+            }
+        }
+    }
 }
 
 #[test]
