@@ -1,7 +1,8 @@
-//! Checks the labels that separate tenants, and a tenant's quota. A mistyped value would protect nobody.
+//! Checks the labels that separate tenants, a tenant's quota, and a grant of hosts. A mistyped value would protect nobody.
 
 use serde_json::{Value, json};
 
+use crate::host_grant::{self, HostGrant};
 use crate::kinds::resource_names::{quota_name, resource_list};
 use crate::status::FieldError;
 use crate::tenancy::{SEPARATION, SETTINGS_NAMESPACE, STRICT, TENANT, TENANTS_ONLY, is_tenant};
@@ -42,6 +43,11 @@ pub(super) fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
             Err(why) => errors.push(FieldError::invalid(field, value, &why)),
         }
     }
+    if let Some((field, value)) = changed("annotations", host_grant::ANNOTATION)
+        && let Err(why) = HostGrant::parse(value)
+    {
+        errors.push(FieldError::invalid(field, value, &why));
+    }
     errors
 }
 
@@ -64,6 +70,8 @@ mod tests {
             ("shop", "annotations", tenant::QUOTA, "pods", false),
             ("shop", "annotations", tenant::QUOTA, "pods=-1", false),
             ("shop", "annotations", tenant::QUOTA, "memry=1Gi", false),
+            ("shop", "annotations", host_grant::ANNOTATION, "*.a.b", true),
+            ("shop", "annotations", host_grant::ANNOTATION, "a b", false),
         ] {
             let namespace = json!({"metadata": {"name": name, member: {key: value}}});
             let errors = validate(&namespace, None);
