@@ -1,5 +1,7 @@
 //! A cluster that has not chosen whether to separate all its namespaces, as after an upgrade.
 
+mod ingresses;
+
 use fairlead_api::{
     doctor::Check,
     kinds::pod::mirror,
@@ -29,7 +31,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
         "The rules that keep namespaces apart hold only for tenants, because {SETTINGS_NAMESPACE} lacks the label \
          {SEPARATION}."
     );
-    let mut affected = affected(objects);
+    let mut affected = affected(objects).chain(ingresses::affected(objects));
     let named = Vec::from_iter(affected.by_ref().take(NAMED_MAX)).join(", ");
     match affected.count() {
         _ if named.is_empty() => {}
