@@ -29,7 +29,7 @@ use clap::{Parser, ValueEnum};
 use serde::Serialize;
 use testbed::Progress;
 
-use crate::measure::{Effort, Row};
+use crate::measure::{Effort, Objects, Row};
 use crate::packets::Selection;
 use crate::rate::Rate;
 use testbed::table::{Style, Table};
@@ -66,8 +66,12 @@ struct Arguments {
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     packets: u32,
     /// packets: load the programs so often, and give a row for each load. Their addresses affect their speed.
-    #[arg(long, default_value_t = 1, value_parser = positive, requires = "json")]
+    #[arg(long, default_value_t = 1, value_parser = positive)]
     loads: usize,
+    /// packets: also measure the `measured.o` and `fairlead.o` in this folder, such as another commit's `target/bpf`.
+    /// Its maps must have the same layout.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "json")]
+    beside: Option<PathBuf>,
     /// Rounds in which the paths through a node carry packets in turn.
     #[arg(long, default_value_t = 7, value_parser = positive)]
     rounds: usize,
@@ -135,11 +139,15 @@ fn main() -> Result<()> {
     }
     let mut rows = Vec::new();
     if is_wanted(Part::Packets) {
-        let object = read_object(&arguments.object)?;
+        let builds = arguments.builds()?;
         let (selection, effort) = (arguments.selection(), arguments.effort());
-        rows = packets::measure(&object, arguments.cpu, &selection, effort, &progress)?;
+        let mut all = packets::measure(&builds, arguments.cpu, &selection, effort, &progress)?;
+        rows = all.remove(0);
         print(&packets::table(&rows));
         print(&packets::feature_table(&rows));
+        for other in &all {
+            print(&packets::beside_table(&rows, other));
+        }
     }
     print(&flatness::table(&rows, &rates));
     let packets = rows.iter().map(Figure::Packet);
@@ -155,6 +163,21 @@ fn main() -> Result<()> {
 }
 
 impl Arguments {
+    /// Our programs, and then those to compare them with.
+    fn builds(&self) -> Result<Vec<Objects>> {
+        let mut builds = vec![Objects {
+            measured: read_object(&self.object)?,
+            node: fairlead_dataplane::object::embedded()?.to_vec(),
+        }];
+        if let Some(folder) = &self.beside {
+            builds.push(Objects {
+                measured: read_object(&folder.join("measured.o"))?,
+                node: read_object(&folder.join("fairlead.o"))?,
+            });
+        }
+        Ok(builds)
+    }
+
     fn selection(&self) -> Selection {
         Selection {
             services: self.services.clone(),

@@ -9,7 +9,6 @@ use aya::maps::Array;
 use aya::programs::{SchedClassifier, TestRun, TestRunOptions, Xdp};
 use fairlead_dataplane::loader::{self, Programs};
 use fairlead_dataplane::maps::Tables;
-use fairlead_dataplane::object;
 use fairlead_dataplane_common::traffic::Whole;
 use fairlead_plan::capacity::Capacities;
 use nix::sched::{CpuSet, sched_setaffinity};
@@ -74,6 +73,15 @@ pub(crate) struct Effort {
     pub(crate) loads: usize,
 }
 
+/// The compiled programs of one build.
+#[derive(Debug)]
+pub(crate) struct Objects {
+    /// The XDP program in its wrapper.
+    pub(crate) measured: Vec<u8>,
+    /// The node's own programs.
+    pub(crate) node: Vec<u8>,
+}
+
 /// The measured programs, over maps that others have pinned.
 pub(crate) struct Measured {
     ebpf: Ebpf,
@@ -83,16 +91,16 @@ pub(crate) struct Measured {
 }
 
 impl Measured {
-    /// Loads the programs of `object` over the maps pinned in `pins`.
-    pub(crate) fn load(object: &[u8], pins: &Path) -> Result<Self> {
-        let ebpf = loader::open_object(object, Some(pins), Capacities::LARGE);
+    /// Loads the programs of `objects` over the maps pinned in `pins`.
+    pub(crate) fn load(objects: &Objects, pins: &Path) -> Result<Self> {
+        let ebpf = loader::open_object(&objects.measured, Some(pins), Capacities::LARGE);
         let ebpf = ebpf.context("load the measured object")?;
         let node = |has_history| {
             let capacities = Capacities {
                 has_history,
                 ..Capacities::LARGE
             };
-            let node = loader::open_object(object::embedded()?, Some(pins), capacities);
+            let node = loader::open_object(&objects.node, Some(pins), capacities);
             node.and_then(Programs::of)
                 .context("open the node's programs")
         };

@@ -1,5 +1,6 @@
 //! Nanoseconds a packet: all cases, and tables of them.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, process};
 
@@ -10,7 +11,7 @@ use packet_tests::World;
 use testbed::Progress;
 
 use crate::cases::{self, Case, FLOWS};
-use crate::measure::{self, Effort, Measured, Row};
+use crate::measure::{self, Effort, Measured, Objects, Row};
 use crate::{features, pods, services};
 use testbed::table::{Table, grouped};
 
@@ -29,16 +30,16 @@ impl Selection {
     }
 }
 
-/// Measures on `cpu`, with the programs of `object`.
+/// Measures on `cpu`, with the programs of all `builds` in turn. Returns the rows of each build.
 pub(crate) fn measure(
-    object: &[u8],
+    builds: &[Objects],
     cpu: usize,
     selection: &Selection,
     effort: Effort,
     progress: &Progress,
-) -> Result<Vec<Row>> {
+) -> Result<Vec<Vec<Row>>> {
     measure::pin_to(cpu)?;
-    let mut rows = Vec::new();
+    let mut rows = Vec::from_iter(builds.iter().map(|_| Vec::new()));
     for (turn, &count) in selection.services.iter().enumerate() {
         progress.step(format!("measure: filling maps with {count} services"));
         let pins = Pins::new()?;
@@ -53,7 +54,8 @@ pub(crate) fn measure(
         }
         cases.retain(|case| selection.has(case));
         // All copies stay loaded, so that each has other addresses.
-        let copies = (0..effort.loads).map(|_| Measured::load(object, &pins.directory));
+        let copies = (0..effort.loads).flat_map(|_| builds);
+        let copies = copies.map(|objects| Measured::load(objects, &pins.directory));
         let mut copies = copies.collect::<Result<Vec<_>>>()?;
         measure::forget_flows(&mut world)?;
         // The cases take turns, so that a slow spell of the machine does not spoil all trials of one.
@@ -71,8 +73,8 @@ pub(crate) fn measure(
                 }
             }
         }
-        for (case, times) in cases.iter().cycle().zip(times) {
-            rows.push(Row::new(case, count, times)?);
+        for (index, (case, times)) in cases.iter().cycle().zip(times).enumerate() {
+            rows[index / cases.len() % builds.len()].push(Row::new(case, count, times)?);
         }
     }
     Ok(rows)
@@ -147,6 +149,25 @@ pub(crate) fn feature_table(rows: &[Row]) -> Table {
             costs.map_or_else(String::new, |ns| format!("{ns:+}")),
             over.to_owned(),
         ]);
+    }
+    table
+}
+
+/// Each case's time beside that of another build. Of a build's loads, the fastest counts.
+pub(crate) fn beside_table(ours: &[Row], theirs: &[Row]) -> Table {
+    let mut fastest = BTreeMap::new();
+    for (ours, theirs) in ours.iter().zip(theirs) {
+        let key = (ours.case, ours.family, ours.services, ours.flows);
+        let pair = fastest.entry(key).or_insert((u128::MAX, u128::MAX));
+        *pair = (pair.0.min(ours.ns_min), pair.1.min(theirs.ns_min));
+    }
+    let columns = ["case", "family", "services", "flows", "ours", "other", "%"];
+    let mut table = Table::new("ns per packet, beside another build", columns);
+    for ((case, family, services, flows), (ours, theirs)) in fastest {
+        let percent = (100 * ours + theirs / 2) / theirs.max(1);
+        let numbers = [services.into(), flows.into(), ours, theirs, percent];
+        let names = [case, family].map(str::to_owned).into_iter();
+        table.add(names.chain(numbers.map(|number| number.to_string())));
     }
     table
 }
