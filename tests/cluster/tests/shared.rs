@@ -1,7 +1,7 @@
 //! Clusters that several topics share. A topic that kills a host or changes its settings comes last.
 
 use cluster_tests::Scenario;
-use testbed::cluster::Spec;
+use testbed::cluster::{NetworkLayout, Spec};
 
 use crate::{
     certificates, clients, console, dual_stack, east_west, flow_history, inside, kubectl,
@@ -10,7 +10,8 @@ use crate::{
 
 #[test]
 fn pods_reach_services_and_each_other_and_leave_a_history() {
-    Scenario::new(Spec::named("traffic").nodes(2), dual_stack::STEPS)
+    let spec = Spec::named("traffic").nodes(2);
+    Scenario::new(spec.network(NetworkLayout::Rented), dual_stack::STEPS)
         .then(inside::STEPS)
         .then(east_west::STEPS)
         .then(tenants::STEPS)
