@@ -3,7 +3,8 @@
 //! Each kernel boots in a virtual machine with one program in memory, `kernel-check` of
 //! `tests/packets`: it loads the eBPF object as the agent would, and sends a packet through each
 //! program. Then it boots as a whole [`node`]. One kernel also runs [`pods`] through a loss of power.
-//! Two nodes, one of each kernel, prove the [`encryption`] between them.
+//! Two nodes, one of each kernel, prove the [`encryption`] between them. Whole clusters run in the [`layouts`] with bonds,
+//! VLANs and WireGuard.
 //! Nothing of the kernels is installed on this machine, whose own may lack [`sctp`].
 
 mod control;
@@ -11,6 +12,7 @@ mod debian;
 mod encryption;
 mod guest;
 mod initramfs;
+mod layouts;
 mod machine;
 mod node;
 mod pods;
@@ -21,6 +23,7 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use testbed::cluster::NetworkLayout;
 use testbed::{Progress, Workspace};
 
 use self::encryption::Family;
@@ -65,6 +68,9 @@ pub(crate) struct Options {
     /// Only have each kernel verify and run the eBPF programs.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian", "encryption", "sctp"])]
     programs: bool,
+    /// Only run the table of paths in this layout of the network, such as `bonded` or `wireguard`.
+    #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian", "encryption", "sctp", "programs"])]
+    layout: Option<NetworkLayout>,
     /// Use the programs as they were last built.
     #[arg(long)]
     no_build: bool,
@@ -86,6 +92,9 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     if options.sctp {
         return sctp::check(workspace, progress);
     }
+    if let Some(layout) = options.layout {
+        return layouts::check(layout, workspace, progress);
+    }
     if options.debian {
         let from = options.from_step.as_deref().unwrap_or_default();
         return debian::check(from, workspace, progress);
@@ -106,6 +115,9 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
             encryption::check(workspace, progress, family)?;
         }
         sctp::check(workspace, progress)?;
+        for layout in [NetworkLayout::Bonded, NetworkLayout::WireGuard] {
+            layouts::check(layout, workspace, progress)?;
+        }
     }
     check_nodes(workspace, progress, &nodes.collect::<Vec<_>>())
 }
@@ -113,7 +125,8 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
 fn build_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
     build::ebpf(workspace, progress)?;
     progress.step("build: programs");
-    let programs = "kernel-check sctp-check machine-init traffic fairlead-control fairlead-agent fairlead-proxy fairlead-follower netctl";
+    let programs = "kernel-check layout-check sctp-check machine-init hello traffic fairlead-control fairlead-agent \
+                    fairlead-proxy fairlead-follower netctl";
     let programs = programs.replace(' ', " --bin ");
     cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
     hello::build(workspace, progress)?;

@@ -54,6 +54,7 @@ const NETWORK_TOOLS: &[&str] = &[
     "curl",
     "bind9-dnsutils",
     "openssl",
+    "wireguard-tools",
 ];
 
 /// In the order of installing: later ones are installed with the help of earlier ones.
@@ -78,7 +79,7 @@ const NEEDS: [Need; 7] = [
     },
     Need {
         name: "network tools",
-        purpose: "ip, ethtool, nft, curl, dig, openssl: make hosts out of network namespaces, and send requests",
+        purpose: "ip, ethtool, nft, wg, curl, dig, openssl: make hosts out of network namespaces, and send requests",
         find: |_| packages::find(NETWORK_TOOLS),
         install: |_| packages::install(NETWORK_TOOLS),
     },

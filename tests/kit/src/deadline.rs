@@ -11,6 +11,15 @@ use anyhow::{Error, Result, anyhow};
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(400);
 
+/// The environment variable with a factor for all deadlines. Tests on an emulated processor need it.
+pub const SLOWNESS: &str = "FAIRLEAD_SLOWNESS";
+
+/// The time to allow on this machine, by [`SLOWNESS`].
+pub fn slowed(allowed: Duration) -> Duration {
+    let factor = std::env::var(SLOWNESS).ok();
+    allowed * factor.and_then(|text| text.parse().ok()).unwrap_or(1)
+}
+
 /// The moment by which a condition must hold.
 ///
 /// It follows the machine's clock. If a test has paused tokio's clock, a jump of that clock ends no wait.
@@ -24,6 +33,7 @@ pub struct Deadline {
 impl Deadline {
     /// A deadline `allowed` from now.
     pub fn after(allowed: Duration) -> Self {
+        let allowed = slowed(allowed);
         Self {
             at: Instant::now() + allowed,
             allowed,

@@ -8,6 +8,6 @@ mod deadline;
 #[cfg(feature = "server")]
 mod server;
 
-pub use self::deadline::Deadline;
+pub use self::deadline::{Deadline, SLOWNESS, slowed};
 #[cfg(feature = "server")]
 pub use self::server::{Call, ClientChain, Listener, Reply, STALL, Server, reply};

@@ -4,6 +4,7 @@ mod application;
 mod baseline;
 mod bgp;
 mod cables;
+mod devices;
 mod fixture;
 mod https;
 mod interface;

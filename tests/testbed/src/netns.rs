@@ -265,6 +265,20 @@ impl NetNsHandle {
             .with_context(|| format!("set up a firewall in {}", self.path.display()))
     }
 
+    /// Gives a device of WireGuard its configuration.
+    ///
+    /// # Errors
+    /// `wg` is missing, or refuses it.
+    pub fn wireguard(&self, device: &str, settings: &str) -> Result<()> {
+        let file = tempfile::NamedTempFile::new().context("make a file")?;
+        fs::write(&file, settings).context("write WireGuard's configuration")?;
+        run(self
+            .command("wg")?
+            .args(["setconf", device])
+            .arg(file.path()))
+        .with_context(|| format!("configure {device} in {}", self.path.display()))
+    }
+
     /// Lets a veth take frames that its peer sends from XDP as a card would, at once: attaches a
     /// program that passes everything. The kernel wakes the receiver of an `XDP_TX` only if it has
     /// a program of its own (`veth_xdp_flush` in drivers/net/veth.c); without one, frames wait for

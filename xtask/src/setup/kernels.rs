@@ -27,6 +27,9 @@ const WANTED: &str = "wanted";
 /// SCTP, with the modules that it needs beside those of every node.
 pub(crate) const SCTP_MODULES: &str = "sctp udp_tunnel ip6_udp_tunnel";
 
+/// The modules for a disk with ext4.
+pub(crate) const DISK_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16";
+
 /// The modules for a disk with ext4, loop devices, and both ends of NFS and of iSCSI, with those that they need.
 pub(crate) const STORAGE_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16 loop \
     nfs nfsv4 nfsd nfs_acl sunrpc auth_rpcgss lockd grace fscache netfs dns_resolver \
@@ -37,6 +40,9 @@ pub(crate) const STORAGE_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16 loo
 /// WireGuard, with the modules that it needs.
 pub(crate) const WIREGUARD_MODULES: &str = "wireguard udp_tunnel ip6_udp_tunnel libchacha20poly1305 libchacha \
     chacha-x86_64 poly1305-x86_64 curve25519-x86_64 libcurve25519-generic";
+
+/// Further modules for a whole test network.
+pub(crate) const LAYOUT_MODULES: &str = "bridge nft_fib nft_fib_inet nft_fib_ipv4 nft_fib_ipv6";
 
 /// Where setup puts the kernel of a series, as `vmlinuz`, and its `modules`.
 pub(crate) fn folder(workspace: &Workspace, series: &str) -> PathBuf {
@@ -100,6 +106,7 @@ fn install_series(workspace: &Workspace, series: &str) -> Result<()> {
 
 fn wanted() -> Vec<&'static str> {
     let mut modules = cards::all_modules();
+    modules.extend(LAYOUT_MODULES.split(' '));
     modules.extend(SCTP_MODULES.split(' '));
     modules.extend(STORAGE_MODULES.split(' '));
     modules.extend(WIREGUARD_MODULES.split(' '));

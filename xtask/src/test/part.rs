@@ -98,7 +98,7 @@ impl Part {
             }
             Self::Layouts => {
                 "control/publisher/src/announcements* dataplane-ebpf node-agent/dataplane node-agent/plan \
-             tests/cluster/tests/layouts* tests/testbed/src/cluster/network*"
+             tests/cluster/*layout* tests/testbed/src/cluster/network*"
             }
             Self::Takeovers => {
                 "dataplane-ebpf/src/maps.rs dataplane-ebpf/src/tail.rs lib/dataplane-common node-agent/dataplane \

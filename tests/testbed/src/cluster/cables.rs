@@ -1,9 +1,9 @@
-//! What an administrator or an accident does to the network of a running cluster.
+//! Changes to the network of a running cluster, as an administrator or an accident makes them.
 
 use anyhow::{Result, ensure};
 
 use super::interface::{Interface, Medium};
-use super::{Cluster, Host, network};
+use super::{Cluster, Host, devices, network};
 use crate::Deadline;
 
 impl Cluster {
@@ -12,7 +12,7 @@ impl Cluster {
     /// # Errors
     /// It exists.
     pub fn add_segment(&self, number: u8) -> Result<()> {
-        network::apply(vec![network::segment(number)], &self.layout)?;
+        network::apply(vec![devices::segment(number)], &self.layout)?;
         self.plug(&Interface {
             has_ipv4: self.spec().network.has_ipv4(),
             ..Interface::card(Host::Router, &format!("eth{number}"), number)
@@ -24,7 +24,7 @@ impl Cluster {
     /// # Errors
     /// It exists, or its segment does not.
     pub fn plug(&self, interface: &Interface) -> Result<()> {
-        network::apply(network::plug(interface, &self.layout), &self.layout)?;
+        network::apply(devices::plug(interface, &self.layout), &self.layout)?;
         self.start_relay(interface)
     }
 
@@ -33,13 +33,7 @@ impl Cluster {
     /// # Errors
     /// There is none.
     pub fn unplug(&self, interface: &Interface) -> Result<()> {
-        let netns = self.netns(interface.host)?;
-        netns.ip(&format!("link delete {}", interface.name))?;
-        if matches!(interface.medium, Medium::Bridge | Medium::Vpn) {
-            let delete = format!("link delete {}", interface.port());
-            self.netns(Host::Switch)?.ip(&delete)?;
-        }
-        Ok(())
+        network::apply(devices::unplug(interface), &self.layout)
     }
 
     /// Brings an interface up, and gives it the addresses and routes that it lacks, as a network manager does.
@@ -47,7 +41,7 @@ impl Cluster {
     /// # Errors
     /// There is no such interface.
     pub fn configure(&self, interface: &Interface) -> Result<()> {
-        network::apply(network::configure(interface), &self.layout)
+        network::apply(devices::configure(interface), &self.layout)
     }
 
     /// Takes the carrier from an interface that leads to the switch, or gives it back.
@@ -55,17 +49,7 @@ impl Cluster {
     /// # Errors
     /// There is no such interface.
     pub fn set_carrier(&self, interface: &Interface, is_on: bool) -> Result<()> {
-        let (host, device, [off, on]) = match interface.medium {
-            Medium::Vpn => (
-                interface.host,
-                interface.name.clone(),
-                ["carrier off", "carrier on"],
-            ),
-            _ => (Host::Switch, interface.port(), ["down", "up"]),
-        };
-        let state = if is_on { on } else { off };
-        let netns = self.netns(host)?;
-        netns.ip(&format!("link set {device} {state}")).map(drop)
+        network::apply(devices::set_carrier(interface, is_on), &self.layout)
     }
 
     /// Renews the other machines' routes to VIPs and pods, for hosts that now have these interfaces.

@@ -14,7 +14,7 @@ pub struct Interface {
     pub name: String,
     /// The segment's number. The hosts of the cluster reach each other in segment 0, and the client is in segment 1.
     pub segment: u8,
-    /// What kind of device it is.
+    /// The kind of its device.
     pub medium: Medium,
     /// Whether the host's default routes lead through it, to the router.
     pub has_default_route: bool,
@@ -33,10 +33,31 @@ pub enum Medium {
     Bridge,
     /// A device without Ethernet. Its packets reach the switch through a relay, and the switch routes them.
     Vpn,
+    /// A device of WireGuard. Its peer is a device of the switch, which routes its packets.
+    WireGuard,
+    /// A bridge over the bond `bond0` of the cards `eth0` and `eth1`. The switch bonds their cables too.
+    BondedBridge,
+    /// A VLAN on that bond, with the segment's number as its tag.
+    Vlan,
     /// A node's bridge for containers. It is their gateway, and has the same addresses on every node.
     Gateway,
     /// A container's end of a veth to that bridge of the first node.
     Container,
+}
+
+impl Medium {
+    /// Whether it leads to a segment's bridge in the switch.
+    pub(super) fn is_wired(self) -> bool {
+        matches!(
+            self,
+            Self::Card | Self::Bridge | Self::BondedBridge | Self::Vlan
+        )
+    }
+
+    /// Whether the switch routes its packets.
+    pub(super) fn is_vpn(self) -> bool {
+        matches!(self, Self::Vpn | Self::WireGuard)
+    }
 }
 
 impl Interface {
@@ -105,6 +126,11 @@ impl Interface {
             0 => self.host.to_string(),
             segment => format!("{}-s{segment}", self.host),
         }
+    }
+
+    /// The names of the devices at which a bond's two cables end.
+    pub(super) fn bonded_ports(&self) -> [String; 2] {
+        ["a", "b"].map(|cable| format!("{}{cable}", self.host))
     }
 
     /// A random MAC address may begin like a node's mark, and nodes would drop the host's packets.

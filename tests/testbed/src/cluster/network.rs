@@ -10,17 +10,16 @@
 //! The router sends the virtual addresses to all nodes, each flow to one of them, as a router
 //! that learned the same route from several neighbours does.
 
-use std::net::IpAddr;
-
 use anyhow::Result;
 
+use super::devices::{plug, segment};
 use super::interface::{Interface, Medium};
 use super::layout::Layout;
 use super::network_layout::NetworkLayout;
 use super::spec::{Host, Spec};
 use crate::NetNs;
 
-/// What is done in a host's namespace.
+/// One change in a host's namespace.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Runs `ip` commands.
@@ -30,13 +29,12 @@ pub(super) enum Action {
     Sysctls(&'static [(&'static str, &'static str)]),
     /// Loads rules into nftables.
     Rules(String),
+    /// Gives the named device of WireGuard this configuration.
+    WireGuard(String, String),
 }
 
 /// Actions in their order, each with its host.
 pub(super) type Plan = Vec<(Host, Action)>;
-
-/// The MTU that WireGuard chooses over Ethernet.
-const VPN_MTU: u16 = 1420;
 
 /// Settings of a router, which sends some packets back by where they came from.
 const FORWARDING: &[(&str, &str)] = &[
@@ -128,6 +126,7 @@ pub(super) fn apply(plan: Plan, layout: &Layout) -> Result<()> {
                 }
             }
             Action::Rules(rules) => netns.nft(&rules)?,
+            Action::WireGuard(device, settings) => netns.wireguard(&device, &settings)?,
         }
     }
     Ok(())
@@ -135,9 +134,7 @@ pub(super) fn apply(plan: Plan, layout: &Layout) -> Result<()> {
 
 fn plan(spec: &Spec, layout: &Layout) -> Plan {
     let interfaces = spec.interfaces();
-    let is_wired = |interface: &&Interface| {
-        interface.host != Host::Client && matches!(interface.medium, Medium::Card | Medium::Bridge)
-    };
+    let is_wired = |each: &&Interface| each.host != Host::Client && each.medium.is_wired();
     let mut segments = Vec::from_iter(interfaces.iter().filter(is_wired).map(|i| i.segment));
     segments.sort_unstable();
     segments.dedup();
@@ -149,100 +146,15 @@ fn plan(spec: &Spec, layout: &Layout) -> Plan {
     plan.push(route_vips(spec.network, &interfaces));
     for interface in &interfaces {
         let host = match interface.medium {
-            Medium::Vpn => Host::Switch,
+            Medium::Vpn | Medium::WireGuard => Host::Switch,
             Medium::Gateway => interface.host,
-            Medium::Card | Medium::Bridge | Medium::Container => continue,
+            _ => continue,
         };
         plan.push((host, Action::Sysctls(BOTH_FAMILIES_FORWARDED)));
     }
     for host in spec.hosts() {
         let rules = spec.network.rules(host, spec.node_hosts());
         plan.extend(rules.map(|rules| (host, Action::Rules(rules))));
-    }
-    plan
-}
-
-/// Makes a segment's bridge in the switch.
-pub(super) fn segment(number: u8) -> (Host, Action) {
-    (Host::Switch, Action::Ip(bridge(&format!("br{number}"))))
-}
-
-fn bridge(name: &str) -> Vec<String> {
-    vec![
-        format!("link add {name} type bridge stp_state 0 forward_delay 0 mcast_snooping 0"),
-        format!("link set {name} up"),
-    ]
-}
-
-/// Makes an interface with its cable, and configures it.
-pub(super) fn plug(interface: &Interface, layout: &Layout) -> Plan {
-    let (host, name) = (interface.host, interface.name.as_str());
-    let (port, mac) = (interface.port(), interface.mac());
-    let netns = layout.netns(host);
-    let cable = |far: Host, bridge: &str, card: &str| {
-        let lines = vec![
-            format!("link add {port} type veth peer name {card} address {mac} netns {netns}"),
-            format!("link set {port} master {bridge} up"),
-        ];
-        vec![(far, Action::Ip(lines)), (far, Action::Wire(port.clone()))]
-    };
-    let tun = |device: &str| {
-        Action::Ip(vec![
-            format!("tuntap add dev {device} mode tun"),
-            format!("link set {device} mtu {VPN_MTU} up"),
-        ])
-    };
-    let switch = format!("br{}", interface.segment);
-    let mut plan = match interface.medium {
-        Medium::Card if host == Host::Client => {
-            let outside = Interface {
-                has_ipv4: interface.has_ipv4,
-                ..Interface::card(Host::Router, "eth1", interface.segment)
-            };
-            let veth = format!("link add eth1 type veth peer name {name} netns {netns}");
-            let mut plan = vec![(Host::Router, Action::Ip(vec![veth]))];
-            plan.extend(configure(&outside));
-            plan.push((Host::Router, Action::Wire(outside.name)));
-            plan
-        }
-        Medium::Card => cable(Host::Switch, &switch, name),
-        Medium::Bridge => {
-            let mut lines = bridge(name);
-            lines.push(format!("link set eth0 master {name} up"));
-            let mut plan = cable(Host::Switch, &switch, "eth0");
-            plan.push((host, Action::Ip(lines)));
-            plan.push((host, Action::Wire("eth0".to_owned())));
-            plan
-        }
-        Medium::Vpn => vec![(Host::Switch, tun(&port)), (host, tun(name))],
-        Medium::Gateway => vec![(host, Action::Ip(bridge(name)))],
-        Medium::Container => cable(Host::Node(1), "docker0", name),
-    };
-    plan.extend(configure(interface));
-    if matches!(interface.medium, Medium::Card | Medium::Container) {
-        plan.push((host, Action::Wire(name.to_owned())));
-    }
-    plan
-}
-
-/// Brings an interface up, with its addresses and routes. Nobody waits to learn whether an address is a duplicate.
-pub(super) fn configure(interface: &Interface) -> Plan {
-    let name = &interface.name;
-    let mut lines = Vec::new();
-    for prefix in interface.prefixes() {
-        let at_once = if prefix.contains(':') { " nodad" } else { "" };
-        lines.push(format!("addr replace {prefix} dev {name}{at_once}"));
-    }
-    lines.push(format!("link set {name} up"));
-    if interface.has_default_route {
-        let route = |gateway: IpAddr| format!("route replace default via {gateway}");
-        lines.extend(interface.gateways().into_iter().map(route));
-    }
-    let mut plan = vec![(interface.host, Action::Ip(lines))];
-    if interface.medium == Medium::Vpn {
-        let route = |own: IpAddr| format!("route replace {own} dev {}", interface.port());
-        let lines = interface.addresses().into_iter().map(route).collect();
-        plan.push((Host::Switch, Action::Ip(lines)));
     }
     plan
 }
@@ -280,7 +192,7 @@ pub(super) fn route_pods(node: Host, range: &str, interfaces: &[Interface]) -> P
         if neighbour.is_some_and(|neighbour| neighbour.segment == interface.segment) {
             route(Host::Neighbour, &via);
         }
-        if interface.medium == Medium::Vpn {
+        if interface.medium.is_vpn() {
             route(Host::Switch, &format!("dev {}", interface.port()));
         }
     }
@@ -289,7 +201,7 @@ pub(super) fn route_pods(node: Host, range: &str, interfaces: &[Interface]) -> P
 
 #[cfg(test)]
 mod tests {
-    use std::net::{TcpListener, TcpStream};
+    use std::net::{IpAddr, TcpListener, TcpStream};
     use std::path::Path;
 
     use super::*;

@@ -32,6 +32,11 @@ pub enum NetworkLayout {
     Firewalld,
     /// Nodes with Docker's bridge and rules.
     Docker,
+    /// The office with its bridge over a bond, and VLANs for the other segments. The kernel must have both.
+    Bonded,
+    /// The two sites, joined by WireGuard. The kernel must have it.
+    #[value(name = "wireguard")]
+    WireGuard,
 }
 
 impl NetworkLayout {
@@ -42,8 +47,12 @@ impl NetworkLayout {
             ..Interface::card(host, name, segment)
         };
         let way_out = |name: &str, segment: u8| card(name, segment).with_default_route();
-        let vpn = |segment: u8| card("vpn0", segment).medium(Medium::Vpn);
-        match (self, host) {
+        let vlan = |segment: u8| card(&format!("vlan{segment}"), segment).medium(Medium::Vlan);
+        let vpn = |segment: u8| match self {
+            Self::WireGuard => card("wg0", segment).medium(Medium::WireGuard),
+            _ => card("vpn0", segment).medium(Medium::Vpn),
+        };
+        match (self.topology(), host) {
             (_, Host::Switch) | (Self::Plain, Host::Neighbour) => Vec::new(),
             (_, Host::Client) => vec![way_out("eth0", 1)],
 
@@ -53,6 +62,11 @@ impl NetworkLayout {
             (Self::Rented, Host::Neighbour) => vec![vpn(3)],
 
             (Self::Office, Host::Router) => vec![card("eth0", 0), card("eth2", 2)],
+            (Self::Office, Host::Node(_)) if self == Self::Bonded => vec![
+                way_out("br0", 0).medium(Medium::BondedBridge),
+                vlan(2),
+                vlan(3),
+            ],
             (Self::Office, Host::Node(_)) => vec![
                 way_out("br0", 0).medium(Medium::Bridge),
                 card("eth1", 2),
@@ -72,6 +86,15 @@ impl NetworkLayout {
 
             (_, Host::Router) => vec![card("eth0", 0)],
             (_, Host::Control(_) | Host::Node(_) | Host::Neighbour) => vec![way_out("eth0", 0)],
+        }
+    }
+
+    /// The layout with the same segments and routes, made of devices that every kernel has.
+    fn topology(self) -> Self {
+        match self {
+            Self::Bonded => Self::Office,
+            Self::WireGuard => Self::Sites,
+            _ => self,
         }
     }
 
@@ -104,7 +127,7 @@ impl NetworkLayout {
     /// Whether the network drops some replies that a node sends in another node's name. Pods may then see a node's
     /// address instead of the client's.
     pub fn filters_sources(self) -> bool {
-        matches!(self, Self::Cloud | Self::Sites)
+        matches!(self.topology(), Self::Cloud | Self::Sites)
     }
 
     pub(super) fn has_ipv4(self) -> bool {
@@ -113,7 +136,7 @@ impl NetworkLayout {
 
     /// The segment in which the router hands over packets for VIPs.
     pub(super) fn vip_segment(self) -> u8 {
-        match self {
+        match self.topology() {
             Self::Rented | Self::Office | Self::Sites => 2,
             _ => 0,
         }
@@ -121,7 +144,7 @@ impl NetworkLayout {
 
     /// The ranges that the router sends to the nodes. In the office it asks for VIPs as for any neighbour.
     pub(super) fn routed_vips(self) -> &'static [&'static str] {
-        match self {
+        match self.topology() {
             Self::Office => &[],
             Self::Ipv6 => &[VIP_POOL_V6],
             _ => &[VIP_POOL, VIP_POOL_V6],
@@ -130,7 +153,7 @@ impl NetworkLayout {
 
     /// The ranges of VIPs, separated by commas.
     pub(super) fn vip_pool(self) -> String {
-        match self {
+        match self.topology() {
             Self::Office => "198.18.2.64/27,2001:db8:2::1000/120".to_owned(),
             _ => self.routed_vips().join(","),
         }
@@ -138,7 +161,7 @@ impl NetworkLayout {
 
     /// A host's rules for nftables, in a cluster with these nodes.
     pub(super) fn rules(self, host: Host, nodes: impl Iterator<Item = Host>) -> Option<String> {
-        let rules = match (self, host) {
+        let rules = match (self.topology(), host) {
             (Self::Cloud, Host::Switch) => return Some(nodes.map(port_filter).collect()),
             (Self::Cloud, Host::Router) => include_str!("network_layout/cloud.nft"),
             (Self::Rented | Self::Sites, Host::Switch) => include_str!("network_layout/vpn.nft"),
@@ -192,6 +215,8 @@ mod tests {
             (NetworkLayout::Office, "br0 eth1"),
             (NetworkLayout::Sites, "vpn0 eth0"),
             (NetworkLayout::Docker, "eth0"),
+            (NetworkLayout::Bonded, "br0 vlan2"),
+            (NetworkLayout::WireGuard, "wg0 eth0"),
         ] {
             for node in [Host::Node(1), Host::Node(2)] {
                 assert_eq!(layout.uplinks(node).join(" "), expect, "{layout}");

@@ -12,19 +12,22 @@ use super::{Ask, Connection, get};
 /// How long each packet's answer may take. TCP repeats a lost packet once in this time.
 const TIMEOUT: Duration = Duration::from_millis(2500);
 
+/// An emulated processor cannot serve all probes at once. Each step of its slowness puts this time between two.
+const PACE: Duration = Duration::from_millis(25);
+
 /// Several full segments, so that a wrong MTU shows.
 const ECHOED_BYTES: usize = 6000;
 
 /// One exchange with one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// Where to.
+    /// The server's address and port.
     pub target: SocketAddr,
-    /// What is sent.
+    /// The packets that the probe sends.
     pub exchange: Exchange,
 }
 
-/// What a probe sends.
+/// The packets that a probe sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Exchange {
     /// A request, and then full segments in both directions.
@@ -35,7 +38,7 @@ pub enum Exchange {
     Http(String),
 }
 
-/// What the server said.
+/// The server's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reached {
     /// The name of its pod or host.
@@ -50,9 +53,12 @@ pub type Probed = Result<Reached, String>;
 impl Probe {
     /// Sends all probes at once, and returns their outcomes in the same order.
     pub fn run_all(probes: &[Self]) -> Vec<Probed> {
+        let pace = testkit::slowed(PACE).saturating_sub(PACE);
         thread::scope(|scope| {
-            let running =
-                Vec::from_iter(probes.iter().map(|probe| scope.spawn(move || probe.run())));
+            let running = Vec::from_iter(probes.iter().map(|probe| {
+                thread::sleep(pace);
+                scope.spawn(move || probe.run())
+            }));
             let outcomes = running.into_iter().map(|thread| {
                 let outcome = thread.join().expect("a probe does not panic");
                 outcome.map_err(|error| format!("{error:#}"))
@@ -62,9 +68,10 @@ impl Probe {
     }
 
     fn run(&self) -> Result<Reached> {
+        let timeout = testkit::slowed(TIMEOUT);
         match &self.exchange {
             Exchange::Tcp => {
-                let mut connection = Connection::open(self.target, TIMEOUT).context("connect")?;
+                let mut connection = Connection::open(self.target, timeout).context("connect")?;
                 let answer = connection.get("/").context("a request")?;
                 connection.get("/echo").context("a second request")?;
                 let large = "x".repeat(ECHOED_BYTES);
@@ -76,12 +83,12 @@ impl Probe {
                     target: self.target,
                     bytes: b"probe".to_vec(),
                     connect: true,
-                    timeout: TIMEOUT,
+                    timeout,
                 };
                 understand(&ask.run().context("no reply")?.bytes)
             }
             Exchange::Http(path) => {
-                let answer = get(self.target, path, TIMEOUT)?;
+                let answer = get(self.target, path, timeout)?;
                 ensure!(answer.status == 200, "status {}", answer.status);
                 understand(&answer.body)
             }

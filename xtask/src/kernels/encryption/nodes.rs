@@ -13,10 +13,8 @@ use crate::kernels::control::Control;
 use crate::kernels::guest::{self, DATA, Guest, RUN};
 use crate::kernels::machine::{Hardware, Machine, drive};
 use crate::kernels::wiring::CONTROL;
-use crate::setup::kernels::{WIREGUARD_MODULES, folder, image};
+use crate::setup::kernels::{DISK_MODULES, WIREGUARD_MODULES, folder, image};
 use crate::setup::server::make_disk;
-
-const DISK_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16";
 
 /// The parts of a machine, which outlast a reboot.
 pub(super) struct Parts {

@@ -1,12 +1,13 @@
 //! One table of paths in each layout of the network, and again after each disturbance of the first node.
+//! It is a program of its own, so that it also runs in a virtual machine.
 
 mod oracle;
 mod place;
 mod table;
-mod vips;
 mod workloads;
 
 use anyhow::{Result, ensure};
+use clap::Parser;
 use cluster_tests::{Scenario, Step};
 use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, Interface, Medium, NetworkLayout, Spec};
@@ -15,52 +16,14 @@ use testbed::traffic::Exchange;
 use self::place::Place;
 use self::workloads::OPEN_PORT;
 
-#[test]
-fn plain() {
-    run(NetworkLayout::Plain);
+/// Checks every path in one layout.
+#[derive(Parser)]
+struct Arguments {
+    layout: NetworkLayout,
 }
 
-#[test]
-fn rented() {
-    run(NetworkLayout::Rented);
-}
-
-#[test]
-fn office() {
-    run(NetworkLayout::Office);
-}
-
-#[test]
-fn cloud() {
-    run(NetworkLayout::Cloud);
-}
-
-#[test]
-fn sites() {
-    run(NetworkLayout::Sites);
-}
-
-#[test]
-fn ipv6() {
-    run(NetworkLayout::Ipv6);
-}
-
-#[test]
-fn ufw() {
-    run(NetworkLayout::Ufw);
-}
-
-#[test]
-fn firewalld() {
-    run(NetworkLayout::Firewalld);
-}
-
-#[test]
-fn docker() {
-    run(NetworkLayout::Docker);
-}
-
-fn run(layout: NetworkLayout) {
+fn main() {
+    let layout = Arguments::parse().layout;
     let spec = Spec::named(&format!("layout-{layout}"));
     Scenario::new(spec.nodes(2).network(layout), STEPS).run();
 }
@@ -111,7 +74,8 @@ fn interrupt(
     mend: impl Fn(&Interface) -> Result<()>,
 ) -> Result<()> {
     let links = links(cluster);
-    links.iter().try_for_each(cut)?;
+    // A VLAN would go with the bond beneath it.
+    links.iter().rev().try_for_each(cut)?;
     let probe = place::probe(links[0].addresses()[0], OPEN_PORT, Exchange::Tcp);
     let outcomes = Place::Host(CALM).send(cluster, &[probe]);
     links.iter().try_for_each(mend)?;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
-use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, Interface, NetworkLayout};
 use testbed::traffic::{Exchange, Probe, Probed};
+use testbed::{Deadline, SLOWNESS};
 
 use super::oracle::{self, Way};
 use super::place::{self, Place};
@@ -256,16 +256,16 @@ impl<'a> Table<'a> {
 
     /// Sends all probes. Returns a line for each pair of place and target that has a fault, with the first one's details.
     fn faults(&self, cluster: &Cluster) -> Result<Vec<String>> {
-        let probes = self
-            .paths
-            .iter()
-            .map(|path| (path.from, path.probe.clone()));
-        let outcomes = place::send_all(cluster, &Vec::from_iter(probes))?;
+        let mut failed = try_paths(cluster, Vec::from_iter(&self.paths))?;
+        // An emulated machine misses some answers when it is busy. A wrong answer gets no second try.
+        if std::env::var_os(SLOWNESS).is_some() {
+            let (late, wrong): (Vec<_>, _) = failed.into_iter().partition(|it| it.1.is_err());
+            failed = try_paths(cluster, late.into_iter().map(|it| it.0).collect())?;
+            failed.extend(wrong);
+        }
         let mut faults = BTreeMap::new();
-        for (path, outcome) in self.paths.iter().zip(outcomes) {
-            let Some(fault) = path.expect.fault(outcome) else {
-                continue;
-            };
+        for (path, outcome) in failed {
+            let fault = path.expect.fault(outcome).unwrap_or_default();
             let (target, is_udp) = (path.probe.target, path.probe.exchange == Exchange::Udp);
             let (kinds, _) = faults
                 .entry((path.from, &path.to))
@@ -282,6 +282,15 @@ impl<'a> Table<'a> {
         });
         Ok(lines.collect())
     }
+}
+
+/// The paths that fail, each with its outcome.
+fn try_paths<'a>(cluster: &Cluster, paths: Vec<&'a Path>) -> Result<Vec<(&'a Path, Probed)>> {
+    let probes = paths.iter().map(|path| (path.from, path.probe.clone()));
+    let outcomes = place::send_all(cluster, &Vec::from_iter(probes))?;
+    let tried = paths.into_iter().zip(outcomes);
+    let failed = tried.filter(|(path, outcome)| path.expect.fault(outcome.clone()).is_some());
+    Ok(failed.collect())
 }
 
 /// What `from` gets from a workload. A pod always admits its own node's processes.

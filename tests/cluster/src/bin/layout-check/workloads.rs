@@ -111,7 +111,10 @@ pub(super) fn start(cluster: &mut Cluster) -> Result<()> {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": objects()});
     let applied = kubectl.run_with("apply --server-side -f -", &list.to_string())?;
     ensure!(applied.success, "kubectl apply: {}", applied.stderr);
-    kubectl.ok("wait pods --all --for condition=Ready --timeout 120s")?;
+    cluster.wait_for(Deadline::seconds(120), "ready pods", || {
+        let wait = "wait pods --all --for condition=Ready --timeout 60s";
+        kubectl.ok(wait).map(Some)
+    })?;
     cluster.wait_for(Deadline::seconds(60), "all addresses", || {
         Workloads::read(cluster).map(Some)
     })?;
