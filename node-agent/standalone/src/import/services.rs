@@ -186,8 +186,17 @@ fn add_servers<'a>(
         forwarding = Forwarding::Nat;
     }
     service.set("forwarding", Item::plain(block, forwarding));
-    if is_masqueraded {
-        service.set("keep_client_address", Item::plain(block, true));
+    let is_beside_vip = |one: &&Server<'_>| {
+        let mut vips = frontend.vips.iter();
+        !is_own(one) && vips.any(|(_, vip)| share_network(*vip, one.address))
+    };
+    match servers.iter().chain(&sorry).find(is_beside_vip) {
+        _ if !is_masqueraded => {}
+        Some(server) => server.line.change(
+            "it is in the VIP's network, whose clients it would answer directly, so it sees this machine as the \
+             client. If all clients are elsewhere and this machine is its gateway, add `keep_client_address: true`",
+        ),
+        None => service.set("keep_client_address", Item::plain(block, true)),
     }
     if tunnel != Tunnel::Ipip {
         service.set("tunnel", Item::plain(block, tunnel));
@@ -201,6 +210,12 @@ fn add_servers<'a>(
     }
     let backends = servers.iter().map(|server| backend(server, frontend));
     service.set("backends", Item::list(block, backends));
+}
+
+/// Whether two addresses are in one network of the usual size. The file does not give the real one.
+fn share_network(one: IpAddr, other: IpAddr) -> bool {
+    let length = if one.is_ipv4() { 24 } else { 64 };
+    ipnetwork::IpNetwork::new(one, length).is_ok_and(|network| network.contains(other))
 }
 
 fn method(line: Option<&Statement>) -> Option<Method> {

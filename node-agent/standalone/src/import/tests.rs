@@ -169,7 +169,7 @@ const RULES: &str = "\
 -A -t web.example:http -s rr
 -a -t web.example:http -r 192.0.2.21:http -g -w 1
 -A -f 7 -s lblc
--a -f 7 -r 192.0.2.21:0 -m -w 0
+-a -f 7 -r 10.0.0.21:0 -m -w 0
 -a -t 192.0.2.9:80 -r 192.0.2.21:80 -g
 ";
 
@@ -184,7 +184,7 @@ fn rules_of_ipvsadm_become_services() {
             "{address: \"2001:db8::21\", weight: 3, max_connections: 100, resume_below: 80}",
             "ports: [21, 30000-31000]",
             "forwarding: nat\n    keep_client_address: true",
-            "{address: 192.0.2.21, weight: 0}",
+            "{address: 10.0.0.21, weight: 0}",
         ],
         &[
             "k:1: -o: left out",
@@ -255,6 +255,13 @@ fn values_that_the_agent_refuses_are_named() {
     ];
     let rest = "dr\n    backends:\n      - {address: 192.0.2.21}\n";
     check(text, "", &[rest], &notes);
+}
+
+#[test]
+fn nat_replaces_the_client_for_a_server_that_would_answer_it_directly() {
+    let text = "virtual_server 192.0.2.1 80 {\nlb_kind NAT\nreal_server 192.0.2.21 80\n}";
+    let changed = "k:3: real_server: changed: it is in the VIP's network";
+    check(text, "", &["forwarding: nat\n    backends:"], &[changed]);
 }
 
 #[test]
