@@ -146,6 +146,22 @@ pub fn forwards(ctx: &TcContext, packet: &Packet, source: &Address, destination:
         )
 }
 
+/// The interface by which the host reaches an IPv6 address. Without a route, it is the program's own.
+#[inline(always)]
+pub fn interface_to_v6(ctx: &TcContext, destination: &Address) -> u32 {
+    // SAFETY: the struct holds only integers, so zero is valid.
+    let mut parameters: FibLookup = unsafe { mem::zeroed() };
+    parameters.family = INET6 as u8;
+    parameters.ifindex = ctx.ifindex();
+    parameters.__bindgen_anon_4.ipv6_dst = destination.words;
+    // A length of 0 would stand for the packet's, which need not fit the way back.
+    parameters.__bindgen_anon_1.tot_len = 1;
+    let size = mem::size_of::<FibLookup>() as i32;
+    // SAFETY: `parameters` is `size` bytes long and outlives the call. The kernel changes the index only if it finds a route.
+    unsafe { bpf_fib_lookup(ctx.skb.skb.cast(), &raw mut parameters, size, 0) };
+    parameters.ifindex
+}
+
 /// Asks the kernel for a route, which it writes to the zeroed `parameters`. Returns a `BPF_FIB_LKUP_RET_*`.
 #[inline(always)]
 fn look_up(

@@ -13,14 +13,14 @@ use fairlead_dataplane_common::{
 };
 
 use crate::frame::{FOR_HOST, Frame, MOVED, has_index, is_forwarded, pull, read, replace_index};
-use crate::header::{ETHERTYPE_IPV4_BE, Ipv4, NETWORK, Tcp};
+use crate::header::{ETHERTYPE_IPV4_BE, Ipv4, Ipv6, NETWORK, Tcp};
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::{Next, Stage};
-use crate::{config, kernel, lookup, reply, sctp};
+use crate::{config, fib, kernel, lookup, reply, sctp};
 
 /// If `next` passes a service's request to the host's stack, moves it to the interface by which the host reaches the
-/// client. A strict check of sources (`rp_filter`) would drop it at any other, such as one that leads only to nodes.
+/// client. A strict check of sources (`rp_filter`, or firewalld's for IPv6) would drop it at any other.
 #[inline(always)]
 pub fn enter(ctx: &TcContext, next: Next) -> Result<Next, DropReason> {
     if next == Next::PASS && has_index(ctx, FOR_HOST) && config::get()?.has(CONFIG_ADDRESSES) {
@@ -40,17 +40,28 @@ extern "C" fn move_request(skb: *mut __sk_buff) -> Packed {
 fn try_move_request(ctx: &TcContext) -> Result<Next, DropReason> {
     // SAFETY: the context is the program's own.
     let is_tagged = unsafe { (*ctx.skb.skb).vlan_present != 0 };
-    // Linux checks no source in IPv6. A tagged frame is left to its VLAN's interface.
-    if is_tagged || ctx.ethertype()? != ETHERTYPE_IPV4_BE {
+    // A tagged frame is left to its VLAN's interface.
+    if is_tagged {
         return Ok(Next::PASS);
     }
-    let ip: Ipv4 = read!(ctx, NETWORK);
-    let client = Address::from_v4_word(ip.source);
+    let client = if ctx.ethertype()? == ETHERTYPE_IPV4_BE {
+        let ip: Ipv4 = read!(ctx, NETWORK);
+        Address::from_v4_word(ip.source)
+    } else {
+        let ip: *mut Ipv6 = ctx.header(NETWORK)?;
+        // SAFETY: `header` checked the bounds.
+        let (words, _) = unsafe { Ipv6::addresses(ip) };
+        Address { words }
+    };
     if lookup::route(0, client).is_some_and(|route| route.kind != ROUTE_OUTSIDE) {
         return Ok(Next::PASS);
     }
-    let usual = config::get()?.uplink_ifindex;
-    let ifindex = lookup::route(SOURCES_VPC, client).map_or(usual, |way| way.vpc);
+    let ifindex = if client.is_v4() {
+        let usual = config::get()?.uplink_ifindex;
+        lookup::route(SOURCES_VPC, client).map_or(usual, |way| way.vpc)
+    } else {
+        fib::interface_to_v6(ctx, &client)
+    };
     if ifindex == ctx.ifindex() {
         return Ok(Next::PASS);
     }
