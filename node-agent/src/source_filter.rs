@@ -60,11 +60,17 @@ fn message(filter: &SourceFilter) -> String {
             ". Replies are lost for {services}, because nat serves neither tenants' VPCs nor SCTP"
         )
     });
+    let disguised = first_of(&filter.disguised).map(|services| {
+        format!(
+            ". Through this node, clients of {services} pass NodePolicies and allow lists that admit the nodes: \
+             set externalTrafficPolicy to Local"
+        )
+    });
     format!(
         "the network drops packets with a foreign source address between this node and {nodes}. Services therefore \
-         use nat, and pods see a node's address instead of the client's, unless externalTrafficPolicy is Local. \
-         NodePolicies and Ingresses' allow lists see that address too, and may let any client in{}",
-        lost.unwrap_or_default()
+         use nat, and pods see a node's address instead of the client's, unless externalTrafficPolicy is Local{}{}",
+        lost.unwrap_or_default(),
+        disguised.unwrap_or_default()
     )
 }
 
@@ -86,12 +92,14 @@ mod tests {
         let mut filter = SourceFilter {
             nodes: vec![[192, 0, 2, 12].into(), [192, 0, 2, 13].into()],
             without_fallback: Vec::new(),
+            disguised: Vec::new(),
         };
         assert_eq!(condition(&filter)["reason"], "FallsBackToNat");
         let told = message(&filter);
         assert!(told.contains("192.0.2.12 (and 1 more)"), "{told}");
         assert!(told.contains("instead of the client's"), "{told}");
-        assert!(told.contains("allow lists"), "{told}");
+        filter.disguised.push("blue/ssh".to_owned());
+        assert!(message(&filter).contains("clients of blue/ssh pass NodePolicies"));
         filter.without_fallback.push("blue/web".to_owned());
         assert_eq!(condition(&filter)["reason"], "RepliesLost");
         assert!(message(&filter).contains("lost for blue/web,"));

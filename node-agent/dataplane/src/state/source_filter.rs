@@ -18,6 +18,8 @@ pub struct SourceFilter {
     pub nodes: Vec<IpAddr>,
     /// The names of the service ports that lose replies, because they cannot use nat.
     pub without_fallback: Vec<String>,
+    /// The names of those whose outside clients pass for this node in another node's own network.
+    pub disguised: Vec<String>,
 }
 
 /// One round's probes for one node.
@@ -49,6 +51,7 @@ impl State {
         let desired = self.desired.iter();
         Some(SourceFilter {
             nodes: entries.map(|entry| entry.address.into()).collect(),
+            disguised: desired.clone().flat_map(Desired::disguised).collect(),
             without_fallback: desired.flat_map(Desired::without_fallback).collect(),
         })
     }

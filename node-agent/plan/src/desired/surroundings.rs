@@ -8,7 +8,7 @@ use fairlead_types::ServiceId;
 use fairlead_types::balancing::Forwarding;
 use imbl::OrdMap;
 
-use super::{DEFAULT_NETWORK, Desired, Frontend, Place, Service, single};
+use super::{Backend, DEFAULT_NETWORK, Desired, Frontend, Place, Service, single};
 
 /// What the network does to this node's packets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,6 +73,25 @@ impl Desired {
         self.set_aside.services = self.set_aside.services.iter().map(fit).collect();
     }
 
+    /// Whether a backend is in its node's own network, as the proxy is.
+    pub(crate) fn is_in_host(&self, backend: &Backend) -> bool {
+        let node = self.nodes.get(&backend.node);
+        node.is_some_and(|node| node.addresses().any(|own| own == backend.address))
+    }
+
+    /// The names of the services whose outside clients pass for this node in another node's own network.
+    pub fn disguised(&self) -> Vec<String> {
+        let is_disguised = |service: &&Arc<Service>| {
+            let backends = service.backends.values();
+            let hosts = backends.filter(|it| !it.draining && self.is_in_host(it));
+            let places = Vec::from_iter(hosts.map(|backend| self.place(backend)));
+            !places.is_empty() && places.iter().all(|place| matches!(place, Place::Node(_)))
+        };
+        let fallen_back = self.services.values().filter(|it| it.has_fallen_back());
+        let disguised = fallen_back.filter(is_disguised);
+        disguised.map(|service| service.name.clone()).collect()
+    }
+
     /// The names of the services that would need nat because of a filter, but cannot use it.
     pub fn without_fallback(&self) -> Vec<String> {
         if !self.surroundings.filters_sources {
@@ -135,6 +154,25 @@ mod tests {
             later.set_surroundings(Surroundings::default());
             assert_eq!(later, open, "{what}");
         }
+    }
+
+    #[test]
+    fn service_with_host_backends_only_on_other_nodes_is_named() {
+        fn in_hosts(service: &mut proto::Service) {
+            for (backend, last) in service.backends.iter_mut().zip(101..) {
+                backend.address = vec![198, 18, 0, last].into();
+            }
+        }
+        fn only_elsewhere(service: &mut proto::Service) {
+            in_hosts(service);
+            service.backends.remove(0);
+        }
+        assert!(with(FILTERED, |_| {}).0.disguised().is_empty());
+        assert!(with(FILTERED, in_hosts).0.disguised().is_empty());
+        let open = with(Surroundings::default(), only_elsewhere).0;
+        assert!(open.disguised().is_empty());
+        let filtered = with(FILTERED, only_elsewhere).0;
+        assert_eq!(filtered.disguised(), ["demo/hello:http"]);
     }
 
     #[test]

@@ -136,8 +136,8 @@ impl Planner<'_> {
                     slot
                 }
             };
-            let passing_on = self.without_local_policy(service);
-            let service: &Service = passing_on.as_ref().unwrap_or(service);
+            let fitted = self.with_other_external_policy(service);
+            let service: &Service = fitted.as_ref().unwrap_or(service);
             let close = self.close(service);
             let mut flags = flags(service);
             if matches!(close, PreferredBackends::Listed(_)) {
@@ -173,16 +173,22 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// The service without its local external policy, if it may sleep and has no backend here. Every node attracts its
-    /// packets while it sleeps, and must pass them on if it wakes elsewhere.
-    fn without_local_policy(&self, service: &Service) -> Option<Service> {
-        let is_served_here = || {
-            service.backends.iter().any(|(&id, backend)| {
-                matches!(self.desired.place(backend), Place::Here) && self.is_picked(id, backend)
-            })
+    /// The service with the other external policy, if this node needs that:
+    ///
+    /// - Every node attracts a sleeping service's packets, and must pass them on if it wakes elsewhere.
+    /// - After the fallback to nat, another node's policy and proxy would take an outside client for this node. So a
+    ///   backend in this node's own network gets all clients.
+    fn with_other_external_policy(&self, service: &Service) -> Option<Service> {
+        let mut here = service.backends.iter().filter(|(id, backend)| {
+            matches!(self.desired.place(backend), Place::Here) && self.is_picked(**id, backend)
+        });
+        let is_changed = if service.external_local {
+            service.sleep.is_some() && here.next().is_none()
+        } else {
+            service.has_fallen_back() && here.any(|(_, it)| self.desired.is_in_host(it))
         };
-        (service.sleep.is_some() && service.external_local && !is_served_here()).then(|| Service {
-            external_local: false,
+        is_changed.then(|| Service {
+            external_local: !service.external_local,
             ..service.clone()
         })
     }

@@ -245,3 +245,28 @@ fn sleeper_without_a_local_backend_passes_connections_on() {
         );
     }
 }
+
+#[test]
+fn fallback_to_nat_gives_all_clients_to_a_backend_in_this_host() {
+    use fairlead_dataplane_common::SERVICE_EXTERNAL_LOCAL;
+    // The first backend is this node's.
+    for (is_filtered, address, weight, stays) in [
+        (true, [198, 18, 0, 101], 1, true),
+        (true, [198, 18, 0, 101], 0, false),
+        (true, [10, 244, 1, 1], 1, false),
+        (false, [198, 18, 0, 101], 1, false),
+    ] {
+        let (mut maps, mut state) = (Maps::default(), state());
+        let backend = &mut state.services[0].backends[0];
+        (backend.address, backend.weight) = (address.to_vec().into(), weight);
+        let mut desired = desired(&state);
+        desired.set_surroundings(crate::desired::Surroundings {
+            filters_sources: is_filtered,
+            translation: None,
+        });
+        let actions = actions(&maps, &desired, &Scope::Everything, &local(), 1);
+        execute(&mut maps, &actions);
+        let is_local = maps.hello().flags & SERVICE_EXTERNAL_LOCAL != 0;
+        assert_eq!(is_local, stays, "{is_filtered} {address:?} {weight}");
+    }
+}
