@@ -49,6 +49,14 @@ pub fn is_vxlan(config: &Config, flow: &FlowKey) -> bool {
     flow.destination_port_be == config.vxlan_port_be && flow.protocol == protocol::UDP
 }
 
+/// Whether a datagram at VXLAN's port belongs to a VXLAN device of the host, such as one of Docker's overlay networks.
+/// Nodes address their inner frames to a node or to a backend.
+#[inline(always)]
+pub fn is_hosts_vxlan(ctx: &TcContext, outer: &Packet) -> Result<bool, DropReason> {
+    let inner: Ethernet = read!(ctx, overhead(outer.family), else return Ok(false));
+    Ok(!mac::is_node(inner.destination) && mac::backend_of(inner.destination).is_none())
+}
+
 /// Turns a pod's VXLAN packet into a pod frame. Leaves all other VXLAN packets, valid or not, to
 /// TC.
 #[inline(never)]

@@ -21,7 +21,7 @@ use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{config, fragment, kernel, lookup, reply, snat, source_probe, tail};
+use crate::{config, decap, fragment, kernel, lookup, reply, snat, source_probe, tail};
 
 /// In `tc_index`: the packet has an Ethernet header that must not leave with it.
 const FRAMED: u32 = BY_STACK + 1;
@@ -123,10 +123,12 @@ fn try_concerns_received(ctx: &TcContext, flags: u32) -> Result<bool, DropReason
     if is_vxlan(config::get()?, packet) {
         // If this node dropped a foreign source probe itself, it would blame the network.
         let is_probe = source_probe::find(ctx, packet).is_some();
-        return match flags & u32::from(UPLINK_SIDE) == 0 || is_probe || is_behind(ctx, flow) {
-            true => Ok(true),
-            false => Err(DropReason::UnknownPeer),
-        };
+        if flags & u32::from(UPLINK_SIDE) == 0 || is_probe || is_behind(ctx, flow) {
+            return Ok(true);
+        }
+        if !decap::is_hosts_vxlan(ctx, packet)? {
+            return Err(DropReason::UnknownPeer);
+        }
     }
     replace_index(ctx, FROM_SIDE);
     // No VIP is announced here.

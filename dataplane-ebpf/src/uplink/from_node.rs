@@ -47,6 +47,9 @@ fn try_decapsulate(ctx: &TcContext, outer: &Packet) -> Result<Next, DropReason> 
     if source_probe::receive(ctx, outer) {
         return Ok(Stage::Done.with(TcContext::CONSUMED));
     }
+    if decap::is_hosts_vxlan(ctx, outer)? {
+        return Ok(Stage::FindFlow.into());
+    }
     if !lookup::is_node(outer.flow.source) {
         return Err(DropReason::UnknownPeer);
     }

@@ -73,6 +73,16 @@ fn received_packets_that_are_not_rewritten_get_their_verdict() {
             Drop(UnknownPeer),
         ),
         (
+            "VXLAN of the host's own device",
+            vxlan(CLIENT, NODE_1, 4097, [2, 0, 0, 0, 0, 9], &to_pod),
+            Pass,
+        ),
+        (
+            "VXLAN of such a device on another node",
+            vxlan(NODE_2, NODE_1, 4097, [0xff; 6], &to_pod),
+            Pass,
+        ),
+        (
             "VXLAN of an unknown network",
             vxlan(NODE_2, NODE_1, 77, node, &to_pod),
             Drop(UnknownVni),
