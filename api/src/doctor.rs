@@ -69,6 +69,8 @@ checks! {
     MtuDiffers,
     /// An uplink of a node has no carrier.
     CarrierLost,
+    /// A network of a node lies in the cluster's ranges.
+    RangeOverlaps,
     /// The network between nodes drops packets with foreign source addresses.
     SourcesFiltered,
     /// A node cannot encrypt, or a phase of encryption does not end.

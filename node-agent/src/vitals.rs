@@ -1,18 +1,19 @@
 //! Sends the node's facts for the doctor.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use fairlead_config::read;
-use fairlead_dataplane::Dataplane;
+use fairlead_dataplane::{Dataplane, kernel::netlink::Netlink};
 use fairlead_pki::Validity;
 use fairlead_proto_node::{self as node, AgentMessage, agent_message::Message};
 use fairlead_usage::Filesystem;
 use fairlead_views::vitals::{Certificate, Disk, Rate, Vitals};
+use ipnetwork::IpNetwork;
 use tokio::{
     sync::mpsc,
     task::spawn_blocking,
@@ -37,9 +38,12 @@ pub(crate) async fn report(
     loop {
         let next = Instant::now() + PERIOD;
         let (dataplane, layout) = (Arc::clone(dataplane), layout.clone());
-        if let Ok((mut vitals, gauges)) =
-            spawn_blocking(move || (of_files(&layout), dataplane.gauges())).await
-        {
+        let read = move || (of_files(&layout), dataplane.gauges(), dataplane.applied());
+        if let Ok((mut vitals, gauges, applied)) = spawn_blocking(read).await {
+            let ranges = applied.map(|it| &it.cluster_ranges | &it.service_ranges);
+            vitals.overlaps = overlaps(&ranges.unwrap_or_default())
+                .await
+                .unwrap_or_default();
             match gauges {
                 Ok(gauges) => {
                     (vitals.tables, vitals.mtu) = (gauges.tables, gauges.mtu);
@@ -85,6 +89,25 @@ fn of_files(layout: &Layout) -> Vitals {
     }
 }
 
+/// The first of the host's networks that lie in the cluster's `ranges`.
+async fn overlaps(ranges: &BTreeSet<IpNetwork>) -> anyhow::Result<Vec<String>> {
+    let netlink = Netlink::open()?;
+    let addresses = netlink.link_addresses().await?.into_iter();
+    let mut inside = addresses.filter(|it| lies_in(it.address, ranges));
+    let Some(found) = inside.next() else {
+        return Ok(Vec::new());
+    };
+    let links = netlink.links().await?;
+    let link = links.iter().filter(|link| link.index == found.link);
+    let describe = |name: &String| format!("{} on {name}", found.address);
+    Ok(link.map(|link| describe(&link.name)).collect())
+}
+
+/// A single address has no network that could hide others.
+fn lies_in(network: IpNetwork, ranges: &BTreeSet<IpNetwork>) -> bool {
+    network != IpNetwork::from(network.ip()) && ranges.iter().any(|it| it.contains(network.ip()))
+}
+
 /// The counters that have grown. New maps begin at 0, which is no growth.
 fn rates(before: &Counts, now: &Counts, elapsed: Duration) -> Vec<Rate> {
     let grown = now.iter().filter_map(|(name, count)| {
@@ -100,6 +123,18 @@ fn rates(before: &Counts, now: &Counts, elapsed: Duration) -> Vec<Rate> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_network_inside_a_range_overlaps() {
+        let ranges = BTreeSet::from(["10.244.0.0/16".parse().unwrap()]);
+        for (network, expected) in [
+            ("10.244.1.254/24", true),
+            ("10.244.1.254/32", false),
+            ("10.0.0.7/8", false),
+        ] {
+            assert_eq!(lies_in(network.parse().unwrap(), &ranges), expected);
+        }
+    }
 
     #[test]
     fn only_counters_that_grew_have_a_rate() {

@@ -70,7 +70,7 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
     SignedDuration::from_mins(match check {
         ControlPlaneUnreachable | NoQuorum | NotExamined => 0,
         VipUnannounced => 0,
-        CarrierLost => 1,
+        CarrierLost | RangeOverlaps => 1,
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
         SourcesFiltered => 0,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,

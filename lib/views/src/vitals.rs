@@ -28,6 +28,9 @@ pub struct Vitals {
     pub tables: Vec<Table>,
     /// The lowest MTU of a node's uplinks.
     pub mtu: Option<u32>,
+    /// A node's networks that lie in the cluster's ranges, such as `10.244.1.254/24 on docker0`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overlaps: Vec<String>,
     /// A node's drops since its last report, by reason.
     pub drops: Vec<Rate>,
     /// The flows that a node could not track since its last report, by counter.

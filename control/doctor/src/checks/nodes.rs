@@ -54,6 +54,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
         found.extend(tables(&subject, &reading.vitals.tables));
         found.extend(untracked(&subject, &reading.vitals.untracked));
         found.extend(drops(&subject, &reading.vitals.drops));
+        found.extend(overlaps(&subject, &reading.vitals.overlaps));
     }
     mtus(facts, found);
 }
@@ -196,6 +197,20 @@ fn drops(subject: &Subject, rates: &[Rate]) -> Option<Symptom> {
 fn listed<'a>(rates: impl Iterator<Item = &'a Rate>) -> Option<String> {
     let texts = rates.map(|rate| format!("{} a minute for {}", rate.per_minute, rate.name));
     texts.reduce(|all, next| format!("{all}, {next}"))
+}
+
+fn overlaps(node: &Subject, networks: &[String]) -> Option<Symptom> {
+    let message = format!(
+        "Its network {} lies in the range of pods or of ClusterIPs. Packets for those addresses go to the wrong side.",
+        networks.first()?
+    );
+    let remedy = "Give that interface another network. For Docker, set `bip` and `default-address-pools` in daemon.json.";
+    Some(Symptom::new(
+        Check::RangeOverlaps,
+        node.clone(),
+        &message,
+        remedy,
+    ))
 }
 
 fn mtus(facts: &Facts, found: &mut Vec<Symptom>) {

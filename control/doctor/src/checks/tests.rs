@@ -366,6 +366,10 @@ fn nodes_are_checked() {
         &["warning TableFilling Node n1: Its table `routes` is 90 %"],
     );
     on_node(json!({"mtu": 9000}), &["warning MtuDiffers Node n1"]);
+    on_node(
+        json!({"overlaps": ["10.244.1.254/24 on docker0"]}),
+        &["warning RangeOverlaps Node n1: Its network 10.244.1.254/24 on docker0"],
+    );
     let rate = |name: &str, count: u64| json!([{"name": name, "perMinute": count}]);
     on_node(
         json!({"untracked": rate("FlowTableFull", 9)}),
