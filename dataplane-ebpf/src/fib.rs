@@ -14,7 +14,9 @@ use aya_ebpf::bindings::{
 use aya_ebpf::helpers::{bpf_fib_lookup, bpf_redirect_neigh};
 use aya_ebpf::programs::TcContext;
 use core::mem;
-use fairlead_dataplane_common::{Address, DropReason, PodEntry, UplinkEntry, checksum};
+use fairlead_dataplane_common::{
+    Address, CONFIG_NODE_SUBJECT, DropReason, PodEntry, UplinkEntry, checksum,
+};
 
 use crate::frame::{Frame, leave_to_stack};
 use crate::header::{Ipv4, Ipv6, NETWORK};
@@ -26,6 +28,9 @@ use crate::{config, inter_node, kernel, lookup};
 /// Linux's `AF_INET` and `AF_INET6`.
 const INET: u32 = 2;
 const INET6: u32 = 10;
+
+/// The index of `lo`. Rules take it for the origin of the host's own packets.
+const LOOPBACK: u32 = 1;
 
 /// The bits of the traffic class that must not affect routing (RFC 3168 §5).
 const ECN: u8 = 0b11;
@@ -60,7 +65,7 @@ fn try_forward(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     } else {
         0
     };
-    let Some((route, _)) = route(ctx, packet, source, destination, length) else {
+    let Some((route, _)) = route(ctx, ctx.ifindex(), packet, source, destination, length) else {
         if lookup::is_here(config::get()?, destination) {
             leave_to_stack(ctx);
         }
@@ -72,12 +77,38 @@ fn try_forward(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason> {
     Ok(send_by(route.ifindex, &route.next_hop))
 }
 
+/// Sends the host's reply from a VIP by another interface, if a rule for that source says so. The stack has routed the
+/// packet by the node's own address.
+#[inline(never)]
+pub fn reroute(skb: *mut __sk_buff) -> Packed {
+    try_reroute(&TcContext::new(skb)).pack()
+}
+
+#[inline(always)]
+fn try_reroute(ctx: &TcContext) -> Result<Next, DropReason> {
+    let packet = &parse::of(ctx, 0)?;
+    let (source, destination) = (&packet.flow.source, &packet.flow.destination);
+    // At the other interface, the node's policies would take a reply from one of its addresses for a new flow.
+    let config = config::get()?;
+    if config.has(CONFIG_NODE_SUBJECT) && lookup::is_here(config, source)
+        || lookup::route(0, *destination).is_some()
+    {
+        return Ok(Next::PASS);
+    }
+    Ok(match route(ctx, LOOPBACK, packet, source, destination, 0) {
+        Some((route, _)) if route.ifindex != ctx.ifindex() => {
+            send_by(route.ifindex, &route.next_hop)
+        }
+        _ => Next::PASS,
+    })
+}
+
 /// Delivers a pod's reply from a VIP to a process of this node. The packet is injected at the
 /// uplink that leads to the VIP.
 #[inline(always)]
 fn deliver_to_host(ctx: &TcContext, packet: &Packet) -> Result<Next, DropReason> {
     let (source, destination) = (&packet.flow.source, &packet.flow.destination);
-    let Some((route, uplink)) = route(ctx, packet, destination, source, 0) else {
+    let Some((route, uplink)) = route(ctx, ctx.ifindex(), packet, destination, source, 0) else {
         return Ok(Next::PASS);
     };
     ctx.set_macs(uplink.mac, uplink.mac)?;
@@ -93,10 +124,11 @@ struct Route {
 }
 
 /// The kernel's route for `length` bytes from `source` to `destination`, if it leads through an
-/// uplink. A length of 0 fits every route.
+/// uplink. They come in by the interface `from`, which must forward. A length of 0 fits every route.
 #[inline(always)]
 fn route(
     ctx: &TcContext,
+    from: u32,
     packet: &Packet,
     source: &Address,
     destination: &Address,
@@ -104,6 +136,7 @@ fn route(
 ) -> Option<(Route, &'static UplinkEntry)> {
     // SAFETY: the struct holds only integers, so zero is valid.
     let mut parameters: FibLookup = unsafe { mem::zeroed() };
+    parameters.ifindex = from;
     let found = look_up(ctx, packet, source, destination, length, &mut parameters);
     // The kernel resolves an unknown neighbour when the packet is sent.
     let is_found = found == BPF_FIB_LKUP_RET_SUCCESS || found == BPF_FIB_LKUP_RET_NO_NEIGH;
@@ -135,6 +168,7 @@ fn route(
 pub fn forwards(ctx: &TcContext, packet: &Packet, source: &Address, destination: &Address) -> bool {
     // SAFETY: the struct holds only integers, so zero is valid.
     let mut parameters: FibLookup = unsafe { mem::zeroed() };
+    parameters.ifindex = ctx.ifindex();
     // The default route would match a group too.
     is_routable_unicast(destination)
         && matches!(
@@ -162,7 +196,7 @@ pub fn interface_to_v6(ctx: &TcContext, destination: &Address) -> u32 {
     parameters.ifindex
 }
 
-/// Asks the kernel for a route, which it writes to the zeroed `parameters`. Returns a `BPF_FIB_LKUP_RET_*`.
+/// Asks the kernel for a route, which it writes to `parameters`. These must be zero but for the interface. Returns a `BPF_FIB_LKUP_RET_*`.
 #[inline(always)]
 fn look_up(
     ctx: &TcContext,
@@ -173,7 +207,6 @@ fn look_up(
     parameters: &mut FibLookup,
 ) -> u32 {
     parameters.l4_protocol = packet.flow.protocol;
-    parameters.ifindex = ctx.ifindex();
     parameters.__bindgen_anon_1.tot_len = length as u16;
     match packet.family {
         Family::V4 => {

@@ -127,7 +127,8 @@ fn try_note_source(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(Next::PASS)
 }
 
-/// If the host's stack replies to a service's client, restores the service's address as the source.
+/// If the host's stack replies to a service's client, restores the service's address as the source. Returns
+/// [`Stage::Reroute`] if the host's rules may choose another interface for that address.
 #[inline(always)]
 pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
@@ -142,8 +143,16 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         reply::translate_fragment(skb, 0);
     } else if next.is(Stage::ReplyError) {
         reply::translate_error(skb, 0);
+    } else {
+        return Ok(next);
     }
     Ok(Next::PASS)
+}
+
+/// [`send`] at a pod's veth, where the packet's way is settled.
+#[inline(always)]
+pub fn send_to_pod(ctx: &TcContext) -> Result<Next, DropReason> {
+    send(ctx).map(|_| Next::PASS)
 }
 
 /// Translates a reply with ports. Leaves fragments and ICMP errors to their own stages.
@@ -164,7 +173,14 @@ fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, Drop
         return Ok(Next::PASS);
     }
     match packet.shape {
-        Shape::Ports => reply::translate(ctx, config, &mut packet).map(|_| Next::PASS),
+        Shape::Ports => {
+            let is_translated = reply::translate(ctx, config, &mut packet)?;
+            Ok(if is_translated && config.has(CONFIG_ADDRESSES) {
+                Stage::Reroute.into()
+            } else {
+                Next::PASS
+            })
+        }
         Shape::FirstFragment | Shape::LaterFragment => Ok(Stage::ReplyFragment.into()),
         Shape::Error => Ok(Stage::ReplyError.into()),
         _ => Ok(Next::PASS),

@@ -89,6 +89,8 @@ pub enum Stage {
     ReplyFragment,
     /// A pod sends an ICMP error, which may be about a packet of a VIP's client.
     ReplyError,
+    /// The host's stack replies from a VIP, for which a routing rule may name another interface.
+    Reroute,
     /// A pod replies to the client of a node port.
     NodePortReply,
     /// A pod's packet is for a ClusterIP or a node port.

@@ -231,6 +231,7 @@ fn call_for(ctx: &TcContext, stage: Stage) {
         | Stage::Gateway
         | Stage::ReplyFragment
         | Stage::ReplyError
+        | Stage::Reroute
         | Stage::NodePortReply
         | Stage::TurnRound
         | Stage::HairpinReply

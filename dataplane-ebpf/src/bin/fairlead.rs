@@ -86,7 +86,7 @@ pub fn tc_to_pod(ctx: TcContext) -> i32 {
     let pod = pod_behind(receiver::ifindex(&ctx));
     host::note_foreign_source(&ctx, pod);
     let next = alias::receive(&ctx, pod)
-        .and_then(|_| host::send(&ctx))
+        .and_then(|_| host::send_to_pod(&ctx))
         .and_then(|next| policy::from_host(&ctx, pod, next))
         .map(|next| bandwidth::deliver_from_host(&ctx, pod, next));
     verdict::of_skb(&ctx, next.map_err(Into::into))

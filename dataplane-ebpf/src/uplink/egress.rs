@@ -14,7 +14,7 @@ use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet};
 use crate::stage::{Next, Stage};
 use crate::{
-    border, config, hold, host, inter_node, lookup, policy, receiver, scratch, sctp, snat,
+    border, config, fib, hold, host, inter_node, lookup, policy, receiver, scratch, sctp, snat,
 };
 
 /// Handles a packet that leaves through the uplink.
@@ -35,7 +35,12 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if refused != Next::PASS {
         return Ok(refused);
     }
-    host::send(ctx)?;
+    if host::send(ctx)?.is(Stage::Reroute) {
+        let next = fib::reroute(ctx.skb.skb).unpack_skb()?;
+        if next != Next::PASS {
+            return Ok(next);
+        }
+    }
     match route_egress(ctx.skb.skb).unpack_skb()? {
         next if next.is(Stage::ToUplink) => {
             snat::masquerade(ctx.skb.skb, 0, snat::BY_NODE).unpack()?;
