@@ -12,7 +12,7 @@ mod host_side;
 pub mod ipam;
 mod link;
 mod queues;
-mod settings;
+pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

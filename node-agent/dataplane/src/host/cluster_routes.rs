@@ -3,6 +3,8 @@
 //! Without such a route, the default route would decide. If that leads through another card, the host's connections to
 //! other nodes' pods would have a source that the cluster does not know, and a strict `rp_filter` would drop those
 //! pods' packets.
+//!
+//! If the host has routing rules, such as a VPN's for all traffic, a rule before them keeps those ranges in the main table.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
@@ -10,10 +12,14 @@ use std::net::IpAddr;
 use fairlead_plan::Mac;
 use ipnetwork::IpNetwork;
 
-use crate::kernel::netlink::{Error, Framing, Netlink, NextHop, Route};
+use crate::kernel::netlink::{Error, Framing, Netlink, NextHop, Route, Rule};
+use crate::pod_network::settings;
 
 /// The routes' gateway does not exist. The uplink's programs address each of its frames anew.
 const NOBODY: Mac = [2, 0, 0, 0, 0, 0];
+
+/// The priority of the kernel's rule for the main table.
+const MAIN_PRIORITY: u32 = 32_766;
 
 /// Keeps those routes in the kernel.
 #[derive(Clone)]
@@ -60,8 +66,40 @@ impl ClusterRoutes {
                 netlink.add_fallback_route(route).await?;
             }
         }
+        self.follow_rules(ranges).await
+    }
+
+    async fn follow_rules(&self, ranges: &BTreeSet<IpNetwork>) -> Result<(), Error> {
+        for is_ipv4 in [true, false] {
+            let held = self.netlink.rules(is_ipv4).await;
+            let ranges = ranges.iter().filter(|range| range.is_ipv4() == is_ipv4);
+            let rules = wanted_rules(ranges, &held.others);
+            if !rules.is_empty()
+                && let Err(error) = settings::look_up_from_loopback()
+            {
+                tracing::warn!(%error, "the proxy's replies ignore the host's routing rules");
+            }
+            for rule in rules.difference(&held.own) {
+                self.netlink.add_rule(*rule).await?;
+            }
+            for rule in held.own.difference(&rules) {
+                self.netlink.remove_rule(*rule).await?;
+            }
+        }
         Ok(())
     }
+}
+
+/// A host without rules gets none, because the first one slows down all its lookups.
+fn wanted_rules<'a>(
+    ranges: impl Iterator<Item = &'a IpNetwork>,
+    others: &BTreeSet<u32>,
+) -> BTreeSet<Rule> {
+    let Some(first) = others.range(1..MAIN_PRIORITY).next() else {
+        return BTreeSet::new();
+    };
+    let priority = first - 1;
+    ranges.map(|&range| Rule { range, priority }).collect()
 }
 
 fn hop(route: &Route) -> NextHop {
@@ -91,4 +129,23 @@ fn wanted(
         })
     };
     ranges.iter().filter_map(route).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_comes_before_all_others_and_only_if_there_are_some() {
+        let range: IpNetwork = "10.244.0.0/16".parse().unwrap();
+        for (others, expected) in [
+            (vec![0, 32_766, 32_767], None),
+            (vec![0, 32_766, 40_000], None),
+            (vec![0, 5210, 5270, 32_766], Some(5209)),
+            (vec![0, 1, 32_766], Some(0)),
+        ] {
+            let rules = wanted_rules([&range].into_iter(), &others.into_iter().collect());
+            assert_eq!(rules.first().map(|rule| rule.priority), expected);
+        }
+    }
 }

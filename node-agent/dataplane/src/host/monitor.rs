@@ -21,8 +21,10 @@ pub(crate) enum Change {
     Address,
     /// A route that the agent has made.
     OwnRoute,
-    /// Any other route, or a routing rule.
+    /// Any other route.
     Route,
+    /// A routing rule.
+    Rule,
     /// A neighbour entry was removed from the interface with this index.
     NeighbourGone(u32),
     /// A forwarding or reverse-path filter setting.
@@ -35,7 +37,7 @@ impl Change {
     /// Whether the host may now route differently. The agent's own routes lead only to pods.
     pub(crate) fn concerns_routes(&self) -> bool {
         match self {
-            Self::Link | Self::Address | Self::Route | Self::Anything => true,
+            Self::Link | Self::Address | Self::Route | Self::Rule | Self::Anything => true,
             Self::NeighbourGone(_) | Self::OwnRoute | Self::Setting => false,
         }
     }
@@ -137,7 +139,7 @@ fn change(kind: u16, content: &[u8]) -> Option<Change> {
                 Change::Route
             })
         }
-        libc::RTM_NEWRULE | libc::RTM_DELRULE => Some(Change::Route),
+        libc::RTM_NEWRULE | libc::RTM_DELRULE => Some(Change::Rule),
         libc::RTM_DELNEIGH => {
             let interface = content.get(INTERFACE..INTERFACE + 4)?;
             let interface = interface.try_into().expect("four bytes are four bytes");
@@ -202,7 +204,7 @@ mod tests {
         host.ip("rule add priority 7 table 7").unwrap();
         host.ip("link set lo up mtu 2000").unwrap();
         host.ip("address add 192.0.2.1/32 dev lo").unwrap();
-        let all = BTreeSet::from([Change::Route, Change::Link, Change::Address]);
+        let all = BTreeSet::from([Change::Rule, Change::Link, Change::Address]);
         assert!(monitor.next().await.unwrap().is_superset(&all));
     }
 

@@ -6,6 +6,7 @@ mod gateways;
 mod links;
 mod neighbours;
 mod routes;
+mod rules;
 mod sources;
 mod vip_routes;
 
@@ -23,6 +24,7 @@ pub use addresses::{LinkAddress, address_changes};
 pub use links::{Framing, Link, link_changes};
 pub use neighbours::{Neighbour, neighbour_changes};
 pub use routes::{NextHop, ROUTE_PROTOCOL, Route};
+pub use rules::{Rule, Rules};
 
 /// The maximum number of attempts at a consistent dump. After `EBUSY`, the next attempt waits for
 /// [`BUSY_PAUSE`].

@@ -28,6 +28,16 @@ pub(super) fn quiet_ipv6(has_ipv6: bool) -> [(&'static str, &'static str); 7] {
     ]
 }
 
+/// Lets the programs look up IPv4 routes as for the host's own packets. The kernel allows that only from an interface
+/// that forwards. No packet is routed when it arrives at `lo`, so the host forwards nothing more.
+pub(crate) fn look_up_from_loopback() -> Result<(), Error> {
+    const SETTING: &str = "ipv4/conf/lo/forwarding";
+    if read(SETTING).as_deref() == Some("1") {
+        return Ok(());
+    }
+    set_if_present(SETTING, "1")
+}
+
 /// Applies [`quiet_ipv6`] to a link.
 pub(super) fn apply_quiet_ipv6(link: &str, has_ipv6: bool) -> Result<(), Error> {
     for (name, value) in quiet_ipv6(has_ipv6) {

@@ -102,7 +102,7 @@ impl Upkeep {
                     self.announcer.restore_vip_neighbours();
                     false
                 }
-                Change::Link | Change::Address | Change::OwnRoute => true,
+                Change::Link | Change::Address | Change::OwnRoute | Change::Rule => true,
                 Change::Setting | Change::Anything => true,
             };
         }

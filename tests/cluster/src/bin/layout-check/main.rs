@@ -44,6 +44,7 @@ const STEPS: &[Step] = &[
     Step::new("paths_hold_at_further_addresses", addresses_are_added),
     Step::new("paths_hold_with_a_new_card", card_appears),
     Step::new("paths_hold_with_another_default_route", default_route_moves),
+    Step::new("paths_hold_beside_routing_rules", rules_are_added),
     Step::new("paths_hold_at_changed_addresses", addresses_change),
 ];
 
@@ -122,6 +123,51 @@ fn default_route_moves(cluster: &mut Cluster) -> Result<()> {
     }
     cluster.unplug(&card)?;
     cluster.reroute(&cluster.spec().interfaces())?;
+    outcome
+}
+
+/// As with a VPN's exit node, a rule takes all destinations but the machines' networks. Where VIPs have a segment of
+/// their own, the router also checks sources, so the nodes' replies must follow a rule for that segment.
+fn rules_are_added(cluster: &mut Cluster) -> Result<()> {
+    let (disturbed, router) = (cluster.netns(DISTURBED)?, cluster.netns(Host::Router)?);
+    disturbed.ip("route replace throw 198.18.0.0/16 table 52")?;
+    let mut rules = vec![
+        (DISTURBED, "-6", "priority 5260 to 2001:db8::/45 table main"),
+        (
+            DISTURBED,
+            "-6",
+            "priority 5260 to 2001:db8:100::/48 table main",
+        ),
+    ];
+    for family in ["-4", "-6"] {
+        disturbed.ip(&format!(
+            "{family} route replace blackhole default table 52"
+        ))?;
+        rules.push((DISTURBED, family, "priority 5270 table 52"));
+    }
+    let layout = cluster.spec().network;
+    let has_segment = matches!(layout, NetworkLayout::Office | NetworkLayout::Bonded);
+    for node in [DISTURBED, CALM].into_iter().filter(|_| has_segment) {
+        let (netns, card) = (cluster.netns(node)?, &layout.interfaces(node)[1].name);
+        netns.ip(&format!(
+            "route replace 198.18.1.0/24 via 198.18.2.1 dev {card} table 2"
+        ))?;
+        rules.push((node, "-4", "priority 100 from 198.18.2.0/24 table 2"));
+    }
+    let change = |verb: &str, is_strict: bool| {
+        for (node, family, rule) in &rules {
+            cluster
+                .netns(*node)?
+                .ip(&format!("{family} rule {verb} {rule}"))?;
+        }
+        router.sysctl(
+            "net.ipv4.conf.eth0.rp_filter",
+            if is_strict { "1" } else { "0" },
+        )
+    };
+    change("add", has_segment)?;
+    let outcome = table::check(cluster, &cluster.spec().interfaces());
+    change("delete", false)?;
     outcome
 }
 
