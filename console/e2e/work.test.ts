@@ -165,6 +165,8 @@ describe.each([
     await tab.page.waitForURL(new RegExp(`ns=${namespace}`));
     await tab.sees('web', tab.page.getByRole('group', { name: 'Map of the traffic' }));
     await tab.sees('This map shows where your pods run');
+    await tab.go(`/traffic?tab=flows&ns=${namespace}`);
+    await tab.sees('netctl flow history');
     const navigation = tab.page.getByRole('navigation', { name: 'Main' });
     await tab.link('Workloads', navigation).waitFor();
     expect(await tab.link('Nodes', navigation).count()).toBe(0);

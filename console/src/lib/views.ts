@@ -145,18 +145,35 @@ export interface Answers<T> {
   silent: string[];
 }
 
+let confinement = () => '';
+
+/** While `namespace` gives a name, only that namespace's part of the views is asked for. Returns the undoing. */
+export function confine(namespace: () => string): () => void {
+  confinement = namespace;
+  return () => {
+    if (confinement === namespace) confinement = () => '';
+  };
+}
+
+function nodesPath(): string {
+  const namespace = confinement();
+  return `/fairlead/v1${namespace && `/namespaces/${encodeURIComponent(namespace)}`}/nodes`;
+}
+
 export function ask<V extends keyof Replies>(
   node: string,
   view: V,
   query: Query,
   signal: AbortSignal,
 ): Promise<Replies[V]> {
-  return api.get(`/fairlead/v1/nodes/${encodeURIComponent(node)}/${view}`, { query, signal });
+  return api.get(`${nodesPath()}/${encodeURIComponent(node)}/${view}`, { query, signal });
 }
 
 /** The nodes by name, and whether their agents can be asked. */
 export async function agents(signal: AbortSignal): Promise<{ node: string; connected: boolean }[]> {
-  const all = await api.get<{ node: string; connected: boolean }[]>(VIEWS, { signal });
+  const all = confinement()
+    ? (await api.get<string[]>(nodesPath(), { signal })).map((node) => ({ node, connected: true }))
+    : await api.get<{ node: string; connected: boolean }[]>(VIEWS, { signal });
   return all.sort((a, b) => a.node.localeCompare(b.node, 'en', { numeric: true }));
 }
 

@@ -129,8 +129,8 @@
     {/if}
     {#if !hasViews}
       <p class="muted">
-        This map shows where your pods run, and the rates of one namespace's Services. Flows and
-        traces cover all tenants, so they need the right to get <code>/fairlead/v1/*</code>.
+        This map shows where your pods run, and the rates of one namespace's Services. Its flows and
+        their traces need the right to read its pods' logs.
       </p>
     {/if}
   {/snippet}

@@ -1,6 +1,8 @@
 <script lang="ts">
-  import { allowed } from '../../lib/access.svelte';
-  import { VIEWS } from '../../lib/views';
+  import { onDestroy } from 'svelte';
+  import { allowed, can } from '../../lib/access.svelte';
+  import { scope } from '../../lib/router.svelte';
+  import { VIEWS, confine } from '../../lib/views';
   import Loading from '../../ui/Loading.svelte';
   import Page from '../../ui/Page.svelte';
   import Tabs from '../../ui/Tabs.svelte';
@@ -9,6 +11,8 @@
   import PathMap from './PathMap.svelte';
 
   const hasViews = $derived(allowed('get', VIEWS));
+  const hasOwnViews = $derived(!!scope.namespace && can('get', 'v1/pods/log', scope.namespace));
+  onDestroy(confine(() => (hasViews ? '' : scope.namespace)));
 </script>
 
 <Page title="Traffic">
@@ -28,6 +32,15 @@
       {/snippet}
     </Tabs>
   {:else}
-    <PathMap hasViews={false} />
+    <Tabs
+      tabs={[
+        { id: 'map', label: 'Map' },
+        hasOwnViews && { id: 'flows', label: 'Who talks to whom' },
+      ]}
+    >
+      {#snippet children(tab)}
+        {#if tab === 'flows'}<FlowMap />{:else}<PathMap hasViews={false} />{/if}
+      {/snippet}
+    </Tabs>
   {/if}
 </Page>
