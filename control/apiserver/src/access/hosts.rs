@@ -1,12 +1,14 @@
-//! Decides on the hosts that a write adds to an Ingress, and records the claims to them. Only what a write adds is
-//! checked, so a stored Ingress can always be updated.
+//! Decides on the hosts that a write adds to an Ingress, and records the claims to them.
+//!
+//! The permission to share a host belongs to one write, and not to its namespace. Otherwise a user could have a program
+//! such as cert-manager create an Ingress for another's host, and then change that Ingress or add another.
 
 use std::collections::BTreeSet;
 
 use fairlead_access::{Action, Objects, User};
 use fairlead_api::{
     host_claims::{self, ANNOTATION, Claims, Register},
-    host_rights::{self, HostRights},
+    host_rights::{self, HostRights, Right},
     ingress::class_name,
     k8s_openapi::api::{
         core::v1::Namespace,
@@ -27,10 +29,10 @@ use crate::api::Api;
 const GROUP: &str = "networking.k8s.io";
 /// With more new hosts, it is quicker to decode all Ingresses than to search them first.
 const SEARCHED_HOSTS_MAX: usize = 16;
-/// Hosts are spread over this many records of the store, at which namespaces take turns.
-const TURNS: u16 = 1024;
+/// Domains are spread over this many groups of records in the store, and a domain's hosts over this many records.
+const TURNS: u8 = 32;
 /// The turns that one write takes. The compiler still settles a race for its other hosts.
-const TURNS_OF_WRITE_MAX: usize = 32;
+const TURNS_OF_WRITE_MAX: usize = 128;
 
 /// Checks the outcome of a write to an Ingress, and replaces whatever the client has put into [`ANNOTATION`].
 pub(super) fn check_write(
@@ -49,7 +51,11 @@ pub(super) fn check_write(
     let (mut added, known) = (host_claims::hosts(&new), host_claims::hosts(&old));
     let mut claims = host_claims::recorded(&old);
     claims.retain(|host, _| added.contains_key(host) && known.contains_key(host));
-    added.retain(|host, _| !known.contains_key(host));
+    let is_changed = !is_alike(&old, &new);
+    added.retain(|host, _| {
+        !known.contains_key(host)
+            || (is_changed && claims.get(host).is_some_and(|claim| claim.shared))
+    });
     if let Some(class) = class_name(&new).filter(|_| !added.is_empty()) {
         let state = SnapshotState(context.snapshot);
         let hosts = Vec::from_iter(added.keys().map(String::as_str));
@@ -67,17 +73,25 @@ pub(super) fn check_write(
         let (subject, now) = (context.subject, context.now.as_second());
         let namespace = subject.namespace.unwrap_or_default();
         for (host, field) in &added {
+            let is_known = known.contains_key(host);
+            if is_known && rights.right(namespace, host) != Right::Open {
+                continue;
+            }
             let (claim, obstacle) = register.admit(&rights, (namespace, host), now, may_write);
             // The claims of other classes are recorded too, because a class can be made anew as ours.
             if let Some(why) = obstacle.filter(|_| is_ours(&state, class)) {
                 let why = format!("{field}: {why}");
                 return Err(subject.resource.forbidden_because(subject.name, &why));
             }
-            claims.extend(claim.map(|claim| (host.clone(), claim)));
+            claims.extend(
+                claim
+                    .filter(|_| !is_known)
+                    .map(|claim| (host.clone(), claim)),
+            );
         }
         if rights.separates_any() {
-            let turns = hosts.iter().take(TURNS_OF_WRITE_MAX).map(|host| turn(host));
-            for key in BTreeSet::from_iter(turns) {
+            let keys = hosts.iter().flat_map(|host| turns(host));
+            for key in BTreeSet::from_iter(keys.take(TURNS_OF_WRITE_MAX)) {
                 decision.take_turn(context, key);
             }
         }
@@ -93,7 +107,8 @@ fn rights(state: &dyn State) -> HostRights {
     HostRights::of(&Vec::from_iter(decoded.map(|namespace| namespace.metadata)))
 }
 
-/// The claims of a class's Ingresses: at least those that overlap with `hosts`.
+/// The claims of a class's Ingresses: at least those that overlap with `hosts`. None counts as shared, so only its time
+/// gives a namespace a right.
 fn register(state: &dyn State, class: &str, hosts: &[&str]) -> Register {
     // An alias may be in upper case, so that its Ingress has none of the other texts.
     let mut texts = vec!["server-alias".to_owned()];
@@ -114,7 +129,11 @@ fn register(state: &dyn State, class: &str, hosts: &[&str]) -> Register {
         {
             let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
             let name = ingress.metadata.name.as_deref().unwrap_or_default();
-            register.enter(namespace, name, &host_claims::of(&ingress));
+            let mut claims = host_claims::of(&ingress);
+            for claim in claims.values_mut() {
+                claim.shared = false;
+            }
+            register.enter(namespace, name, &claims);
         }
     }
     register
@@ -131,11 +150,24 @@ fn is_ours(state: &dyn State, class: &str) -> bool {
     class.and_then(|class| class.spec?.controller).as_deref() == Some(CONTROLLER)
 }
 
-/// The key of the record at which namespaces take turns for `host`. All members must arrive at the same.
-fn turn(host: &str) -> String {
-    let digest = Sha256::digest(host);
-    let number = u16::from_be_bytes([digest[0], digest[1]]) % TURNS;
-    format!("/turns/hosts/{number}")
+/// The keys of the records at which namespaces take turns for `host`. A wildcard has all those of its domain. All members
+/// must arrive at the same keys.
+fn turns(host: &str) -> impl Iterator<Item = String> {
+    let number = |text: &str| Sha256::digest(text)[0] % TURNS;
+    let (domain, own) = (number(host_claims::domain(host)), number(host));
+    let is_wildcard = host.starts_with('*');
+    let all = (0..TURNS).filter(move |turn| is_wildcard || *turn == own);
+    all.map(move |turn| format!("/turns/hosts/{domain}/{turn}"))
+}
+
+/// Whether two versions of an Ingress ask the same of the proxy.
+fn is_alike(old: &Ingress, new: &Ingress) -> bool {
+    let options = |ingress: &Ingress| {
+        let mut all = ingress.metadata.annotations.clone().unwrap_or_default();
+        all.retain(|key, _| key.starts_with("nginx.ingress.kubernetes.io/"));
+        all
+    };
+    old.spec == new.spec && options(old) == options(new)
 }
 
 fn record(ingress: &mut Value, claims: &Claims) {

@@ -94,6 +94,33 @@ async fn host_of_another_namespace_needs_a_writer_who_may_write_there() {
 }
 
 #[tokio::test]
+async fn ingress_that_another_writer_has_shared_gives_its_namespace_no_right_to_the_host() {
+    let server = cluster("strict").await;
+    let (admin, jane) = (server.admin(), server.client("jane", None));
+    create(&admin, "default", "solver", "bank.example")
+        .await
+        .expect(201);
+    let (path, says) = (
+        format!("{}/solver", ingresses("default")),
+        "belongs to the namespace bank",
+    );
+    assert_refused(
+        create(&jane, "default", "own", "bank.example").await,
+        403,
+        says,
+    );
+    let backend =
+        json!({"spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 80}}}}});
+    let root = json!({"metadata": {"annotations": {"nginx.ingress.kubernetes.io/app-root": "/a"}}});
+    for patch in [backend, root] {
+        assert_refused(jane.patch(&path, "merge", &patch).await, 403, says);
+        admin.patch(&path, "merge", &patch).await.expect(200);
+    }
+    let label = json!({"metadata": {"labels": {"a": "b"}}});
+    jane.patch(&path, "merge", &label).await.expect(200);
+}
+
+#[tokio::test]
 async fn upgraded_cluster_shares_hosts_but_keeps_a_tenant_to_its_grant() {
     let server = cluster("tenants").await;
     let (admin, jane) = (server.admin(), server.client("jane", None));
@@ -126,15 +153,23 @@ async fn upgraded_cluster_shares_hosts_but_keeps_a_tenant_to_its_grant() {
 async fn administrator_who_creates_one_host_in_several_namespaces_at_once_shares_it() {
     let server = cluster("strict").await;
     let admin = server.admin();
-    let writes =
-        ["bank", "default", "kube-system"].map(|name| create(&admin, name, "both", "both.example"));
+    let hosts = [
+        ("bank", "a.both.example"),
+        ("default", "*.both.example"),
+        ("kube-system", "a.both.example"),
+    ];
+    let writes = hosts.map(|(namespace, host)| create(&admin, namespace, "both", host));
     let mut first_claims = 0;
-    for answer in futures::future::join_all(writes).await {
+    for (answer, (_, host)) in futures::future::join_all(writes)
+        .await
+        .into_iter()
+        .zip(hosts)
+    {
         let ingress = answer.expect(201);
         if ingress["metadata"]["annotations"].is_null() {
             first_claims += 1;
         } else {
-            assert_eq!(claim(&ingress, "both.example")["shared"], true);
+            assert_eq!(claim(&ingress, host)["shared"], true);
         }
     }
     assert_eq!(first_claims, 1);
