@@ -25,7 +25,7 @@ use crate::machine::{CAPABILITIES, Machine};
 use crate::settings::Swap;
 pub(crate) use masks::{MASKED_PATHS, READ_ONLY_PATHS};
 pub(crate) use resources::Resources;
-pub(crate) use user::{User, refuse_daemon_ids};
+pub(crate) use user::{User, refuse_daemon_user};
 
 /// The capabilities a container has unless it asks otherwise (as containerd's and Docker's).
 const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -71,10 +71,9 @@ pub enum SpecError {
     /// `runAsNonRoot` forbids the user.
     #[error("container has runAsNonRoot and image will run as root")]
     Root,
-    /// The image gives the container an id of the node's daemons.
+    /// The image gives the container the user of one of the node's daemons.
     #[error(
-        "the image gives the container the id {0}, which is reserved for the node's daemons: change the image, \
-         set runAsUser, runAsGroup and supplementalGroupsPolicy, or set hostUsers to false"
+        "the image's user {0} is reserved for the node's daemons: change the image's USER, or set runAsUser"
     )]
     Reserved(u32),
     /// A user or group id is too large for `hostUsers: false`.

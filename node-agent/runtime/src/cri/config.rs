@@ -259,10 +259,9 @@ fn security(
         }
     }
     // Only the runtime can look up a name in the image.
-    let numbers = from.image.config.user.iter().flat_map(|it| it.split(':'));
-    let used = numbers.zip([user.is_none(), user.is_none() && group.is_none()]);
-    let used = used.filter_map(|(id, is_used)| id.parse::<u32>().ok().filter(|_| is_used));
-    spec::refuse_daemon_ids(from.pod, from.container, used)?;
+    if let (None, Ok(uid)) = (user, of_image.parse::<u32>()) {
+        spec::refuse_daemon_user(from.pod, uid)?;
+    }
     // With neither id, the runtime takes both from the image.
     let names_user = user.is_some() || group.is_some();
     let number = |value| cri::Int64Value { value };

@@ -74,8 +74,10 @@ fn choose(
     if pods.supplemental_groups_policy.as_deref() != Some("Strict") {
         groups.extend(accounts.groups_of(account.name));
     }
-    let all = groups.iter().copied().chain([account.uid]);
-    refuse_daemon_ids(pod, container, all)?;
+    // Admission decides on an id that the pod names itself.
+    if wanted.is_none() {
+        refuse_daemon_user(pod, account.uid)?;
+    }
     Ok(User {
         ids: ContainerUser {
             uid: account.uid,
@@ -86,28 +88,13 @@ fn choose(
     })
 }
 
-/// Refuses the daemons' ids among `ids`, unless the pod names them itself: admission has then allowed them.
-pub(crate) fn refuse_daemon_ids(
-    pod: &Pod,
-    container: &Container,
-    ids: impl IntoIterator<Item = u32>,
-) -> Result<(), SpecError> {
-    let spec = pod.spec.as_ref();
-    if spec.and_then(|spec| spec.host_users) == Some(false) {
-        return Ok(());
+/// Refuses a daemon's user as the image's. The kernel's limits go by the user, so the groups do not matter.
+pub(crate) fn refuse_daemon_user(pod: &Pod, uid: u32) -> Result<(), SpecError> {
+    let has_own_users = pod.spec.as_ref().and_then(|spec| spec.host_users) == Some(false);
+    if DAEMON_IDS.contains(&uid) && !has_own_users {
+        return Err(SpecError::Reserved(uid));
     }
-    let mut named = Vec::new();
-    if let Some(own) = &container.security_context {
-        named.extend([own.run_as_user, own.run_as_group].into_iter().flatten());
-    }
-    if let Some(pods) = spec.and_then(|spec| spec.security_context.as_ref()) {
-        let single = [pods.run_as_user, pods.run_as_group, pods.fs_group];
-        named.extend(single.into_iter().flatten());
-        named.extend(pods.supplemental_groups.iter().flatten().copied());
-    }
-    let is_refused = |id: &u32| DAEMON_IDS.contains(id) && !named.contains(&i64::from(*id));
-    let refused = ids.into_iter().find(is_refused);
-    refused.map_or(Ok(()), |id| Err(SpecError::Reserved(id)))
+    Ok(())
 }
 
 /// The texts of an image's `/etc/passwd` and `/etc/group`.
@@ -236,8 +223,8 @@ mod tests {
     }
 
     #[test]
-    fn image_cannot_choose_an_id_of_the_daemons() {
-        for (of_image, id) in [("65521", 65_521), ("app:65529", 65_529)] {
+    fn image_cannot_choose_a_user_of_the_daemons() {
+        for (of_image, id) in [("65521", 65_521), ("65529:8", 65_529)] {
             assert_eq!(ids(of_image, &json!({})), Err(SpecError::Reserved(id)));
             assert!(ids(of_image, &json!({"runAsUser": 1000})).is_ok());
         }
