@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_plan::Mac;
+use fairlead_plan::encryption::IPV6_MTU_MIN;
 use ipnetwork::IpNetwork;
 
 use self::host_side::{Fact, Observed};
@@ -151,6 +152,11 @@ impl PodNetwork {
         self.mtu.load(Ordering::Relaxed)
     }
 
+    /// The MTU of pods' links. Below IPv6's minimum, a link would lose its addresses, so only the pods' routes go lower.
+    fn link_mtu(&self) -> u32 {
+        self.mtu().max(IPV6_MTU_MIN)
+    }
+
     /// Sets the MTU of new pods and of running ones. TCP then shortens or lengthens the segments of open connections
     /// by itself. The caller must not connect or disconnect pods meanwhile.
     pub async fn set_mtu(&self, mtu: u32) -> Result<(), Error> {
@@ -168,17 +174,25 @@ impl PodNetwork {
         Ok(())
     }
 
-    /// Gives both ends of a pod's veth the current MTU. The host's end comes last, so its MTU tells whether this is done.
+    /// Gives both ends of a pod's veth the current MTU, and its routes too. The host's end comes last, so its MTU tells
+    /// whether this is done.
     async fn fit(&self, uid: &str, namespace: &Path, host: &Link) {
-        let mtu = self.mtu();
-        if host.mtu == mtu {
+        let (mtu, of_routes) = (self.link_mtu(), route_mtu(self.mtu()));
+        if host.mtu == mtu && mtu > IPV6_MTU_MIN {
             return;
         }
         let fitted = async {
             netns::enter(namespace, move || async move {
                 let netlink = open_inside()?;
                 let link = find_inside(&netlink, POD_LINK).await?;
-                Ok::<_, Error>(netlink.set_mtu(link.index, mtu).await?)
+                netlink.set_mtu(link.index, mtu).await?;
+                for mut route in netlink.own_routes().await? {
+                    if route.gateway.is_some() && route.mtu != of_routes {
+                        route.mtu = of_routes;
+                        netlink.replace_route(&route).await?;
+                    }
+                }
+                Ok::<_, Error>(())
             })
             .await??;
             Ok::<_, Error>(self.netlink.set_mtu(host.index, mtu).await?)
@@ -261,7 +275,7 @@ impl PodNetwork {
     pub async fn raise(&self, pod: &PodLink) -> Result<(), Error> {
         sctp::send_whole_through(&pod.host.name);
         let own = self.own_of(&self.netlink.addresses().await?);
-        for fact in host_side::wanted(pod, self.mtu(), &own) {
+        for fact in host_side::wanted(pod, self.link_mtu(), &own) {
             self.establish(&fact).await?;
         }
         if let Some(namespace) = pod.host.peer_namespace {
@@ -296,7 +310,7 @@ impl PodNetwork {
                 continue;
             };
             let pod = link_of(&uid, lease, link.clone());
-            let wanted = host_side::wanted(&pod, self.mtu(), &own);
+            let wanted = host_side::wanted(&pod, self.link_mtu(), &own);
             host.look_up(&wanted);
             for fact in host.missing(wanted) {
                 tracing::warn!(
@@ -461,7 +475,7 @@ impl PodNetwork {
         let file = netns::open(namespace)?;
         let (host, pod) = ((&*names.host, names.host_mac), (POD_LINK, names.pod_mac));
         self.netlink
-            .add_veth(host, pod, file.as_fd(), self.mtu())
+            .add_veth(host, pod, file.as_fd(), self.link_mtu())
             .await?;
         // IPv6 stays off until `raise` enables it for a pod with an IPv6 address.
         apply_quiet_ipv6(&names.host, false)
@@ -593,7 +607,9 @@ async fn configure_inside(
         for address in &addresses {
             netlink.add_address(link.index, (*address).into()).await?;
         }
-        netlink.raise(link.index, Some(mtu)).await?;
+        netlink
+            .raise(link.index, Some(mtu.max(IPV6_MTU_MIN)))
+            .await?;
         for address in addresses {
             let (gateway, everywhere): (IpAddr, IpAddr) = match address {
                 IpAddr::V4(_) => (GATEWAY_V4.into(), Ipv4Addr::UNSPECIFIED.into()),
@@ -615,11 +631,17 @@ async fn configure_inside(
             route.destination =
                 IpNetwork::new(everywhere, 0).expect("zero is a prefix length of both families");
             route.gateway = Some(gateway);
+            route.mtu = route_mtu(mtu);
             netlink.replace_route(&route).await?;
         }
         Ok(())
     })
     .await?
+}
+
+/// The MTU of a pod's default routes, if its link cannot have `mtu`.
+fn route_mtu(mtu: u32) -> Option<u32> {
+    (mtu < IPV6_MTU_MIN).then_some(mtu)
 }
 
 fn open_inside() -> Result<Netlink, Error> {

@@ -12,7 +12,7 @@ use fairlead_types::NodeName;
 use crate::desired::{Desired, Node, PublicKey};
 
 /// The least MTU with which a link keeps its IPv6 addresses (RFC 8200 §5).
-const IPV6_MTU_MIN: u32 = 1280;
+pub const IPV6_MTU_MIN: u32 = 1280;
 
 /// A WireGuard device that is ready to carry packets.
 #[derive(Clone, Debug, PartialEq, Eq)]

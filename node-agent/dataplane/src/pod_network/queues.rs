@@ -50,7 +50,7 @@ impl PodNetwork {
             apply_quiet_ipv6(&end.name, false)?;
             filters::put(end.index, Side::Ingress, program, "tc_from_queue")
                 .map_err(failed("eBPF filter", "sch_ingress and cls_bpf"))?;
-            let frame_bytes = self.mtu() + FRAME_MARGIN_BYTES;
+            let frame_bytes = self.link_mtu() + FRAME_MARGIN_BYTES;
             let done = match limit {
                 Some(rate) => TokenBucket::new(rate, frame_bytes).set(end.index),
                 None => TokenBucket::remove(end.index),

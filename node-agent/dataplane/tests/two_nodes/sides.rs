@@ -122,6 +122,20 @@ fn vpn_is_the_way_between_nodes() {
     let answers = (0..24).map(|_| answer(&nodes, &client, V4.vip(), 80));
     let both = [1, 2].map(|number| (V4.pod(number), V4.host(CLIENT)));
     assert_eq!(BTreeSet::from_iter(answers), both.into());
+
+    // Tailscale's MTU leaves the pods less than IPv6's minimum.
+    for node in &mut nodes {
+        node.host.ip("link set vpn0 mtu 1280").unwrap();
+        node.set_uplinks(&["vpn0", "eth0"]);
+        node.until_path_mtu_is(1_280);
+    }
+    check_pods(&nodes);
+    let [near, far] = [0, 1].map(|at| NetNsHandle::open(&nodes[at].pod).unwrap());
+    for family in Family::BOTH {
+        echo_datagrams(&far, family.pod(2));
+        let (_, seen) = exchange(&near, (family.pod(2), 8080).into(), &[7; 1_220]);
+        assert_eq!(seen, family.pod(1));
+    }
 }
 
 #[test]
