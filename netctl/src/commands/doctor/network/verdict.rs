@@ -192,6 +192,11 @@ fn too_large(path: &Path, largest: u32, underlay: Option<&Path>) -> (Verdict, St
     let fitting = match underlay.filter(|_| path.kind == PathKind::Pods) {
         Some(outer) => match outer.largest_bytes {
             Some(passed) if passed < outer.mtu => Some(passed),
+            // The uplink was lowered, and the pods still have the MTU from the agent's start.
+            _ if outer.mtu <= mtu => {
+                let remedy = "The uplink's MTU has changed. Restart the nodes' agents, so that their pods follow it.";
+                return (Verdict::Fails, problem, remedy.to_owned());
+            }
             // Pods' MTU follows the uplink's.
             _ => Some(outer.mtu.saturating_sub(mtu - largest)),
         },
