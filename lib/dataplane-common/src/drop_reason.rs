@@ -30,7 +30,7 @@ counted! {
     24 ForeignTunnel "in IP in IP or GUE, and for no VIP of this node's",
     // 25 was NotPassedOn: the stack now takes packets whose neighbour is unresolved.
     26 HopLimit "its hop limit ended here",
-    27 NotTranslated "a reset of a connection that is not translated here",
+    27 NotTranslated "a reset or an answer in a connection that is not translated here",
     28 PolicyIngress "no policy lets the sender reach it",
     29 PolicyEgress "no policy lets the sender send there",
     30 PolicyUnknown "to or from a pod whose policies are not known yet",

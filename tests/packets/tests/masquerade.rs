@@ -275,13 +275,15 @@ fn connection_of_a_version_without_marks_goes_on() {
 }
 
 #[test]
-fn reset_of_an_unknown_connection_takes_no_port() {
+fn reset_or_answer_of_an_unknown_connection_takes_no_port() {
     let Some(mut world) = world() else {
         return;
     };
-    let reset = tcp((POD_1, 5_000), (OUTSIDE, 443), RST, b"");
-    let verdict = Verdict::Drop(DropReason::NotTranslated);
-    assert_eq!(world.run(OUT, &reset).verdict, verdict);
+    for flags in [RST, SYN | ACK] {
+        let segment = tcp((POD_1, 5_000), (OUTSIDE, 443), flags, b"");
+        let verdict = Verdict::Drop(DropReason::NotTranslated);
+        assert_eq!(world.run(OUT, &segment).verdict, verdict);
+    }
     assert_eq!(world.tables.snat_in.iter().count(), 0);
 }
 
