@@ -21,7 +21,9 @@ use aya_ebpf::helpers::{bpf_sk_release, bpf_skc_lookup_tcp};
 use aya_ebpf::maps::lpm_trie::Key;
 use aya_ebpf::programs::TcContext;
 use core::mem;
-use fairlead_dataplane_common::tiers::{SUBJECT_CHECKS_NODE, SUBJECT_TIERED, TAG_MASK};
+use fairlead_dataplane_common::tiers::{
+    NODE_DNS_PORT, SUBJECT_CHECKS_NODE, SUBJECT_TIERED, TAG_MASK,
+};
 use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BEGUN_AT_SHIFT, BEGUN_BY_NODE, BEGUN_BY_PEER, BEGUN_BY_SUBJECT,
     CONFIG_NODE_SUBJECT, DropReason, EndpointKey, FLOW_OUTSIDE, FlowKey, POD_SUBJECT,
@@ -272,8 +274,10 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
         (&packet.flow.destination, &packet.flow.source)
     };
     if subject_id != SUBJECT_NODE {
-        let checks_node = subject.is_some_and(|subject| subject.flags & SUBJECT_CHECKS_NODE != 0)
-            && packet.shape != Shape::Error;
+        let checks_node = match subject {
+            Some(subject) => subject.flags & SUBJECT_CHECKS_NODE != 0,
+            None => sends && !needs_no_rules(packet),
+        } && packet.shape != Shape::Error;
         // Only link-scoped messages lack an address. The spoofing check drops any others.
         if config.is_own(peer) && !checks_node || own == peer || own.is_unspecified() {
             return Ok(ALLOWED);
@@ -343,6 +347,18 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
         return Ok(ALLOWED);
     }
     Ok(EVALUATE | RECORD | KNOWN | entry.begun_by & (BEGUN_BY_PEER | BACKEND))
+}
+
+/// Whether a pod whose rules are unknown may send a packet to its node. That holds for the DNS, for ICMP, and for
+/// segments that open no connection, such as the replies to probes.
+#[inline(always)]
+fn needs_no_rules(packet: &parse::Packet) -> bool {
+    let is_dns = packet.flow.destination_port_be == NODE_DNS_PORT.to_be();
+    match packet.flow.protocol {
+        protocol::TCP => packet.shape == Shape::Ports && (is_dns || !packet.opens),
+        protocol::UDP => packet.shape == Shape::Ports && is_dns,
+        other => other == protocol::ICMP || other == protocol::ICMPV6,
+    }
 }
 
 /// Looks for a rule that allows the saved flow, and records the flow.

@@ -31,7 +31,7 @@ pub(crate) async fn follow(mut cut_off: watch::Receiver<Pods>, tell: Notifier) {
         let now = cut_off.borrow().clone();
         for (pod, why) in now.into_iter().filter(|(pod, _)| new.contains_key(pod)) {
             let (namespace, name) = pod.clone();
-            tracing::warn!(pod = format!("{namespace}/{name}"), %why, "pod reaches nobody but this node");
+            tracing::warn!(pod = format!("{namespace}/{name}"), %why, "pod reaches only the DNS");
             tell(Event {
                 kind: "Pod".to_owned(),
                 container: String::new(),
@@ -41,7 +41,7 @@ pub(crate) async fn follow(mut cut_off: watch::Receiver<Pods>, tell: Notifier) {
                 uid: String::new(),
                 r#type: "Warning".to_owned(),
                 reason: "PolicyNotInForce".to_owned(),
-                message: format!("The pod reaches nobody but its node: {why}"),
+                message: format!("The pod reaches only the DNS: {why}"),
             });
             told.insert(pod, why);
         }

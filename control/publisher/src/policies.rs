@@ -61,6 +61,13 @@ static NOTHING_ALLOWED: LazyLock<Arc<Rules>> = LazyLock::new(|| {
     Arc::new(Rules::new(node::SubjectPolicy {
         isolates_ingress: true,
         isolates_egress: true,
+        // Isolation alone leaves the pod's own node open.
+        admin_egress: vec![node::PolicyRule {
+            policy: "rules too large".to_owned(),
+            anyone: true,
+            action: node::RuleAction::Deny.into(),
+            ..node::PolicyRule::default()
+        }],
         ..node::SubjectPolicy::default()
     }))
 });
@@ -220,7 +227,7 @@ impl Memory {
                 if endpoint.is_some_and(|endpoint| identities.contains(&endpoint.identity)) {
                     let message = format!(
                         "the rules for the pods of {node} exceed {} MiB, and this namespace has the most, so the pod reaches \
-                         only its node: make the namespace's policies smaller",
+                         only the DNS: make the namespace's policies smaller",
                         POLICIES_BYTES_MAX >> 20
                     );
                     let reason = "PolicyNotInForce";

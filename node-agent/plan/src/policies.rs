@@ -608,11 +608,11 @@ impl Steps {
 fn standing(desired: &Desired, pod: &LocalPod, identities: &Identities<'_>) -> Standing {
     let mut places = pod.entries.places();
     let Some(identity) = places.find_map(|at| identities.get(at)) else {
-        return match pod.name {
-            Some(_) if !pod.is_static || pod.entries.is_subject => {
-                Standing::CutOff(CutOff::Unknown)
-            }
-            Some(_) | None => Standing::Free,
+        // A restarted agent does not learn the name of a pod that was deleted by force.
+        return if pod.entries.is_subject || pod.name.is_some() && !pod.is_static {
+            Standing::CutOff(CutOff::Unknown)
+        } else {
+            Standing::Free
         };
     };
     let subject = desired.subjects.get(&identity);

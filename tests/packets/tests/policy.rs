@@ -400,6 +400,25 @@ fn pods_own_node_reaches_it_whatever_policies_say() {
 }
 
 #[test]
+fn pod_without_known_policies_opens_only_the_dns_of_its_node() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    isolate(&mut world, 0, 1);
+    world.tables.subjects.remove(&VETH).unwrap();
+    let dns = fairlead_dataplane_common::tiers::NODE_DNS_PORT;
+    let stream = |port| tcp((POD_1, 1), (NODE_1, port), SYN, b"");
+    let datagram = |port| udp((POD_1, 1), (NODE_1, port), b"");
+    let cases = [
+        ("SSH", FROM_POD, stream(22), Drop(PolicyUnknown)),
+        ("SNMP", FROM_POD, datagram(161), Drop(PolicyUnknown)),
+        ("DNS by TCP", FROM_POD, stream(dns), Pass),
+        ("DNS by UDP", FROM_POD, datagram(dns), Pass),
+    ];
+    check(&mut world, &cases);
+}
+
+#[test]
 fn node_itself_is_held_to_its_own_policies_and_other_nodes_are_not() {
     let Some(mut world) = World::open() else {
         return;

@@ -47,7 +47,7 @@ impl Desired {
             routes.extend(next.change_route(*vpc, prefix, route.as_ref())?);
         }
         next.change_networks(changes)?;
-        next.change_policies(changes)?;
+        next.change_policies(changes, own)?;
         next.change_lists(&changes.prefix_lists)?;
         let mut touched = next.change_services(&changes.services)?;
         next.change_cookie_services(&touched.services);
@@ -227,7 +227,7 @@ impl Desired {
         }
     }
 
-    fn change_policies(&mut self, changes: &Changes) -> Result<(), Invalid> {
+    fn change_policies(&mut self, changes: &Changes, own: &NodeName) -> Result<(), Invalid> {
         for (key, sent) in &changes.endpoints {
             let at = format!("endpoints[{}/{}]", key.0, key.1);
             // The names of a workload's pods are adjacent.
@@ -237,7 +237,7 @@ impl Desired {
                 .map(|(_, endpoint)| &**endpoint);
             let checked = sent
                 .as_ref()
-                .map(|sent| Endpoint::check(&at, sent, neighbour));
+                .map(|sent| Endpoint::check(&at, sent, neighbour, own));
             let endpoint = self.set_aside.screen(&at, checked)?.map(Arc::new);
             if let Some(before) = self.endpoints.remove(key) {
                 for at in before.places() {

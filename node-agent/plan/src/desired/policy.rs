@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use fairlead_proto_node as proto;
-use fairlead_types::VpcId;
+use fairlead_types::{NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
 use super::field::{Invalid, address, invalid, port, vpc};
@@ -25,6 +25,8 @@ pub struct Endpoint {
     pub addresses: Vec<IpAddr>,
     /// The pod's policy identity.
     pub identity: u64,
+    /// Whether it is bound to another node. A local pod of the same name is then its deleted predecessor.
+    pub is_elsewhere: bool,
     /// Its description for flow history.
     pub workload: Arc<Workload>,
 }
@@ -168,6 +170,7 @@ impl Endpoint {
         at: &str,
         sent: &proto::Endpoint,
         neighbour: Option<&Self>,
+        own: &NodeName,
     ) -> Result<Self, Invalid> {
         let addresses = sent.addresses.iter();
         let addresses: Result<_, _> = addresses.map(|bytes| address(at, bytes)).collect();
@@ -190,6 +193,7 @@ impl Endpoint {
             vpc: vpc(at, sent.vpc)?,
             addresses: addresses?,
             identity: sent.identity,
+            is_elsewhere: !sent.node.is_empty() && sent.node != own.as_str(),
             workload,
         })
     }
@@ -211,12 +215,21 @@ impl Subject {
             let mut rules = tiers.into_iter().flatten();
             rules.any(|rule| rule.action != proto::RuleAction::Accept as i32)
         };
+        let denies_egress = denies([&sent.admin_egress, &sent.baseline_egress]);
+        // Isolation alone leaves the pod's own node open.
+        let denial = proto::PolicyRule {
+            policy: "invalid rules".to_owned(),
+            anyone: true,
+            action: proto::RuleAction::Deny.into(),
+            ..proto::PolicyRule::default()
+        };
+        let denial = Rule::check("", &denial, 1 << 32, Tier::Admin, true).ok();
         Self {
             isolates_ingress: sent.isolates_ingress
                 || denies([&sent.admin_ingress, &sent.baseline_ingress]),
-            isolates_egress: sent.isolates_egress
-                || denies([&sent.admin_egress, &sent.baseline_egress]),
-            ..Self::default()
+            isolates_egress: sent.isolates_egress || denies_egress,
+            rules: Vec::from_iter(denial.filter(|_| denies_egress)),
+            audited: None,
         }
     }
 

@@ -30,12 +30,15 @@ pub(super) fn identity_at(desired: &Desired, held: &Held, at: (u32, Address)) ->
     let own = held.pods.values();
     let own = own.filter(|pod| pod.entries.places().any(|place| place == at));
     match own.filter_map(|pod| pod.name.as_ref()).next_back() {
-        Some(name) => desired
-            .endpoints
-            .get(name)
-            .map(|endpoint| endpoint.identity),
+        Some(name) => local_identity(desired, name),
         None => desired.identity_at(VpcId(at.0), at.1.into()),
     }
+}
+
+/// The identity of a pod of this node. A namesake on another node gives it none, because the node lacks that one's rules.
+fn local_identity(desired: &Desired, name: &(String, String)) -> Option<u64> {
+    let endpoint = desired.endpoints.get(name)?;
+    (!endpoint.is_elsewhere).then_some(endpoint.identity)
 }
 
 /// The identities of all pods, by VPC and address. Local pods override the desired state, because a
@@ -52,8 +55,8 @@ pub(super) fn identities(desired: &Desired, held: &Held) -> BTreeMap<(u32, Addre
             continue;
         };
         for at in pod.entries.places() {
-            match desired.endpoints.get(name) {
-                Some(endpoint) => identities.insert(at, endpoint.identity),
+            match local_identity(desired, name) {
+                Some(identity) => identities.insert(at, identity),
                 // Any identity here belongs to the address's previous owner.
                 None => identities.remove(&at),
             };

@@ -337,6 +337,33 @@ fn pod_of_which_nothing_is_known_is_cut_off_until_it_is() {
 }
 
 #[test]
+fn deleted_pod_is_cut_off_although_its_name_is_reused_or_forgotten() {
+    let isolating = desired(vec![]);
+    let successor = proto::Endpoint {
+        node: "node-2".to_owned(),
+        ..endpoint("web", "10.244.2.9", STRANGER)
+    };
+    let changes = Changes {
+        endpoints: [(("shop".to_owned(), "web".to_owned()), Some(successor))].into(),
+        ..Changes::default()
+    };
+    let reused = isolating.advance(&changes, &own()).unwrap().0;
+    for is_named in [true, false] {
+        let mut held = held();
+        apply(&mut held, &isolating, 7, |_| {});
+        held.pods
+            .get_mut(&VETH)
+            .unwrap()
+            .name
+            .take_if(|_| !is_named);
+        for extent in [Extent::of(&isolating, &reused, &held), Extent::Everything] {
+            let cut_off = plan(&reused, &held, &extent, 9).cut_off;
+            assert_eq!(cut_off, BTreeMap::from([(VETH, CutOff::Unknown)]));
+        }
+    }
+}
+
+#[test]
 fn static_pod_without_a_mirror_is_free_unless_it_was_isolated() {
     let isolating = desired(vec![]);
     let mut no_mirror = isolating.clone();

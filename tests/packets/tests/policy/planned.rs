@@ -65,6 +65,7 @@ impl Planned {
             vpc: VpcId(0),
             addresses: addresses.to_vec(),
             identity,
+            is_elsewhere: false,
             workload: Arc::default(),
         };
         let name = ("shop".to_owned(), name.to_owned());

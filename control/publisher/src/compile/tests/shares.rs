@@ -76,6 +76,8 @@ fn pods_with_too_many_rules_are_cut_off_and_others_are_not() {
     let policies = &state.workloads["n1"].policies;
     let cut_off = state.crowded_out.of_kind::<Pod>();
     assert!(cut_off.keys().all(|name| name.namespace == "noisy"));
-    let closed = policies.values().filter(|rules| rules.isolates_egress);
+    let closed = policies
+        .values()
+        .filter(|rules| rules.isolates_egress && !rules.admin_egress.is_empty());
     assert!(!cut_off.is_empty() && closed.count() == cut_off.len());
 }

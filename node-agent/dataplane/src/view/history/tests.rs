@@ -19,6 +19,7 @@ fn endpoint(workload: &str, address: &str, identity: u64) -> Arc<Endpoint> {
         vpc: VpcId(0),
         addresses: vec![address.parse().unwrap()],
         identity,
+        is_elsewhere: false,
         workload: Arc::new(Workload {
             name: workload.to_owned(),
             labels: format!("id={identity},tier=back"),

@@ -1,6 +1,6 @@
 //! The plans for subjects with tiers. The packet tests check their verdicts.
 
-use fairlead_dataplane_common::tiers::{Kind, SUBJECT_AUDITED};
+use fairlead_dataplane_common::tiers::{Kind, SUBJECT_AUDITED, SUBJECT_CHECKS_NODE};
 
 use super::*;
 
@@ -158,6 +158,13 @@ fn invalid_subject_is_closed_where_it_would_deny() {
         action: 9,
         ..rule(&[CLIENT], &[], &[])
     };
-    let subject = &with(admin(vec![unknown])).subjects[&WEB];
+    let subject = &with(admin(vec![unknown.clone()])).subjects[&WEB];
     assert!(subject.isolates_ingress && !subject.isolates_egress && subject.rules.is_empty());
+    let outgoing = proto::SubjectPolicy {
+        admin_egress: vec![unknown],
+        ..admin(vec![])
+    };
+    let mut held = held();
+    apply(&mut held, &with(outgoing), 7, |_| {});
+    assert_ne!(held.subjects[&VETH].flags & SUBJECT_CHECKS_NODE, 0);
 }
