@@ -1,6 +1,6 @@
 //! The decision: from a pod as it should be and as it is to what is done next.
 
-use fairlead_podspec::{Role, ephemeral};
+use fairlead_podspec::{Role, ephemeral, is_static};
 use fairlead_shim::protocol::{ContainerState, Exit, Phase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
@@ -15,6 +15,8 @@ const HEALTHY_RUN: SignedDuration = SignedDuration::from_mins(10);
 const GRACE_S_DEFAULT: i64 = 30;
 /// Least time between TERM and KILL.
 const GRACE_S_MIN: i64 = 2;
+/// Most time for a pod that the API no longer has. No quota counts such a pod, and nobody can shorten its time.
+const REMOVED_GRACE_S_MAX: i64 = 30;
 
 /// One thing to do. Each is idempotent.
 #[derive(Clone, Debug, PartialEq)]
@@ -203,6 +205,9 @@ fn termination_grace_s(view: &View<'_>) -> i64 {
         Some(asked) => asked,
         None => own,
     };
+    if view.removed && !is_static(view.pod) {
+        return grace_s.clamp(GRACE_S_MIN, REMOVED_GRACE_S_MAX);
+    }
     grace_s.max(GRACE_S_MIN)
 }
 

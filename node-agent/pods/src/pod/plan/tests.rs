@@ -411,6 +411,20 @@ fn later_deletion_leaves_a_stopping_container_less_time_only() {
 }
 
 #[test]
+fn pod_that_is_deleted_by_force_has_half_a_minute_at_most() {
+    let spec = json!({"terminationGracePeriodSeconds": 9999, "containers": [{"name": "a"}]});
+    for asked in [None, Some(9999)] {
+        let mut forced = case(spec.clone())
+            .terminating()
+            .running("a")
+            .stopping("a-0", 9999);
+        forced.pod.metadata.deletion_grace_period_seconds = asked;
+        forced.removed = true;
+        forced.expect(&[stop("a", 30, StopReason::Terminating)]);
+    }
+}
+
+#[test]
 fn pod_past_its_deadline_fails_however_its_containers_end() {
     let spec = || {
         let mut spec = one("Never");
