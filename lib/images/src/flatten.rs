@@ -3,12 +3,15 @@
 //! Files are hard links into the layers. The directory takes almost no space, needs no mount, and stays
 //! intact if the image is removed. Nobody may write to its files.
 
+use std::collections::HashMap;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
 use fairlead_files::remove_tree_if_any;
+
+use crate::copy_sparse;
 
 /// Makes `target` from `layers`, the lowest first. It appears only when it is complete.
 pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
@@ -17,12 +20,13 @@ pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
     fs::create_dir_all(&partial)?;
     for layer in layers {
         let mut pending = vec![(layer.clone(), partial.clone())];
+        let mut copies = HashMap::new();
         while let Some((from, to)) = pending.pop() {
             copy_attributes(&fs::metadata(&from)?, &to)?;
             for entry in fs::read_dir(&from)? {
                 let name = entry?.file_name();
                 let (from, to) = (from.join(&name), to.join(&name));
-                if apply(&from, &to)? {
+                if apply(&from, &to, &mut copies)? {
                     pending.push((from, to));
                 }
             }
@@ -32,7 +36,8 @@ pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
 }
 
 /// Applies one entry of a layer in overlayfs' format, and returns whether it is a directory.
-fn apply(from: &Path, to: &Path) -> io::Result<bool> {
+/// `copies` has the layer's copied files by inode, so that a file with many names is copied once.
+fn apply(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) -> io::Result<bool> {
     let metadata = fs::symlink_metadata(from)?;
     let kind = metadata.file_type();
     let onto_directory = fs::symlink_metadata(to).is_ok_and(|old| old.is_dir());
@@ -46,8 +51,12 @@ fn apply(from: &Path, to: &Path) -> io::Result<bool> {
         symlink(fs::read_link(from)?, to)?;
     } else if kind.is_file() && fs::hard_link(from, to).is_err() {
         // The pods' directory is on another file system, or the file has too many links.
-        fs::copy(from, to)?;
-        copy_attributes(&metadata, to)?;
+        let copy = copies.get(&metadata.ino());
+        if copy.is_none_or(|copy| fs::hard_link(copy, to).is_err()) {
+            copy_sparse(from, to)?;
+            copy_attributes(&metadata, to)?;
+            copies.insert(metadata.ino(), to.to_owned());
+        }
     }
     // A whiteout is a character device, and adds nothing. Real devices and pipes are left out as well.
     Ok(kind.is_dir())

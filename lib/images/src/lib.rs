@@ -17,6 +17,7 @@ mod push;
 mod registry;
 mod settings;
 mod sources;
+mod sparse;
 mod store;
 mod unpack;
 
@@ -33,6 +34,7 @@ pub use overlay::mount_layers;
 pub use push::push;
 pub use registry::{Dial, Proxies, Remote, Stream};
 pub use settings::{CredentialProvider, NodeCertificate, RegistrySettings, Settings};
+pub use sparse::copy_sparse;
 pub use store::{
     COLLECT_INTERVAL, FullDisk, Images, LayersInUse, Listed, Policy, Request, is_fuller_than,
 };

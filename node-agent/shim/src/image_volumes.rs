@@ -65,7 +65,7 @@ pub(super) fn add(spec: &mut Value, root: &Root, dir: &Path) -> Result<(), Strin
     Ok(())
 }
 
-/// Copies with owners, modes, times, extended attributes and hard links. No process can change either tree yet.
+/// Copies with owners, modes, times, extended attributes, holes and hard links. No process can change either tree yet.
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     let mut pending = vec![(from.to_owned(), to.to_owned())];
     let (mut directories, mut linked) = (Vec::new(), HashMap::new());
@@ -88,7 +88,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
             continue;
         }
         if found.is_file() {
-            fs::copy(&from, &to)?;
+            fairlead_images::copy_sparse(&from, &to)?;
         } else if found.is_symlink() {
             symlink(fs::read_link(&from)?, &to)?;
         } else {
@@ -119,4 +119,21 @@ fn copy_attributes(from: &Path, to: &Path, found: &Metadata, buffer: &mut [u8]) 
     let time = TimeSpec::new(found.mtime(), found.mtime_nsec());
     let flags = UtimensatFlags::NoFollowSymlink;
     Ok(utimensat(AT_FDCWD, to, &time, &time, flags)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sparse_file_takes_no_room_in_the_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+        fs::create_dir(&from).unwrap();
+        let file = fs::File::create(from.join("file")).unwrap();
+        file.set_len(64 << 20).unwrap();
+        copy_tree(&from, &to).unwrap();
+        let copy = to.join("file").metadata().unwrap();
+        assert_eq!((copy.len(), copy.blocks()), (64 << 20, 0));
+    }
 }
