@@ -23,6 +23,7 @@ mod probes;
 mod pull_counts;
 mod report;
 mod worker;
+mod written;
 
 pub use availability::Availability;
 pub use fairlead_podspec::{

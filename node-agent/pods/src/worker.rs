@@ -207,7 +207,7 @@ impl Worker {
     /// # Errors
     /// A part of the pod cannot be removed yet.
     async fn step(&mut self) -> Result<Step, String> {
-        let desired = self.desired.borrow().clone().with_capped_grace();
+        let desired = self.desired.borrow().clone();
         if let Some(termination) = desired
             .termination
             .as_ref()
@@ -238,6 +238,7 @@ impl Worker {
         let resize_at = self.resize(&desired, &state).await;
         let (cx, desired) = (&self.cx, self.resizing.as_allocated(&desired));
         let usage_check_at = self.eviction.check_usage(cx, &desired, &state).await;
+        let desired = desired.with_capped_grace(self.eviction.is_evicted());
         let (plan, status, failure) = {
             let view = View {
                 pod: &desired.pod,

@@ -171,6 +171,11 @@ impl ContainerRecord {
             .join(format!("{}-{}", self.name, self.attempt))
     }
 
+    /// The changes to the image's files. The image's volumes are not among them.
+    pub fn upper_dir(&self) -> PathBuf {
+        self.writable_dir.join("upper")
+    }
+
     /// Removes what the run wrote outside that directory: its layer and termination message. The agent keeps its log.
     pub fn remove_files(&self) -> io::Result<()> {
         remove_tree_if_any(&self.writable_dir)?;

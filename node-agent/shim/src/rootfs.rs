@@ -20,7 +20,7 @@ pub(super) fn mount_overlay(
     let fail = |what: &str, error: &dyn std::fmt::Display| {
         format!("cannot {what} for container {}: {error}", record.name)
     };
-    let upper = record.writable_dir.join("upper");
+    let upper = record.upper_dir();
     let work = record.writable_dir.join("work");
     for dir in [&target, &upper, &work] {
         fs::create_dir_all(dir).map_err(|error| fail("make the root's directories", &error))?;

@@ -4,10 +4,18 @@ use std::fs::{self, File};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::Mode;
 use nix::sys::statvfs::FsFlags;
+
+/// The kernel resolves no path beyond 4,096 bytes. After this many, a walk goes on from an open directory.
+const STRETCH_BYTES: usize = 3 << 10;
+/// Bounds the open directories of one walk.
+const STRETCHES_MAX: u32 = 64;
+/// The bytes and inodes of a tree that is deeper still. It must not pass for a small one.
+const IMMEASURABLE: u64 = 1 << 48;
 
 /// The figures of a file system. One without a limit has 0 in all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,7 +58,7 @@ pub fn tree_bytes(path: &Path) -> u64 {
 /// The bytes and the inodes of a tree.
 ///
 /// A pod may replace a directory by a link during the walk, so each one is opened beneath `path` and without links.
-pub(crate) fn tree_size(path: &Path) -> (u64, u64) {
+pub fn tree_size(path: &Path) -> (u64, u64) {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let Ok(root) = open(path, flags | OFlag::O_NOFOLLOW, Mode::empty()).map(File::from) else {
         return (0, 0);
@@ -60,12 +68,19 @@ pub(crate) fn tree_size(path: &Path) -> (u64, u64) {
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
     let mut blocks = root.metadata().map_or(0, |metadata| metadata.blocks());
     let mut inodes = 1;
-    let mut unread = vec![PathBuf::from(".")];
-    while let Some(relative) = unread.pop() {
-        let Ok(dir) = openat2(&root, &relative, how) else {
+    let mut unread = vec![(Rc::new(root), PathBuf::from("."), 1)];
+    while let Some((mut start, mut relative, mut stretches)) = unread.pop() {
+        let Ok(dir) = openat2(&*start, &relative, how) else {
             continue;
         };
         let entries = fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd()));
+        if relative.as_os_str().len() > STRETCH_BYTES {
+            if stretches == STRETCHES_MAX {
+                return (IMMEASURABLE, IMMEASURABLE);
+            }
+            (start, relative) = (Rc::new(File::from(dir)), PathBuf::from("."));
+            stretches += 1;
+        }
         for entry in entries.into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else {
                 continue;
@@ -73,7 +88,11 @@ pub(crate) fn tree_size(path: &Path) -> (u64, u64) {
             blocks += metadata.blocks();
             inodes += 1;
             if metadata.is_dir() {
-                unread.push(relative.join(entry.file_name()));
+                unread.push((
+                    Rc::clone(&start),
+                    relative.join(entry.file_name()),
+                    stretches,
+                ));
             }
         }
     }
@@ -98,5 +117,20 @@ mod tests {
         assert_eq!(tree_size(&tree).1, 5);
         assert_eq!(tree_bytes(&outside.join("file")) >> 20, 1);
         assert_eq!(tree_bytes(&dir.path().join("absent")), 0);
+    }
+
+    #[test]
+    fn tree_counts_files_below_the_longest_path() {
+        let dir = tempfile::tempdir().unwrap();
+        let (tree, outer) = (dir.path().join("tree"), dir.path().join("outer"));
+        fs::create_dir(&tree).unwrap();
+        fs::write(tree.join("file"), vec![1; 4 << 20]).unwrap();
+        for _ in 0..40 {
+            fs::create_dir(&outer).unwrap();
+            fs::rename(&tree, outer.join("x".repeat(255))).unwrap();
+            fs::rename(&outer, &tree).unwrap();
+        }
+        let (bytes, inodes) = tree_size(&tree);
+        assert_eq!((bytes >> 20, inodes), (4, 42));
     }
 }

@@ -22,7 +22,7 @@ mod sample;
 mod summary;
 mod transfers;
 
-pub use disk::{Filesystem, tree_bytes};
+pub use disk::{Filesystem, tree_bytes, tree_size};
 pub use group::{Counters, Group};
 pub use history::PERIOD;
 pub use kept_files::KeptFiles;

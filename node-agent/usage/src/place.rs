@@ -60,16 +60,3 @@ pub struct VolumePlace {
     /// The figures of a claim's file system. The caller reads them, because that may hang.
     pub filesystem: Option<Filesystem>,
 }
-
-impl PodPlace {
-    /// The pod's bytes on the node's own disk. This walks all its files.
-    pub fn ephemeral_bytes(&self) -> u64 {
-        let containers = self
-            .containers
-            .iter()
-            .flat_map(|one| [&one.writable, &one.logs]);
-        let volumes = self.volumes.iter().filter(|one| one.claim.is_none());
-        let paths = containers.chain(volumes.map(|one| &one.path));
-        paths.map(|path| crate::tree_bytes(path)).sum()
-    }
-}

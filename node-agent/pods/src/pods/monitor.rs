@@ -1,5 +1,6 @@
 //! Watches over the whole node: what its pods use, evictions under pressure, and its shutdown.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,8 @@ use fairlead_api::footprint;
 use fairlead_podspec::is_critical;
 use fairlead_shim::protocol::Phase;
 use fairlead_usage::{
-    ContainerPlace, Filesystem, MachineSample, PodPlace, Recorder, Sample, VolumePlace,
+    ContainerPlace, Filesystem, MachineSample, PodPlace, PodSample, Recorder, Sample, VolumePlace,
+    tree_size,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
 use fairlead_volumes::is_in_memory;
@@ -21,7 +23,8 @@ use super::{Entry, Pods};
 use crate::eviction::victim;
 use crate::pod::Failure;
 use crate::pressure::{EvictionSignal, Memory, Shortage, shortages};
-use crate::worker::{Shared, Termination};
+use crate::worker::{Shared, Termination, has_ended};
+use crate::written;
 
 /// After its grace, a pod needs this long to be killed and reported.
 const END_WAIT: Duration = Duration::from_secs(3);
@@ -147,8 +150,17 @@ impl Pods {
                 let all = footprint::of(&self.shared.ledger.allocatable(), "memory").value();
                 left_for_pods_bytes = Some(all.unsigned_abs().saturating_sub(used));
             }
-            let disk = Filesystem::at(&config.data_dir).unwrap_or_default();
-            let found = shortages(settings, &MachineSample::take(), &disk, left_for_pods_bytes);
+            let look = || {
+                let disk = Filesystem::at(&config.data_dir).unwrap_or_default();
+                shortages(settings, &MachineSample::take(), &disk, left_for_pods_bytes)
+            };
+            let mut found = look();
+            let is_of_disk =
+                |one: &Shortage| matches!(one.of, EvictionSignal::Disk | EvictionSignal::Inodes);
+            if found.iter().any(is_of_disk) {
+                self.free_ended().await;
+                found = look();
+            }
             let hold = Duration::from_secs(settings.hold_seconds.into());
             let pressure = memory.update(&found, Instant::now(), hold);
             self.shared.availability.send_if_modified(|availability| {
@@ -161,19 +173,12 @@ impl Pods {
     }
 
     async fn evict(&self, shortage: Shortage) {
-        let places = self.places().await;
-        let used = spawn_blocking(move || {
-            let pods = Sample::take(places).pods.into_iter();
-            Vec::from_iter(pods.map(|pod| {
-                let used = match shortage.of {
-                    EvictionSignal::Memory => pod.counters.working_set_bytes,
-                    EvictionSignal::Disk | EvictionSignal::Inodes => pod.place.ephemeral_bytes(),
-                    EvictionSignal::Processes => pod.place.group.tasks(),
-                };
-                (pod.place.uid.clone(), used)
-            }))
-        });
-        let used = used.await.unwrap_or_default();
+        let used = match shortage.of {
+            EvictionSignal::Memory => self.measure(|pod| pod.counters.working_set_bytes).await,
+            EvictionSignal::Processes => self.measure(|pod| pod.place.group.tasks()).await,
+            EvictionSignal::Disk => self.measure_disk(|(bytes, _)| bytes).await,
+            EvictionSignal::Inodes => self.measure_disk(|(_, inodes)| inodes).await,
+        };
         let roster = self.roster.lock().await;
         let mut pods = Vec::new();
         for (uid, used) in used {
@@ -182,8 +187,13 @@ impl Pods {
             };
             let desired = entry.desired.borrow();
             if desired.termination.is_some() {
-                // The last victim has not yet given back what it holds.
-                return;
+                let state = entry.state.borrow();
+                let mut runs = state.containers.iter();
+                if runs.any(|run| matches!(run.phase, Phase::Running { .. })) {
+                    // The last victim has not yet given back what it holds.
+                    return;
+                }
+                continue;
             }
             pods.push((Arc::clone(&desired.pod), used));
         }
@@ -192,6 +202,52 @@ impl Pods {
             tracing::warn!(?shortage, "evicting a pod");
             entry.end(Failure::pressure(shortage.message()), 0);
         }
+    }
+
+    /// What each pod with a running container uses, by uid.
+    async fn measure(&self, used: fn(&PodSample) -> u64) -> Vec<(String, u64)> {
+        let pods = self.sample().await.pods;
+        Vec::from_iter(pods.iter().map(|pod| (pod.place.uid.clone(), used(pod))))
+    }
+
+    /// What each pod with a sandbox has on the node's disk, by uid. `part` chooses between bytes and inodes.
+    async fn measure_disk(&self, part: fn((u64, u64)) -> u64) -> Vec<(String, u64)> {
+        let mut pods = Vec::new();
+        for (uid, entry) in &self.roster.lock().await.workers {
+            let state = entry.state.borrow();
+            if state.alive {
+                let data_dir = self.shared.config.pod_data_dir(uid);
+                let mut paths =
+                    BTreeSet::from_iter(written::paths(&entry.desired.borrow().pod, &data_dir));
+                let runs = state.containers.iter();
+                paths.extend(runs.filter_map(|run| Some(run.record.log_path.parent()?.to_owned())));
+                pods.push((uid.clone(), paths));
+            }
+        }
+        let measured = pods.into_iter().map(move |(uid, paths)| {
+            let used: u64 = paths.iter().map(|path| part(tree_size(path))).sum();
+            (uid, used)
+        });
+        spawn_blocking(move || measured.collect())
+            .await
+            .unwrap_or_default()
+    }
+
+    /// Frees the disk space of the pods that have ended.
+    async fn free_ended(&self) {
+        let mut ended = Vec::new();
+        for (uid, entry) in &self.roster.lock().await.workers {
+            let pod = Arc::clone(&entry.desired.borrow().pod);
+            if has_ended(&pod) && !entry.state.borrow().alive {
+                ended.push((pod, self.shared.config.pod_data_dir(uid)));
+            }
+        }
+        let free = move || {
+            for (pod, dir) in ended {
+                written::free(&pod, &dir);
+            }
+        };
+        let _panicked = spawn_blocking(free).await;
     }
 
     async fn sample(&self) -> Sample {

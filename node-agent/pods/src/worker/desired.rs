@@ -42,9 +42,10 @@ impl Desired {
         self.pod.spec.as_ref().and_then(flag) == Some(true)
     }
 
-    /// Puts the grace of an [`Termination`] into the pod, where the plan reads it.
-    pub(super) fn with_capped_grace(mut self) -> Self {
-        if let Some(Termination { grace_s, .. }) = self.termination {
+    /// Puts the grace of an [`Termination`] into the pod, where the plan reads it. An evicted pod has none.
+    pub(super) fn with_capped_grace(mut self, is_evicted: bool) -> Self {
+        let of_termination = self.termination.as_ref().map(|one| one.grace_s);
+        if let Some(grace_s) = is_evicted.then_some(0).or(of_termination) {
             let pod = Arc::make_mut(&mut self.pod);
             let own = pod
                 .spec

@@ -2,9 +2,11 @@
 //! `ephemeral-storage`.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use fairlead_api::footprint::{self, Side};
 use fairlead_api::quantity::Quantity;
-use fairlead_podspec::roles;
+use fairlead_podspec::{is_critical, roles};
 use fairlead_runtime::PodState;
 use fairlead_shim::protocol::{ContainerState, Phase};
 use fairlead_volumes::is_in_memory;
@@ -14,6 +16,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::{Context, Desired, admission};
 use crate::logs::record::disk_bytes;
 use crate::pod::Failure;
+use crate::written;
 
 /// Time between two looks, as with kubelet's eviction manager.
 const PERIOD: SignedDuration = SignedDuration::from_secs(10);
@@ -44,20 +47,17 @@ impl Eviction {
         }
     }
 
+    /// Whether the pod fails for its own overuse, or for a shortage of the node.
+    pub(super) fn is_evicted(&self) -> bool {
+        let failure = self.failure.as_ref();
+        failure.is_some_and(|failure| failure.reason == Failure::EVICTED)
+    }
+
     /// Frees the disk space of an evicted pod whose sandbox has stopped. The logs stay.
-    pub(super) async fn free_disk(&self, cx: &Context, pod: &Pod) {
-        if self
-            .failure
-            .as_ref()
-            .is_none_or(|failure| failure.reason != Failure::EVICTED)
-        {
-            return;
-        }
-        cx.remove_data("containers").await;
-        for volume in fairlead_api::storage::volumes(pod) {
-            if volume.empty_dir.is_some() {
-                cx.remove_data(&format!("volumes/{}", volume.name)).await;
-            }
+    pub(super) async fn free_disk(&self, cx: &Context, pod: &Arc<Pod>) {
+        if self.is_evicted() {
+            let (pod, dir) = (Arc::clone(pod), cx.data_dir());
+            let _panicked = tokio::task::spawn_blocking(move || written::free(&pod, &dir)).await;
         }
     }
 
@@ -68,7 +68,8 @@ impl Eviction {
         desired: &Desired,
         state: &PodState,
     ) -> Option<Timestamp> {
-        if desired.terminating || !state.alive || self.failure.is_some() {
+        let is_spared = desired.terminating && is_critical(&desired.pod);
+        if is_spared || !state.alive || self.failure.is_some() {
             return None;
         }
         let limits = limits(&desired.pod, &cx.data_dir(), &state.containers);
@@ -130,9 +131,10 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             ),
         })
     });
+    // The image's volumes are copied while a container is being created.
     let running = containers
         .iter()
-        .filter(|container| matches!(container.phase, Phase::Running { .. }));
+        .filter(|container| !matches!(container.phase, Phase::Exited(_)));
     let running = running.filter_map(|state| {
         let record = &state.record;
         let (_, container) = roles(pod).find(|(_, container)| container.name == record.name)?;
@@ -156,7 +158,32 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             ),
         })
     });
-    volumes.chain(running).collect()
+    let whole = limit_of_pod(pod, data_dir, containers);
+    volumes.chain(running).chain(whole).collect()
+}
+
+/// The total of the containers' limits, which also covers the `emptyDir`s. It counts nothing that kubelet does not.
+fn limit_of_pod(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Option<Limit> {
+    const RESOURCE: &str = "ephemeral-storage";
+    let total = footprint::of(&footprint::total_desired(pod, Side::Limits), RESOURCE);
+    if total <= Quantity::ZERO || is_critical(pod) {
+        return None;
+    }
+    let total = total + footprint::of(&footprint::overhead(pod), RESOURCE);
+    let running = containers
+        .iter()
+        .filter(|run| matches!(run.phase, Phase::Running { .. }));
+    let mut paths = written::empty_dirs(pod, data_dir);
+    paths.push(data_dir.join("hosts"));
+    paths.extend(running.clone().map(|run| run.record.upper_dir()));
+    Some(Limit {
+        paths,
+        logs: running.map(|run| run.record.log_path.clone()).collect(),
+        bytes: total.value().try_into().ok()?,
+        message: format!(
+            "Pod ephemeral local storage usage exceeds the total limit of containers {total}."
+        ),
+    })
 }
 
 #[cfg(test)]

@@ -15,9 +15,7 @@ use super::resize::Resizing;
 use crate::logs;
 use crate::pod::{Failure, StatusContext, View, status};
 use crate::report::Report;
-
-/// More of a termination message is cut off, as upstream.
-const TERMINATION_MESSAGE_BYTES_MAX: u64 = 4096;
+use crate::written::TERMINATION_MESSAGE_BYTES_MAX;
 
 /// What a worker has reported about its pod.
 pub(super) struct StatusReporter {

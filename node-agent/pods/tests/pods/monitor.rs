@@ -73,6 +73,48 @@ fn node_under_pressure_evicts_by_priority_and_spares_critical_pods() {
 }
 
 #[test]
+fn full_disk_frees_ended_pods_and_evicts_the_writer_of_a_termination_message_first() {
+    on_node(|mut node| async move {
+        let eviction = &mut node.config.settings.eviction;
+        (eviction.disk_percent, eviction.period_seconds) = (100, NonZero::<u32>::MIN);
+        node.restart_agent().await;
+        node.add_image();
+        let filling = json!({
+            "name": "a", "args": ["fill", "/dev/termination-log", "print", "full", "sleep"],
+            "resources": {"requests": {"ephemeral-storage": "1Mi"}},
+        });
+        let writer = pod("writer", json!({"containers": [filling]}));
+        let once = json!([{"name": "a", "args": ["fill", "/file"]}]);
+        let mut done = pod(
+            "done",
+            json!({"restartPolicy": "Never", "containers": once}),
+        );
+        let neighbour = with_priority("neighbour", 0);
+        node.assign(&[&writer, &done, &neighbour]).await;
+        done.status = Some(node.wait_until_ended(&done).await);
+        node.wait_until_ready(&neighbour).await;
+        node.wait_for_log(&writer, "full\n").await;
+        node.assign(&[&writer, &done, &neighbour]).await;
+        let pods = node.pods.take().unwrap();
+        let ended = async {
+            [
+                node.wait_until_ended(&writer).await,
+                node.wait_until_ended(&neighbour).await,
+            ]
+        };
+        let [first, second] = tokio::select! {
+            statuses = ended => statuses,
+            () = pods.monitor() => unreachable!(),
+        };
+        assert!(finished_at(&first) < finished_at(&second));
+        let dir = node.config.data_dir.join("pods");
+        assert!(!dir.join("done-uid/containers").exists());
+        let message = dir.join("writer-uid/termination/a-0");
+        assert_eq!(message.metadata().unwrap().len(), 4096);
+    });
+}
+
+#[test]
 fn shutdown_ends_critical_pods_last() {
     on_node(|mut node| async move {
         node.config.settings.shutdown = fairlead_pods::Shutdown {

@@ -240,6 +240,29 @@ fn pod_that_fills_its_volume_is_evicted() {
 }
 
 #[test]
+fn volume_counts_towards_the_containers_limits_and_no_grace_period_protects_the_pod() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let spec = json!({
+            "terminationGracePeriodSeconds": 9999,
+            "containers": [{
+                "name": "a", "args": ["fill", "/v/file", "sleep"],
+                "lifecycle": {"preStop": {"sleep": {"seconds": 9999}}},
+                "resources": {"limits": {"ephemeral-storage": "1Mi"}},
+                "volumeMounts": [{"name": "v", "mountPath": "/v"}],
+            }],
+            "volumes": [{"name": "v", "emptyDir": {}}],
+        });
+        let pod = pod("greedy", spec);
+        node.assign(&[&pod]).await;
+        assert_eq!(
+            node.wait_until_ended(&pod).await.message.unwrap(),
+            "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi."
+        );
+    });
+}
+
+#[test]
 fn mount_begins_where_its_expression_says_on_disk_and_in_memory() {
     on_node(|mut node| async move {
         let mount = |name: &str| json!({"name": name, "mountPath": format!("/{name}"), "subPathExpr": "logs/$(POD)"});
