@@ -12,6 +12,7 @@ use fairlead_api::{
     quantity::Quantity,
     state::{State, Stored},
     status::Status,
+    tenancy::Standing,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -138,6 +139,22 @@ pub fn depends_on_content(group: &str, plural: &str) -> bool {
     usage::depends_on_content((group, plural))
 }
 
+/// A tenant's pod must have each limit that its quota counts. A stored pod may go on lacking one.
+fn require_limits(write: &Write<'_>, pod: &Value, hard: &Amounts) -> Result<(), String> {
+    let mut escaped = usage::escaped_limits(pod, hard);
+    if let Some(old) = write.old.filter(|_| !escaped.is_empty()) {
+        let before = usage::escaped_limits(old, hard);
+        escaped.retain(|name| !before.contains(name));
+    }
+    if escaped.is_empty() || write.standing() != Standing::Tenant {
+        return Ok(());
+    }
+    Err(format!(
+        "in a tenant's namespace, every container must have a limit above 0 for {}",
+        escaped.join(", ")
+    ))
+}
+
 /// The usage after the write, and whether the status alone gave it; `None` if the write takes nothing of this quota.
 /// Without `exact_total`, no objects are counted.
 fn charge_one(
@@ -159,6 +176,10 @@ fn charge_one(
             Amounts::new()
         }
     };
+    if kind == usage::PODS {
+        require_limits(write, object, &hard)
+            .map_err(|why| format!("failed quota: {name}: {why}"))?;
+    }
     let mut requested = usage::of(kind, object, write.now);
     requested.retain(|resource, amount| {
         *amount = *amount - amounts::of(&before, resource);

@@ -430,3 +430,29 @@ fn merge_adds_only_within_unchanged_limits() {
         );
     }
 }
+
+#[test]
+fn tenants_pod_needs_a_positive_limit_for_all_that_the_quota_counts() {
+    let hard = json!({"limits.memory": "1Gi", "limits.ephemeral-storage": "1Gi"});
+    let limited = |limits| pod(needing(json!({"limits": limits})));
+    let good = limited(json!({"memory": "1Mi", "ephemeral-storage": "1Mi"}));
+    let zero = limited(json!({"memory": "0", "ephemeral-storage": "1Mi"}));
+    let silent = limited(json!({"memory": "1Mi"}));
+    let mut as_a_whole = good.clone();
+    as_a_whole["spec"]["resources"] = json!({"limits": {"memory": "0"}});
+    for (standing, old, new, lacks) in [
+        (Standing::Tenant, None, &good, None),
+        (Standing::Tenant, None, &zero, Some("memory")),
+        (Standing::Tenant, None, &silent, Some("ephemeral-storage")),
+        (Standing::Tenant, None, &as_a_whole, Some("memory")),
+        (Standing::Tenant, Some(&good), &zero, Some("memory")),
+        (Standing::Tenant, Some(&zero), &zero, None),
+        (Standing::Separated, None, &zero, None),
+    ] {
+        let world =
+            World::of(standing).with("resourcequotas", "q", json!({"spec": {"hard": hard}}));
+        let refusal = charged(&world, &POD, old, new).err();
+        let named = refusal.as_deref().and_then(|why| why.rsplit(' ').next());
+        assert_eq!(named, lacks, "{new}");
+    }
+}

@@ -108,6 +108,18 @@ pub(super) fn require_stated(kind: Kind<'_>, pod: &Value, hard: &Amounts) -> Res
     Err(format!("must specify {}", missing.join("; ")))
 }
 
+/// The limits of a quota that a pod would escape, because a node takes 0 or nothing for no limit.
+pub(super) fn escaped_limits<'a>(pod: &Value, hard: &'a Amounts) -> Vec<&'a str> {
+    let of_pod = Side::Limits.of_json(&pod["spec"]);
+    let is_escaped = |name: &str| match of_pod.get(name) {
+        Some(limit) => *limit <= Quantity::ZERO,
+        None => pod::sized_containers(pod)
+            .any(|container| amounts::of(&Side::Limits.of_json(container), name) <= Quantity::ZERO),
+    };
+    let names = hard.keys().filter_map(|key| key.strip_prefix("limits."));
+    Vec::from_iter(names.filter(|name| COMPUTE.contains(name) && is_escaped(name)))
+}
+
 fn is_standard(name: &str) -> bool {
     COMPUTE.contains(&name) || name.starts_with("hugepages-")
 }
