@@ -2,6 +2,7 @@
 //!
 //! Source of the rules and messages: `k8s.io/kubernetes/plugin/pkg/auth/authorizer/node`.
 
+mod amounts;
 mod namespaces;
 mod own_node;
 mod own_pods;
@@ -11,6 +12,7 @@ mod restriction;
 use fairlead_api::peer_review;
 use fairlead_store::Snapshot;
 
+pub use amounts::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault};
 pub use namespaces::MirrorConsent;
 pub use own_node::{Way, restrict_node};
 pub use own_pods::{may_tell_of, restrict_pod_status};

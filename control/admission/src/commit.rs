@@ -21,7 +21,7 @@ use fairlead_store::{CommitError, Committed, Crowd, Patience, Store, Transaction
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use self::group::{Group, Verdict};
-use crate::store_quota;
+use crate::{object_size, store_quota};
 
 /// How often a write loses to other members' writes before the caller sees the conflict.
 const ATTEMPTS_MAX: usize = 64;
@@ -73,13 +73,14 @@ struct Open {
 /// `transaction`, but its revision may be that of a later write.
 ///
 /// # Errors
-/// `Forbidden` if the write would exceed a quota, that of a namespace or the store's.
+/// `Forbidden` if the write would exceed a quota, that of a namespace or the store's. 413 if the object gets too large.
 pub async fn commit(
     store: &Store,
     context: &Context<'_>,
     decision: &Decision,
     transaction: Transaction,
 ) -> Result<Result<Committed, CommitError>, Status> {
+    object_size::check(context, decision, &transaction)?;
     store_quota::check(store, context, decision, &transaction)?;
     if decision
         .charges(context, store, context.snapshot)?

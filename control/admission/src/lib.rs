@@ -16,6 +16,7 @@ mod conditions;
 mod conversion;
 mod matching;
 mod notes;
+mod object_size;
 mod policy;
 mod reinvocation;
 mod request;

@@ -9,7 +9,7 @@ use fairlead_store::{Entry, Op, Snapshot, Store, Transaction};
 use serde_json::Value;
 
 /// Scaling, cordoning, a status or an eviction add less than this to an object.
-const SMALL_GROWTH_BYTES: u64 = 4 << 10;
+pub(crate) const SMALL_GROWTH_BYTES: u64 = 4 << 10;
 /// The reserve beyond the quota is this fraction of it.
 const RESERVE_DIVISOR: u64 = 4;
 /// A namespace is large if it holds more than this much of the quota. It stops early, which leaves room for the others.

@@ -170,6 +170,10 @@ pub(crate) fn check_write(
         context.spell_as_go(&mut old);
         Ok::<_, Status>(old)
     };
+    if let Some(name) = user.node_name() {
+        let (subject, snapshot) = (context.subject, context.snapshot);
+        node::restrict_write(name, subject, &old()?, &decision.object, snapshot)?;
+    }
     if is_signing_request {
         return signing_request::check_write(&policy, user, context, &old()?, &mut decision.object);
     }
@@ -187,10 +191,6 @@ pub(crate) fn check_write(
         senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *NAMESPACE {
         namespace_settings::check_write(may, context.subject, &old()?, &decision.object)?;
-    }
-    if let Some(name) = user.node_name() {
-        let (subject, snapshot) = (context.subject, context.snapshot);
-        node::restrict_write(name, subject, &old()?, &decision.object, snapshot)?;
     }
     check_grant(
         &policy,

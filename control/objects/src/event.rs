@@ -1,6 +1,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
 use jiff::Timestamp;
@@ -14,6 +15,13 @@ use crate::{Object, ObjectName, WriteError, Writer};
 
 /// How many recent events are remembered for counting.
 const RECENT_MAX: usize = 4096;
+/// A node records events in the namespaces of all Services, so it must not fill their share of the store. Its texts
+/// are cut here.
+const HOST_CHARS_MAX: usize = 4096;
+/// A node's budget for new events refills by one KiB in this time.
+const TIME_PER_KIB: Duration = Duration::from_millis(125);
+/// The most that a node's budget holds.
+const BURST_KIB: u32 = 8 << 10;
 
 /// Whether an event reports a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -76,6 +84,8 @@ pub struct Recorder {
     host: Option<String>,
     field_path: Option<String>,
     recent: Arc<Mutex<HashMap<Key, ObjectName>>>,
+    /// When each host's budget is full again.
+    budgets: Arc<Mutex<HashMap<String, Instant>>>,
 }
 
 impl Recorder {
@@ -87,10 +97,12 @@ impl Recorder {
             host: None,
             field_path: None,
             recent: Arc::default(),
+            budgets: Arc::default(),
         }
     }
 
-    /// The same recorder, with the same recent events, reporting as another component.
+    /// The same recorder, with the same recent events, reporting as another component. The events of a `host` have
+    /// a limit on their length and rate.
     pub fn speaking_as(&self, component: &str, host: Option<&str>) -> Self {
         Self {
             component: component.to_owned(),
@@ -131,8 +143,8 @@ impl Recorder {
             about: about.clone(),
             field_path: self.field_path.clone(),
             kind: event_type.as_str(),
-            reason: reason.to_owned(),
-            message: message.into(),
+            reason: self.cut(reason.to_owned()),
+            message: self.cut(message.into()),
             component: self.component.clone(),
         };
         if let Err(cause) = self.write(&key, Time(time)).await {
@@ -155,6 +167,10 @@ impl Recorder {
                 other => return other.map(|_| ()),
             }
         }
+        if !self.may_create(key) {
+            debug!(host = self.host, "event dropped: too many");
+            return Ok(());
+        }
         let written = self.writer.create(self.event(key, now)).await?;
         let mut recent = self.recent();
         if recent.len() >= RECENT_MAX {
@@ -162,6 +178,25 @@ impl Recorder {
         }
         recent.insert(key.clone(), written.object.object_name());
         Ok(())
+    }
+
+    fn cut(&self, text: String) -> String {
+        if self.host.is_none() || text.len() <= HOST_CHARS_MAX {
+            return text;
+        }
+        text.chars().take(HOST_CHARS_MAX).collect()
+    }
+
+    /// Charges a new event to its host's budget.
+    fn may_create(&self, key: &Key) -> bool {
+        let Some(host) = &self.host else {
+            return true;
+        };
+        let bytes = key.reason.len() + key.message.len() + key.about.uid.len();
+        let kib = u32::try_from(1 + (bytes >> 10)).unwrap_or(u32::MAX);
+        let mut budgets = self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        spend(budgets.entry(host.clone()).or_insert(now), kib, now)
     }
 
     fn event(&self, key: &Key, now: Time) -> Event {
@@ -202,5 +237,29 @@ impl Recorder {
 
     fn recent(&self) -> std::sync::MutexGuard<'_, HashMap<Key, ObjectName>> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Takes `kib` from a budget that is full at `full_at`, if it has that much.
+fn spend(full_at: &mut Instant, kib: u32, now: Instant) -> bool {
+    let debt = full_at.saturating_duration_since(now) + TIME_PER_KIB * kib;
+    let fits = debt <= TIME_PER_KIB * BURST_KIB;
+    if fits {
+        *full_at = now + debt;
+    }
+    fits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flood_of_events_ends_at_the_budget_which_then_refills() {
+        let start = Instant::now();
+        let mut full_at = start;
+        let mut taken = |now| (0..10_000).filter(|_| spend(&mut full_at, 1, now)).count();
+        assert_eq!(taken(start), 8192);
+        assert_eq!(taken(start + Duration::from_secs(10)), 80);
     }
 }

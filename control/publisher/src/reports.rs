@@ -28,8 +28,8 @@ use tracing::{debug, info, warn};
 use crate::nodes::note_new_addresses;
 
 const LEASES: &str = "kube-node-lease";
-/// A node records events in the namespaces of all Services, so it must not fill their share of the store.
-const MESSAGE_CHARS_MAX: usize = 4096;
+/// The code of a write that would make its object too large.
+const TOO_LARGE: u16 = 413;
 
 /// Why a report was not taken.
 #[derive(Debug, thiserror::Error)]
@@ -143,7 +143,11 @@ impl Reports {
     async fn write_node(&self, mut change: impl FnMut(&mut Node)) -> Result<(), WriteError> {
         let (name, mut refused) = (ObjectName::cluster(&self.node), Vec::new());
         let restricted = |node: &mut Node| refused = self.change_node(node, &mut change);
-        self.writer.update::<Node>(&name, None, restricted).await?;
+        let written = self.writer.update::<Node>(&name, None, restricted).await;
+        refused.extend(refusal_of_size(&written));
+        if refusal_of_size(&written).is_none() {
+            written?;
+        }
         self.tell_refused(refused).await;
         Ok(())
     }
@@ -239,7 +243,9 @@ impl Reports {
                 pod.status = Some(merged(pod.status.take().unwrap_or_default(), new));
             }
         };
-        self.done(self.writer.update::<Pod>(&name, None, change).await)?;
+        let written = self.writer.update::<Pod>(&name, None, change).await;
+        refused.extend(refusal_of_size(&written));
+        self.done(written)?;
         self.tell_refused(refused).await;
         Ok(())
     }
@@ -321,11 +327,9 @@ impl Reports {
         } else {
             EventType::Normal
         };
-        let [reason, message] = [&event.reason, &event.message]
-            .map(|text| text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
         self.recorder
             .about_part(field_path)
-            .record(&about, event_type, &reason, message)
+            .record(&about, event_type, &event.reason, &event.message)
             .await;
         Ok(())
     }
@@ -377,6 +381,11 @@ impl Reports {
     fn done<T>(&self, written: Result<T, WriteError>) -> Result<(), Error> {
         match written {
             Ok(_) | Err(WriteError::Missing(_)) => Ok(()),
+            // A new session would repeat the report, and one pod could so keep its node from reporting.
+            Err(WriteError::Refused(status)) if status.code == TOO_LARGE => {
+                warn!(node = self.node, why = status.message, "report refused");
+                Ok(())
+            }
             Err(source) => Err(self.not_written(source)),
         }
     }
@@ -386,6 +395,16 @@ impl Reports {
             node: self.node.clone(),
             source,
         }
+    }
+}
+
+/// Why a write was too large, if it was.
+fn refusal_of_size<T>(written: &Result<T, WriteError>) -> Option<String> {
+    match written {
+        Err(WriteError::Refused(status)) if status.code == TOO_LARGE => {
+            Some(status.message.clone())
+        }
+        _ => None,
     }
 }
 

@@ -1,6 +1,7 @@
 use std::{pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
+use fairlead_access::node::SESSION_MANAGER;
 use fairlead_credentials::{Trust, nodes};
 use fairlead_proto_node::{
     AgentMessage, ControlMessage, JoinRequest, JoinResponse, RenewRequest, RenewResponse,
@@ -101,7 +102,7 @@ impl Node for NodeService {
         let lease_seconds = i32::try_from(self.shared.config.lease.as_secs()).unwrap_or(i32::MAX);
         let mut reports = Reports::new(
             &node,
-            self.shared.writer.with_manager("kubelet"),
+            self.shared.writer.with_manager(SESSION_MANAGER),
             &self.shared.recorder,
             lease_seconds,
         );

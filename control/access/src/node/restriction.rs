@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    LEASE_NAMESPACE, Way, may_tell_of,
+    LEASE_NAMESPACE, Way, amounts, may_tell_of,
     references::{decode, is_on, pod, values_at},
     restrict_node, restrict_pod_status,
 };
@@ -104,6 +104,11 @@ pub fn restrict_write(
                 format!("node {node:?} can only record events about itself, its pods and Services")
             })
         }
+        _ => None,
+    });
+    let refusal = refusal.or_else(|| amounts::size_fault(plural, old, new));
+    let refusal = refusal.or_else(|| match old {
+        Value::Null => amounts::count_fault(node, subject, snapshot),
         _ => None,
     });
     refusal.map_or(Ok(()), |why| Err(resource.forbidden_because(name, &why)))

@@ -185,3 +185,20 @@ async fn approving_and_signing_each_need_their_verb_on_the_signer() {
         );
     }
 }
+
+#[tokio::test]
+async fn node_has_only_a_few_small_requests() {
+    let server = Server::start().await;
+    let node = server.client("system:node:a", Some("system:nodes"));
+    let mut request = sample();
+    request["metadata"]["annotations"] = json!({"a": "x".repeat(255 << 10)});
+    request["metadata"]["labels"] =
+        Value::from_iter((0..200).map(|number| (format!("label-{number}"), "value")));
+    assert_refused(node.post(REQUESTS, &request).await, 403, "256 KiB");
+    for number in 0..32 {
+        request["metadata"] = json!({"name": format!("r{number}")});
+        node.post(REQUESTS, &request).await.expect(201);
+    }
+    assert_refused(node.post(REQUESTS, &sample()).await, 403, "32 requests");
+    server.admin().post(REQUESTS, &sample()).await.expect(201);
+}

@@ -245,3 +245,25 @@ async fn mirror_pod_needs_the_consent_of_its_namespace() {
     told(&control, "n1", "kubectl label namespace bank").await;
     told(&control, "n1", "default/web-n1 has no labels").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_cannot_grow_a_node_without_end() {
+    let control = Control::start().await;
+    let agent = control.agent("n1").await;
+    for kind in ["First", "Second"] {
+        let condition = json!({"type": kind, "status": "True", "message": "x".repeat(600 << 10)});
+        let status_json = json!({"conditions": [condition]}).to_string().into();
+        let report = node::NodeStatus { status_json };
+        agent.say(Message::NodeStatus(report)).await;
+    }
+    told(&control, "n1", "larger than 1024 KiB").await;
+    let status = json!(stored(&control, "n1").status).to_string();
+    assert!(status.contains("First") && !status.contains("Second"));
+
+    agent.say(status_at("198.18.0.77")).await;
+    let follows = || {
+        let status = json!(stored(&control, "n1").status);
+        (status["addresses"][0]["address"] == "198.18.0.77").then_some(())
+    };
+    control.until("the session's next report", follows).await;
+}

@@ -1,0 +1,77 @@
+//! Refuses the writes that would make one object too large. A request has a limit, but patches and reports add up.
+
+use fairlead_access::node::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault};
+use fairlead_api::status::Status;
+use fairlead_registry::{Author, Context, Decision};
+use fairlead_store::{Entry, Transaction};
+use serde_json::Value;
+
+use crate::store_quota::{SMALL_GROWTH_BYTES, added_bytes};
+
+/// Above the largest request together with its managed fields.
+const OBJECT_MIB_MAX: u64 = 8;
+/// Small changes, such as a deletion's mark, go on up to here. Raft cannot send an entry of 64 MiB.
+const SMALL_GROWTH_MIB_MAX: u64 = 32;
+
+/// # Errors
+/// 413 if the object grows beyond the limit of all objects, or a node's report grows it beyond a node's limit.
+pub(crate) fn check(
+    context: &Context<'_>,
+    decision: &Decision,
+    transaction: &Transaction,
+) -> Result<(), Status> {
+    let bytes = transaction.ops.iter().map(added_bytes).max().unwrap_or(0);
+    if bytes <= ALWAYS_SMALL_BYTES {
+        return Ok(());
+    }
+    let (resource, name) = (context.subject.resource, context.subject.name);
+    let stored = context.snapshot.get(&context.subject.key());
+    let is_report =
+        matches!(context.author, Author::ControlPlane) && context.manager.name == SESSION_MANAGER;
+    let why = if is_too_large(stored.map_or(0, Entry::bytes), bytes) {
+        Some(format!(
+            "an object cannot grow beyond {OBJECT_MIB_MAX} MiB; remove some of its content"
+        ))
+    } else if is_report {
+        let old = stored.and_then(|it| serde_json::from_slice::<Value>(&it.value).ok());
+        size_fault(&resource.plural, &old.unwrap_or_default(), &decision.object)
+    } else {
+        None
+    };
+    why.map_or(Ok(()), |why| {
+        Err(Status {
+            code: 413,
+            reason: "RequestEntityTooLarge",
+            ..resource.forbidden_because(name, &why)
+        })
+    })
+}
+
+fn is_too_large(old_bytes: u64, new_bytes: u64) -> bool {
+    match new_bytes.saturating_sub(old_bytes) {
+        0 => false,
+        1..=SMALL_GROWTH_BYTES => new_bytes > SMALL_GROWTH_MIB_MAX << 20,
+        _ => new_bytes > OBJECT_MIB_MAX << 20,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_object_can_change_but_hardly_grow() {
+        for (old_mib, growth_bytes, expected) in [
+            (0, 7 << 20, false),
+            (6, 3 << 20, true),
+            (9, 100, false),
+            (9, 5000, true),
+            (40, 0, false),
+            (40, 100, true),
+        ] {
+            let old = old_mib << 20;
+            let found = is_too_large(old, old + growth_bytes);
+            assert_eq!(found, expected, "{old_mib} MiB and {growth_bytes} bytes");
+        }
+    }
+}
