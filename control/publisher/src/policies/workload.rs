@@ -22,9 +22,17 @@ const LEFT_OUT: [&str; 11] = [
     "statefulset.kubernetes.io/pod-name",
 ];
 
+/// Every node gets the text of every pod, so each of its three parts has this limit.
+const PART_BYTES_MAX: usize = 1024;
+
 /// The `workload` of an endpoint in `group` that `owner` runs.
 pub(super) fn describe(group: &Group, owner: &str) -> Bytes {
     let [own, of_namespace] = [&group.labels, &group.namespace_labels].map(label_text);
+    let owner = if owner.len() > PART_BYTES_MAX {
+        ""
+    } else {
+        owner
+    };
     Bytes::from(format!("{own} {of_namespace} {owner}"))
 }
 
@@ -61,10 +69,17 @@ pub(super) fn name_of(pod: &ObjectMeta) -> String {
     }
 }
 
-/// The labels that last, as `a=b,c=d`.
+/// The labels that last, as `a=b,c=d`. Those that do not fit are left out.
 fn label_text(labels: &Labels) -> String {
     let kept = (labels.iter()).filter(|(key, _)| !LEFT_OUT.contains(&key.as_str()));
-    Vec::from_iter(kept.map(|(key, value)| format!("{key}={value}"))).join(",")
+    let mut text = String::new();
+    for (key, value) in kept {
+        let comma = if text.is_empty() { "" } else { "," };
+        if text.len() + comma.len() + key.len() + "=".len() + value.len() <= PART_BYTES_MAX {
+            text.extend([comma, key.as_str(), "=", value.as_str()]);
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -103,5 +118,17 @@ mod tests {
             assert_eq!(name_of(&pod), expected);
         }
         assert_eq!(name_of(&ObjectMeta::default()), "");
+    }
+
+    #[test]
+    fn text_is_short_whatever_the_pod_has() {
+        let many = (0..10_000).map(|number| (format!("k{number:04}"), "v".to_owned()));
+        let group = Group {
+            labels: many.collect(),
+            ..Group::default()
+        };
+        let text = describe(&group, &"x".repeat(10_000));
+        assert!(text.starts_with(b"k0000=v,k0001=v") && text.ends_with(b"=v  "));
+        assert!(text.len() <= PART_BYTES_MAX + 2);
     }
 }

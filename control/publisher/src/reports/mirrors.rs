@@ -16,6 +16,9 @@ use serde_json::{Value, json};
 
 use super::{Error, Reports};
 
+/// Every node's state has an endpoint for each of them.
+const MIRRORS_MAX: usize = 128;
+
 impl Reports {
     /// Removes the node's mirror pods that show none of its static pods or were deleted, and creates the missing ones.
     pub(crate) async fn static_pods(&self, report: &StaticPods) -> Result<(), Error> {
@@ -23,11 +26,15 @@ impl Reports {
         let mut wanted: Vec<Value> = pods
             .map(|json| self.decode("a static pod", json))
             .collect::<Result<_, _>>()?;
+        let mut count = 0;
         for pod in self.mirrors() {
             let metadata = &pod["metadata"];
             let shown = wanted.iter().position(|one| mirror::shows(&pod, one));
             match shown.filter(|_| metadata["deletionTimestamp"].is_null()) {
-                Some(index) => drop(wanted.swap_remove(index)),
+                Some(index) => {
+                    wanted.swap_remove(index);
+                    count += 1;
+                }
                 None => {
                     let (name, uid) = (name_of(&pod), metadata["uid"].as_str());
                     self.done(self.writer.delete(&POD, &name, uid, Grace::Immediate).await)?;
@@ -40,10 +47,24 @@ impl Reports {
         };
         for pod in wanted {
             let name = name_of(&pod);
+            let is_full = count >= MIRRORS_MAX;
+            let created = if is_full {
+                Err(format!(
+                    "the node has {MIRRORS_MAX} already; remove a static pod"
+                ))
+            } else {
+                self.create_mirror(pod, &node).await
+            };
             // A refusal must not end the session: the pod runs all the same, and the agent asks again.
-            if let Err(why) = self.create_mirror(pod, &node).await {
-                let message = format!("Cannot create the mirror pod {name}: {why}");
-                self.warn_on_node("FailedMirrorPod", message).await;
+            match created {
+                Ok(()) => count += 1,
+                Err(why) => {
+                    let message = format!("Cannot create the mirror pod {name}: {why}");
+                    self.warn_on_node("FailedMirrorPod", message).await;
+                }
+            }
+            if is_full {
+                break;
             }
         }
         Ok(())
@@ -97,6 +118,8 @@ impl Reports {
         annotations.insert(MIRROR_ANNOTATION.to_owned(), uid);
         let spec = pod.spec.get_or_insert_default();
         spec.node_name = Some(self.node.clone());
+        // No scheduler places a static pod, but its terms would decide where other pods may go.
+        spec.affinity = None;
         // An evicted mirror would come back at once.
         spec.tolerations.get_or_insert_default().push(Toleration {
             operator: Some("Exists".to_owned()),

@@ -267,3 +267,32 @@ async fn reports_cannot_grow_a_node_without_end() {
     };
     control.until("the session's next report", follows).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_pods_are_few_and_small_and_repel_no_pod() {
+    let control = Control::start().await;
+    let agent = control.agent("n1").await;
+    let term =
+        json!({"topologyKey": "kubernetes.io/os", "labelSelector": {}, "namespaceSelector": {}});
+    let affinity =
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+    let pods = (0..=129).map(|number| {
+        let argument = "x".repeat(if number == 0 { 300 << 10 } else { 1 });
+        let metadata =
+            json!({"namespace": "kube-system", "name": format!("p{number}-n1"), "uid": "hash"});
+        let container = json!({"name": "c", "image": "i", "args": [argument]});
+        let spec = json!({"containers": [container], "affinity": affinity});
+        json!({"metadata": metadata, "spec": spec})
+            .to_string()
+            .into()
+    });
+    let pods_json = pods.collect();
+    agent
+        .say(Message::StaticPods(StaticPods { pods_json }))
+        .await;
+    told(&control, "n1", "larger than 256 KiB").await;
+    told(&control, "n1", "p129-n1: the node has 128 already").await;
+    let name = ObjectName::new("kube-system", "p128-n1");
+    let mirror = control.writer.get::<Pod>(&name).unwrap().unwrap();
+    assert_eq!(mirror.spec.unwrap().affinity, None);
+}
