@@ -15,6 +15,11 @@ pub(crate) const TELL_PERIOD: Duration = Duration::from_millis(500);
 /// How many backends one message names at most.
 const MESSAGE_MAX: usize = 4096;
 
+/// A node may count this many backends more than the state has. Its own state may be older or newer.
+const SPARE_BACKENDS: usize = 4096;
+/// The backends that a leader assumes until it has a state.
+pub(crate) const BACKENDS_ASSUMED: usize = 1 << 16;
+
 /// Connections by backend.
 type Counts = BTreeMap<u32, u32>;
 
@@ -85,13 +90,27 @@ impl Loads {
         }
     }
 
-    /// Applies a node's changed counts.
-    pub(crate) fn report(&self, node: &str, loads: &node::Loads) {
+    /// Applies a node's changed counts, for little more backends than exist. Every node gets a copy of them.
+    /// `count_backends` takes long, and is called only for a node with many counts.
+    pub(crate) fn report(
+        &self,
+        node: &str,
+        loads: &node::Loads,
+        count_backends: impl FnOnce() -> usize,
+    ) {
+        let held = self.all().nodes.get(node).map_or(0, |it| it.counts.len());
+        let mut counts_max = SPARE_BACKENDS;
+        if held + loads.backends.len() > counts_max {
+            counts_max += count_backends();
+        }
         let mut all = self.all();
         for load in &loads.backends {
             let Some(reported) = all.nodes.get_mut(node) else {
                 return;
             };
+            if reported.counts.len() >= counts_max && !reported.counts.contains_key(&load.id) {
+                continue;
+            }
             let old = match load.connections {
                 0 => reported.counts.remove(&load.id),
                 connections => reported.counts.insert(load.id, connections),
@@ -165,7 +184,7 @@ mod tests {
                 connections: *connections,
             })
             .collect();
-        loads.report(node, &node::Loads { backends });
+        loads.report(node, &node::Loads { backends }, || 100);
     }
 
     fn told(told: &mut SentLoads, node: &str, loads: &Loads) -> Vec<(u32, u32)> {
@@ -203,5 +222,19 @@ mod tests {
         assert_eq!(told(&mut a, "a", &loads), [(1, 0)]);
         report(&loads, "b", &[(1, 1)]);
         assert_eq!(told(&mut a, "a", &loads), [], "b has no session");
+    }
+
+    #[test]
+    fn node_counts_little_more_backends_than_exist() {
+        let loads = Loads::default();
+        loads.begin("a", uuid::Uuid::new_v4());
+        for first in [0, 10_000] {
+            let counts = Vec::from_iter((first..first + 10_000).map(|id| (id, 1)));
+            report(&loads, "a", &counts);
+        }
+        let mut b = SentLoads::default();
+        assert_eq!(told(&mut b, "b", &loads).len(), SPARE_BACKENDS + 100);
+        report(&loads, "a", &[(1, 5), (2, 0), (50_000, 3)]);
+        assert_eq!(told(&mut b, "b", &loads), [(1, 5), (50_000, 3), (2, 0)]);
     }
 }

@@ -10,7 +10,7 @@ use tokio::{
 use tonic::Streaming;
 
 use super::End;
-use crate::{liveness::Liveness, shared::Shared};
+use crate::{liveness::Liveness, loads::BACKENDS_ASSUMED, shared::Shared};
 
 /// How often an agent counts as heard while its reports wait in the queue.
 const HEARD_PERIOD: Duration = Duration::from_millis(250);
@@ -46,7 +46,11 @@ pub(super) async fn receive(
         shared.liveness.heard_of(&node);
         heard = Instant::now();
         match message {
-            Some(Message::Loads(changed)) => shared.loads.report(&node, &changed),
+            Some(Message::Loads(changed)) => {
+                shared
+                    .loads
+                    .report(&node, &changed, || count_backends(&shared));
+            }
             Some(Message::Wake(wake)) => crate::wake::wake(&shared, &node, wake),
             Some(Message::Vitals(vitals)) => shared.vitals.report(&node, &vitals.json),
             // It must not wait for a new leader's first state, which should know its claims.
@@ -69,6 +73,14 @@ pub(super) async fn receive(
             }
         }
     }
+}
+
+fn count_backends(shared: &Shared) -> usize {
+    let state = shared.states.borrow().clone();
+    state.map_or(BACKENDS_ASSUMED, |state| {
+        let services = state.dataplane.services.values();
+        services.map(|service| service.backends.len()).sum()
+    })
 }
 
 async fn keep_hearing(liveness: &Liveness, node: &str) {
