@@ -12,7 +12,7 @@ use std::{
 use anyhow::Context;
 use fairlead_api::cluster_dns;
 use fairlead_controllers::QueueMetrics;
-use fairlead_credentials::{Caller, Trust};
+use fairlead_credentials::{Caller, Gate, Trust};
 use fairlead_doctor::{Doctor, NodeFacts};
 use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
@@ -25,6 +25,7 @@ use tokio::{
     net::TcpSocket,
     signal::unix::{SignalKind, signal},
     sync::watch,
+    task::JoinHandle,
 };
 use tonic::transport::Server;
 
@@ -48,6 +49,11 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a leader dies, all nodes connect to the other members at once.
 const BACKLOG: u32 = 4096;
+/// What a caller without a node's certificate may send in one call. A request to join takes about 1 KiB.
+const NEWCOMER_BYTES_MAX: u16 = 16 << 10;
+const NEWCOMER_CALLS_MAX: u32 = 4;
+/// Its connection is asked to end after this time, and is ended after as much again.
+const NEWCOMER_AGE_MAX: Duration = Duration::from_secs(30);
 /// RFC 7348 §5.
 const VXLAN_PORT: u32 = 4789;
 
@@ -124,14 +130,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     );
     let gate = credentials.api_gate.clone();
     let mut revoker = tokio::spawn(revocation::run(gate.clone(), store.clone()));
-    // A newcomer has no certificate yet; sessions require one.
-    let nodes = gate.incoming(adopt(nodes)?, |_| true);
-    let mut node_server = tokio::spawn(
-        server()
-            .initial_connection_window_size(tunnel::CONNECTION_WINDOW_BYTES)
-            .add_service(publisher.node_service())
-            .serve_with_incoming_shutdown(nodes, stopped(stop.clone())),
-    );
+    let mut node_server = serve_nodes(&gate, adopt(nodes)?, &publisher, &stop);
     let publishing = publisher.clone();
     let until_stopped = stopped(stop.clone());
     let mut publisher_task = tokio::spawn(async move { publishing.run(until_stopped).await });
@@ -326,6 +325,34 @@ fn bind(config: &Config, port: u16) -> anyhow::Result<TcpListener> {
 
 fn adopt(listener: TcpListener) -> anyhow::Result<tokio::net::TcpListener> {
     Ok(tokio::net::TcpListener::from_std(listener)?)
+}
+
+/// Serves the agents' port. Anybody can ask to join there, so callers that are no nodes get a server with tight limits.
+fn serve_nodes(
+    gate: &Gate,
+    listener: tokio::net::TcpListener,
+    publisher: &fairlead_publisher::Publisher,
+    stop: &watch::Receiver<bool>,
+) -> JoinHandle<Result<(), tonic::transport::Error>> {
+    let is_node = |caller: &Caller| caller.holder().is_some_and(|it| it.node().is_some());
+    let (nodes, newcomers) = gate.incoming_apart(listener, is_node);
+    let service = publisher.node_service();
+    // It ends with the other server, which feeds it.
+    tokio::spawn(
+        server()
+            .max_concurrent_streams(NEWCOMER_CALLS_MAX)
+            .initial_stream_window_size(u32::from(NEWCOMER_BYTES_MAX))
+            .max_connection_age(NEWCOMER_AGE_MAX)
+            .max_connection_age_grace(NEWCOMER_AGE_MAX)
+            .add_service(service.max_decoding_message_size(NEWCOMER_BYTES_MAX.into()))
+            .serve_with_incoming(newcomers),
+    );
+    tokio::spawn(
+        server()
+            .initial_connection_window_size(tunnel::CONNECTION_WINDOW_BYTES)
+            .add_service(publisher.node_service())
+            .serve_with_incoming_shutdown(nodes, stopped(stop.clone())),
+    )
 }
 
 /// A server that gives up connections whose other end is gone.

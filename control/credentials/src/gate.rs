@@ -20,6 +20,7 @@ use futures::{
 use rustls::{ServerConfig, pki_types::CertificateDer};
 use tokio::{
     net::{TcpListener, TcpStream},
+    sync::mpsc,
     time::{sleep, timeout},
 };
 use tokio_rustls::TlsAcceptor;
@@ -34,6 +35,9 @@ use self::{
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, which most likely ran out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Connections for a gRPC server.
+type Incoming = BoxStream<'static, Result<Connection, Infallible>>;
 
 /// Identifies clients by their certificates, and can end their connections later. Its own certificate and the
 /// authorities can be replaced at any time. Clones share all of it.
@@ -172,11 +176,7 @@ impl Gate {
     }
 
     /// The connections at `listener` whose callers `admits`, for a gRPC server.
-    pub fn incoming(
-        &self,
-        listener: TcpListener,
-        admits: fn(&Caller) -> bool,
-    ) -> BoxStream<'static, Result<Connection, Infallible>> {
+    pub fn incoming(&self, listener: TcpListener, admits: fn(&Caller) -> bool) -> Incoming {
         let accepted = stream::unfold(listener, |listener| async move {
             loop {
                 match listener.accept().await {
@@ -198,6 +198,30 @@ impl Gate {
             std::future::ready(connection.filter(|it| admits(it.caller())).map(Ok))
         });
         admitted.boxed()
+    }
+
+    /// The connections at `listener` for two gRPC servers: those whose callers `is_first` chooses, and all others. The
+    /// second stream moves only while the first is polled, and ends with it.
+    pub fn incoming_apart(
+        &self,
+        listener: TcpListener,
+        is_first: fn(&Caller) -> bool,
+    ) -> (Incoming, Incoming) {
+        // The room bounds this queue.
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let first = self
+            .incoming(listener, |_| true)
+            .filter_map(move |accepted| {
+                let Ok(connection) = accepted;
+                if is_first(connection.caller()) {
+                    return std::future::ready(Some(Ok(connection)));
+                }
+                // Without the second server, the connection ends.
+                let _ = sender.send(connection);
+                std::future::ready(None)
+            });
+        let others = stream::poll_fn(move |context| receiver.poll_recv(context));
+        (first.boxed(), others.map(Ok).boxed())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

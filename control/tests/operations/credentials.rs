@@ -419,3 +419,18 @@ async fn colleague_has_one_role_until_it_expires_or_is_revoked() {
     assert_is_cut(watch);
     assert_eq!(code(&brief, MAPS), 401);
 }
+
+#[tokio::test]
+async fn caller_without_a_certificate_can_send_only_small_requests() {
+    let cluster = Cluster::start(&["a"]).await;
+    let token = cluster.ok("a", "token create --role node");
+    let token: fairlead_pki::JoinToken = token.trim().parse().unwrap();
+    let member = [SocketAddr::from((cluster.address(1), 6444))];
+    let (request, _) = fairlead_pki::certificate_request("system:node:n1").unwrap();
+    let padded = request.clone() + &"\n".repeat(20_000);
+    let refusal = fairlead_client::join(&member, &token, "n1", &padded).await;
+    let refusal = refusal.unwrap_err().to_string();
+    assert!(refusal.contains("too large"), "{refusal}");
+    let joined = fairlead_client::join(&member, &token, "n1", &request).await;
+    joined.unwrap();
+}
