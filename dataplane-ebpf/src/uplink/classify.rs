@@ -4,7 +4,8 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    CONFIG_ADDRESSES, CONFIG_VPCS, DropReason, FRONTEND_ADDRESS, FRONTEND_HERE, FlowKey,
+    CONFIG_ADDRESSES, CONFIG_VPCS, Config, DropReason, FRONTEND_ADDRESS, FRONTEND_HERE, FlowKey,
+    ROUTE_PODS,
 };
 
 use crate::frame::{Frame, read};
@@ -12,7 +13,9 @@ use crate::header::Ethernet;
 use crate::packed::{Pack, Packed};
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
-use crate::{config, fragment, hold, host, lookup, nat, node_port, receiver, scratch, snat};
+use crate::{
+    config, fragment, hold, host, lookup, nat, node_port, receiver, scratch, snat, wireguard,
+};
 
 /// Finds and saves the packet's flow, even if the packet has no ports.
 #[inline(never)]
@@ -43,7 +46,7 @@ fn try_find_flow(ctx: &TcContext, packet: &Packet, flow: &mut FlowKey) -> Result
             Shape::FirstFragment | Shape::LaterFragment | Shape::Error
         );
     if !is_vip && !is_for_node && !is_in_transit {
-        return to_pod(ctx, &packet.flow);
+        return to_pod(ctx, config, &packet.flow);
     }
     match packet.shape {
         Shape::FirstFragment | Shape::LaterFragment => match fragment::flow(ctx, packet)? {
@@ -106,7 +109,7 @@ fn try_without_service(ctx: &TcContext) -> Result<Next, DropReason> {
         } else if nat::may_be_other_reply(config, flow) {
             nat::prepare_reply(flow).map(|()| Stage::NatReply.into())
         } else {
-            to_pod(ctx, flow)
+            to_pod(ctx, config, flow)
         };
     }
     if nat::is_port(flow.destination_port_be) {
@@ -148,22 +151,31 @@ fn try_pod_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
 }
 
 /// Delivers an external packet that is addressed to a local pod, such as an IPv6 reply. This
-/// bypasses the stack, which may not forward. A packet with a source inside the cluster is left to
-/// the stack's checks, because cluster traffic never arrives in this form.
+/// bypasses the stack, which may not forward.
+///
+/// Cluster traffic never arrives in this form. A packet with a source inside the cluster is left to
+/// the stack's checks. While encryption is in force it is dropped, also if it is for another node's
+/// pod, because the stack might forward it into the tunnel.
 #[inline(always)]
-fn to_pod(ctx: &TcContext, flow: &FlowKey) -> Result<Next, DropReason> {
-    let Some(endpoint) = lookup::endpoint(0, flow.destination) else {
-        return Ok(if hold::is_from_host(ctx.skb.skb) {
-            Stage::PodService.into()
-        } else {
-            Next::PASS
-        });
-    };
-    let is_from_inside = lookup::route(0, flow.source).is_some_and(|route| route.is_inside());
-    if is_from_inside || !is_addressed(ctx)? {
-        return Ok(Next::PASS);
+fn to_pod(ctx: &TcContext, config: &Config, flow: &FlowKey) -> Result<Next, DropReason> {
+    let endpoint = lookup::endpoint(0, flow.destination);
+    if endpoint.is_none() {
+        if hold::is_from_host(ctx.skb.skb) {
+            return Ok(Stage::PodService.into());
+        }
+        if wireguard::accept_plain(config).is_ok()
+            || lookup::route(0, flow.destination).is_none_or(|route| route.kind != ROUTE_PODS)
+        {
+            return Ok(Next::PASS);
+        }
     }
-    receiver::deliver_to_pod(ctx, endpoint)
+    if lookup::route(0, flow.source).is_some_and(|route| route.is_inside()) {
+        return wireguard::accept_plain(config).map(|()| Next::PASS);
+    }
+    match endpoint {
+        Some(endpoint) if is_addressed(ctx)? => receiver::deliver_to_pod(ctx, endpoint),
+        _ => Ok(Next::PASS),
+    }
 }
 
 /// Whether the frame's destination is the receiving uplink's MAC address. A switch floods frames

@@ -183,6 +183,27 @@ fn plain_packets_of_other_nodes_pass_until_encryption_is_in_force() {
 }
 
 #[test]
+fn bare_packet_cannot_pose_as_a_pod_while_encryption_is_in_force() {
+    let Some(mut world) = world() else { return };
+    for (flags, posing) in [
+        (CONFIG_ENCRYPTION, Verdict::Pass),
+        (IN_FORCE, Verdict::Drop(DropReason::NotEncrypted)),
+    ] {
+        encrypt(&mut world, flags, DEVICE);
+        for (from, to, expected) in [
+            (POD_2, POD_1, &posing),
+            (POD_1, POD_2, &posing),
+            (CLIENT, POD_1, &Verdict::Redirect),
+            (CLIENT, POD_2, &Verdict::Pass),
+            (POD_2, CLIENT, &Verdict::Pass),
+        ] {
+            let outcome = world.run(IN, &tcp((from, 5000), (to, 8080), ACK, b"data"));
+            assert_eq!(&outcome.verdict, expected, "from {from} to {to}");
+        }
+    }
+}
+
+#[test]
 fn decrypted_packet_gets_the_uplinks_ethernet_header() {
     let Some(mut world) = world() else { return };
     let packet = tcp((POD_2, 5000), (POD_1, 8080), ACK, b"data");
