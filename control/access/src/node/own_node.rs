@@ -6,9 +6,10 @@ use std::{
 };
 
 use fairlead_api::{
-    address_pool::VIP_RECORDS,
+    address_pool::{AddressPool, Announcer, VIP_RECORDS},
     network::{self, DEFAULT_VPC, GROUP},
     proxy_settings,
+    tenancy::SETTINGS_NAMESPACE,
 };
 use fairlead_store::{Key, Snapshot};
 use k8s_openapi::api::core::v1::{Node, NodeAddress, NodeSpec, NodeStatus};
@@ -17,6 +18,9 @@ use super::{
     namespaces::is_strict,
     references::{decode, texts_at},
 };
+
+/// On `kube-system`: the CIDRs, separated by commas, in which nodes may have addresses. Without it they may have any.
+pub const NODE_RANGES: &str = "fairlead.io/node-ranges";
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The labels of Kubernetes' own domains that a node may set.
@@ -131,7 +135,7 @@ fn labels(
     let settings = decode(snapshot.get(&settings));
     let is_refused = |key: &str, value: Option<&str>| {
         let gives_tls_keys = settings["spec"]["nodeSelector"].get(key).is_some();
-        is_in_domain(key, "node-restriction.kubernetes.io")
+        is_restricted_label(key)
             // Pods and local volumes are tied to a node by this label.
             || (key == HOSTNAME && value != Some(node))
             // Agents of earlier releases could give their nodes a role.
@@ -174,6 +178,7 @@ fn address_fault(
     let of_services = snapshot.range(&prefix, None);
     let of_services = of_services.flat_map(|it| texts_at(&decode(Some(it)), "spec.cidrs.*"));
     let of_services = Vec::from_iter(of_services);
+    let of_nodes = node_ranges(snapshot);
     let added = addresses_of(new).iter();
     let added = added.filter(|it| !addresses_of(old).contains(it));
     added.flat_map(ip).find_map(|address| {
@@ -186,6 +191,8 @@ fn address_fault(
         } else if !is_new && snapshot.get(&vip).is_some() && is_strict(snapshot) {
             // The Service would give it up.
             "is the VIP of a Service"
+        } else if !of_nodes.is_empty() && !is_in(&of_nodes) {
+            "is outside the annotation fairlead.io/node-ranges of kube-system"
         } else {
             return None;
         };
@@ -193,6 +200,17 @@ fn address_fault(
             "have the address {address}, which {what}: give the machine another address"
         ))
     })
+}
+
+fn node_ranges(snapshot: &Snapshot) -> Vec<String> {
+    let key = Key::object("", "namespaces", None, SETTINGS_NAMESPACE);
+    let system = decode(snapshot.get(&key));
+    let listed = system["metadata"]["annotations"][NODE_RANGES].as_str();
+    let listed = listed.unwrap_or_default().split(',').map(str::trim);
+    listed
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The other nodes do not know where such a node is, so it must not look healthy.
@@ -258,6 +276,25 @@ fn take_back_entries(
     }
     new.take_if(|entries| entries.is_empty() && old.is_none());
     (!keys.is_empty()).then(|| Vec::from_iter(keys).join(", "))
+}
+
+/// Whether no node can ever have given itself this label.
+pub fn is_restricted_label(key: &str) -> bool {
+    is_in_domain(key, "node-restriction.kubernetes.io")
+}
+
+/// Whether only nodes that an administrator has labelled may announce the pool's addresses.
+pub fn has_restricted_announcers(pool: &AddressPool) -> bool {
+    let is_restricted = |announcer: &Announcer| {
+        announcer.node_selector.as_ref().is_some_and(|selector| {
+            let labels = selector.match_labels.iter().flat_map(BTreeMap::keys);
+            let terms = selector.match_expressions.iter().flatten();
+            let terms = terms.filter(|term| matches!(term.operator.as_str(), "In" | "Exists"));
+            let mut keys = labels.chain(terms.map(|term| &term.key));
+            keys.any(|key| is_restricted_label(key))
+        })
+    };
+    !pool.spec.announcers.is_empty() && pool.spec.announcers.iter().all(is_restricted)
 }
 
 fn is_own_label(key: &str) -> bool {

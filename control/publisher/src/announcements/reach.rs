@@ -5,6 +5,7 @@ use std::{
     net::IpAddr,
 };
 
+use fairlead_access::node::has_restricted_announcers;
 use fairlead_api::{address_pool::AddressPool, announcement::Uplink};
 use fairlead_objects::Object;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -48,6 +49,15 @@ impl Reach {
         nodes: &[Candidate],
     ) -> Self {
         let rules = rules(pool);
+        // The administrator trusts only these announcers, so no other node's subnet may take the VIP from them.
+        let is_in_their_subnet = || {
+            let is_chosen = |node: &&Candidate| rules.iter().any(|(it, _)| it.has(&node.metadata));
+            let chosen = nodes.iter().filter(is_chosen);
+            let mut uplinks = chosen.flat_map(|node| node.uplinks.iter().flatten());
+            uplinks.any(|uplink| uplink.prefix_of(vip).is_some())
+        };
+        let is_routed =
+            is_routed || (pool.is_some_and(has_restricted_announcers) && !is_in_their_subnet());
         let (mut reach, mut lost) = (Self::default(), Vec::new());
         for node in nodes.iter().filter(|node| node.may_announce) {
             let lists = rules.iter().filter(|(nodes, _)| nodes.has(&node.metadata));

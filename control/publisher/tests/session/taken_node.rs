@@ -1,5 +1,6 @@
 //! What an agent that lies can and cannot do to other nodes and to namespaces.
 
+use fairlead_access::node::NODE_RANGES;
 use fairlead_api::{
     encryption::keys_of,
     k8s_openapi::api::core::v1::{Event, Namespace, Node, Pod},
@@ -295,4 +296,23 @@ async fn mirror_pods_are_few_and_small_and_repel_no_pod() {
     let name = ObjectName::new("kube-system", "p128-n1");
     let mirror = control.writer.get::<Pod>(&name).unwrap().unwrap();
     assert_eq!(mirror.spec.unwrap().affinity, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_takes_addresses_only_from_the_listed_ranges() {
+    let control = Control::start().await;
+    let agent = control.agent("n1").await;
+    let change = |namespace: &mut Namespace| {
+        let ranges = "2001:db8::/64, 198.18.0.64/26".to_owned();
+        namespace.metadata.annotations = Some([(NODE_RANGES.to_owned(), ranges)].into());
+    };
+    let name = ObjectName::cluster("kube-system");
+    control.writer.update(&name, None, change).await.unwrap();
+    let address = || json!(stored(&control, "n1").status)["addresses"][0]["address"].clone();
+    agent.say(status_at("198.18.0.53")).await;
+    told(&control, "n1", NODE_RANGES).await;
+    assert_eq!(address(), "198.18.0.101");
+    agent.say(status_at("198.18.0.77")).await;
+    let follows = || (address() == "198.18.0.77").then_some(());
+    control.until("the new address", follows).await;
 }

@@ -7,6 +7,8 @@ use serde_json::{Value, from_value, json};
 
 use super::*;
 
+const TRUSTED: &str = "node-restriction.kubernetes.io/edge";
+
 /// Reads `a eth0=198.18.0.0/24 !eth1`, where `!` means no carrier. The node has the label `name`.
 fn node(text: &str) -> Node {
     let mut words = text.split(' ');
@@ -17,6 +19,10 @@ fn node(text: &str) -> Node {
     for word in words {
         match word {
             "lost" => annotate(&mut node, SILENT_SINCE, "2026-01-01T00:00:00Z"),
+            "trusted" => {
+                let labels = node.metadata.labels.get_or_insert_default();
+                labels.insert(TRUSTED.to_owned(), "yes".to_owned());
+            }
             "excluded" => {
                 let labels = node.metadata.labels.get_or_insert_default();
                 labels.insert(EXCLUDED.to_owned(), String::new());
@@ -119,5 +125,16 @@ fn vip_without_an_announcer_has_a_cause() {
     for (nodes, announcers, only_on, reason, words) in cases {
         let told = outcome(nodes, announcers, only_on);
         assert!(told.starts_with(reason) && told.contains(words), "{told}");
+    }
+}
+
+#[test]
+fn only_the_subnets_of_trusted_announcers_count() {
+    let announcers = json!([{"nodeSelector": {"matchLabels": {TRUSTED: "yes"}}}]);
+    for (nodes, expected) in [
+        ("a eth0=198.18.0.0/24 trusted, b eth0=192.0.0.0/8", "a:"),
+        ("a eth0 trusted, b eth0=192.0.2.0/24 trusted", "b:"),
+    ] {
+        assert_eq!(outcome(nodes, &announcers, None), expected, "{nodes}");
     }
 }
