@@ -1,5 +1,6 @@
 //! The safeguards that a tenant's namespace lacks, and those that a cluster with tenants lacks.
 
+use fairlead_access::node::{NODE_RANGES, has_restricted_announcers, is_restricted_label};
 use fairlead_api::{
     doctor::Check,
     encryption::Phase,
@@ -123,11 +124,27 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
                 "Set `spec.encryption.enabled` in the VPC `default`.",
             );
         }
-        let mut settings = objects.proxy_settings.iter();
-        if settings.all(|settings| settings.spec.node_selector.is_empty()) {
+        let settings = objects.proxy_settings.iter();
+        let mut keys = settings.flat_map(|settings| settings.spec.node_selector.keys());
+        if !keys.any(|key| is_restricted_label(key)) {
             lack(
-                "Every node gets all TLS keys.",
-                "Choose the proxies' nodes with `spec.nodeSelector` in the ProxySettings.",
+                "Any node can get all TLS keys.",
+                "In the ProxySettings' `spec.nodeSelector`, select by a label below node-restriction.kubernetes.io/.",
+            );
+        }
+        let ranges = system.and_then(|it| it.metadata.annotations.as_ref()?.get(NODE_RANGES));
+        if ranges.is_none_or(|ranges| !ranges.contains('/')) {
+            lack(
+                "A node can claim any address.",
+                "Run `kubectl annotate namespace kube-system fairlead.io/node-ranges=CIDR,CIDR`.",
+            );
+        }
+        let mut pools = objects.address_pools.iter();
+        if let Some(pool) = pools.find(|pool| !has_restricted_announcers(pool)) {
+            let name = pool.object_name().name;
+            lack(
+                &format!("Any node can take the VIPs of AddressPool {name}."),
+                "In each pool's `spec.announcers`, select by a label below node-restriction.kubernetes.io/.",
             );
         }
     }

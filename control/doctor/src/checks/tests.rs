@@ -627,18 +627,18 @@ fn pods_that_separation_would_refuse_are_named() {
 
 /// A tenant with all its safeguards, in a cluster with all of its own.
 fn put_tenant(facts: &mut Facts) {
-    put_namespace(
-        facts,
-        "kube-system",
-        json!({"fairlead.io/separation": "strict"}),
-    );
+    let system = json!({"metadata": {
+        "name": "kube-system", "labels": {"fairlead.io/separation": "strict"},
+        "annotations": {"fairlead.io/node-ranges": "198.18.0.0/24"},
+    }});
+    put(&mut facts.objects.namespaces, patched(system, &[]));
     put_namespace(facts, "bank", json!({"fairlead.io/tenant": "true"}));
     put_tenants_policy(facts, "Enforced");
     facts.ranged.insert("bank".to_owned());
     let objects = &mut facts.objects;
     let quota = json!({"metadata": {"namespace": "bank", "name": "fairlead-tenant"}});
     put(&mut objects.resource_quotas, patched(quota, &[]));
-    let settings = json!({"metadata": {"name": "default"}, "spec": {"nodeSelector": {"a": "b"}}});
+    let settings = json!({"metadata": {"name": "default"}, "spec": {"nodeSelector": {"node-restriction.kubernetes.io/a": "b"}}});
     put(&mut objects.proxy_settings, patched(settings, &[]));
     let vpc = json!({
         "metadata": {"name": "default"}, "spec": {"encryption": {"enabled": true}},
@@ -707,6 +707,28 @@ fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
     };
     lasting(plain, &[]);
     let found = "warning ClusterUnhardened Cluster: It has tenants. Its other namespaces are not separated. Its nodes \
-                 do not encrypt their traffic. Every node gets all TLS keys. A member stores Secrets unencrypted.";
+                 do not encrypt their traffic. Any node can get all TLS keys. A node can claim any address. A member \
+                 stores Secrets unencrypted.";
     with_tenant(plain, &[found]);
+}
+
+#[test]
+fn selector_that_a_node_can_satisfy_by_itself_is_no_safeguard() {
+    let found = "warning ClusterUnhardened Cluster: It has tenants. Any node can get all TLS keys. Any node can take \
+                 the VIPs of AddressPool dmz.";
+    for (key, expected) in [
+        ("edge", vec![found]),
+        ("node-restriction.kubernetes.io/edge", vec![]),
+    ] {
+        let select = |facts: &mut Facts| {
+            let settings =
+                json!({"metadata": {"name": "default"}, "spec": {"nodeSelector": {key: "yes"}}});
+            put(&mut facts.objects.proxy_settings, patched(settings, &[]));
+            let announcers = json!([{"nodeSelector": {"matchLabels": {key: "yes"}}}]);
+            let spec = json!({"addresses": ["192.0.2.200"], "announcers": announcers});
+            let pool = json!({"metadata": {"name": "dmz"}, "spec": spec});
+            put(&mut facts.objects.address_pools, patched(pool, &[]));
+        };
+        with_tenant(select, &expected);
+    }
 }
