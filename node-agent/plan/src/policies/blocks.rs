@@ -39,12 +39,20 @@ impl Classes {
         // The map stores IPv4 inside IPv6, but ::/0 must not match IPv4 addresses. Each family
         // therefore gets its own /0.
         prefixes.extend(everything());
+        // One namespace may name thousands of blocks, so a prefix is compared only with those around it.
+        let mut by_range = BTreeMap::<IpNetwork, Vec<&Block>>::new();
+        for block in blocks {
+            let range = widened(block.range, block.range.prefix());
+            by_range.entry(range).or_default().push(block);
+        }
+        let lengths = BTreeSet::from_iter(by_range.keys().map(IpNetwork::prefix));
         for prefix in prefixes {
             let is_in = |range: &IpNetwork| contains(*range, prefix);
-            let around = blocks.iter().copied();
-            let around =
-                around.filter(|block| is_in(&block.range) && !block.except.iter().any(is_in));
-            let around: Vec<&Block> = around.collect();
+            let ranges = lengths.range(..=prefix.prefix());
+            let around = ranges.filter_map(|bits| by_range.get(&widened(prefix, *bits)));
+            let mut around = Vec::from_iter(around.flatten().copied());
+            around.retain(|block| !block.except.iter().any(is_in));
+            around.sort_unstable();
             let class = if around.is_empty() {
                 0
             } else {
@@ -98,6 +106,12 @@ pub(super) fn everything() -> [IpNetwork; 2] {
     let v4 = IpNetwork::new(Ipv4Addr::UNSPECIFIED.into(), 0);
     let v6 = IpNetwork::new(Ipv6Addr::UNSPECIFIED.into(), 0);
     [v4, v6].map(|range| range.expect("zero is a prefix length"))
+}
+
+/// The range of this length around `part`, which must not be shorter.
+fn widened(part: IpNetwork, bits: u8) -> IpNetwork {
+    let of = |address| IpNetwork::new(address, bits).expect("it is no longer than a valid length");
+    of(of(part.ip()).network())
 }
 
 fn contains(range: IpNetwork, part: IpNetwork) -> bool {
