@@ -177,7 +177,7 @@ pub fn release(ctx: &TcContext) -> i32 {
     TcContext::CONSUMED as i32
 }
 
-/// Sends a packet of the node's own processes for a ClusterIP to the uplink's ingress, which balances it.
+/// Sends a packet from one of the node's addresses for a ClusterIP to the uplink's ingress, which balances it.
 #[inline(never)]
 #[unsafe(export_name = "hold_turn_around")]
 pub extern "C" fn turn_around(skb: *mut __sk_buff) -> Packed {
@@ -187,13 +187,9 @@ pub extern "C" fn turn_around(skb: *mut __sk_buff) -> Packed {
 #[inline(always)]
 fn try_turn_around(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
-    // SAFETY: the context is the program's own.
-    if unsafe { (*skb).ingress_ifindex } != 0 {
-        return Ok(Next::PASS);
-    }
     let uplink = lookup::uplink(ctx.ifindex()).ok_or(DropReason::NoRoute)?;
     ctx.set_macs(uplink.mac, uplink.mac)?;
-    // SAFETY: as above.
+    // SAFETY: the context is the program's own.
     unsafe { (*skb).mark = MARK_FROM_HOST };
     Ok(kernel::redirect_to_ingress(ctx.ifindex()))
 }

@@ -87,7 +87,12 @@ fn try_route_egress(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropRea
             }
             ROUTE_LOCAL => Err(DropReason::NoEndpoint),
             ROUTE_UNREACHABLE => Err(DropReason::NoRoute),
-            ROUTE_SERVICES => Ok(Stage::PodService.into()),
+            // What the host has masqueraded, such as a container's packet, counts as its own.
+            ROUTE_SERVICES
+                if !is_forwarded(ctx.skb.skb) || lookup::is_here(config, &flow.source) =>
+            {
+                Ok(Stage::PodService.into())
+            }
             _ => Ok(Next::PASS),
         };
     }

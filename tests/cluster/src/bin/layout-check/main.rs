@@ -126,12 +126,18 @@ fn default_route_moves(cluster: &mut Cluster) -> Result<()> {
     outcome
 }
 
-/// As with a VPN's exit node, a rule takes all destinations but the machines' networks. Where VIPs have a segment of
-/// their own, the router also checks sources, so the nodes' replies must follow a rule for that segment.
+/// As with a VPN's exit node, a rule takes all destinations but the machines' networks and the ClusterIPs.
+/// Where VIPs have a segment of their own, the router also checks sources, so replies must follow a rule for it.
 fn rules_are_added(cluster: &mut Cluster) -> Result<()> {
     let (disturbed, router) = (cluster.netns(DISTURBED)?, cluster.netns(Host::Router)?);
     disturbed.ip("route replace throw 198.18.0.0/16 table 52")?;
     let mut rules = vec![
+        (DISTURBED, "-4", "priority 5260 to 10.96.0.0/16 table main"),
+        (
+            DISTURBED,
+            "-6",
+            "priority 5260 to 2001:db8:b::/112 table main",
+        ),
         (DISTURBED, "-6", "priority 5260 to 2001:db8::/45 table main"),
         (
             DISTURBED,

@@ -98,6 +98,11 @@ impl<'a> Table<'a> {
             table.add_inner_paths(Place::Host(node));
             table.add_inner_paths(Place::PodOn(node));
         }
+        let leads_out =
+            |it: &Interface| it.host == DISTURBED && it.segment == 0 && it.has_default_route;
+        if layout == NetworkLayout::Docker && interfaces.iter().any(leads_out) {
+            table.add_paths_of_container();
+        }
         for way in ways {
             if NODES.contains(&way.from) {
                 table.add_way_of_pod(way, interfaces);
@@ -141,6 +146,20 @@ impl<'a> Table<'a> {
         }
         for vip in &workloads.ingress_vips {
             self.add_ingress(from, *vip);
+        }
+    }
+
+    /// Docker masquerades its container, which therefore reaches ClusterIPs while its node routes them through an uplink.
+    fn add_paths_of_container(&mut self) {
+        let workloads = self.workloads;
+        for pod in NODES.map(web) {
+            for address in &workloads.named(&pod).cluster_ips {
+                let (to, expect) = (
+                    format!("ClusterIP of {pod}"),
+                    Expect::Answer(pod.clone(), None),
+                );
+                self.add(Place::Host(Host::Neighbour), &to, (*address, 80), expect);
+            }
         }
     }
 
