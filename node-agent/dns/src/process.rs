@@ -63,7 +63,7 @@ fn run(arguments: &[OsString]) -> io::Result<()> {
         .block_on(serve(config, opened))
 }
 
-/// What the process cannot open once it has given up root.
+/// The resources that the process must open before it gives up root.
 struct Opened {
     counters: Arc<Counters>,
     egress: Egress,

@@ -9,7 +9,7 @@ use fairlead_proto_node::{
 
 use crate::{Outcome, Refusal};
 
-/// What fits a datagram on every path.
+/// The size that fits a datagram on every path.
 const PAYLOAD_MAX: usize = 1232;
 
 /// The Services `web` and `alias` in the namespace `shop`.

@@ -1,4 +1,4 @@
-//! What a node reads from registries.
+//! A node's readers of registries' answers.
 
 use std::path::Component;
 

@@ -1,4 +1,4 @@
-//! What the log shipper reads from pods and from Kafka.
+//! The log shipper's readers of pods' files and of Kafka's replies.
 
 use fairlead_follower::codec::{self, Format};
 

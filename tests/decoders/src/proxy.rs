@@ -1,4 +1,4 @@
-//! What the proxy reads from clients and from pods.
+//! The proxy's readers of clients' and pods' bytes.
 
 use std::net::SocketAddr;
 

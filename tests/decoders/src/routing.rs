@@ -1,4 +1,4 @@
-//! What decides about a request: an Ingress's annotations, a path, and a password.
+//! The inputs that decide about a request: an Ingress's annotations, a path, and a password.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use fairlead_api::ingress::{Options, Path};

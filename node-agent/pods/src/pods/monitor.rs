@@ -204,13 +204,13 @@ impl Pods {
         }
     }
 
-    /// What each pod with a running container uses, by uid.
+    /// The usage of each pod with a running container, by uid.
     async fn measure(&self, used: fn(&PodSample) -> u64) -> Vec<(String, u64)> {
         let pods = self.sample().await.pods;
         Vec::from_iter(pods.iter().map(|pod| (pod.place.uid.clone(), used(pod))))
     }
 
-    /// What each pod with a sandbox has on the node's disk, by uid. `part` chooses between bytes and inodes.
+    /// The disk usage of each pod with a sandbox, by uid. `part` chooses between bytes and inodes.
     async fn measure_disk(&self, part: fn((u64, u64)) -> u64) -> Vec<(String, u64)> {
         let mut pods = Vec::new();
         for (uid, entry) in &self.roster.lock().await.workers {
