@@ -7,7 +7,7 @@
 //! If the host has routing rules, such as a VPN's for all traffic, a rule before them keeps those ranges in the main table.
 
 use std::collections::{BTreeSet, HashSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use fairlead_plan::Mac;
 use ipnetwork::IpNetwork;
@@ -17,6 +17,9 @@ use crate::pod_network::settings;
 
 /// The routes' gateway does not exist. The uplink's programs address each of its frames anew.
 const NOBODY: Mac = [2, 0, 0, 0, 0, 0];
+
+/// That gateway's link-local address. Most kernels refuse a global one that another interface has a route to, such as a pod's.
+const NOBODY_V6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0xff, 0xfe00, 0);
 
 /// The priority of the kernel's rule for the main table.
 const MAIN_PRIORITY: u32 = 32_766;
@@ -105,11 +108,17 @@ fn wanted_rules<'a>(
 fn hop(route: &Route) -> NextHop {
     NextHop {
         interface: route.interface,
-        address: route.destination.network(),
+        address: route.gateway.unwrap_or(route.destination.network()),
     }
 }
 
-/// A range's gateway is its first address, which no pod gets.
+fn gateway(range: &IpNetwork) -> IpAddr {
+    match range {
+        IpNetwork::V4(range) => range.network().into(),
+        IpNetwork::V6(_) => NOBODY_V6.into(),
+    }
+}
+
 fn wanted(
     ranges: &BTreeSet<IpNetwork>,
     own: &[IpAddr],
@@ -123,7 +132,7 @@ fn wanted(
         (has_choice && present.contains(source)).then_some(Route {
             destination: *range,
             interface,
-            gateway: Some(range.network()),
+            gateway: Some(gateway(range)),
             source: Some(*source),
             mtu: None,
         })
