@@ -174,6 +174,12 @@ impl Workload {
         uids.collect()
     }
 
+    /// The pods' namespaces that are tenants'.
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = String> {
+        let of_tenants = self.pods.iter().filter(|(_, pod)| pod.is_of_tenant);
+        of_tenants.map(|((namespace, _), _)| namespace.clone())
+    }
+
     /// The pods bound to this node, as v1.Pod JSON.
     pub(crate) fn pods(&self) -> impl Iterator<Item = &[u8]> {
         self.pods.values().map(|pod| pod.pod_json.as_ref())

@@ -305,6 +305,7 @@ fn pod(pod: &PublishedPod) -> node::Pod {
         vpc: pod.vpc,
         subnet: pod.subnet.clone(),
         namespace_uid: pod.namespace_uid.clone(),
+        is_of_tenant: pod.is_of_tenant,
     }
 }
 

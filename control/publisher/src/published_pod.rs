@@ -35,6 +35,8 @@ pub(crate) struct PublishedPod {
     pub(crate) subnet: String,
     /// Empty if the cache lacks its namespace.
     pub(crate) namespace_uid: String,
+    /// Whether its namespace is a tenant's.
+    pub(crate) is_of_tenant: bool,
 }
 
 impl PublishedPod {
@@ -65,6 +67,7 @@ impl PublishedPod {
             vpc: 0,
             subnet: String::new(),
             namespace_uid: String::new(),
+            is_of_tenant: false,
         }
     }
 
@@ -88,12 +91,19 @@ impl PublishedPod {
             vpc: self.vpc,
             subnet: self.subnet.clone(),
             namespace_uid: self.namespace_uid.clone(),
+            is_of_tenant: self.is_of_tenant,
             ..Self::new(&Arc::new(pod), self.stored.as_ref(), None)
         }
     }
 
-    fn demands(&self) -> (u64, u32, &str, &str) {
-        (self.wanted, self.vpc, &self.subnet, &self.namespace_uid)
+    fn demands(&self) -> (u64, u32, &str, &str, bool) {
+        (
+            self.wanted,
+            self.vpc,
+            &self.subnet,
+            &self.namespace_uid,
+            self.is_of_tenant,
+        )
     }
 }
 

@@ -1,10 +1,10 @@
 //! The ConfigMaps and Secrets that pods of this node refer to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::{
     Metadata,
-    api::core::v1::{ConfigMap, Secret},
+    api::core::v1::{ConfigMap, Pod, Secret},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
@@ -17,6 +17,8 @@ pub struct Objects {
     secrets: BTreeMap<(String, String), Secret>,
     /// The objects behind persistent volumes.
     pub storage: StorageObjects,
+    /// The namespaces that are tenants'.
+    tenants: BTreeSet<String>,
 }
 
 /// A reference that leads nowhere: `CreateContainerConfigError` or a volume that waits.
@@ -109,7 +111,7 @@ impl Objects {
         Self {
             config_maps: by_name(config_maps),
             secrets: by_name(secrets),
-            storage: StorageObjects::default(),
+            ..Self::default()
         }
     }
 
@@ -117,6 +119,19 @@ impl Objects {
     #[must_use]
     pub fn with_storage(self, storage: StorageObjects) -> Self {
         Self { storage, ..self }
+    }
+
+    /// Adds the names of the namespaces that are tenants'.
+    #[must_use]
+    pub fn with_tenants(self, namespaces: impl IntoIterator<Item = String>) -> Self {
+        let tenants = namespaces.into_iter().collect();
+        Self { tenants, ..self }
+    }
+
+    /// The pod's namespace, if that is a tenant's.
+    pub fn tenant_of(&self, pod: &Pod) -> Option<&str> {
+        let namespace = pod.metadata.namespace.as_ref()?;
+        self.tenants.get(namespace).map(String::as_str)
     }
 
     /// Everything an object holds.

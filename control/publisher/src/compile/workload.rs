@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_api::tenancy;
 use fairlead_objects::{Cache, Object, ObjectName, has_own_address};
 use fairlead_proto::octets;
 use fairlead_store::Key;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 
 use super::{fitting, input::Input, storage};
 use crate::{
@@ -34,10 +35,11 @@ pub(super) struct KnownNode {
 pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String> {
     let changed = now.pods.since(&before.pods);
     let sides = changed.flat_map(|(_, then, now)| then.into_iter().chain(now));
-    // A pod is published with its namespace's uid.
+    // A pod is published with its namespace's uid, and with whether that is a tenant's.
     let namespaces = now.namespaces.since(&before.namespaces);
-    let replaced =
-        namespaces.filter(|(_, old, new)| old.map(|it| it.uid()) != new.map(|it| it.uid()));
+    let replaced = namespaces.filter(|(_, old, new)| {
+        old.map(|it| (it.uid(), is_tenant(it))) != new.map(|it| (it.uid(), is_tenant(it)))
+    });
     let inside = replaced.flat_map(|(name, ..)| now.pods.in_namespace(&name.name));
     let nodes = sides
         .chain(inside)
@@ -82,6 +84,7 @@ pub(super) fn compile_node(
         let mut published = PublishedPod::new(pod, stored, known);
         if let Some(namespace) = namespace {
             namespace.uid().clone_into(&mut published.namespace_uid);
+            published.is_of_tenant = is_tenant(namespace);
         }
         // A pod in the host's network belongs to no other network.
         if has_own_address(pod) {
@@ -107,6 +110,12 @@ pub(super) fn compile_node(
         left_out,
         references,
     }
+}
+
+fn is_tenant(namespace: &Namespace) -> bool {
+    let labels = namespace.metadata.labels.as_ref();
+    let label = labels.and_then(|all| all.get(tenancy::TENANT));
+    tenancy::is_tenant(label.map(String::as_str))
 }
 
 fn pod_addresses(vpc: u32, pod: &Pod) -> BTreeSet<PodAddress> {

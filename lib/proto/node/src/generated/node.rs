@@ -688,6 +688,9 @@ pub struct Pod {
     /// Tells its namespace from a later one of the same name, which must not read the pod's kept logs.
     #[prost(string, tag = "4")]
     pub namespace_uid: ::prost::alloc::string::String,
+    /// Whether its namespace is a tenant's. The node then bounds what the pod can write to its disk.
+    #[prost(bool, tag = "5")]
+    pub is_of_tenant: bool,
 }
 /// The parts of a subnet that this node gives pod addresses from. Each is one block or more of each family
 /// that the subnet has; a pod gets an address of each family.
