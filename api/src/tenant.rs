@@ -16,11 +16,12 @@ pub const NO_LIMIT: &str = "none";
 /// Amounts by the names of a ResourceQuota's `spec.hard`.
 pub type Limits = BTreeMap<String, String>;
 
-const DEFAULT_LIMITS: [(&str, &str); 23] = [
+const DEFAULT_LIMITS: [(&str, &str); 24] = [
     ("pods", "50"),
     ("requests.cpu", "8"),
     ("requests.memory", "16Gi"),
     ("limits.memory", "32Gi"),
+    ("requests.ephemeral-storage", "20Gi"),
     ("limits.ephemeral-storage", "100Gi"),
     ("requests.storage", "100Gi"),
     ("persistentvolumeclaims", "20"),
