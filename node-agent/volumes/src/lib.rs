@@ -36,7 +36,7 @@ use self::host_path::{check_host_path, is_on_shared_mount};
 pub use self::locks::KeyedLocks;
 pub use self::secret_dir::SecretDir;
 use self::secret_dir::is_secret;
-pub use self::storage::{DriverInfo, Record, Storage, StorageReport, is_managed};
+pub use self::storage::{DriverInfo, PodDisk, Record, Storage, StorageReport, is_managed};
 pub use self::sub_paths::SubPaths;
 pub use self::tokens::{Renewal, TokenIssuer, TokenRequest, Tokens};
 
@@ -130,7 +130,7 @@ pub struct Volumes<'a> {
     pub tokens: Tokens,
     /// For the downward API.
     pub pod_context: &'a PodContext,
-    /// The pod's data directory.
+    /// The directory of the pod's files: see [`PodDisk::files_dir`].
     pub dir: PathBuf,
     /// Where its Secrets and tokens are: see [`SecretDir::path_or`].
     pub secret_dir: PathBuf,

@@ -1,4 +1,4 @@
-//! The file that holds a local volume. All of its space is reserved, so a full disk cannot damage it.
+//! The file that holds a local volume or a pod's disk. All space of a volume is reserved, so a full disk cannot damage it.
 
 use std::fs::{self, File};
 use std::io;
@@ -31,6 +31,19 @@ const MKFS: [&str; 11] = [
     "-E",
     "nodiscard,lazy_itable_init=0",
 ];
+/// Writes next to nothing, and never grows. With an inode for each block, small files run out of space first.
+const MKFS_SPARSE: [&str; 10] = [
+    "-q",
+    "-F",
+    "-m0",
+    "-b4096",
+    "-i4096",
+    "-I256",
+    "-Jsize=8",
+    "-O^resize_inode,sparse_super2",
+    "-E",
+    "lazy_itable_init=1,lazy_journal_init=1,num_backup_sb=0",
+];
 
 pub(super) struct Image {
     pub(super) path: PathBuf,
@@ -44,11 +57,14 @@ impl Image {
                 "volumeHandle {handle:?} is not the name of a local volume"
             ));
         }
-        let dir = root.join("volumes");
-        Ok(Self {
-            path: dir.join(format!("{handle}.img")),
+        Ok(Self::named(root.join("volumes"), handle))
+    }
+
+    pub(super) fn named(dir: PathBuf, name: &str) -> Self {
+        Self {
+            path: dir.join(format!("{name}.img")),
             dir,
-        })
+        }
     }
 
     /// A volume that has lost its data must not come back empty.
@@ -62,8 +78,27 @@ impl Image {
         })
     }
 
-    /// Creates the image unless it exists. It gets its name when it is complete.
+    /// Creates the image unless it exists.
     pub(super) async fn create(&self, bytes: i64, is_block: bool) -> Result<(), String> {
+        let mkfs = (!is_block).then_some(MKFS.as_slice());
+        self.make(mkfs, move |file| reserve(file, bytes)).await
+    }
+
+    /// The same, but the image takes space only as it is written. It is no larger than the disk that holds it.
+    pub(super) async fn create_sparse(&self, bytes: u64) -> Result<(), String> {
+        let set_size = move |file: &File| {
+            let disk = fstatvfs(file)?;
+            file.set_len(bytes.min(disk.blocks() * disk.fragment_size()))
+        };
+        self.make(Some(MKFS_SPARSE.as_slice()), set_size).await
+    }
+
+    /// The image gets its name when it is complete.
+    async fn make(
+        &self,
+        mkfs: Option<&[&str]>,
+        set_size: impl Fn(&File) -> io::Result<()> + Copy + Send + Sync + 'static,
+    ) -> Result<(), String> {
         if self
             .path
             .try_exists()
@@ -74,23 +109,23 @@ impl Image {
         let temporary = self.temporary();
         let made = async {
             let (dir, path) = (self.dir.clone(), temporary.clone());
-            let reserved = blocking(move || {
+            let sized = blocking(move || {
                 fs::DirBuilder::new()
                     .recursive(true)
                     .mode(0o700)
                     .create(dir)?;
                 // The tool of an agent that was killed may still write to the old file.
                 remove_file_if_any(&path)?;
-                reserve(&File::create(path)?, bytes)
+                set_size(&File::create(path)?)
             });
-            reserved.await?;
-            if !is_block {
-                tool::run("mkfs.ext4", &MKFS, &[temporary.as_os_str()]).await?;
+            sized.await?;
+            if let Some(options) = mkfs {
+                tool::run("mkfs.ext4", options, &[temporary.as_os_str()]).await?;
             }
             let (dir, from, to) = (self.dir.clone(), temporary.clone(), self.path.clone());
             blocking(move || {
                 // `mkfs` may have zeroed blocks by punching holes.
-                reserve(&File::options().write(true).open(&from)?, bytes)?;
+                set_size(&File::options().write(true).open(&from)?)?;
                 fs::rename(from, to)?;
                 File::open(dir)?.sync_all()
             })
