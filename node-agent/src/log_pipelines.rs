@@ -148,6 +148,7 @@ impl LogPipelines {
         &self,
         sent: &node::LogPipelines,
         pods: &[Pod],
+        objects: &fairlead_pods::Objects,
         mirrors: &BTreeMap<String, String>,
     ) {
         let listed = listed::read(sent, mirrors);
@@ -163,6 +164,7 @@ impl LogPipelines {
             let assigned = Assigned {
                 pod,
                 logs: paths.pod_log_dir(namespace, name, uid),
+                is_of_tenant: objects.tenant_of(pod).is_some(),
             };
             is_known.then_some((uid.as_str(), assigned))
         });

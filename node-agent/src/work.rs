@@ -351,6 +351,9 @@ impl Node {
                 }
             }
         }
+        let objects = Objects::new(config_maps, secrets)
+            .with_storage(storage)
+            .with_tenants(workload.tenants());
         let names = pods.iter().filter_map(|pod| {
             let metadata = &pod.metadata;
             let name = (metadata.namespace.clone()?, metadata.name.clone()?);
@@ -375,7 +378,7 @@ impl Node {
         let limits = crate::bandwidth::of(&pods);
         self.dataplane.set_pod_bandwidths(limits).await;
         if let Some(sent) = &workload.log_pipelines {
-            self.log_pipelines.follow(sent, &pods, mirrors);
+            self.log_pipelines.follow(sent, &pods, &objects, mirrors);
         }
         let wanted: Vec<_> = pods
             .iter()
@@ -386,12 +389,7 @@ impl Node {
             .log_store()
             .set_namespace_uids(workload.namespace_uids());
         self.tell(|outbox| outbox.retain_pods(|uid| wanted.iter().any(|wanted| wanted == uid)));
-        self.pods
-            .assign(
-                pods,
-                Objects::new(config_maps, secrets).with_storage(storage),
-            )
-            .await;
+        self.pods.assign(pods, objects).await;
     }
 
     /// Reports the node's status whenever its pressure, its devices or the size of its maps change.

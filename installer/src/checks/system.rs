@@ -140,7 +140,7 @@ fn disk(system: &System) -> Vec<Finding> {
     }
     if !system.has_mkfs {
         findings.push(Check::Disk.warning(
-            "mkfs.ext4 is missing, so this node cannot make local volumes",
+            "mkfs.ext4 is missing, so this node cannot make local volumes or run tenants' pods",
             "Install the package e2fsprogs.",
         ));
     }

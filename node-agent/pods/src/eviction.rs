@@ -1,35 +1,50 @@
 //! Which pod has to go when the node is short of a resource. No I/O.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use fairlead_api::footprint::{self, Side};
-use fairlead_podspec::{is_critical, priority};
+use fairlead_podspec::{Objects, is_critical, priority};
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::pressure::EvictionSignal;
 
 /// Chooses among pods with what they use of the resource: first those beyond their requests, then by priority,
 /// then the one that is furthest beyond. So BestEffort pods go before Guaranteed ones.
+///
+/// For disk space, a tenant's pods count together, or many small ones would push out a neighbour's larger one.
 pub(crate) fn victim<'a>(
     of: EvictionSignal,
-    pods: impl Iterator<Item = (&'a Pod, u64)>,
+    pods: &[(&'a Pod, u64)],
+    objects: &Objects,
 ) -> Option<&'a Pod> {
     let resource = match of {
         EvictionSignal::Memory => Some("memory"),
         EvictionSignal::Disk => Some("ephemeral-storage"),
         EvictionSignal::Inodes | EvictionSignal::Processes => None,
     };
-    let rank = |(pod, used): &(&Pod, u64)| {
+    let candidates = pods.iter().filter(|(pod, _)| !is_critical(pod));
+    let excesses = Vec::from_iter(candidates.map(|&(pod, used)| {
         let requests = footprint::total_held(pod, Side::Requests);
         let requested = resource.map_or(0, |name| footprint::of(&requests, name).value());
-        let excess = i128::from(*used) - i128::from(requested);
+        let excess = i128::from(used) - i128::from(requested);
+        let is_summed = of == EvictionSignal::Disk && excess > 0;
+        (pod, excess, objects.tenant_of(pod).filter(|_| is_summed))
+    }));
+    let mut of_tenants = BTreeMap::<&str, i128>::new();
+    for &(_, excess, tenant) in &excesses {
+        if let Some(tenant) = tenant {
+            *of_tenants.entry(tenant).or_default() += excess;
+        }
+    }
+    let (pod, ..) = excesses.into_iter().min_by_key(|&(pod, excess, tenant)| {
         (
             resource.is_some() && excess <= 0,
             priority(pod),
+            Reverse(tenant.map_or(excess, |tenant| of_tenants[tenant])),
             Reverse(excess),
         )
-    };
-    let (pod, _) = pods.filter(|(pod, _)| !is_critical(pod)).min_by_key(rank)?;
+    })?;
     Some(pod)
 }
 
@@ -60,7 +75,36 @@ mod tests {
         for first in 0..pods.len() {
             let left = pods[first..].iter().rev().map(|(pod, used)| (pod, *used));
             let expected = Some(&pods[first].0).filter(|_| first < 5);
-            assert_eq!(victim(EvictionSignal::Memory, left), expected, "{first}");
+            let chosen = victim(
+                EvictionSignal::Memory,
+                &Vec::from_iter(left),
+                &Objects::default(),
+            );
+            assert_eq!(chosen, expected, "{first}");
+        }
+    }
+
+    #[test]
+    fn tenants_pods_count_together_for_disk_space() {
+        // Namespace, request, use.
+        let table = [
+            ("other", 0, 50),
+            ("shop", 0, 20),
+            ("shop", 0, 40),
+            ("shop", 900, 800),
+        ];
+        let pods = table.map(|(namespace, request, used)| {
+            let requests = json!({"ephemeral-storage": request.to_string()});
+            let container = json!({"name": "a", "resources": {"requests": requests}});
+            let pod =
+                json!({"metadata": {"namespace": namespace}, "spec": {"containers": [container]}});
+            (serde_json::from_value::<Pod>(pod).unwrap(), used)
+        });
+        let pods = Vec::from_iter(pods.iter().map(|(pod, used)| (pod, *used)));
+        for (tenant, count, expected) in [("shop", 4, 2), ("shop", 2, 0), ("absent", 4, 0)] {
+            let objects = Objects::default().with_tenants([tenant.to_owned()]);
+            let chosen = victim(EvictionSignal::Disk, &pods[..count], &objects);
+            assert_eq!(chosen, Some(pods[expected].0), "{tenant}, {count}");
         }
     }
 }

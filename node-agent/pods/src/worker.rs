@@ -6,6 +6,7 @@ mod admission;
 mod context;
 mod creation;
 mod desired;
+mod disk;
 mod env_files;
 mod events;
 mod eviction;

@@ -1,11 +1,11 @@
 //! The places of the node's own disk that a pod can write to, apart from its logs.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use fairlead_files::remove_tree_if_any;
-use fairlead_volumes::is_in_memory;
+use fairlead_volumes::{PodDisk, is_in_memory};
 use k8s_openapi::api::core::v1::Pod;
 
 /// The writable layers, and the files that are mounted into `/etc`.
@@ -16,14 +16,17 @@ const TERMINATION_MESSAGES: &str = "termination";
 pub(crate) const TERMINATION_MESSAGE_BYTES_MAX: u64 = 4096;
 
 /// The `emptyDir` volumes that are not in memory.
-pub(crate) fn empty_dirs(pod: &Pod, data_dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn empty_dirs(pod: &Pod, files_dir: &Path) -> Vec<PathBuf> {
     let volumes = fairlead_api::storage::volumes(pod);
     let on_disk = volumes.filter(|volume| volume.empty_dir.is_some() && !is_in_memory(volume));
-    Vec::from_iter(on_disk.map(|volume| data_dir.join("volumes").join(&volume.name)))
+    Vec::from_iter(on_disk.map(|volume| files_dir.join("volumes").join(&volume.name)))
 }
 
-/// All these places.
+/// All these places, or the one file that holds them.
 pub(crate) fn paths(pod: &Pod, data_dir: &Path) -> Vec<PathBuf> {
+    if let Some(file) = PodDisk::of_pod(data_dir).file() {
+        return vec![file];
+    }
     let mut paths = disposable(pod, data_dir);
     paths.push(data_dir.join(TERMINATION_MESSAGES));
     paths
@@ -49,6 +52,28 @@ pub(crate) fn free(pod: &Pod, data_dir: &Path) {
     {
         report(&path, shorten(&path));
     }
+}
+
+/// Copies what the pod's status shows of its termination messages from its mounted disk to its data directory.
+pub(crate) fn keep_messages(data_dir: &Path) -> io::Result<()> {
+    let on_disk = PodDisk::of_pod(data_dir).files_dir();
+    if on_disk == data_dir {
+        return Ok(());
+    }
+    let kept = data_dir.join(TERMINATION_MESSAGES);
+    fs::create_dir_all(&kept)?;
+    let messages = fs::read_dir(on_disk.join(TERMINATION_MESSAGES));
+    for entry in messages.into_iter().flatten().flatten() {
+        let mut shown = File::open(entry.path())?.take(TERMINATION_MESSAGE_BYTES_MAX);
+        io::copy(&mut shown, &mut File::create(kept.join(entry.file_name()))?)?;
+    }
+    Ok(())
+}
+
+/// Opens a termination message, or else its [kept](keep_messages) copy.
+pub(crate) fn open_message(path: &Path, data_dir: &Path) -> Option<File> {
+    let kept = data_dir.join(TERMINATION_MESSAGES).join(path.file_name()?);
+    File::open(path).or_else(|_| File::open(kept)).ok()
 }
 
 fn disposable(pod: &Pod, data_dir: &Path) -> Vec<PathBuf> {

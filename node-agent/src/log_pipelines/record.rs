@@ -85,7 +85,7 @@ pub(super) enum VolumeKind {
     #[default]
     Disk,
     Memory,
-    /// A claim's, a CSI driver's or an NFS server's.
+    /// A claim's, a CSI driver's or an NFS server's, or an `emptyDir` of a tenant's pod.
     Mounted,
 }
 
@@ -104,6 +104,8 @@ pub(super) enum Reading {
 pub(super) struct Assigned<'a> {
     pub(super) pod: &'a Pod,
     pub(super) logs: PathBuf,
+    /// If so, its `emptyDir`s are on a disk of its own, which open files would keep on the node.
+    pub(super) is_of_tenant: bool,
 }
 
 /// For each pod that has logs on the node, by uid: whether it has left.
@@ -314,7 +316,7 @@ impl FollowedPod {
             if patterns.is_empty() {
                 continue;
             }
-            if let Some(kind) = readable(volume, spec) {
+            if let Some(kind) = readable(volume, spec, assigned.is_of_tenant) {
                 let claim = volume.persistent_volume_claim.clone().unwrap_or_default();
                 let followed = Volume {
                     kind,
@@ -331,12 +333,16 @@ impl FollowedPod {
 }
 
 /// `None` if the volume may hold more than the pod's own files: Secrets, the node's files, or other pods' `subPath`s.
-fn readable(volume: &v1::Volume, pod: &PodSpec) -> Option<VolumeKind> {
+fn readable(volume: &v1::Volume, pod: &PodSpec, is_of_tenant: bool) -> Option<VolumeKind> {
     if fairlead_pods::is_in_memory(volume) {
         return Some(VolumeKind::Memory);
     }
     if volume.empty_dir.is_some() {
-        return Some(VolumeKind::Disk);
+        return Some(if is_of_tenant {
+            VolumeKind::Mounted
+        } else {
+            VolumeKind::Disk
+        });
     }
     let containers = pod.init_containers.iter().flatten().chain(&pod.containers);
     let mut mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());

@@ -67,6 +67,7 @@ fn advance(record: &mut Record, sent: &node::LogPipelines, assigned: &[&str]) ->
             Assigned {
                 pod: &pod,
                 logs: "/log".into(),
+                is_of_tenant: false,
             },
         )
     });

@@ -105,6 +105,21 @@ fn start(cluster: &mut Cluster) -> Result<()> {
             "wait -n {namespace} --for=condition=Ready pods --all --timeout=90s"
         ))?;
     }
+    for (namespace, name, is_bounded) in [("ann", "one", true), ("staff", "payroll", false)] {
+        let uid = admin.ok(&format!(
+            "get -n {namespace} pod {name} -o jsonpath={{.metadata.uid}}"
+        ))?;
+        let dir = cluster
+            .layout()
+            .data(Host::Node(1))
+            .join("pods")
+            .join(uid.trim());
+        let has_disk = dir.join("disk.img").exists();
+        ensure!(
+            has_disk == is_bounded,
+            "only a tenant's pod has a disk, but that of {name}: {has_disk}"
+        );
+    }
     let listed = netctl(cluster, "tenant ls")?;
     check_contains(&listed, &["ann.example", "2/2", "bob.example", "2/50"])?;
     // The later steps use a kubeconfig of the other command.

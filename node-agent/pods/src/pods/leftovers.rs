@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fairlead_files::remove_tree_if_any;
 use fairlead_runtime::{Config, PodNetwork, Runtimes, cni};
 use fairlead_shim::Mounts;
-use fairlead_volumes::{KeyedLocks, SecretDir, Storage, SubPaths};
+use fairlead_volumes::{KeyedLocks, PodDisk, SecretDir, Storage, SubPaths};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
@@ -40,6 +40,9 @@ impl Pods {
                 return Err(Error::Volume { uid, why });
             }
             if let Err(why) = SecretDir::of_pod(&config.run_dir, &uid).release() {
+                return Err(Error::Volume { uid, why });
+            }
+            if let Err(why) = PodDisk::of_pod(&config.pod_data_dir(&uid)).remove().await {
                 return Err(Error::Volume { uid, why });
             }
             // The drivers were pods too.

@@ -12,7 +12,7 @@ use fairlead_usage::{
     tree_size,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
-use fairlead_volumes::is_in_memory;
+use fairlead_volumes::{PodDisk, is_in_memory, volume_path};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -197,7 +197,8 @@ impl Pods {
             }
             pods.push((Arc::clone(&desired.pod), used));
         }
-        let chosen = victim(shortage.of, pods.iter().map(|(pod, used)| (&**pod, *used)));
+        let pods = Vec::from_iter(pods.iter().map(|(pod, used)| (&**pod, *used)));
+        let chosen = victim(shortage.of, &pods, &roster.objects);
         if let Some(entry) = chosen.and_then(|pod| roster.workers.get(pod.metadata.uid.as_ref()?)) {
             tracing::warn!(?shortage, "evicting a pod");
             entry.end(Failure::pressure(shortage.message()), 0);
@@ -210,13 +211,13 @@ impl Pods {
         Vec::from_iter(pods.iter().map(|pod| (pod.place.uid.clone(), used(pod))))
     }
 
-    /// The disk usage of each pod with a sandbox, by uid. `part` chooses between bytes and inodes.
+    /// The disk usage of each pod with a sandbox or a disk, by uid. `part` chooses between bytes and inodes.
     async fn measure_disk(&self, part: fn((u64, u64)) -> u64) -> Vec<(String, u64)> {
         let mut pods = Vec::new();
         for (uid, entry) in &self.roster.lock().await.workers {
             let state = entry.state.borrow();
-            if state.alive {
-                let data_dir = self.shared.config.pod_data_dir(uid);
+            let data_dir = self.shared.config.pod_data_dir(uid);
+            if state.alive || PodDisk::of_pod(&data_dir).file().is_some() {
                 let mut paths =
                     BTreeSet::from_iter(written::paths(&entry.desired.borrow().pod, &data_dir));
                 let runs = state.containers.iter();
@@ -332,6 +333,7 @@ impl Entry {
 
 fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
     let mounted = shared.storage.of_pod(uid);
+    let files_dir = PodDisk::of_pod(&shared.config.pod_data_dir(uid)).files_dir();
     let places = fairlead_api::storage::volumes(pod).filter_map(|volume| {
         let claim = fairlead_api::storage::claim_name(pod, volume);
         let path = match &claim {
@@ -340,11 +342,9 @@ fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
                 .filter(|record| !record.is_block)?
                 .path
                 .clone(),
-            None if volume.empty_dir.is_some() && !is_in_memory(volume) => shared
-                .config
-                .pod_data_dir(uid)
-                .join("volumes")
-                .join(&volume.name),
+            None if volume.empty_dir.is_some() && !is_in_memory(volume) => {
+                volume_path(&files_dir, &volume.name)
+            }
             None => return None,
         };
         let name = volume.name.clone();

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use fairlead_files::{is_mount_point, unbind};
 use fairlead_shim::{attach_mounts, clone_mounts};
-use fairlead_volumes::{SubPaths, volume_path};
+use fairlead_volumes::{PodDisk, SubPaths, volume_path};
 use futures::future::BoxFuture;
 use nix::sched::{CloneFlags, setns, unshare};
 
@@ -33,7 +33,8 @@ impl Pods {
         if let Some(record) = shared.storage.of_pod(uid).remove(name) {
             return Ok(record.path);
         }
-        let path = volume_path(&shared.config.pod_data_dir(uid), name);
+        let files_dir = PodDisk::of_pod(&shared.config.pod_data_dir(uid)).files_dir();
+        let path = volume_path(&files_dir, name);
         if !is_in_memory {
             return Ok(path);
         }

@@ -8,6 +8,7 @@ use fairlead_api::cluster_dns;
 use fairlead_files::remove_tree_if_any;
 use fairlead_runtime::Runtime;
 use fairlead_shim::{PodCgroups, Users};
+use fairlead_volumes::PodDisk;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::events::Events;
@@ -41,6 +42,15 @@ impl Context {
 
     pub(super) fn data_dir(&self) -> PathBuf {
         self.shared.config.pod_data_dir(&self.uid)
+    }
+
+    pub(super) fn disk(&self) -> PodDisk {
+        PodDisk::of_pod(&self.data_dir())
+    }
+
+    /// The directory of everything that the pod can write to, apart from its logs.
+    pub(super) fn files_dir(&self) -> PathBuf {
+        self.disk().files_dir()
     }
 
     pub(super) fn run_dir(&self) -> PathBuf {
@@ -77,9 +87,9 @@ impl Context {
         Names::of(&desired.pod, self.shared.config.node_name.as_str(), &domain)
     }
 
-    /// Removes a directory below the pod's. If that fails, it goes with the pod.
+    /// Removes a directory of the pod's files. If that fails, it goes with the pod.
     pub(super) async fn remove_data(&self, name: &str) {
-        let dir = self.data_dir().join(name);
+        let dir = self.files_dir().join(name);
         if dir.exists()
             && let Ok(Err(error)) =
                 tokio::task::spawn_blocking(move || remove_tree_if_any(&dir)).await

@@ -22,7 +22,7 @@ use super::network::Network;
 use super::runs::Runs;
 use super::volumes::{PodVolumes, sub_paths};
 use super::waits::StartFailure;
-use super::{Context, Desired, env_files};
+use super::{Context, Desired, disk, env_files};
 use crate::logs;
 use crate::pod::WaitReason;
 
@@ -51,7 +51,7 @@ impl Creation<'_> {
     ) -> ContainerRecord {
         let cx = self.cx;
         let id = Digest::of(format!("{}/{}/{attempt}", cx.uid, container.name));
-        let data_dir = cx.data_dir();
+        let files_dir = cx.files_dir();
         let run = format!("{}-{attempt}", container.name);
         ContainerRecord {
             id: id.hex().to_owned(),
@@ -61,9 +61,9 @@ impl Creation<'_> {
             image: container.image.clone().unwrap_or_default(),
             image_id: image.repo_digest.as_ref().unwrap_or(&image.id).clone(),
             layers: image.layers.clone(),
-            writable_dir: data_dir.join("containers").join(&run),
+            writable_dir: files_dir.join("containers").join(&run),
             log_path: logs::path(&cx.log_dir(), &container.name, attempt),
-            termination_message: data_dir.join("termination").join(&run),
+            termination_message: files_dir.join("termination").join(&run),
             stop_signal: stop_signal(container, image),
             stdin: container.stdin == Some(true),
             stdin_once: container.stdin_once == Some(true),
@@ -95,6 +95,7 @@ impl Creation<'_> {
         record: &ContainerRecord,
     ) -> Result<(), StartFailure> {
         let Self { cx, desired, .. } = *self;
+        disk::make_room(cx, self.runs).await;
         let grant = cx
             .shared
             .devices
@@ -199,14 +200,11 @@ impl Creation<'_> {
         };
         let security = container.security_context.as_ref();
         let is_frozen = security.and_then(|it| it.read_only_root_filesystem) == Some(true);
+        let files_dir = cx.files_dir();
         let own = [
-            (cx.data_dir().join("hosts"), "/etc/hosts", false),
-            (cx.data_dir().join("hostname"), "/etc/hostname", is_frozen),
-            (
-                cx.data_dir().join("resolv.conf"),
-                "/etc/resolv.conf",
-                is_frozen,
-            ),
+            (files_dir.join("hosts"), "/etc/hosts", false),
+            (files_dir.join("hostname"), "/etc/hostname", is_frozen),
+            (files_dir.join("resolv.conf"), "/etc/resolv.conf", is_frozen),
             (shared_memory, "/dev/shm", false),
             (
                 record.termination_message.clone(),

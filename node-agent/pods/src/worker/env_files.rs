@@ -29,7 +29,7 @@ pub(super) async fn read(cx: &Context, container: &Container) -> Result<EnvFiles
         if files.contains_key(&key) {
             continue;
         }
-        let (volume, path) = (cx.data_dir().join("volumes").join(&key.0), key.1.clone());
+        let (volume, path) = (cx.files_dir().join("volumes").join(&key.0), key.1.clone());
         let namespace = cx
             .runtime
             .mount_namespace(&cx.uid)

@@ -72,7 +72,7 @@ impl Eviction {
         if is_spared || !state.alive || self.failure.is_some() {
             return None;
         }
-        let limits = limits(&desired.pod, &cx.data_dir(), &state.containers);
+        let limits = limits(&desired.pod, &cx.files_dir(), &state.containers);
         if limits.is_empty() {
             return None;
         }
@@ -109,7 +109,7 @@ fn known_eviction(pod: &Pod) -> Option<Failure> {
     Some(Failure::reported(reason, message))
 }
 
-fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limit> {
+fn limits(pod: &Pod, files_dir: &Path, containers: &[ContainerState]) -> Vec<Limit> {
     let volumes = pod
         .spec
         .iter()
@@ -122,7 +122,7 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             .ok()
             .filter(|bytes| *bytes > 0)?;
         (!is_in_memory(volume)).then(|| Limit {
-            paths: vec![data_dir.join("volumes").join(&volume.name)],
+            paths: vec![files_dir.join("volumes").join(&volume.name)],
             logs: Vec::new(),
             bytes,
             message: format!(
@@ -158,12 +158,12 @@ fn limits(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Vec<Limi
             ),
         })
     });
-    let whole = limit_of_pod(pod, data_dir, containers);
+    let whole = limit_of_pod(pod, files_dir, containers);
     volumes.chain(running).chain(whole).collect()
 }
 
 /// The total of the containers' limits, which also covers the `emptyDir`s. It counts nothing that kubelet does not.
-fn limit_of_pod(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Option<Limit> {
+fn limit_of_pod(pod: &Pod, files_dir: &Path, containers: &[ContainerState]) -> Option<Limit> {
     const RESOURCE: &str = "ephemeral-storage";
     let total = footprint::of(&footprint::total_desired(pod, Side::Limits), RESOURCE);
     if total <= Quantity::ZERO || is_critical(pod) {
@@ -173,8 +173,8 @@ fn limit_of_pod(pod: &Pod, data_dir: &Path, containers: &[ContainerState]) -> Op
     let running = containers
         .iter()
         .filter(|run| matches!(run.phase, Phase::Running { .. }));
-    let mut paths = written::empty_dirs(pod, data_dir);
-    paths.push(data_dir.join("hosts"));
+    let mut paths = written::empty_dirs(pod, files_dir);
+    paths.push(files_dir.join("hosts"));
     paths.extend(running.clone().map(|run| run.record.upper_dir()));
     Some(Limit {
         paths,

@@ -113,7 +113,7 @@ impl Pulls {
                 reason: WaitReason::NotCreated,
                 message: format!("image volume {:?}: {why}", mount.name),
             };
-            let dir = cx.data_dir().join("volumes").join(&mount.name);
+            let dir = cx.files_dir().join("volumes").join(&mount.name);
             if !dir.exists() {
                 let wanted = (source.reference.as_deref(), source.pull_policy.as_deref());
                 // A runtime of the CRI cannot lay an image out, so the node's own store pulls it.

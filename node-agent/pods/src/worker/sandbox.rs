@@ -12,7 +12,7 @@ use super::admission::HOST_PORT_TAKEN;
 use super::network::Network;
 use super::runs::Runs;
 use super::volumes::PodVolumes;
-use super::{Context, Desired};
+use super::{Context, Desired, disk};
 use crate::names::Names;
 use crate::network_files::{hosts_file, resolv_conf};
 use crate::pod::Failure;
@@ -123,6 +123,7 @@ async fn start(
     for dir in [cx.run_dir(), cx.data_dir()] {
         fs::create_dir_all(dir).map_err(failed)?;
     }
+    disk::mount(cx, desired).await.map_err(failed_mount)?;
     volumes.mount(cx, desired).await.map_err(failed_mount)?;
     let names = cx.names(desired).map_err(failed)?;
     let mut sandbox = describe(cx, desired, &names).map_err(failed)?;
@@ -149,7 +150,7 @@ async fn start(
         ("resolv.conf", resolv_conf),
     ];
     for (name, content) in files {
-        fs::write(cx.data_dir().join(name), content).map_err(failed)?;
+        fs::write(cx.files_dir().join(name), content).map_err(failed)?;
     }
     if let Some(message) = bandwidth::unmet(pod) {
         cx.events.warning("BandwidthNotLimited", message).await;

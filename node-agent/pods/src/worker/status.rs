@@ -1,7 +1,6 @@
 //! Reports a pod's status, and those events that must not be repeated.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::Read;
 
 use fairlead_shim::protocol::{ContainerState, Phase};
@@ -15,7 +14,7 @@ use super::resize::Resizing;
 use crate::logs;
 use crate::pod::{Failure, StatusContext, View, status};
 use crate::report::Report;
-use crate::written::TERMINATION_MESSAGE_BYTES_MAX;
+use crate::written::{TERMINATION_MESSAGE_BYTES_MAX, open_message};
 
 /// What a worker has reported about its pod.
 pub(super) struct StatusReporter {
@@ -69,7 +68,7 @@ impl StatusReporter {
             previous: previous.unwrap_or(&empty),
             resize_refusal: resizing.refusal(),
             resize_error: resizing.error(),
-            termination_message: &|state: &ContainerState| termination_message(view.pod, state),
+            termination_message: &|state: &ContainerState| termination_message(cx, view.pod, state),
         };
         status(view, &context)
     }
@@ -156,12 +155,12 @@ fn is_terminal(status: &PodStatus) -> bool {
 }
 
 /// What an ended container wrote to its termination log, or else the end of its log if the pod asks for that.
-fn termination_message(pod: &Pod, state: &ContainerState) -> Option<String> {
+fn termination_message(cx: &Context, pod: &Pod, state: &ContainerState) -> Option<String> {
     let Phase::Exited(exit) = &state.phase else {
         return None;
     };
     let mut message = String::new();
-    if let Ok(file) = File::open(&state.record.termination_message) {
+    if let Some(file) = open_message(&state.record.termination_message, &cx.data_dir()) {
         let mut bytes = Vec::new();
         let _ = file
             .take(TERMINATION_MESSAGE_BYTES_MAX)

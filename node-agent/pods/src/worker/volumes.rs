@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::{Context, Desired};
+use super::{Context, Desired, disk};
 
 /// How long a mount may take before the pod gets an event.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -91,7 +91,7 @@ impl PodVolumes {
     ) -> Result<Vec<Tmpfs>, String> {
         // A shim that lives on keeps the place that it has started with.
         if !matches!(cx.runtime.mount_namespace(&cx.uid), Ok(Some(_))) {
-            secret_dir(cx).mount(&desired.pod, &cx.data_dir())?;
+            secret_dir(cx).mount(&desired.pod, &cx.files_dir())?;
         }
         let volumes = self.of(cx, desired, pod_context);
         let checked = volumes.check_host_paths(&cx.shared.lookups).await;
@@ -121,7 +121,7 @@ impl PodVolumes {
         record_tokens(cx, &volumes);
     }
 
-    /// Unmounts the `subPath`s, then the Secrets and the persistent and CSI volumes.
+    /// Unmounts the `subPath`s, then the Secrets, the pod's disk, and the persistent and CSI volumes.
     ///
     /// # Errors
     /// What is still mounted, and why; the caller tries again.
@@ -133,7 +133,9 @@ impl PodVolumes {
         cx.shared.finish_reading(&cx.uid).await;
         sub_paths(cx).release(&cx.shared.lookups).await?;
         secret_dir(cx).release()?;
-        cx.shared.storage.release(&cx.uid, false).await
+        // Neither waits for the other's success.
+        let removed = disk::release(cx).await;
+        cx.shared.storage.release(&cx.uid, false).await.and(removed)
     }
 
     /// The volumes as they should be now.
@@ -148,7 +150,7 @@ impl PodVolumes {
             objects: &desired.objects,
             tokens: self.tokens.current(),
             pod_context,
-            dir: cx.data_dir(),
+            dir: cx.files_dir(),
             secret_dir: place_of_secrets(cx),
             mounted: cx.shared.storage.of_pod(&cx.uid),
         }
@@ -164,7 +166,7 @@ fn secret_dir(cx: &Context) -> SecretDir {
 }
 
 fn place_of_secrets(cx: &Context) -> PathBuf {
-    secret_dir(cx).path_or(cx.data_dir())
+    secret_dir(cx).path_or(cx.files_dir())
 }
 
 /// The pod's memory limit, or the node's allocatable memory if that is less.

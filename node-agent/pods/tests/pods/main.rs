@@ -23,6 +23,7 @@ mod snapshots;
 mod storage;
 mod streams;
 mod sub_paths;
+mod tenants_disks;
 mod tokens;
 
 use std::os::unix::fs::PermissionsExt as _;

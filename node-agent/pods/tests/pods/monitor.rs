@@ -15,7 +15,7 @@ fn with_priority(name: &str, priority: i32) -> Pod {
     )
 }
 
-fn finished_at(status: &PodStatus) -> jiff::Timestamp {
+pub(crate) fn finished_at(status: &PodStatus) -> jiff::Timestamp {
     container(status)
         .state
         .clone()

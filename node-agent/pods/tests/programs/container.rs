@@ -25,6 +25,7 @@ fn main() {
                 std::fs::write(path, text).unwrap();
             }
             "fill" => std::fs::write(argument, vec![1; 2 << 20]).unwrap(),
+            "hoard" => hoard(argument),
             "open" => match std::fs::File::open(argument) {
                 Ok(_) => println!("opened"),
                 Err(error) => println!("{:?}", error.kind()),
@@ -64,6 +65,16 @@ fn main() {
         }
         steps = if takes_argument { &rest[1..] } else { rest };
     }
+}
+
+/// Writes up to 256 MiB to a deleted file, which it keeps open, and prints the outcome.
+fn hoard(path: &str) {
+    let mut file = std::fs::File::create(path).unwrap();
+    std::fs::remove_file(path).unwrap();
+    let block = vec![1; 1 << 20];
+    let written = (0..256).try_for_each(|_| file.write_all(&block));
+    println!("{:?}", written.map_err(|error| error.kind()));
+    std::mem::forget(file);
 }
 
 /// Answers 200, or 503 as long as /tmp/unready exists.
