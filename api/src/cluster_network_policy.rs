@@ -79,7 +79,12 @@ pub struct Peer {
     pub domain_names: Vec<String>,
     pub api_server: Option<ApiServerPeer>,
     pub service: Option<ServicePeer>,
+    pub outsiders: Option<OutsidersPeer>,
 }
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(expecting = "{}")]
+pub struct OutsidersPeer {}
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase", expecting = "{} or allPorts: true")]

@@ -120,6 +120,8 @@ pub struct Rule {
     pub action: Action,
     /// Whether any peer matches. The lists of peers are then empty.
     pub is_for_anyone: bool,
+    /// Whether clients match that are neither pods nor nodes, and address a pod itself instead of a Service.
+    pub is_for_outsiders: bool,
     /// Peers by their labels.
     pub pods: Vec<Pods>,
     /// Peers by the `status.addresses` of the selected nodes.

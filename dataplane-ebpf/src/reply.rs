@@ -353,6 +353,14 @@ pub fn has_entry(reply: &FlowKey) -> bool {
     REPLIES.get_ptr(reply).is_some() || NEWCOMERS.get_ptr(reply).is_some()
 }
 
+/// Whether the client of a `reply` flow has addressed a service, and not the pod itself.
+#[inline(always)]
+pub fn came_by_service(reply: &FlowKey) -> bool {
+    let entry = REPLIES.get_ptr(reply).or_else(|| NEWCOMERS.get_ptr(reply));
+    // SAFETY: as in `vip_of`.
+    entry.is_some_and(|entry| unsafe { (*entry).address.difference(&reply.source) != 0 })
+}
+
 /// Records that the host's stack has delivered `flow`. The entry names the flow's own destination, and no backend.
 #[inline(always)]
 pub fn record_from_stack(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8) {

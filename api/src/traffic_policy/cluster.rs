@@ -130,6 +130,8 @@ fn add_peer(rule: &mut Rule, peer: &written::Peer, direction: Direction) -> Opti
         rule.backends.push(Backends::of_api(api));
     } else if let Some(service) = &peer.service {
         rule.backends.push(Backends::of_service(service, "").ok()?);
+    } else if peer.outsiders.is_some() && direction == Direction::Ingress {
+        rule.is_for_outsiders = true;
     } else if !peer.networks.is_empty() {
         for cidr in &peer.networks {
             // Upstream's schema allows bits behind the prefix.

@@ -53,6 +53,8 @@ use crate::{
 
 /// The identity of nodes, and of pods on their network.
 const NODE: u64 = 1;
+/// The identity by which a rule names outsiders. Nodes tell them by the way that their packets have come.
+const OUTSIDER: u64 = 2;
 /// The identity of a node's node ports, as the subject of the NodePolicies that cover them.
 const NODE_PORTS: u64 = u64::MAX;
 

@@ -6,8 +6,8 @@
 
 use fairlead_dataplane_common::tiers::{
     self, ACCEPT, DENY, HAS_ANYONE, HAS_BLOCKS, HAS_IDENTITIES, HAS_NAMES, Kind, Match,
-    NODE_DNS_PORT, PASS, SUBJECT_AUDITED, SUBJECT_CHECKS_NODE, TAG_MASK, UNKNOWN_POD, VIEW_AUDITED,
-    VIEW_EGRESS, Value,
+    NODE_DNS_PORT, OUTSIDER, PASS, SUBJECT_AUDITED, SUBJECT_CHECKS_NODE, SUBJECT_CHECKS_OUTSIDERS,
+    TAG_MASK, UNKNOWN_POD, VIEW_AUDITED, VIEW_EGRESS, Value,
 };
 use fairlead_dataplane_common::{
     Address, BEGUN_BY_PEER, DropReason, EndpointKey, ROUTE_LOCAL, ROUTE_PODS, ROUTE_SERVICES,
@@ -18,7 +18,7 @@ use super::{BACKEND, KNOWN, MAY_PICK, MIDWAY, RECORD, count, identity};
 use crate::maps::{POLICY_FLOWS, POLICY_TIERS};
 use crate::packed::{Pack, Packed};
 use crate::scratch::inquiry::Inquiry;
-use crate::{config, kernel, lookup, observe, scratch, sctp};
+use crate::{border, config, kernel, lookup, observe, reply, scratch, sctp};
 
 /// A result of [`judge`] that is no tag: the rules must decide on a backend of the flow's ClusterIP.
 pub(super) const PICK: u32 = TAG_MASK + 1;
@@ -76,6 +76,9 @@ fn try_judge(
     if prepare(inquiry, request) == PICK {
         return Ok(PICK);
     }
+    if view != VIEW_EGRESS && inquiry.flags & SUBJECT_CHECKS_OUTSIDERS != 0 {
+        identify_outsider(inquiry);
+    }
     if decide(inquiry, view) == DENY {
         if request & BACKEND != 0 && may_pick(request) {
             return Ok(PICK);
@@ -116,7 +119,7 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
     let Ok(flow) = scratch::current_flow() else {
         return 0;
     };
-    inquiry.is_pod = 1;
+    inquiry.has_identity = 1;
     if let Some(identity) = identity(flow, &inquiry.peer.address) {
         inquiry.identity = identity;
     } else {
@@ -125,7 +128,7 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
             return PICK;
         }
         let is_pod = matches!(kind, Some(ROUTE_LOCAL | ROUTE_PODS));
-        inquiry.is_pod = (is_pod && (flow.vpc == 0 || !super::is_from_outside(flow))).into();
+        inquiry.has_identity = (is_pod && (flow.vpc == 0 || !super::is_from_outside(flow))).into();
         inquiry.identity = identity_words(UNKNOWN_POD);
     }
     (inquiry.tag, inquiry.former_tag, inquiry.tag_order) = (0, 0, u64::MAX);
@@ -138,6 +141,20 @@ fn prepare(inquiry: &mut Inquiry, request: u32) -> u32 {
     0
 }
 
+/// Gives the client of the saved flow the identity [`OUTSIDER`], if it is one.
+#[inline(never)]
+fn identify_outsider(inquiry: &mut Inquiry) -> u32 {
+    if inquiry.has_identity == 0
+        && let Ok(flow) = scratch::current_flow()
+        && !reply::came_by_service(flow)
+        && !lookup::is_other_node(flow.destination)
+        && !border::has_floating_address(flow)
+    {
+        (inquiry.has_identity, inquiry.identity) = (1, identity_words(OUTSIDER));
+    }
+    0
+}
+
 /// Finds the first matches of one view. Returns [`ACCEPT`] or [`DENY`].
 #[inline(never)]
 fn decide(inquiry: &mut Inquiry, view: u32) -> u32 {
@@ -146,7 +163,7 @@ fn decide(inquiry: &mut Inquiry, view: u32) -> u32 {
     if has(inquiry, HAS_ANYONE) {
         consult(inquiry, view, Kind::Anyone, 0, 0);
     }
-    if has(inquiry, HAS_IDENTITIES) && inquiry.is_pod != 0 {
+    if has(inquiry, HAS_IDENTITIES) && inquiry.has_identity != 0 {
         let [high, low] = inquiry.identity;
         consult(inquiry, view, Kind::Identity, high, low);
     }

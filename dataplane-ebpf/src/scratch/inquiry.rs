@@ -15,7 +15,7 @@ pub struct Inquiry {
     pub peer: EndpointKey,
     pub identity: [u32; 2],
     /// Whether `identity` is valid.
-    pub is_pod: u32,
+    pub has_identity: u32,
     /// Whether the peer is the subject's own node, from which only a rule can keep it.
     pub is_node: u32,
     /// Whether the peer is a backend of the flow's ClusterIP.

@@ -16,6 +16,8 @@ pub const SUBJECT_TIERED: u32 = 1 << 2;
 pub const SUBJECT_AUDITED: u32 = 1 << 3;
 /// A flag of a tiered subject: a rule denies some egress, so traffic with its own node is checked.
 pub const SUBJECT_CHECKS_NODE: u32 = 1 << 6;
+/// A flag of a tiered subject: a rule names [`OUTSIDER`].
+pub const SUBJECT_CHECKS_OUTSIDERS: u32 = 1 << 7;
 /// The position of the isolation flags of the audited views, relative to those of the enforced ones.
 const AUDITED_SHIFT: u32 = 4;
 /// The position of the `HAS_*` flags in a subject's flags. Each view has four bits.
@@ -67,6 +69,10 @@ pub const fn counted_as([high, low]: [u32; 2], view: u32) -> [u32; 2] {
 /// Stands for the identity of an address in the pods' ranges that has none yet. Every rule that denies or passes
 /// some identities denies this one, so a new pod cannot slip through before its identity reaches the node.
 pub const UNKNOWN_POD: u64 = 0;
+
+/// Stands for the identity of a client that is neither a pod nor a node, and that has addressed the subject itself
+/// instead of a service. A subject with a floating address has no such clients.
+pub const OUTSIDER: u64 = 2;
 
 /// The port of the node's DNS, which no rule denies.
 pub const NODE_DNS_PORT: u16 = 6453;

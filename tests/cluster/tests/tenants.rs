@@ -13,6 +13,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step::needed("tenants_run_their_pods_with_their_own_kubeconfigs", start),
     Step::new("tenant_cannot_lift_its_limits", limits),
     Step::needed("pods_reach_their_own_and_the_proxy_but_no_neighbour", paths),
+    Step::new("outsiders_reach_a_tenant_only_by_its_services", outsiders),
     Step::new("tenant_sees_its_own_flows_routes_and_traces", views),
     Step::new("doctor_names_what_a_cluster_with_tenants_lacks", doctor),
     Step::new("grants_and_policies_go_with_the_namespace", removal),
@@ -255,6 +256,62 @@ fn paths(cluster: &mut Cluster) -> Result<()> {
             Ok(curl.command()?.output()?.status.success().then_some(()))
         })?;
     }
+    Ok(())
+}
+
+/// Waits until each URL answers its host, or does not.
+fn check_answers(cluster: &Cluster, cases: &[(Host, String, bool)]) -> Result<()> {
+    cluster.wait_for(Deadline::seconds(40), "the answers", || {
+        for (host, url, is_open) in cases {
+            let curl = cluster.launch(*host, "curl")?;
+            let curl = curl.arguments(["-sfg", "--noproxy", "*", "-m", "1", url]);
+            let answers = curl.command()?.output()?.status.success();
+            ensure!(answers == *is_open, "{url} answers {host}: {answers}");
+        }
+        Ok(Some(()))
+    })
+}
+
+/// The router has routes to the pods' IPv6 ranges, and the member's machine is on the segment of `ann`'s pool.
+fn outsiders(cluster: &mut Cluster) -> Result<()> {
+    let (admin, mut cases) = (cluster.kubectl()?, Vec::new());
+    for forwarding in ["auto", "nat"] {
+        let ports = json!([{"port": 80, "targetPort": 8080}]);
+        let spec = json!({"type": "LoadBalancer", "selector": {"pod": "two"}, "ports": ports});
+        let mut service = object("v1", "Service", ("ann", forwarding), spec);
+        service["metadata"]["annotations"] = json!({"net.fairlead.io/forwarding": forwarding});
+        apply(&kubectl(cluster, "ann")?, &[service])?;
+        let name = format!("service {forwarding} -n ann");
+        let vip = cluster.wait_for(Deadline::seconds(30), "a VIP", || {
+            let vip = field(cluster, &name, ".status.loadBalancer.ingress[*].ip")?;
+            Ok(Some(vip).filter(|vip| !vip.is_empty()))
+        })?;
+        cases.push((Host::Control(1), format!("http://{vip}/"), true));
+        let port = field(cluster, &name, ".spec.ports[0].nodePort")?;
+        for node in [1, 2] {
+            let node = address(Host::Node(node)).context("a node has an address")?;
+            cases.push((Host::Control(1), format!("http://{node}:{port}/"), true));
+        }
+    }
+    let of_pod = |pod: &str| field(cluster, &format!("pod {pod}"), ".status.podIPs[1].ip");
+    let url = |pod| anyhow::Ok(format!("http://[{}]:8080/", of_pod(pod)?));
+    cases.extend([
+        (Host::Client, url("payroll -n staff")?, true),
+        (Host::Node(1), url("two -n ann")?, true),
+        (Host::Node(2), url("two -n ann")?, true),
+        (Host::Client, url("two -n ann")?, false),
+    ]);
+    check_answers(cluster, &cases)?;
+
+    let subject = json!({"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": "ann"}}});
+    let ingress = json!([{"action": "Accept", "from": [{"outsiders": {}}]}]);
+    let opening = json!({
+        "apiVersion": "policy.networking.k8s.io/v1alpha2", "kind": "ClusterNetworkPolicy", "metadata": {"name": "ann"},
+        "spec": {"tier": "Admin", "priority": 100, "subject": subject, "ingress": ingress},
+    });
+    apply(&admin, &[opening])?;
+    check_answers(cluster, &[(Host::Client, url("two -n ann")?, true)])?;
+    admin.ok("delete cnp/ann service/auto service/nat -n ann")?;
     Ok(())
 }
 

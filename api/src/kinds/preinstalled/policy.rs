@@ -150,7 +150,7 @@ mod tests {
 
     fn sample() -> Sample<'static> {
         let all = "{tier: Admin, priority: 7, subject: {pods: {podSelector: {}}}, \
-            ingress: [{name: a, action: Pass, from: [{namespaces: {}}, {nodes: {}}, {apiServer: {}}, {service: {namespace: a, name: b}}], \
+            ingress: [{name: a, action: Pass, from: [{namespaces: {}}, {nodes: {}}, {outsiders: {}}, {apiServer: {}}, {service: {namespace: a, name: b}}], \
             protocols: [{destinationNamedPort: web}, {icmp: {type: 8, code: 0}}, {icmpv6: {}}]}], \
             egress: [{action: Accept, to: [{nodes: {}}, {networks: ['::/0']}, {domainNames: ['*.Example.com.']}], \
             protocols: [{sctp: {destinationPort: {number: 1}}}, {udp: {destinationPort: {range: {start: 1, end: 2}}}}]}]}";

@@ -60,6 +60,7 @@ impl Policy {
         let ingress = json!([
             {"name": "own", "action": "Pass", "from": [own, proxy]},
             {"name": "namespaces", "action": "Deny", "from": [{"namespaces": {}}]},
+            {"name": "outsiders", "action": "Deny", "from": [{"outsiders": {}}]},
         ]);
         let pod_ranges = Vec::from_iter(tenant.pod_ranges.iter().map(ToString::to_string));
         let entrances = tenant.entrances.iter().take(ENTRANCES_MAX);

@@ -9,7 +9,7 @@ use fairlead_proto_node::Protocol;
 use k8s_openapi::api::core::v1::{Container, Namespace, Pod};
 
 use super::{
-    Guard, NODE, NODE_PORTS,
+    Guard, NODE_PORTS, OUTSIDER,
     labels::{Labels, pipeline_labels},
 };
 use crate::{log_pipelines::PipelineLeg, protocol::protocol};
@@ -87,8 +87,8 @@ impl Group {
     pub(super) fn identity(&self, seed: &[u8], vpc: u32) -> u64 {
         let mut hasher = DefaultHasher::new();
         (seed, vpc, self).hash(&mut hasher);
-        // 0 is nobody, 1 a node.
-        hasher.finish().clamp(NODE + 1, NODE_PORTS - 1)
+        // 0 is nobody, 1 a node, 2 an outsider.
+        hasher.finish().clamp(OUTSIDER + 1, NODE_PORTS - 1)
     }
 
     /// The port that pods of this group call `name`.

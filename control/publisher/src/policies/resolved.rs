@@ -9,7 +9,7 @@ use fairlead_objects::Table;
 use fairlead_proto_node::{IpBlock, PolicyRule, PortRange, Protocol, RuleAction};
 use k8s_openapi::api::core::v1::Node;
 
-use super::{group::Group, icmp, labels::Labels};
+use super::{OUTSIDER, group::Group, icmp, labels::Labels};
 
 /// A policy and the peers that its rules select. A change copies it, so other holders keep the old value.
 #[derive(Clone)]
@@ -142,9 +142,10 @@ impl Resolved {
             except: block.except.clone(),
         });
         let blocks = Vec::from_iter(blocks.chain(peers.nodes.iter().copied().map(single_address)));
+        let outsider = rule.is_for_outsiders.then_some(OUTSIDER);
         let identities = match rule.is_for_anyone {
             true => Vec::new(),
-            false => Vec::from_iter(peers.identities.iter().copied()),
+            false => Vec::from_iter(outsider.into_iter().chain(peers.identities.iter().copied())),
         };
         let has_peers = !(identities.is_empty() && blocks.is_empty() && rule.names.is_empty());
         let has_ports = rule.has_all_ports || !ports.is_empty();

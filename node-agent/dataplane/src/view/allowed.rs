@@ -3,15 +3,16 @@
 use std::iter;
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::tiers::NODE_DNS_PORT;
+use fairlead_dataplane_common::tiers::{NODE_DNS_PORT, OUTSIDER};
 use fairlead_dataplane_common::{FlowKey, named, protocol};
 use fairlead_plan::desired::{Connection, Decision, Desired, Endpoint, Rule, Subject, Tier};
 
 use crate::kernel::sys;
 use crate::state::State;
 
-/// Returns one sentence for each end of the flow whose policies this node holds.
-pub(super) fn describe(state: &State, flow: &FlowKey) -> Vec<String> {
+/// Returns one sentence for each end of the flow whose policies this node holds. A packet that `is_direct` has
+/// come to an uplink with this destination.
+pub(super) fn describe(state: &State, flow: &FlowKey, is_direct: bool) -> Vec<String> {
     let Some(desired) = &state.desired else {
         return Vec::new();
     };
@@ -23,9 +24,11 @@ pub(super) fn describe(state: &State, flow: &FlowKey) -> Vec<String> {
     let said = [(from, to, true), (to, from, false)].map(|(own, peer, is_egress)| {
         let (name, own) = pod_at(desired, flow.vpc, own)?;
         let subject = desired.subjects.get(&own.identity)?;
+        let identity = pod_at(desired, flow.vpc, peer).map(|(_, peer)| peer.identity);
+        let is_outsider = is_direct && !is_egress && !is_in_cluster(desired, peer);
         let connection = Connection {
             is_egress,
-            identity: pod_at(desired, flow.vpc, peer).map(|(_, peer)| peer.identity),
+            identity: identity.or(is_outsider.then_some(OUTSIDER)),
             address: peer,
             patterns: &patterns,
             protocol: flow.protocol,
@@ -75,6 +78,13 @@ pub(super) fn decide<'a>(
 fn is_own_node(desired: &Desired, address: IpAddr) -> bool {
     let own = desired.own();
     own.is_some_and(|(_, node)| node.addresses().any(|own| own == address))
+}
+
+/// Whether a node, or a pod of any VPC, has `address`.
+fn is_in_cluster(desired: &Desired, address: IpAddr) -> bool {
+    let (mut nodes, mut pods) = (desired.nodes.values(), desired.endpoints.values());
+    nodes.any(|node| node.addresses().any(|own| own == address))
+        || pods.any(|pod| pod.addresses.contains(&address))
 }
 
 /// Whether the connection is allowed, and why.

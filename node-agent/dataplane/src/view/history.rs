@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use fairlead_dataplane_common::history::{ANY_PEER, ANY_PORT, DENIED, Key, SERVES};
+use fairlead_dataplane_common::tiers::OUTSIDER;
 use fairlead_plan::desired::{Connection, Decision, Endpoint, RouteTarget, Subject, Tier};
 use fairlead_types::VpcId;
 use fairlead_views::history::{Direction, Flow, Peer, Verdict};
@@ -151,6 +152,16 @@ impl<'a> Namer<'a> {
         let desired = &self.directory.desired;
         let decision = allowed::decide(desired, subject, &connection);
         if key.has(DENIED) {
+            // A counter does not tell whether its client came by a Service, so this is the last explanation.
+            let may_be_outsider = end.identity.is_none() && !self.nodes.contains_key(&end.address);
+            let outsider = Connection {
+                identity: Some(OUTSIDER),
+                ..connection
+            };
+            let decision = match decision.is_allowed && may_be_outsider {
+                true => subject.decide(&outsider),
+                false => decision,
+            };
             return (counted, deniers(subject, Some(decision)));
         }
         // The rules decide on a backend, and the counter of a Service's address does not tell which.

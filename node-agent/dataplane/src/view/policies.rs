@@ -229,6 +229,9 @@ fn peers(desired: &Desired, peers: &Peers) -> Vec<String> {
         names.truncate(PEERS_MAX);
         names.push(format!("{more} more pods"));
     }
+    if identities.contains(&tiers::OUTSIDER) {
+        names.push("outsiders".to_owned());
+    }
     names.extend(blocks.iter().map(|block| {
         let except: Vec<String> = block.except.iter().map(ToString::to_string).collect();
         if except.is_empty() {

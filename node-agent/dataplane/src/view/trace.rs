@@ -28,7 +28,8 @@ pub(crate) fn trace(
         Hook::Uplink | Hook::UplinkWithoutXdp => translate(state, &trace.facts.key),
         Hook::Pod => (trace.facts.key, None),
     };
-    let policies = allowed::describe(state, &flow);
+    let is_direct = trace.hook != Hook::Pod && outside.is_none();
+    let policies = allowed::describe(state, &flow, is_direct);
     let route = (trace.hook == Hook::Pod)
         .then(|| route::describe(state, VpcId(flow.vpc), flow.destination.into()));
     let lines = route

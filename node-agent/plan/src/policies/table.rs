@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use fairlead_dataplane_common::tiers::{
-    self, HAS_ANYONE, HAS_BLOCKS, HAS_IDENTITIES, HAS_NAMES, Key, Kind, Match, SUBJECT_AUDITED,
-    SUBJECT_CHECKS_NODE, SUBJECT_TIERED, UNKNOWN_POD, VERSION_SHIFT, VIEW_AUDITED, VIEW_EGRESS,
-    Value,
+    self, HAS_ANYONE, HAS_BLOCKS, HAS_IDENTITIES, HAS_NAMES, Key, Kind, Match, OUTSIDER,
+    SUBJECT_AUDITED, SUBJECT_CHECKS_NODE, SUBJECT_CHECKS_OUTSIDERS, SUBJECT_TIERED, UNKNOWN_POD,
+    VERSION_SHIFT, VIEW_AUDITED, VIEW_EGRESS, Value,
 };
 use fairlead_dataplane_common::{Address, PolicyKey, identity_words};
 
@@ -83,6 +83,9 @@ impl Table {
             data,
         };
         let mut peers = peers(&rules, inputs.seed, view);
+        if peers.contains_key(&(Kind::Identity, OUTSIDER)) {
+            self.flags |= SUBJECT_CHECKS_OUTSIDERS;
+        }
         let mut classes = HashMap::from([(Vec::new(), 0)]);
         for ((Reverse(bits), address), matching) in ranges(&rules) {
             let next = classes.len() as u32;
@@ -168,7 +171,8 @@ fn peers(rules: &[&Rule], seed: &[u64; 2], view: u32) -> BTreeMap<(Kind, u64), V
             add(Kind::Identity, *identity);
         }
         let is_enforced = view & VIEW_AUDITED == 0;
-        if is_enforced && rule.action != RuleAction::Accept && !identities.is_empty() {
+        let names_pods = identities.iter().any(|one| *one != OUTSIDER);
+        if is_enforced && rule.action != RuleAction::Accept && names_pods {
             add(Kind::Identity, UNKNOWN_POD);
         }
         for id in names.iter().map(|pattern| names::id(seed, pattern)) {

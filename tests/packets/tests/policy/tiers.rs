@@ -1,10 +1,11 @@
 //! The particular cases of cluster rules, names and audit mode. [`super::model`] covers the order of rules.
 
-use fairlead_dataplane_common::tiers::{NODE_DNS_PORT, VIEW_AUDITED, VIEW_EGRESS};
+use fairlead_dataplane_common::tiers::{NODE_DNS_PORT, OUTSIDER, VIEW_AUDITED, VIEW_EGRESS};
 use fairlead_dataplane_common::{RULE_DENIED, identity_of};
 use fairlead_plan::desired::RuleAction::{Accept, Deny};
 use fairlead_plan::desired::Tier::{Admin, Baseline, Namespace};
 use fairlead_plan::desired::{Peers, Rule, Subject};
+use packet_tests::dual;
 
 use super::cluster_ips::{self, CLUSTER_IP, ON_NODE_2, ON_NODE_3, ON_THIS_HOST, request};
 use super::planned::{EXPIRED, LIVE, Planned, egress, peers, subject};
@@ -78,6 +79,62 @@ fn denial_of_the_own_node_spares_its_dns_and_its_calls() {
             ],
         );
     }
+}
+
+#[test]
+fn denial_of_outsiders_spares_services_replies_pods_and_nodes() {
+    const NEW: Ipv4Addr = Ipv4Addr::new(10, 244, 2, 77);
+    let Some(mut planned) = World::open().map(Planned::of) else {
+        return;
+    };
+    let deny = Rule {
+        is_egress: false,
+        ..egress(Admin, Deny, peers(&[OUTSIDER], &[], &[]), None)
+    };
+    planned.enforce(subject(OPEN, vec![deny]));
+    let families: [[IpAddr; 3]; 2] = [
+        [CLIENT.into(), POD_1.into(), VIP.into()],
+        [CLIENT_V6.into(), POD_1_V6.into(), VIP_V6.into()],
+    ];
+    for [client, pod, vip] in families {
+        let segment = |from: (IpAddr, u16), to: (IpAddr, u16), flags| {
+            dual::tcp(from.into(), to.into(), flags, b"")
+        };
+        let open = |port, to| segment((client, port), to, SYN);
+        let datagram = |to: (IpAddr, u16)| dual::udp((client, 5).into(), to.into(), b"?");
+        let (asked, answered) = (
+            segment((pod, 6000), (client, 443), SYN),
+            segment((client, 443), (pod, 6000), SYN | ACK),
+        );
+        let denied = Drop(PolicyIngress);
+        check(
+            &mut planned.world,
+            &[
+                ("a Service", IN, open(1, (vip, 81)), Redirect),
+                ("the port behind it", IN, open(2, (pod, 8080)), denied),
+                ("another port", IN, open(1, (pod, 22)), denied),
+                ("a datagram", IN, datagram((pod, 8080)), denied),
+                ("one for a Service", IN, datagram((vip, 54)), Redirect),
+                ("its own connection", FROM_POD, asked, Pass),
+                ("the reply", IN, answered, Redirect),
+            ],
+        );
+    }
+    let via_node_2 = |from| from_pod_2(&tcp((from, 7), (POD_1, 8080), SYN, b""));
+    let by_tun = tcp((CLIENT, 8), (VIP, 80), SYN, b"");
+    let by_tun = vxlan(NODE_2, NODE_1, 0, mac::of_backend(101), &by_tun);
+    let probe = tcp((NODE_1, 9), (POD_1, 8080), SYN, b"");
+    check(
+        &mut planned.world,
+        &[
+            ("forwarded", IN, via_node_2(CLIENT), Drop(PolicyIngress)),
+            ("tun", IN, by_tun, Redirect),
+            ("nat", IN, via_node_2(NODE_2), Redirect),
+            ("a pod", IN, via_node_2(POD_2), Redirect),
+            ("a new pod", IN, via_node_2(NEW), Redirect),
+            ("a probe", TO_POD, probe, Pass),
+        ],
+    );
 }
 
 #[test]

@@ -187,3 +187,19 @@ fn agent_that_knows_no_types_is_never_more_open() {
         }
     }
 }
+
+#[test]
+fn outsiders_have_the_identity_that_the_programs_give_them() {
+    let rule = json!({ "action": "Deny", "from": [{ "outsiders": {} }] });
+    let spec = json!({ "tier": "Admin", "subject": { "namespaces": {} }, "ingress": [rule] });
+    let cache = cluster(&[json!({ "metadata": { "name": "c" }, "spec": spec })]);
+    let rules = rules_of_x(&compiled(&cache, &mut Memory::default()));
+    let [rule] = &rules.admin_ingress[..] else {
+        panic!("{rules:?}");
+    };
+    assert!(!rule.anyone);
+    assert_eq!(
+        rule.identities,
+        [fairlead_dataplane_common::tiers::OUTSIDER]
+    );
+}

@@ -860,6 +860,8 @@ pub struct PolicyRule {
     pub policy: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub anyone: bool,
+    /// In an ingress rule of a cluster policy, 2 stands for the clients that are neither pods nor nodes, and that address
+    /// the pod itself instead of a service.
     #[prost(fixed64, repeated, tag = "3")]
     pub identities: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, repeated, tag = "4")]
