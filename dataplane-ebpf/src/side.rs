@@ -21,7 +21,7 @@ use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{config, decap, fragment, kernel, lookup, reply, snat, source_probe, tail};
+use crate::{config, decap, fragment, kernel, lookup, reply, snat, source_probe, tail, wireguard};
 
 /// In `tc_index`: the packet has an Ethernet header that must not leave with it.
 const FRAMED: u32 = BY_STACK + 1;
@@ -136,14 +136,16 @@ fn try_concerns_received(ctx: &TcContext, flags: u32) -> Result<bool, DropReason
 }
 
 /// Whether the stack and its firewall must forward a packet to a local pod's own address. They do, unless the pod sends
-/// to that peer without masquerading and past the stack.
+/// to that peer without masquerading and past the stack, or the uplinks' program must refuse the source.
 #[inline(never)]
 fn is_for_stack(flow: &FlowKey) -> bool {
     let is_masqueraded = || {
         let route = lookup::route(0, flow.source);
         flow.source.is_v4() && route.is_none_or(|route| route.kind != ROUTE_OUTSIDE)
     };
-    lookup::endpoint(0, flow.destination).is_some() && (is_masqueraded() || reply::has_entry(flow))
+    lookup::endpoint(0, flow.destination).is_some()
+        && (is_masqueraded() || reply::has_entry(flow))
+        && config::get().is_ok_and(|config| wireguard::accept_bare(config, flow).is_ok())
 }
 
 /// Whether the packet is VXLAN for this node.

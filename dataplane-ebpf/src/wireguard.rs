@@ -5,7 +5,8 @@
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, wireguard_mtu};
 use fairlead_dataplane_common::{
-    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, Config, DropReason, NODE_ENCRYPTED, NodeEntry,
+    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, Config, DropReason, FlowKey, NODE_ENCRYPTED,
+    NodeEntry, ROUTE_NODE_HOST, is_alias_or_leg,
 };
 
 use crate::frame::{Frame, add_header};
@@ -50,6 +51,28 @@ pub(crate) fn accept_plain(config: &Config) -> Result<(), DropReason> {
         0 => Ok(()),
         _ => Err(DropReason::NotEncrypted),
     }
+}
+
+/// Fails if encryption is in force, and an unencapsulated packet of `flow` poses as a pod or a node towards a pod or a
+/// ClusterIP. The stack might forward it, also into the tunnel, and policies would believe its source.
+#[inline(always)]
+pub(crate) fn accept_bare(config: &Config, flow: &FlowKey) -> Result<(), DropReason> {
+    let Err(reason) = accept_plain(config) else {
+        return Ok(());
+    };
+    let poses = || {
+        let route = lookup::route(0, flow.source);
+        route.is_some_and(|route| route.is_inside() || route.kind == ROUTE_NODE_HOST)
+            || is_alias_or_leg(&flow.source)
+            || lookup::is_here(config, &flow.source)
+    };
+    // Behind an alias, any source could be a pod's.
+    if is_alias_or_leg(&flow.destination)
+        || lookup::route(0, flow.destination).is_some_and(|route| route.is_inside()) && poses()
+    {
+        return Err(reason);
+    }
+    Ok(())
 }
 
 /// The part of the uplink's `mtu` that is left for VXLAN packets.

@@ -5,7 +5,6 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
     CONFIG_ADDRESSES, CONFIG_VPCS, Config, DropReason, FRONTEND_ADDRESS, FRONTEND_HERE, FlowKey,
-    ROUTE_PODS,
 };
 
 use crate::frame::{Frame, read};
@@ -154,26 +153,19 @@ fn try_pod_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
 /// bypasses the stack, which may not forward.
 ///
 /// Cluster traffic never arrives in this form. A packet with a source inside the cluster is left to
-/// the stack's checks. While encryption is in force it is dropped, also if it is for another node's
-/// pod, because the stack might forward it into the tunnel.
+/// the stack's checks, unless encryption is in force.
 #[inline(always)]
 fn to_pod(ctx: &TcContext, config: &Config, flow: &FlowKey) -> Result<Next, DropReason> {
     let endpoint = lookup::endpoint(0, flow.destination);
-    if endpoint.is_none() {
-        if hold::is_from_host(ctx.skb.skb) {
-            return Ok(Stage::PodService.into());
-        }
-        if wireguard::accept_plain(config).is_ok()
-            || lookup::route(0, flow.destination).is_none_or(|route| route.kind != ROUTE_PODS)
-        {
-            return Ok(Next::PASS);
-        }
+    if endpoint.is_none() && hold::is_from_host(ctx.skb.skb) {
+        return Ok(Stage::PodService.into());
     }
-    if lookup::route(0, flow.source).is_some_and(|route| route.is_inside()) {
-        return wireguard::accept_plain(config).map(|()| Next::PASS);
-    }
+    wireguard::accept_bare(config, flow)?;
+    let is_from_inside = || lookup::route(0, flow.source).is_some_and(|route| route.is_inside());
     match endpoint {
-        Some(endpoint) if is_addressed(ctx)? => receiver::deliver_to_pod(ctx, endpoint),
+        Some(endpoint) if !is_from_inside() && is_addressed(ctx)? => {
+            receiver::deliver_to_pod(ctx, endpoint)
+        }
         _ => Ok(Next::PASS),
     }
 }

@@ -66,6 +66,17 @@ pub const fn alias(number: u16, is_v4: bool) -> Address {
     }
 }
 
+/// Whether `address` is an [`alias`], or that of a proxy's leg in a tenant's VPC. The legs have 169.254.192.0/18, and
+/// the aliases' /96.
+#[inline(always)]
+pub const fn is_alias_or_leg(address: &Address) -> bool {
+    if address.is_v4() {
+        return u32::from_be(address.v4_word()) & 0xffff_4000 == ALIASES_V4;
+    }
+    let ([a, b, c], [first, second, third, _]) = (ALIASES_V6, address.words);
+    (first ^ a.to_be()) | (second ^ b.to_be()) | (third ^ c.to_be()) == 0
+}
+
 /// The highest number of an [`alias`].
 pub const ALIASES_MAX: u16 = (1 << 14) - 2;
 

@@ -93,7 +93,9 @@ pub use config::{
 };
 pub use counter::Counter;
 pub use drop_reason::DropReason;
-pub use endpoint::{ALIASES_MAX, EndpointEntry, EndpointKey, POD_REDIRECTS, PodEntry, alias};
+pub use endpoint::{
+    ALIASES_MAX, EndpointEntry, EndpointKey, POD_REDIRECTS, PodEntry, alias, is_alias_or_leg,
+};
 pub use flow::{FLOW_OUTSIDE, FlowEntry, FlowKey};
 pub use frontend::{
     BUCKET_ENTRIES, FRONTEND_ADDRESS, FRONTEND_ANNOUNCED, FRONTEND_CLUSTER, FRONTEND_EVERY_NODE,

@@ -204,6 +204,38 @@ fn bare_packet_cannot_pose_as_a_pod_while_encryption_is_in_force() {
 }
 
 #[test]
+fn bare_packet_cannot_pose_as_a_node_or_use_an_alias_while_encryption_is_in_force() {
+    let Some(mut world) = world() else { return };
+    let (alias, leg) = (
+        Ipv4Addr::new(169, 254, 64, 1),
+        Ipv4Addr::new(169, 254, 192, 1),
+    );
+    for flags in [CONFIG_ENCRYPTION, IN_FORCE] {
+        encrypt(&mut world, flags, DEVICE);
+        for (from, to, poses) in [
+            (NODE_1, POD_1, true),
+            (NODE_2, POD_1, true),
+            (NODE_1, POD_2, true),
+            (NODE_2, POD_2, true),
+            (leg, POD_2, true),
+            (CLIENT, alias, true),
+            (NODE_2, NODE_1, false),
+            (NODE_2, VIP, false),
+            (NODE_2, CLIENT, false),
+            (CLIENT, Ipv4Addr::new(169, 254, 169, 254), false),
+        ] {
+            let outcome = world.run(IN, &tcp((from, 5000), (to, 81), SYN, b""));
+            let is_refused = outcome.verdict == Verdict::Drop(DropReason::NotEncrypted);
+            assert_eq!(
+                is_refused,
+                poses && flags == IN_FORCE,
+                "from {from} to {to}"
+            );
+        }
+    }
+}
+
+#[test]
 fn decrypted_packet_gets_the_uplinks_ethernet_header() {
     let Some(mut world) = world() else { return };
     let packet = tcp((POD_2, 5000), (POD_1, 8080), ACK, b"data");
