@@ -4,6 +4,9 @@
 //! [`reply`] records and translates a request as for any pod, and then passes it to the host's
 //! stack. Such a backend has no veth, so its replies are translated where they leave the stack: at
 //! an uplink, or at the veth of a local client.
+//!
+//! A masqueraded local pod has the host's own address, which the stack refuses as a source. The backend therefore sees
+//! the VIP as its client (*hairpin*), and [`return_hairpin`] gives the reply back to the masquerading.
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
@@ -16,6 +19,7 @@ use crate::frame::{FOR_HOST, Frame, MOVED, has_index, is_forwarded, pull, read, 
 use crate::header::{ETHERTYPE_IPV4_BE, Ipv4, Ipv6, NETWORK, Tcp};
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
+use crate::rewrite::{self, End, Peer};
 use crate::stage::{Next, Stage};
 use crate::{config, fib, kernel, lookup, reply, sctp};
 
@@ -128,7 +132,8 @@ fn try_note_source(ctx: &TcContext) -> Result<Next, DropReason> {
 }
 
 /// If the host's stack replies to a service's client, restores the service's address as the source. Returns
-/// [`Stage::Reroute`] if the host's rules may choose another interface for that address.
+/// [`Stage::Reroute`] if the host's rules may choose another interface for that address, and [`Stage::HairpinReply`]
+/// if the client has that address too.
 #[inline(always)]
 pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     let skb = ctx.skb.skb;
@@ -147,6 +152,28 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(next);
     }
     Ok(Next::PASS)
+}
+
+/// Runs [`Stage::HairpinReply`] at an uplink: addresses the reply to the node, and injects it at the ingress.
+#[inline(never)]
+#[unsafe(export_name = "host_return_hairpin")]
+pub extern "C" fn return_hairpin(skb: *mut __sk_buff) -> Packed {
+    try_return_hairpin(&TcContext::new(skb)).pack()
+}
+
+#[inline(always)]
+fn try_return_hairpin(ctx: &TcContext) -> Result<Next, DropReason> {
+    let ifindex = ctx.ifindex();
+    let packet = &parse::of(ctx, 0)?;
+    let seen = Peer::of_flow(&packet.flow, End::Destination);
+    let client = Peer {
+        address: config::get()?.own(packet.family == Family::V4),
+        ..seen
+    };
+    rewrite::replace(ctx, packet, End::Destination, seen, client)?;
+    let uplink = lookup::uplink(ifindex).ok_or(DropReason::NoRoute)?;
+    ctx.set_macs(uplink.mac, uplink.mac)?;
+    Ok(kernel::redirect_to_ingress(ifindex))
 }
 
 /// [`send`] at a pod's veth, where the packet's way is settled.
@@ -174,8 +201,15 @@ fn try_translate_reply(ctx: &TcContext, mut packet: Packet) -> Result<Next, Drop
     }
     match packet.shape {
         Shape::Ports => {
-            let is_translated = reply::translate(ctx, config, &mut packet)?;
-            Ok(if is_translated && config.has(CONFIG_ADDRESSES) {
+            if !reply::translate(ctx, config, &mut packet)? {
+                return Ok(Next::PASS);
+            }
+            let flow = &packet.flow;
+            // SCTP turns round with the node's other packets for services.
+            let is_hairpin = flow.source == flow.destination && flow.protocol != protocol::SCTP;
+            Ok(if is_hairpin {
+                Stage::HairpinReply.into()
+            } else if config.has(CONFIG_ADDRESSES) {
                 Stage::Reroute.into()
             } else {
                 Next::PASS

@@ -96,11 +96,10 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
             false => Err(DropReason::NoEndpoint),
         };
     }
-    // In IPv4 such a request is masqueraded.
-    if packet.family == Family::V6
+    // In IPv4 a pod's request is masqueraded. It then has the address of a backend on its node's own network.
+    if (packet.family == Family::V6 || endpoint.is_none())
         && flow.source == backend.address
         && flow.vpc | backend.vpc == 0
-        && endpoint.is_some()
     {
         return Ok(Stage::Hairpin.into());
     }

@@ -106,9 +106,9 @@ pub enum Stage {
     /// Like [`Self::PodService`], for a packet that has re-entered. If the argument is not 0, the packet
     /// is too big for its path instead, and that length would fit.
     NodeService,
-    /// Another node has sent a pod's request back to that pod.
+    /// A request from an uplink has its backend's address as its source: a pod's, or this node's.
     Hairpin,
-    /// A pod replies to a request that it sent to itself through a service.
+    /// A pod or the host replies to a request that came from its own address through a service.
     HairpinReply,
     /// A pod's packet is for an address outside its VPC.
     LeaveVpc,

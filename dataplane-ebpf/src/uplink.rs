@@ -171,7 +171,8 @@ pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
     let next = if next.is(Stage::Hairpin) {
         pod_service::deliver_to_sender(skb)?
     } else {
-        host::enter(ctx, next)?
+        next
     };
+    let next = host::enter(ctx, next)?;
     Ok(policy::admit_or_defer_from_uplink(ctx, next)?)
 }

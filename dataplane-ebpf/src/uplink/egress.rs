@@ -35,7 +35,11 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if refused != Next::PASS {
         return Ok(refused);
     }
-    if host::send(ctx)?.is(Stage::Reroute) {
+    let replied = host::send(ctx)?;
+    if replied.is(Stage::HairpinReply) {
+        return host::return_hairpin(ctx.skb.skb).unpack_skb();
+    }
+    if replied.is(Stage::Reroute) {
         let next = fib::reroute(ctx.skb.skb).unpack_skb()?;
         if next != Next::PASS {
             return Ok(next);

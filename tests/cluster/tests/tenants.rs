@@ -245,14 +245,22 @@ fn paths(cluster: &mut Cluster) -> Result<()> {
     let listener = format!("{}/1025", host(Host::Node(2))?);
     paths.push(("bob", "one", listener, false));
     check_paths(cluster, &paths)?;
-    // A VPC's pod gets an answer only from another node's proxy, so a connection would prove nothing.
-    let to_vip = format!("trace --from-pod one --to {vip}:80 --syn");
-    check_contains(&netctl_of(cluster, "bob", &to_vip)?, &["passed by"])?;
     for tenant in TENANTS {
         let (header, url) = (format!("Host: {tenant}.example"), format!("http://{vip}/"));
         cluster.wait_for(Deadline::seconds(40), &header, || {
             let curl = cluster.launch(Host::Client, "curl")?;
             let curl = curl.arguments(["-sf", "--noproxy", "*", "-m", "1", "-H", &header, &url]);
+            Ok(curl.command()?.output()?.status.success().then_some(()))
+        })?;
+    }
+    // Each request has a connection of its own, so some meet the proxy of the pod's own node.
+    let urls = format!("http://{vip}/?[1-16]");
+    let headers = ["-H", "Host: bob.example", "-H", "Connection: close"];
+    for (pod, _) in PODS {
+        let process = cluster.process_of("bob", pod)?;
+        cluster.wait_for(Deadline::seconds(30), "every answer to a VPC's pod", || {
+            let curl = cluster.launch_in_pod(&process, "curl")?.arguments(headers);
+            let curl = curl.arguments(["-sf", "--fail-early", "--noproxy", "*", "-m", "2", &urls]);
             Ok(curl.command()?.output()?.status.success().then_some(()))
         })?;
     }

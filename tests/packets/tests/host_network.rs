@@ -86,6 +86,27 @@ fn host_replies_from_the_address_that_was_asked() {
     }
 }
 
+/// A masqueraded pod has its node's address.
+#[test]
+fn client_with_the_hosts_own_address_appears_at_the_vip_and_gets_its_replies() {
+    let Some((mut world, families)) = world(0) else {
+        return;
+    };
+    world.set_uplink(1500);
+    for Ends { vip, host, .. } in families {
+        let client = SocketAddr::new(host.ip(), 1000);
+        let seen = SocketAddr::new(vip.ip(), 1000);
+        for [request, reply] in EXCHANGES {
+            let delivered = passed(&mut world, IN, &request(client, vip));
+            assert_eq!(ends(&delivered), (seen, host));
+            let returned = world.run(OUT, &reply(host, seen));
+            assert_eq!(returned.verdict, Verdict::Redirect);
+            assert_eq!(ends(&returned.frame), (vip, client));
+            assert_checksums(&returned.frame);
+        }
+    }
+}
+
 #[test]
 fn errors_are_translated_in_both_directions() {
     let Some((mut world, families)) = world(0) else {

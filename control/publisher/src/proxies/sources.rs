@@ -44,6 +44,12 @@ pub(super) fn of(service: &Service, cache: &Cache) -> Option<Sources> {
     }
     let restricts =
         !sources.ranges.is_empty() || sources.has_allow_lists || !sources.blocked.is_empty();
+    // A masqueraded pod of the proxy's own node appears at the VIP, after the balancer has checked its node's address.
+    let vips = Vec::from_iter(crate::compile::allocated_vips(service).map(|vip| vip.to_string()));
+    if !sources.ranges.is_empty() {
+        sources.ranges.extend_from_slice(&vips);
+    }
+    sources.exempt.extend(vips);
     restricts.then_some(sources)
 }
 

@@ -91,8 +91,8 @@ fn listener_of_a_separated_entrance_admits_only_its_sources_and_the_nodes() {
     set(&mut cache.services, service);
     for (separation, office, expected) in [
         ("tenants", "192.0.2.1", ""),
-        ("strict", "192.0.2.1", "192.0.2.0/24 192.0.2.1"),
-        ("strict", "192.0.2.2", "192.0.2.0/24 192.0.2.2"),
+        ("strict", "192.0.2.1", "192.0.2.0/24 198.18.100.2 192.0.2.1"),
+        ("strict", "192.0.2.2", "192.0.2.0/24 198.18.100.2 192.0.2.2"),
         ("tenants", "192.0.2.2", ""),
     ] {
         let metadata =
