@@ -2,18 +2,18 @@
 //!
 //! On the host, a tenant's address is unknown or belongs to another pod. Processes therefore use
 //! the pod's [alias](fairlead_dataplane_common::alias()). The programs on the host end of the veth
-//! swap address and alias in both directions, without any state.
+//! swap address and alias in both directions, without any state. What the host forwards must not enter a VPC this way.
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{DropReason, PodEntry, alias};
 
-use crate::frame::{Frame, pull};
-use crate::lookup;
+use crate::frame::{Frame, is_forwarded, pull};
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS};
 use crate::rewrite::{self, End};
 use crate::stage::Next;
+use crate::{config, lookup};
 
 /// Replaces the alias in a packet that the host's stack sends to a pod.
 #[inline(always)]
@@ -45,6 +45,10 @@ fn try_translate(ctx: &TcContext, sends: bool) -> Result<Next, DropReason> {
     if sends {
         rewrite::change_address(ctx, packet, End::Source, own, alias)?;
     } else if packet.flow.destination == alias {
+        // The replies from a port that Docker publishes are forwarded, with the node's address.
+        if is_forwarded(ctx.skb.skb) && !config::get()?.is_own(&packet.flow.source) {
+            return Err(DropReason::NoRoute);
+        }
         rewrite::change_address(ctx, packet, End::Destination, alias, own)?;
     }
     Ok(Next::PASS)

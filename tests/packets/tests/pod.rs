@@ -115,3 +115,27 @@ fn pod_reaches_a_pod_of_its_node_directly() {
     assert_eq!(outcome.verdict, Verdict::Redirect);
     assert_eq!(outcome.frame[NETWORK..], frame[NETWORK..]);
 }
+
+#[test]
+fn only_the_node_reaches_a_pod_at_its_alias() {
+    const VETH: u32 = 1;
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    let mut pod = world.tables.pods.get(&VETH, 0).unwrap();
+    (pod.vpc, pod.alias) = (7, 1);
+    world.tables.pods.insert(VETH, pod, 0).unwrap();
+    let alias = Ipv4Addr::new(169, 254, 64, 1);
+    let from = |source| tcp((source, 5000), (alias, 8080), SYN, b"");
+    for outcome in [
+        world.run("tc_to_pod", &from(NODE_1)),
+        world.run_forwarded("tc_to_pod", &from(NODE_1)),
+    ] {
+        assert_eq!(outcome.verdict, Verdict::Pass);
+        assert_eq!(ends(&outcome.frame).1, (POD_1, 8080));
+    }
+    for source in [CLIENT, POD_2, NODE_2] {
+        let outcome = world.run_forwarded("tc_to_pod", &from(source));
+        assert_eq!(outcome.verdict, Verdict::Drop(DropReason::NoRoute));
+    }
+}
