@@ -23,7 +23,7 @@ use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
-use crate::{config, hold, inter_node, kernel, lookup};
+use crate::{config, hold, inter_node, kernel, lookup, wireguard};
 
 /// A packet that has turned round is a pod frame of this node id, which no node has. In place of the VPC it has 0, or
 /// the length that would fit if the packet is too big.
@@ -144,6 +144,7 @@ fn inject(ctx: &TcContext, ifindex: u32, fits: u32) -> Result<Next, DropReason> 
     let uplink = lookup::uplink(ifindex).ok_or(DropReason::NoRoute)?;
     let mark = mac::of_pods(TURNED_ROUND, fits).ok_or(DropReason::TooBig)?;
     ctx.set_macs(uplink.mac, mark)?;
+    wireguard::mark_own(ctx, config::get()?);
     Ok(kernel::redirect_to_ingress(ifindex))
 }
 
@@ -165,8 +166,10 @@ pub extern "C" fn check_turned_round(skb: *mut __sk_buff) -> Packed {
 
 #[inline(always)]
 fn try_check_turned_round(ctx: &TcContext) -> Result<Next, DropReason> {
+    let config = config::get()?;
+    wireguard::accept_marked(ctx, config)?;
     let flow = parse::of(ctx, 0)?.flow;
-    if flow.protocol == protocol::SCTP && lookup::is_here(config::get()?, &flow.source) {
+    if flow.protocol == protocol::SCTP && lookup::is_here(config, &flow.source) {
         Ok(Next::PASS)
     } else {
         Err(DropReason::UnknownPeer)

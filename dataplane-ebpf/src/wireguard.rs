@@ -27,9 +27,18 @@ pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(kernel::redirect_to_ingress(ifindex))
 }
 
-/// Fails if another node's VXLAN packet had to be encrypted and was not.
+/// Lets a packet that this node injects at its own uplink pass [`accept_marked`].
 #[inline(always)]
-pub(crate) fn accept_vxlan(ctx: &TcContext, config: &Config) -> Result<(), DropReason> {
+pub(crate) fn mark_own(ctx: &TcContext, config: &Config) {
+    if config.more_flags & CONFIG_ENCRYPTION != 0 {
+        // SAFETY: the context is the program's own.
+        unsafe { (*ctx.skb.skb).mark = DECRYPTED_MARK };
+    }
+}
+
+/// Fails if a node's packet had to be encrypted, and has come from the wire in plain.
+#[inline(always)]
+pub(crate) fn accept_marked(ctx: &TcContext, config: &Config) -> Result<(), DropReason> {
     if config.more_flags & CONFIG_ENCRYPTION == 0 {
         return Ok(());
     }

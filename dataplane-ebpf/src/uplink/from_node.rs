@@ -53,7 +53,7 @@ fn try_decapsulate(ctx: &TcContext, outer: &Packet) -> Result<Next, DropReason> 
     if !lookup::is_node(outer.flow.source) {
         return Err(DropReason::UnknownPeer);
     }
-    wireguard::accept_vxlan(ctx, config)?;
+    wireguard::accept_marked(ctx, config)?;
     let vxlan: Vxlan = read!(ctx, outer.family.transport() + mem::size_of::<Udp>());
     let inner: Ethernet = read!(ctx, encap::overhead(outer.family));
     let family = Family::of(inner.ethertype_be).ok_or(DropReason::Malformed)?;

@@ -329,6 +329,27 @@ fn only_the_nodes_own_sctp_counts_as_turned_round() {
 }
 
 #[test]
+fn turned_round_frame_from_the_wire_is_refused_while_encryption_is_in_force() {
+    use fairlead_dataplane_common::protocol::DECRYPTED_MARK;
+    use fairlead_dataplane_common::{CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION};
+
+    let Some((mut world, _)) = world(&service(&[HERE])) else {
+        return;
+    };
+    let mut config = world.tables.config.get(&0, 0).unwrap();
+    config.more_flags |= CONFIG_ENCRYPTION | CONFIG_ENCRYPTED_ONLY;
+    world.tables.config.set(0, config, 0).unwrap();
+    let init = packet((NODE_1, 5000), (CLUSTER_IP, PORT), Chunk::Init);
+    let frame = turned_round(&mut world, &init);
+    assert_eq!(
+        world.run(IN, &frame).verdict,
+        Drop(DropReason::NotEncrypted)
+    );
+    let own = world.run_marked(DECRYPTED_MARK, IN, &frame);
+    assert_eq!(own.verdict, Redirect);
+}
+
+#[test]
 fn node_learns_the_tunnels_mtu_and_its_fragments_follow() {
     let Some((mut world, _)) = world(&service(&[ON_NODE_2])) else {
         return;
