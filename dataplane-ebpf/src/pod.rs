@@ -45,11 +45,8 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
         return Ok(queued);
     }
     if policy::check_pod_egress(ctx, pod)?.is(Stage::PickForPolicy) {
-        // This path skips the check of the source below.
-        return match may_send_saved_flow(pod) {
-            true => Ok(Stage::PickForPolicy.into()),
-            false => Err(DropReason::PolicyEgress),
-        };
+        // The policy's check has covered the source.
+        return Ok(Stage::PickForPolicy.into());
     }
     source_ranges::check_pod(ctx, pod)?;
     let mut next = check_and_route(skb, pod).unpack_skb()?;
@@ -88,7 +85,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
 
 /// Whether `pod` may use the source of the saved flow.
 #[inline(never)]
-fn may_send_saved_flow(pod: &PodEntry) -> bool {
+pub(crate) fn may_send_saved_flow(pod: &PodEntry) -> bool {
     scratch::current_flow().is_ok_and(|FlowKey { source, .. }| {
         pod.owns(source) || lookup::is_router(pod.vpc, *pod.address(source.is_v4()))
     })

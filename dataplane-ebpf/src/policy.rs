@@ -88,6 +88,10 @@ fn decide_pod_egress(ctx: &TcContext, pod: &PodEntry) -> Result<Next, DropReason
     }
     match recognize(ctx.skb.skb, ctx.ifindex(), true).unpack()? {
         ALLOWED => Ok(Next::PASS),
+        // A flow's entry names no subject, so one with a forged source would hold for that address's owner.
+        request if request & RECORD != 0 && !crate::pod::may_send_saved_flow(pod) => {
+            Err(DropReason::Spoofed)
+        }
         request => evaluate(ctx.skb.skb, ctx.ifindex(), request | MAY_PICK).unpack_skb(),
     }
 }

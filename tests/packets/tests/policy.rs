@@ -193,6 +193,18 @@ fn isolated_pod_gets_what_rules_allow_and_answers_to_what_it_asked() {
 }
 
 #[test]
+fn forged_source_opens_no_flow_for_its_owner() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    isolate(&mut world, SUBJECT_ISOLATED_INGRESS, 1);
+    let forged = udp((POD_2, 6000), (CLIENT, 53), b"?");
+    let outcome = world.run(FROM_POD, &forged);
+    assert_eq!(outcome.verdict, Drop(DropReason::Spoofed));
+    assert_eq!(world.tables.policy_flows.keys().count(), 0);
+}
+
+#[test]
 fn isolated_pod_sends_what_rules_allow_and_answers() {
     let Some(mut world) = World::open() else {
         return;

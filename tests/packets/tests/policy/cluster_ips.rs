@@ -62,7 +62,12 @@ fn egress_rules_decide_for_the_backend() {
                 request(ON_NODE_3, SYN),
                 Drop(PolicyEgress),
             ),
-            ("in another's name", FROM_POD, spoofed, Drop(PolicyEgress)),
+            (
+                "in another's name",
+                FROM_POD,
+                spoofed,
+                Drop(DropReason::Spoofed),
+            ),
         ],
     );
     isolate(&mut world, ISOLATED, 2);
