@@ -1,8 +1,8 @@
 //! What others answered, for as long as they allow.
 
 use std::{
-    collections::HashMap,
-    mem,
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,7 +11,7 @@ use hickory_proto::{
     rr::{LowerName, Name, RData, Record, RecordType},
 };
 
-use crate::answer::Reply;
+use crate::{answer::Reply, shares::Asker};
 
 /// How many answers are kept: of 1 KiB each, 10 MiB.
 pub(crate) const ANSWERS_MAX: usize = 10_000;
@@ -45,29 +45,40 @@ impl Key {
 struct Entry {
     reply: Reply,
     taken: Instant,
-    seconds: u32,
+    /// Its key in [`Cache::by_expiry`].
+    expiry: (Instant, u64),
+    /// Whose question has fetched it.
+    owner: Asker,
+    /// Its key among its owner's entries.
+    used: u64,
 }
 
-/// Answers by question. Those that nobody asked for in the longest time go first: of two halves the
-/// older is dropped when the newer is full, and what is asked for moves to the newer.
+/// Answers by question. A full cache drops an expired answer, or else the least recently used one of the owner that
+/// has the most.
 #[derive(Default)]
 pub(crate) struct Cache {
-    newer: HashMap<Key, Entry>,
-    older: HashMap<Key, Entry>,
+    entries: HashMap<Arc<Key>, Entry>,
+    by_expiry: BTreeMap<(Instant, u64), Arc<Key>>,
+    /// No owner is listed without an entry.
+    of_owners: BTreeMap<Asker, BTreeMap<u64, Arc<Key>>>,
+    /// Counts insertions and hits.
+    uses: u64,
 }
 
 impl Cache {
     /// The answer, with the time it may still be kept for.
     pub(crate) fn get(&mut self, key: &Key, now: Instant) -> Option<Reply> {
-        if let Some(entry) = self.older.remove(key) {
-            self.put(key.clone(), entry);
-        }
-        let entry = self.newer.get(key)?;
-        let age = now.saturating_duration_since(entry.taken);
-        if age >= Duration::from_secs(entry.seconds.into()) {
-            self.newer.remove(key);
+        let entry = self.entries.get_mut(key)?;
+        if now >= entry.expiry.0 {
+            self.remove(key);
             return None;
         }
+        let own = self.of_owners.get_mut(&entry.owner)?;
+        let shared = own.remove(&entry.used)?;
+        self.uses += 1;
+        entry.used = self.uses;
+        own.insert(entry.used, shared);
+        let age = now.saturating_duration_since(entry.taken);
         let mut reply = entry.reply.clone();
         let age = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
         let records = reply.answers.iter_mut().chain(&mut reply.authorities);
@@ -83,7 +94,7 @@ impl Cache {
         is_wanted: impl Fn(&Name) -> bool,
         now: Instant,
     ) -> Vec<(Name, Vec<Record>, Duration)> {
-        let all = self.newer.iter().chain(&self.older);
+        let all = self.entries.iter();
         let wanted = all.filter(|(key, _)| is_wanted(&key.name));
         let answers = wanted.map(|(key, entry)| {
             let age = now.saturating_duration_since(entry.taken);
@@ -93,32 +104,58 @@ impl Cache {
     }
 
     /// Keeps an answer, if it says for how long.
-    pub(crate) fn insert(&mut self, key: Key, reply: &Reply, now: Instant) {
-        let Some(seconds) = lifetime(reply) else {
+    pub(crate) fn insert(&mut self, owner: &Asker, key: Key, reply: &Reply, now: Instant) {
+        let records = reply.answers.len() + reply.authorities.len() + reply.additionals.len();
+        let seconds = lifetime(reply).filter(|seconds| *seconds > 0 && records <= RECORDS_MAX);
+        let Some(seconds) = seconds else {
             return;
         };
-        let records = reply.answers.len() + reply.authorities.len() + reply.additionals.len();
-        if seconds > 0 && records <= RECORDS_MAX {
-            let entry = Entry {
-                reply: reply.clone(),
-                taken: now,
-                seconds,
-            };
-            self.older.remove(&key);
-            self.put(key, entry);
+        self.remove(&key);
+        if self.entries.len() >= ANSWERS_MAX
+            && let Some(victim) = self.victim(now)
+        {
+            self.remove(&victim);
         }
+        self.uses += 1;
+        let entry = Entry {
+            reply: reply.clone(),
+            taken: now,
+            expiry: (now + Duration::from_secs(seconds.into()), self.uses),
+            owner: owner.clone(),
+            used: self.uses,
+        };
+        let key = Arc::new(key);
+        let own = self.of_owners.entry(owner.clone()).or_default();
+        own.insert(entry.used, Arc::clone(&key));
+        self.by_expiry.insert(entry.expiry, Arc::clone(&key));
+        self.entries.insert(key, entry);
     }
 
     /// How many answers it holds, old ones included.
     pub(crate) fn len(&self) -> usize {
-        self.newer.len() + self.older.len()
+        self.entries.len()
     }
 
-    fn put(&mut self, key: Key, entry: Entry) {
-        if self.newer.len() >= ANSWERS_MAX / 2 {
-            self.older = mem::take(&mut self.newer);
+    fn victim(&self, now: Instant) -> Option<Arc<Key>> {
+        let ((expires, _), first) = self.by_expiry.first_key_value()?;
+        if now >= *expires {
+            return Some(Arc::clone(first));
         }
-        self.newer.insert(key, entry);
+        let largest = self.of_owners.values().max_by_key(|own| own.len())?;
+        largest.values().next().cloned()
+    }
+
+    fn remove(&mut self, key: &Key) {
+        let Some(entry) = self.entries.remove(key) else {
+            return;
+        };
+        self.by_expiry.remove(&entry.expiry);
+        if let Some(own) = self.of_owners.get_mut(&entry.owner) {
+            own.remove(&entry.used);
+            if own.is_empty() {
+                self.of_owners.remove(&entry.owner);
+            }
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::counters::Counters;
 /// The time between two warnings about one limit.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
-/// Whose share a question or a connection counts against.
+/// Whose share a question, a connection or a cached answer counts against.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Asker {
     Namespace(String),

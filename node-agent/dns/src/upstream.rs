@@ -177,7 +177,7 @@ impl Upstream {
         let Some(reply) = self.questions.run(asker, asking).await else {
             return Reply::error(ResponseCode::ServFail);
         };
-        self.cache().insert(key, &reply, now());
+        self.cache().insert(asker, key, &reply, now());
         reply
     }
 

@@ -91,7 +91,7 @@ fn time_to_live_counts_down_and_ends() {
         vec![address(30), address(60)],
         vec![],
     );
-    cache.insert(key("www.example."), &given, taken);
+    cache.insert(&Asker::Agent, key("www.example."), &given, taken);
     let mut after = |seconds| {
         let kept = cache.get(&key("WWW.example."), taken + Duration::from_secs(seconds))?;
         Some(
@@ -112,7 +112,7 @@ fn questions_with_other_wishes_have_other_answers() {
     let mut cache = Cache::default();
     let now = Instant::now();
     let given = reply(ResponseCode::NoError, vec![address(30)], vec![]);
-    cache.insert(key("www.example."), &given, now);
+    cache.insert(&Asker::Agent, key("www.example."), &given, now);
     let query = Query::query(Name::from_ascii("www.example.").unwrap(), RecordType::A);
     assert!(cache.get(&Key::new(&query, true, false), now).is_none());
     assert!(cache.get(&Key::new(&query, false, true), now).is_none());
@@ -125,7 +125,12 @@ fn cache_is_bounded_and_drops_what_nobody_asks_for() {
     let now = Instant::now();
     let given = reply(ResponseCode::NoError, vec![address(30)], vec![]);
     for index in 0..3 * ANSWERS_MAX {
-        cache.insert(key(&format!("n{index}.example.")), &given, now);
+        cache.insert(
+            &Asker::Agent,
+            key(&format!("n{index}.example.")),
+            &given,
+            now,
+        );
         assert!(cache.get(&key("n0.example."), now).is_some(), "{index}");
         assert!(cache.len() <= ANSWERS_MAX);
     }
@@ -135,6 +140,23 @@ fn cache_is_bounded_and_drops_what_nobody_asks_for() {
         vec![address(30); RECORDS_MAX + 1],
         vec![],
     );
-    cache.insert(key("large.example."), &large, now);
+    cache.insert(&Asker::Agent, key("large.example."), &large, now);
     assert!(cache.get(&key("large.example."), now).is_none());
+}
+
+#[test]
+fn namespace_with_the_most_answers_gives_way_unless_one_has_expired() {
+    let [noisy, quiet] = ["noisy", "quiet"].map(|name| Asker::Namespace(name.to_owned()));
+    let lasting = |ttl| reply(ResponseCode::NoError, vec![address(ttl)], vec![]);
+    let (mut cache, start) = (Cache::default(), Instant::now());
+    cache.insert(&quiet, key("kept.example."), &lasting(60), start);
+    cache.insert(&quiet, key("brief.example."), &lasting(1), start);
+    let (now, flood) = (start + Duration::from_secs(2), lasting(TTL_MAX));
+    for index in 0..2 * ANSWERS_MAX {
+        cache.insert(&noisy, key(&format!("n{index}.example.")), &flood, now);
+    }
+    let kept = cache.answers(|name| !name.to_ascii().starts_with('n'), now);
+    let kept = Vec::from_iter(kept.iter().map(|(name, ..)| name.to_ascii()));
+    assert_eq!(kept, ["kept.example."]);
+    assert_eq!(cache.len(), ANSWERS_MAX);
 }
