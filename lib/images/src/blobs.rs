@@ -1,4 +1,7 @@
 //! Downloaded manifests, configs and compressed layers, each in a file that is named after its digest.
+//!
+//! Knowing a digest gives no right to a blob. So empty files beside it, the notes, say who has shown that they can
+//! get its bytes.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -17,6 +20,17 @@ use crate::{Error, blocking, cannot};
 
 /// How often a download checks whether another one of the same blob has ended.
 const LOCK_POLL: Duration = Duration::from_millis(20);
+
+/// What is known about a blob.
+#[derive(Clone, Copy)]
+pub(crate) enum Note<'a> {
+    /// It came with an image that every pod may use.
+    Public,
+    /// A source of this `REGISTRY/REPOSITORY` has delivered it.
+    From(&'a str),
+    /// It is a layer with this diff ID.
+    Holds(&'a Digest),
+}
 
 /// The directory of blobs. The agent and the node's registry share it.
 pub(crate) struct Blobs {
@@ -82,7 +96,34 @@ impl Blobs {
         }
     }
 
-    /// Returns the blob's file, after downloading it from the first source that delivers it intact.
+    pub(crate) fn has_note(&self, digest: &Digest, note: Note<'_>) -> bool {
+        self.note_path(digest, note).exists()
+    }
+
+    pub(crate) fn add_note(&self, digest: &Digest, note: Note<'_>) -> Result<(), Error> {
+        let path = self.note_path(digest, note);
+        if path.exists() {
+            return Ok(());
+        }
+        fs::write(&path, "").map_err(cannot("write", &path))
+    }
+
+    fn note_path(&self, digest: &Digest, note: Note<'_>) -> PathBuf {
+        self.path(digest).with_extension(match note {
+            Note::Public => "public".to_owned(),
+            Note::From(location) => format!("from-{}", Digest::of(location).hex()),
+            Note::Holds(diff_id) => format!("holds-{}", diff_id.hex()),
+        })
+    }
+
+    /// Whether the blob is here, and may be part of an image at `location`.
+    pub(crate) fn has_for(&self, digest: &Digest, location: &str) -> bool {
+        let mut notes = [Note::Public, Note::From(location)].into_iter();
+        self.path(digest).exists() && notes.any(|note| self.has_note(digest, note))
+    }
+
+    /// Returns the blob's file, after downloading it from the first source that delivers it intact. A blob that has
+    /// come only with another repository's private image is downloaded again.
     pub(crate) async fn fetch(
         &self,
         sources: &Sources,
@@ -92,7 +133,10 @@ impl Blobs {
     ) -> Result<PathBuf, Error> {
         let mut failures = Vec::new();
         for repository in sources.usable() {
-            match self.fetch_from(repository, digest, size, progress).await {
+            match self
+                .fetch_from(sources, repository, digest, size, progress)
+                .await
+            {
                 Ok(()) => return Ok(self.path(digest)),
                 // A full disk is the same for every source.
                 Err(error @ Error::Io(..)) => return Err(error),
@@ -104,20 +148,28 @@ impl Blobs {
 
     async fn fetch_from(
         &self,
+        sources: &Sources,
         repository: &Repository,
         digest: &Digest,
         size: Option<u64>,
         progress: &Progress,
     ) -> Result<(), Error> {
-        let complete = self.path(digest);
-        if complete.exists() {
+        let (complete, location) = (self.path(digest), sources.location.as_str());
+        if self.has_for(digest, location) {
             return Ok(());
         }
-        // Each server has its own partial file, so a bad one cannot block or spoil another's download.
-        let server = Digest::of(repository.server());
-        let path = complete.with_extension(&server.hex()[..16]);
+        // Each server has its own partial file, so a bad one cannot block or spoil another's download. So has each
+        // private repository, whose bytes no other may resume.
+        let mut extension = Digest::of(repository.server()).hex()[..16].to_owned();
+        let note = if sources.is_public {
+            Note::Public
+        } else {
+            extension.push_str(Digest::of(location).hex());
+            Note::From(location)
+        };
+        let path = complete.with_extension(extension);
         let file = lock(&path).await.map_err(cannot("open", &path))?;
-        if complete.exists() {
+        if self.has_for(digest, location) {
             return Ok(());
         }
         let download = Download {
@@ -130,6 +182,8 @@ impl Blobs {
             downloaded: &self.downloaded,
         };
         download.run().await?;
+        // First, because whoever waits for the lock must not write to the renamed file.
+        self.add_note(digest, note)?;
         fs::rename(&path, complete).map_err(cannot("rename", &path))
     }
 }

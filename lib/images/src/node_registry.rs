@@ -168,8 +168,8 @@ impl NodeRegistry {
         Ok(Archive::open(&path)?.document(&digest)?)
     }
 
-    /// Finds a blob. If a pod of the client needs the repository, a missing blob is fetched with this node's own
-    /// credentials.
+    /// Finds a blob of a repository. If a pod of the client needs the repository, a missing blob is fetched with this
+    /// node's own credentials.
     async fn blob(
         self: Arc<Self>,
         name: Reference,
@@ -177,7 +177,7 @@ impl NodeRegistry {
         is_needed: bool,
     ) -> Result<(PathBuf, Extent), Error> {
         let path = self.blobs.path(&digest);
-        if !path.exists() {
+        if !self.blobs.has_for(&digest, &name.location()) {
             let (registry, wanted) = (Arc::clone(&self), digest.clone());
             if let Some(found) = blocking(move || registry.in_archives(&wanted)).await? {
                 return Ok(found);

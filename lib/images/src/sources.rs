@@ -28,6 +28,10 @@ pub(crate) struct Access {
 /// The places to ask for one image, in order.
 #[derive(Default)]
 pub(crate) struct Sources {
+    /// The image's `REGISTRY/REPOSITORY`.
+    pub(crate) location: String,
+    /// Whether the image is known to need no pod's credential.
+    pub(crate) is_public: bool,
     list: Vec<Source>,
     /// Why the list is shorter than it should be. Reported only if the pull fails.
     problems: Vec<String>,
@@ -71,7 +75,10 @@ impl Access {
     ) -> Result<Sources, Error> {
         name.check_for_registry()?;
         let (settings, location) = (&self.settings, name.location());
-        let mut sources = Sources::default();
+        let mut sources = Sources {
+            location: location.clone(),
+            ..Sources::default()
+        };
         for peer in &settings.peers {
             let peer = Repository::at_peer(settings, &peer.to_string(), &name.repository);
             sources.add(peer, Some(&name.registry), None, Vec::new());

@@ -415,3 +415,54 @@ async fn remote_logs_in_and_reads_all_pages_of_tags() {
     assert_eq!(remote.digest("b").await.unwrap(), Digest::of(BLOB));
     assert!(remote.digest("../b").await.is_err());
 }
+
+#[tokio::test]
+async fn digests_give_no_right_to_a_private_image_in_a_store_without_notes() {
+    let config = |more: &str| {
+        let rootfs = json!({"type": "layers", "diff_ids": [Digest::of("tar")]});
+        json!({"os": "linux", "architecture": architecture(), "rootfs": rootfs, "author": more})
+            .to_string()
+    };
+    let (private, own) = (config("owner"), config("stranger"));
+    let describe = |blob: &str| json!({"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": Digest::of(blob), "size": blob.len()});
+    let manifests = [(&private, "junk"), (&own, BLOB), (&own, "junk")]
+        .map(|(config, layer)| json!({"config": describe(config), "layers": [describe(layer)]}));
+    let server = Server::start(move |request| {
+        let asks_for = |end: String| request.contains(&format!("/{end} "));
+        let manifest = (0..3).find(|tag| asks_for(format!("manifests/{tag}")));
+        let mut blobs = [own.as_str(), "junk"].into_iter();
+        match (
+            manifest,
+            blobs.find(|blob| asks_for(Digest::of(blob).to_string())),
+        ) {
+            (Some(tag), _) => answer("200 OK", &manifests[tag].to_string()),
+            (None, Some(blob)) => answer("200 OK", blob),
+            (None, None) => answer("404 Not Found", ""),
+        }
+    });
+    let node = Node::new(&[&server.host]).with_secret(json!({"username": "u", "password": "p"}));
+    let (store, secret) = (node.dir.path().join("store"), &node.secrets[0]);
+    let layer = crate::unpack::layer_names(&[Digest::of("tar")]).remove(0);
+    std::fs::create_dir_all(store.join("layers").join(&layer)).unwrap();
+    let blobs = Blobs::open(&store).unwrap();
+    for blob in [BLOB, &private] {
+        std::fs::write(blobs.path(&Digest::of(blob)), blob).unwrap();
+    }
+    let image = json!({"id": Digest::of(&private), "names": [], "layers": [layer], "config": {}});
+    let proofs = secret.proofs(&secret.keyring.lookup(&node.name.location())[0]);
+    let pulled = json!({"image": image, "proofs": proofs, "used_at": "2026-01-01T00:00:00Z"});
+    let index = json!({"images": {}, "archives": {}, "pulled": {node.name.to_string(): pulled}});
+    std::fs::write(store.join("index.json"), index.to_string()).unwrap();
+
+    let unused = Arc::new(|| Ok([].into()));
+    let images = Images::open(node.dir.path(), node.settings.clone(), vec![], unused).unwrap();
+    let progress = Progress::default();
+    let name = |tag: usize| format!("{}/other:{tag}", server.host);
+    for (tag, expected) in ["404", "404", "no program unpacks"].iter().enumerate() {
+        let error = images.pull(&name(tag), &[], &progress).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{tag}: {error}");
+    }
+    // With the image's own Secret, the layer needs no download.
+    let shared = images.pull(&name(1), &node.secrets, &progress).await;
+    assert_eq!(shared.unwrap().layers, [layer]);
+}

@@ -148,7 +148,7 @@ fn sweep_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {
 
 fn sweep_blobs(dir: &Path, kept: &BTreeSet<String>, spare: &Spare) -> io::Result<()> {
     for (name, entry) in entries(dir)? {
-        // A partial file has an extension.
+        // A partial file and a note have an extension.
         let digest = name.split('.').next().unwrap_or_default().to_owned();
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let is_recent = modified.is_ok_and(|time| time.elapsed().unwrap_or_default() < RECENT);

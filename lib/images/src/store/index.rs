@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Listed, Policy, Request};
-use crate::{Error, Image, cannot};
+use crate::{Error, Image, PullSecret, cannot};
 
 const FILE: &str = "index.json";
 /// Bounds an entry if credentials rotate. A pod whose proof was dropped only has to ask the registry again.
@@ -71,6 +71,18 @@ struct Pulled {
     used_at: Timestamp,
 }
 
+impl Pulled {
+    /// `location` is the image's `REGISTRY/REPOSITORY`.
+    fn is_open_to(&self, secrets: &[PullSecret], location: &str) -> bool {
+        let proves = |secret: &PullSecret| {
+            let credentials = secret.keyring.lookup(location);
+            let mut shown = credentials.iter().flat_map(|one| secret.proofs(one));
+            shown.any(|proof| self.proofs.contains(&proof))
+        };
+        self.proofs.is_empty() || secrets.iter().any(proves)
+    }
+}
+
 impl Index {
     pub(crate) fn load(dir: &Path) -> Result<Self, Error> {
         let path = dir.join(FILE);
@@ -122,20 +134,26 @@ impl Index {
             return None;
         }
         let (complete, location) = (name.to_string(), name.location());
-        let mut shown = Vec::new();
-        for secret in &request.secrets {
-            for credential in secret.keyring.lookup(&location) {
-                shown.extend(secret.proofs(&credential));
-            }
-        }
         let (_, found) = self.pulled.iter_mut().find(|(key, pulled)| {
             let is_named =
                 **key == complete || pulled.image.repo_digest.as_ref() == Some(&complete);
-            let is_proven = pulled.proofs.iter().any(|proof| shown.contains(proof));
-            is_named && (pulled.proofs.is_empty() || is_proven)
+            is_named && pulled.is_open_to(&request.secrets, &location)
         })?;
         found.used_at = now;
         Some(found.image.clone())
+    }
+
+    /// The layers of all images that a pod with these secrets may use without a pull.
+    pub(super) fn layers_open_to(&self, secrets: &[PullSecret]) -> BTreeSet<String> {
+        let pulled = self.pulled.iter().filter(|(name, pulled)| {
+            let name = name.parse::<Reference>();
+            name.is_ok_and(|name| pulled.is_open_to(secrets, &name.location()))
+        });
+        let images = self
+            .images
+            .values()
+            .chain(pulled.map(|(_, one)| &one.image));
+        images.flat_map(|image| &image.layers).cloned().collect()
     }
 
     /// Records a pull. `proofs` is empty if it needed no pod's credential.

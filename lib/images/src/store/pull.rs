@@ -1,6 +1,6 @@
 //! Pulling an image: layers are downloaded in parallel, and unpacked in order as they arrive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::collect::Spare;
 use super::{Images, room};
+use crate::blobs::Note;
 use crate::sources::Sources;
 use crate::unpack::{Tally, layer_names};
 use crate::{Error, Image, Progress, PullSecret, cannot};
@@ -41,12 +42,13 @@ impl Images {
                 "{name} is imported, and an import overrides the registry: remove it first"
             )));
         }
-        let sources = self.access.sources(&name, secrets).await?;
+        let mut sources = self.access.sources(&name, secrets).await?;
         let known = self.state().index.documents_of(&name);
         let known = self.blobs.documents(known.into_iter());
         let resolved = sources.resolve(&name, &known).await;
         let resolved =
             resolved.map_err(|error| Error::Other(format!("{error}; {}", self.import_advice())))?;
+        sources.is_public = resolved.proofs.is_empty();
         let (config, layers) = (&resolved.manifest.config, &resolved.manifest.layers);
         let blobs = layers.iter().chain([config]).map(|blob| &blob.digest);
         let blobs = blobs.chain(resolved.documents.keys());
@@ -69,9 +71,10 @@ impl Images {
         image.layers = layer_names(&config.diff_ids);
         image.config = config.config;
         let leased = self.reserve(image.clone()).await;
+        let open = self.state().index.layers_open_to(secrets);
         let fetched = tokio::select! {
             biased;
-            fetched = self.fetch_layers(&sources, layers, &config.diff_ids, progress) => Ok(fetched),
+            fetched = self.fetch_layers(&sources, layers, &config.diff_ids, &open, progress) => Ok(fetched),
             error = room::runs_out(&self.dir, &self.access.settings, progress) => Err(error),
         };
         match fetched {
@@ -116,17 +119,19 @@ impl Images {
         Ok(ConfigFile::parse(&bytes, layer_count)?)
     }
 
+    /// A layer that is here, but not among the `open` ones, counts only once the sources have delivered its content.
     async fn fetch_layers(
         &self,
         sources: &Sources,
         layers: &[Descriptor],
         diff_ids: &[Digest],
+        open: &BTreeSet<String>,
         progress: &Progress,
     ) -> Result<(), Error> {
         let names = layer_names(diff_ids);
         let is_missing = |index: usize| !self.layers_dir().join(&names[index]).exists();
         let missing: Vec<usize> = (0..layers.len())
-            .filter(|index| is_missing(*index))
+            .filter(|index| is_missing(*index) || !open.contains(&names[*index]))
             .collect();
         let total = total_size(missing.iter().map(|index| &layers[*index]));
         let mut tally = Tally::new(&self.access.settings);
@@ -156,7 +161,9 @@ impl Images {
         let unpack = async {
             while let Some((index, blob)) = arrivals.recv().await {
                 let _turn = self.unpacking.take(&names[index]).await;
-                if is_missing(index) {
+                let (digest, content) = (&layers[index].digest, Note::Holds(&diff_ids[index]));
+                // Otherwise a config could claim that a blob of its own is another image's layer.
+                if is_missing(index) || !self.blobs.has_note(digest, content) {
                     let counts = serde_json::to_string(&tally).expect("a tally is plain data");
                     let chain = diff_ids[..=index].iter().map(Digest::to_string);
                     let args = Vec::from_iter([counts].into_iter().chain(chain));
@@ -164,6 +171,7 @@ impl Images {
                     tally = serde_json::from_slice(&output).map_err(|error| {
                         Error::Other(format!("the unpacker printed no counts: {error}"))
                     })?;
+                    self.blobs.add_note(digest, content)?;
                 }
             }
             Ok::<_, Error>(())

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::process::Command;
 
 use fairlead_images::{
-    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, Referee,
-    RegistrySettings, Settings,
+    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, PullSecret,
+    Referee, RegistrySettings, Settings,
 };
 use fairlead_oci::Recipe;
 use fairlead_pki::{Authority, Subject, Summary, Usage};
@@ -180,6 +180,29 @@ fn private_image_runs_only_for_pods_with_its_secret() {
         node.wait_until_ready(&second).await;
         let message = wait_for_reason(&mut node, &always, "ImagePullBackOff").await;
         assert!(message.contains("Connection refused"), "{message}");
+    });
+}
+
+#[test]
+fn layers_of_a_private_image_are_downloaded_once_for_each_other_repository() {
+    on_node(|mut node| async move {
+        let upstream = Upstream::start(&mut node).await;
+        let copy = "127.0.0.1:5000/team/copy:1";
+        let archive = upstream.dir.path().join("program.tar");
+        upstream.push(&archive, copy).await;
+        let images = node.pods.as_ref().unwrap().images();
+        let progress = Progress::default();
+        let login = Registry::login(Registry::PASSWORD);
+        let keyring = Keyring::parse(login.as_bytes()).unwrap();
+        let secrets = [PullSecret { uid: None, keyring }];
+        let private = images.pull(PRIVATE, &secrets, &progress).await.unwrap();
+        let once = images.downloaded_bytes();
+        write(&node.config.data_dir, "config.json", &login);
+        for _ in 0..2 {
+            let pulled = images.pull(copy, &[], &progress).await.unwrap();
+            assert_eq!(pulled.layers, private.layers);
+        }
+        assert_eq!(images.downloaded_bytes(), 2 * once);
     });
 }
 
@@ -383,5 +406,13 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         fs::remove_dir_all(links).unwrap();
         write(&dir.join("c"), "config.json", &login);
         assert_eq!(pull("c", "system:nodes", DATA).await, Ok(1));
+
+        // It does not give those layers to a manifest of another repository.
+        let copy = "127.0.0.1:5000/team/copy:1";
+        upstream.push(&dir.join("data.tar"), copy).await;
+        fs::remove_dir_all(dir.join(repository).with_file_name("copy").join("_layers")).unwrap();
+        write(&dir.join("e"), "config.json", &login);
+        let error = pull("e", "system:nodes", copy).await.unwrap_err();
+        assert!(error.contains("404 Not Found"), "{error}");
     });
 }
