@@ -20,6 +20,7 @@ mod pod;
 mod pods;
 mod pressure;
 mod probes;
+mod process_shares;
 mod pull_counts;
 mod report;
 mod worker;

@@ -39,6 +39,7 @@ use crate::logs::store::LogStore;
 use crate::logs::{self, LogRequest};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
+use crate::process_shares::Tenants;
 use crate::report::Report;
 use crate::worker::{Desired, Shared, Termination, Worker, has_ended};
 
@@ -249,6 +250,7 @@ impl Pods {
             volume_reader: std::sync::OnceLock::new(),
             lookups: KeyedLocks::default(),
             pull_counts: Arc::default(),
+            tenants: Tenants::default(),
             mount_lookups: KeyedLocks::default(),
             reports,
         });
@@ -332,6 +334,7 @@ impl Pods {
             self.objects.send_replace(Arc::clone(&roster.objects));
         }
         let objects = Arc::clone(&roster.objects);
+        self.shared.set_tenants(&pods, &objects);
         let mut shortages = self.reserve(&roster, &pods);
         let named = BTreeSet::from_iter(pods.iter().filter_map(|pod| pod.metadata.uid.clone()));
         // What an earlier agent left and nobody wants: known by no more than its sandbox.

@@ -46,7 +46,7 @@ pub use embedded::{layers_in_use, read_sandbox};
 pub use limits::{Limit, Limits, limit_huge_pages, pod_amounts, with_pod_limits};
 pub use machine::{Machine, allocatable, binary, missing_capabilities, node_info, node_resources};
 pub use network::{ClusterDns, NetworkError, PodNetwork};
-pub use process_limit::limit_processes;
+pub use process_limit::{limit_processes, share_processes};
 pub use settings::{Eviction, KeptLogs, RuntimeSettings, Settings, Shutdown, Swap, Topology};
 pub use signal::stop_signal;
 pub use spec::{ContainerInputs, Hardware, Namespaces, Processes, SpecError};

@@ -1,10 +1,11 @@
-//! The limit on a pod's processes and threads.
+//! The limits on the processes and threads of a pod, and of a tenant's pods together.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
 use fairlead_shim::PodCgroups;
+use fairlead_usage::MachineSample;
 
 use crate::Settings;
 
@@ -22,18 +23,13 @@ const LIMIT_MAX: u32 = 1 << 22;
 /// # Errors
 /// The group cannot be made or written.
 pub fn limit_processes(groups: &PodCgroups, settings: &Settings) -> io::Result<()> {
-    let most = settings.processes.unwrap_or_else(|| {
-        let read = |name| fs::read_to_string(Path::new("/proc/sys/kernel").join(name));
-        let limits = ["pid_max", "threads-max"].into_iter();
-        let limits = limits.filter_map(|name| read(name).ok()?.trim().parse().ok());
-        default_limit(limits.min().unwrap_or(0))
-    });
+    let most = pod_limit(settings, &MachineSample::take());
     let is_offered = !groups.is_unified() || groups.has_unified(CONTROLLER);
     let group = groups.of_controller(CONTROLLER);
     let Some(group) = group.filter(|_| is_offered && most > 0) else {
         return Ok(());
     };
-    let (file, most) = (group.join("pids.max"), most.min(LIMIT_MAX).to_string());
+    let (file, most) = (group.join("pids.max"), most.to_string());
     if fs::read_to_string(&file).is_ok_and(|text| text.trim() == most) {
         return Ok(());
     }
@@ -45,6 +41,57 @@ pub fn limit_processes(groups: &PodCgroups, settings: &Settings) -> io::Result<(
         enable_controller(&group)?;
     }
     fs::write(file, most)
+}
+
+/// Sets the limits of one tenant's pods so that they add up to its share at most. Pods have no common group that could
+/// have that limit, so call this again at intervals, and before one of them starts. Blocks.
+///
+/// # Errors
+/// A limit cannot be written.
+pub fn share_processes(pods: &[PodCgroups], settings: &Settings) -> io::Result<()> {
+    let machine = MachineSample::take();
+    let of_pod = pod_limit(settings, &machine);
+    if of_pod == 0 {
+        return Ok(());
+    }
+    let groups = pods.iter().filter_map(|pod| {
+        let group = pod.of_controller(CONTROLLER)?;
+        let used = fs::read_to_string(group.join("pids.current")).ok()?;
+        Some((group.join("pids.max"), used.trim().parse::<u64>().ok()?))
+    });
+    let groups = Vec::from_iter(groups);
+    let used = groups.iter().map(|(_, used)| used).sum();
+    let free = machine.tasks_max.saturating_sub(machine.tasks);
+    let room = room_of_each(settings.tenant_processes, free, used, groups.len());
+    for (file, used) in groups {
+        let most = used.saturating_add(room).min(of_pod.into()).to_string();
+        // Otherwise the pod has just gone.
+        if fs::read_to_string(&file).is_ok_and(|text| text.trim() != most)
+            && let Err(error) = fs::write(&file, most)
+            && file.exists()
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// How many processes each of a tenant's `pods` may add. By default, a tenant thus never has more than are `free`, and
+/// every further tenant finds room.
+fn room_of_each(configured: Option<u32>, free: u64, used: u64, pods: usize) -> u64 {
+    let share = match configured {
+        Some(0) => u64::MAX,
+        Some(most) => most.into(),
+        None => free.midpoint(used),
+    };
+    share.saturating_sub(used) / pods.max(1) as u64
+}
+
+/// 0 means none.
+fn pod_limit(settings: &Settings, machine: &MachineSample) -> u32 {
+    let of_machine = u32::try_from(machine.tasks_max).unwrap_or(u32::MAX);
+    let most = settings.processes.unwrap_or(default_limit(of_machine));
+    most.min(LIMIT_MAX)
 }
 
 fn default_limit(of_machine: u32) -> u32 {
@@ -72,6 +119,21 @@ mod tests {
     fn default_grows_with_the_machine() {
         let limits = [0, 32_768, 126_000, 4_194_304].map(default_limit);
         assert_eq!(limits, [4096, 4096, 15_750, 524_288]);
+    }
+
+    #[test]
+    fn tenants_pods_divide_what_is_left_of_its_share() {
+        for (configured, free, used, pods, expected) in [
+            (None, 1_000, 0, 1, 500),
+            (None, 800, 200, 10, 30),
+            (None, 500, 500, 10, 0),
+            (None, 100, 500, 10, 0),
+            (Some(300), 1_000, 200, 2, 50),
+            (Some(0), 0, 0, 1, u64::MAX),
+        ] {
+            let room = room_of_each(configured, free, used, pods);
+            assert_eq!(room, expected, "{configured:?} {free} {used} {pods}");
+        }
     }
 
     #[test]

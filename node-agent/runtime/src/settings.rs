@@ -15,6 +15,9 @@ pub struct Settings {
     /// The most processes and threads of one pod. 0 means no limit [default: an eighth of what the kernel allows, and
     /// at least 4096].
     pub processes: Option<u32>,
+    /// The most processes and threads of all pods of one tenant. 0 means no limit [default: half of what the rest of
+    /// the machine leaves].
+    pub tenant_processes: Option<u32>,
     /// The runtime of pods without a RuntimeClass: a name from `runtimes` [default: the embedded one].
     pub default_runtime: Option<String>,
     /// Quantities of `cpu`, `memory` and `ephemeral-storage` that pods cannot request.
@@ -129,6 +132,7 @@ impl Default for Settings {
         Self {
             max: 110,
             processes: None,
+            tenant_processes: None,
             default_runtime: None,
             reserved: BTreeMap::new(),
             overcommit_requests: false,

@@ -114,8 +114,10 @@ impl Sample {
 impl MachineSample {
     /// Reads `/proc`.
     pub fn take() -> Self {
-        let [stat, memory, load, tasks_max] = ["stat", "meminfo", "loadavg", "sys/kernel/pid_max"]
-            .map(|name| read(Path::new("/proc"), name));
+        let [stat, memory, load] =
+            ["stat", "meminfo", "loadavg"].map(|name| read(Path::new("/proc"), name));
+        let [ids_max, threads_max] = ["pid_max", "threads-max"]
+            .map(|name| number(&read(Path::new("/proc/sys/kernel"), name)));
         // user, nice, system, idle, iowait, irq, softirq (proc_stat(5)).
         let ticks: Vec<u64> = stat
             .split_whitespace()
@@ -137,7 +139,7 @@ impl MachineSample {
             anonymous_bytes: field(&memory, "AnonPages:") * 1024,
             free_swap_bytes: field(&memory, "SwapFree:") * 1024,
             tasks: tasks.map_or(0, number),
-            tasks_max: number(&tasks_max),
+            tasks_max: ids_max.min(threads_max),
         }
     }
 

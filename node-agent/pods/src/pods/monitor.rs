@@ -28,6 +28,8 @@ use crate::written;
 
 /// After its grace, a pod needs this long to be killed and reported.
 const END_WAIT: Duration = Duration::from_secs(3);
+/// How often the pods of a tenant get new parts of its share of processes.
+const SHARING_PERIOD: Duration = Duration::from_secs(1);
 
 impl Pods {
     /// Samples the usage, trims kept logs, evicts pods under pressure, and reports volumes that hang. Never returns.
@@ -35,6 +37,7 @@ impl Pods {
         tokio::join!(
             self.record_usage(),
             self.relieve_pressure(),
+            self.share_processes(),
             self.watch_volumes()
         );
     }
@@ -128,6 +131,18 @@ impl Pods {
             let sample = self.sample().await;
             self.kept_files.close_idle(&sample.ids());
             self.recorder().record(sample);
+        }
+    }
+
+    async fn share_processes(&self) {
+        let mut ticks = interval(SHARING_PERIOD);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            if !self.shared.tenants.is_empty() {
+                let shared = Arc::clone(&self.shared);
+                let _panicked = spawn_blocking(move || shared.share_processes()).await;
+            }
         }
     }
 

@@ -11,8 +11,7 @@ use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto_device_plugin::Allocation;
 use fairlead_runtime::{
-    ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, limit_processes,
-    stop_signal,
+    ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, stop_signal,
 };
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::Timestamp;
@@ -174,8 +173,8 @@ impl Creation<'_> {
         if self.runs.has_running() {
             return Ok(());
         }
-        let (groups, shared) = (self.cx.cgroups(), Arc::clone(&self.cx.shared));
-        let limit = move || limit_processes(&groups, &shared.config.settings);
+        let (uid, shared) = (self.cx.uid.clone(), Arc::clone(&self.cx.shared));
+        let limit = move || shared.limit_processes(&uid);
         let limited = tokio::task::spawn_blocking(limit).await;
         limited.map_err(not_created)?.map_err(|error| {
             not_created(format!(

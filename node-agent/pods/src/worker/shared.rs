@@ -14,6 +14,7 @@ use crate::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
+use crate::process_shares::Tenants;
 use crate::pull_counts::PullCounts;
 use crate::report::Report;
 
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) ledger: Ledger,
     pub(crate) layers_dir: PathBuf,
     pub(crate) cgroups: Mounts,
+    pub(crate) tenants: Tenants,
 }
 
 impl Shared {

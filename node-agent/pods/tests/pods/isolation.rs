@@ -3,9 +3,10 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
+use fairlead_pods::Objects;
 use serde_json::json;
 
-use crate::node::{on_node, pod};
+use crate::node::{Node, on_node, pod};
 use crate::pod_fields::{run, status_line};
 use crate::streams::converse_with;
 
@@ -74,6 +75,34 @@ fn only_a_privileged_container_opens_a_device_of_the_node() {
 }
 
 #[test]
+fn limits_of_a_tenants_pods_add_up_to_its_share_of_processes() {
+    on_node(|mut node| async move {
+        let settings = &mut node.config.settings;
+        (settings.processes, settings.tenant_processes) = (Some(200), Some(300));
+        node.restart_agent().await;
+        node.add_image();
+        let spec = json!({"containers": [{"name": "a", "args": ["sleep"]}]});
+        let mut pods = ["a", "b", "other"].map(|name| pod(name, spec.clone()));
+        pods[2].metadata.namespace = Some("other".to_owned());
+        let objects = Objects::default().with_tenants(["default".to_owned()]);
+        node.assign_with(&pods.each_ref(), objects).await;
+        for pod in &pods {
+            node.wait_until_ready(pod).await;
+        }
+        let [a, b, other] = ["a", "b", "other"].map(|name| process_limit(&node, name).unwrap());
+        assert!((299..=300).contains(&(a + b)), "{a} and {b}");
+        assert_eq!(other, 200);
+    });
+}
+
+fn process_limit(node: &Node, pod: &str) -> Option<u32> {
+    let groups = node.pod_cgroups().into_iter();
+    let mut own = groups.filter(|group| group.ends_with(format!("pod{pod}-uid")));
+    let text = own.find_map(|group| fs::read_to_string(group.join("pids.max")).ok());
+    text.unwrap().trim().parse().ok()
+}
+
+#[test]
 fn pod_keeps_the_limit_on_processes_that_it_started_with() {
     on_node(|mut node| async move {
         node.add_image();
@@ -86,12 +115,7 @@ fn pod_keeps_the_limit_on_processes_that_it_started_with() {
             node.assign(&Vec::from_iter(&pods)).await;
             node.wait_until_ready(pods.last().unwrap()).await;
         }
-        let limit = |name: &str| {
-            let groups = node.pod_cgroups().into_iter();
-            let mut own = groups.filter(|group| group.ends_with(format!("pod{name}-uid")));
-            let text = own.find_map(|group| fs::read_to_string(group.join("pids.max")).ok());
-            text.unwrap().trim().parse::<u32>().ok()
-        };
+        let limit = |name: &str| process_limit(&node, name);
         assert_eq!((limit("earlier"), limit("small")), (None, Some(50)));
         assert!(limit("usual").is_some_and(|most| most >= 4096));
         node.assign(&[]).await;
