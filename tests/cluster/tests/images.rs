@@ -100,7 +100,7 @@ pub(crate) fn from_a_peer(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Packs the example application on the first node.
-fn pack(cluster: &Cluster, dir: &Path, options: &str) -> Result<String> {
+pub(crate) fn pack(cluster: &Cluster, dir: &Path, options: &str) -> Result<String> {
     let root = dir.join("root");
     fs::create_dir_all(&root)?;
     fs::copy(cluster.workspace().hello_program(), root.join("hello"))?;

@@ -1,5 +1,8 @@
 //! One namespace drives the shared things of a node to their limits, while another's requests, names, rollouts and logs go on.
 
+mod objects;
+mod ports;
+
 use std::collections::VecDeque;
 use std::fs;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -16,7 +19,9 @@ use hickory_proto::rr::{Name, RecordType};
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, PodProcess, Spec};
 use testbed::traffic::MixedReport;
-use testbed::{Deadline, NetNsHandle, Progress};
+use testbed::{Deadline, NetNsHandle, Progress, Registry};
+
+use crate::images;
 
 #[test]
 #[ignore = "stores 200 MB: cargo xtask test --long tenants"]
@@ -27,15 +32,35 @@ fn noisy_namespace_harms_no_other() {
 const STEPS: &[Step] = &[
     Step::needed("two_namespaces_share_a_node", set_up),
     Step::new("pod_cannot_take_all_processes", processes),
+    Step::new("tenant_cannot_take_all_processes", tenants_processes),
     Step::new("namespace_cannot_take_the_dns", dns),
+    Step::new("image_cannot_have_endless_files", unpacked_images),
+    Step::new("pod_cannot_take_kubelets_port", ports::kubelet),
+    Step::new("namespace_cannot_fill_the_policies_maps", objects::policies),
+    Step::new(
+        "namespace_cannot_take_all_log_pipelines",
+        objects::log_pipelines,
+    ),
     Step::new("namespace_cannot_remove_others_kept_logs", kept_logs),
     Step::new("namespace_cannot_have_endless_triggers", triggers),
     Step::new("tenant_cannot_fill_the_proxies", proxies),
+    Step::new("namespaces_cannot_take_all_listeners", objects::listeners),
+    Step::new(
+        "namespace_cannot_take_the_apis_connections_or_bodies",
+        ports::api,
+    ),
     Step::new("namespace_cannot_fill_the_nodes_state", state),
 ];
 
 const NODE: Host = Host::Node(1);
-const SETTINGS: &str = "[pods]\nprocesses = 200\n[pods.kept_logs]\nsize = \"1Mi\"\n";
+/// It begins inside the table `[images]`.
+const SETTINGS: &str = r#"unpacked_files_max = 500
+registries."127.0.0.1:5000".plain_http = true
+[pods]
+processes = 200
+tenant_processes = 300
+kept_logs.size = "1Mi"
+"#;
 const DNS: &str = "10.96.0.10:53";
 /// More than the DNS holds.
 const CONNECTIONS: usize = 600;
@@ -49,7 +74,7 @@ fn patience() -> Deadline {
 }
 
 fn set_up(cluster: &mut Cluster) -> Result<()> {
-    cluster.reconfigure(NODE, SETTINGS)?;
+    images::configure(cluster, NODE, Registry::HOST, SETTINGS)?;
     NameServer::start(cluster)?;
     cluster.apply_hello(&Progress::quiet())?;
     let kubectl = cluster.kubectl()?;
@@ -71,6 +96,65 @@ fn processes(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_for_text(patience(), "-n noisy logs forks", "fork")?;
     check_others_go_on(cluster)?;
     cluster.kubectl()?.ok("-n noisy delete pod forks")?;
+    Ok(())
+}
+
+fn tenants_processes(cluster: &mut Cluster) -> Result<()> {
+    // Its shells come from the node.
+    let labels =
+        json!({"fairlead.io/tenant": "true", "pod-security.kubernetes.io/enforce": "privileged"});
+    let metadata = json!({"name": "forks", "labels": labels});
+    let tenant = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
+    create(cluster, "default", &tenant)?;
+    let script = "(for n in $(seq 400); do sleep 601 & done); exec sleep 601";
+    for name in ["first", "second"] {
+        // The tenant's quota may not count yet.
+        cluster.wait_for(patience(), "a pod of the tenant", || {
+            create(cluster, "forks", &pod(name, script)).map(Some)
+        })?;
+        cluster.wait_for_text(patience(), &format!("-n forks logs {name}"), "fork")?;
+    }
+    let commands = fs::read_dir("/proc")?.flatten();
+    let commands = commands.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
+    let count = commands.filter(|it| it == b"sleep\x00601\x00").count();
+    ensure!(
+        (200..=300).contains(&count),
+        "the tenant has {count} processes"
+    );
+    check_others_go_on(cluster)?;
+    cluster
+        .kubectl()?
+        .ok("delete namespace forks --wait=false")?;
+    Ok(())
+}
+
+fn unpacked_images(cluster: &mut Cluster) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let command = cluster.launch(NODE, Registry::program(cluster.workspace()))?;
+    let _registry = Registry::start_open(command.command()?, folder.path())?;
+    let push = |name: &str| -> Result<Value> {
+        let image = format!("{}/{name}:1", Registry::HOST);
+        images::pack(
+            cluster,
+            folder.path(),
+            &format!("-t {image} --push --plain-http"),
+        )?;
+        let spec = json!({"containers": [{"name": "a", "image": image}], "terminationGracePeriodSeconds": 1});
+        Ok(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pulled"}, "spec": spec}))
+    };
+    let small = push("small")?;
+    for number in 0..1_000 {
+        fs::write(folder.path().join(format!("root/{number}")), "")?;
+    }
+    create(cluster, "noisy", &push("large")?)?;
+    run(cluster, "hello", &small)?;
+    let events = "-n noisy get events --field-selector involvedObject.name=pulled";
+    cluster.wait_for_text(patience(), events, "more than 500 files")?;
+    for namespace in ["noisy", "hello"] {
+        cluster
+            .kubectl()?
+            .ok(&format!("-n {namespace} delete pod pulled --wait=false"))?;
+    }
     Ok(())
 }
 

@@ -121,8 +121,9 @@ impl Part {
              node-agent/src/log_pipelines* tests/cluster/tests/log_load*"
             }
             Self::Tenants => {
-                "control/ingress control/publisher control/trigger lib/types/src/shares.rs node-agent/dns node-agent/pods \
-             node-agent/runtime tests/cluster/tests/noisy_neighbour.rs"
+                "control/apiserver/src/budget.rs control/credentials/src/gate* control/ingress control/publisher control/trigger \
+             lib/images lib/types/src/shares.rs node-agent/dns node-agent/plan/src/policies* node-agent/pods node-agent/runtime \
+             node-agent/src/kubelet_port* tests/cluster/tests/noisy_neighbour*"
             }
             Self::Pipeline => {
                 "control/trigger deploy/examples/pipeline lib/images lib/oci tests/cluster/tests/pipeline*"
