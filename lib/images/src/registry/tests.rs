@@ -9,6 +9,7 @@ use testkit::{Listener, STALL};
 use crate::blobs::Blobs;
 use crate::credentials::basic;
 use crate::sources::{Access, Documents, Sources};
+use crate::unpack::layer_names;
 use crate::{Images, Keyring, Progress, Proxies, PullSecret, Settings};
 
 const BLOB: &str = "0123456789";
@@ -442,7 +443,7 @@ async fn digests_give_no_right_to_a_private_image_in_a_store_without_notes() {
     });
     let node = Node::new(&[&server.host]).with_secret(json!({"username": "u", "password": "p"}));
     let (store, secret) = (node.dir.path().join("store"), &node.secrets[0]);
-    let layer = crate::unpack::layer_names(&[Digest::of("tar")]).remove(0);
+    let layer = layer_names(&[Digest::of("tar")]).remove(0);
     std::fs::create_dir_all(store.join("layers").join(&layer)).unwrap();
     let blobs = Blobs::open(&store).unwrap();
     for blob in [BLOB, &private] {
@@ -465,4 +466,30 @@ async fn digests_give_no_right_to_a_private_image_in_a_store_without_notes() {
     // With the image's own Secret, the layer needs no download.
     let shared = images.pull(&name(1), &node.secrets, &progress).await;
     assert_eq!(shared.unwrap().layers, [layer]);
+}
+
+#[tokio::test]
+async fn first_layer_cannot_pose_as_the_upper_layer_of_a_public_image() {
+    let diff_ids = [Digest::of("lower"), Digest::of("upper")];
+    let chain_id = Digest::of(format!("{} {}", diff_ids[0], diff_ids[1]));
+    let config = json!({"rootfs": {"diff_ids": [chain_id]}}).to_string();
+    let describe = |blob: &str| json!({"digest": Digest::of(blob), "size": blob.len()});
+    let manifest = json!({"config": describe(&config), "layers": [describe(BLOB)]}).to_string();
+    let server = Server::start(move |request| match request {
+        _ if request.contains("/manifests/") => answer("200 OK", &manifest),
+        _ if request.contains(Digest::of(BLOB).hex()) => answer("404 Not Found", ""),
+        _ => answer("200 OK", &config),
+    });
+    let node = Node::new(&[&server.host]);
+    let (store, layers) = (node.dir.path().join("store"), layer_names(&diff_ids));
+    assert_eq!(layers[1..], layer_names(&[chain_id]));
+    std::fs::create_dir_all(store.join("layers").join(&layers[1])).unwrap();
+    let image = json!({"id": "sha256:1", "names": [], "layers": layers, "config": {}});
+    let index = json!({"images": {"docker.io/library/base:1": image}, "archives": {}});
+    std::fs::write(store.join("index.json"), index.to_string()).unwrap();
+    let unused = Arc::new(|| Ok([].into()));
+    let images = Images::open(node.dir.path(), node.settings.clone(), vec![], unused).unwrap();
+    let (name, progress) = (node.name.to_string(), Progress::default());
+    let error = images.pull(&name, &[], &progress).await.unwrap_err();
+    assert!(error.to_string().contains("404"), "{error}");
 }

@@ -143,8 +143,9 @@ impl Index {
         Some(found.image.clone())
     }
 
-    /// The layers of all images that a pod with these secrets may use without a pull.
-    pub(super) fn layers_open_to(&self, secrets: &[PullSecret]) -> BTreeSet<String> {
+    /// The layers of all images that a pod with these secrets may use without a pull, each with its position.
+    /// The name alone is not enough, because a config can state any name for its first layer.
+    pub(super) fn layers_open_to(&self, secrets: &[PullSecret]) -> BTreeSet<(usize, String)> {
         let pulled = self.pulled.iter().filter(|(name, pulled)| {
             let name = name.parse::<Reference>();
             name.is_ok_and(|name| pulled.is_open_to(secrets, &name.location()))
@@ -153,7 +154,8 @@ impl Index {
             .images
             .values()
             .chain(pulled.map(|(_, one)| &one.image));
-        images.flat_map(|image| &image.layers).cloned().collect()
+        let layers = images.flat_map(|image| image.layers.iter().cloned().enumerate());
+        layers.collect()
     }
 
     /// Records a pull. `proofs` is empty if it needed no pod's credential.

@@ -125,13 +125,13 @@ impl Images {
         sources: &Sources,
         layers: &[Descriptor],
         diff_ids: &[Digest],
-        open: &BTreeSet<String>,
+        open: &BTreeSet<(usize, String)>,
         progress: &Progress,
     ) -> Result<(), Error> {
         let names = layer_names(diff_ids);
         let is_missing = |index: usize| !self.layers_dir().join(&names[index]).exists();
         let missing: Vec<usize> = (0..layers.len())
-            .filter(|index| is_missing(*index) || !open.contains(&names[*index]))
+            .filter(|index| is_missing(*index) || !open.contains(&(*index, names[*index].clone())))
             .collect();
         let total = total_size(missing.iter().map(|index| &layers[*index]));
         let mut tally = Tally::new(&self.access.settings);
