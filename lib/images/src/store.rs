@@ -85,6 +85,8 @@ pub struct Request {
     pub policy: Policy,
     /// The pod's credentials.
     pub secrets: Vec<PullSecret>,
+    /// Whether the pod is a tenant's.
+    pub is_of_tenant: bool,
 }
 
 /// One name in the store.

@@ -44,6 +44,8 @@ pub(crate) const EMPTY_LAYER: &str = "empty";
 /// # Errors
 /// The arguments are wrong, or a layer is damaged or cannot be written.
 pub fn step_main(args: &[OsString]) -> Result<(), Error> {
+    // The agent's score would have the kernel kill pods first.
+    let _not_permitted = fs::write("/proc/self/oom_score_adj", "1000");
     isolate().map_err(|error| Error::Io("make a mount namespace".to_owned(), error))?;
     match args {
         [step, archive, store] if step == "import" => {

@@ -22,6 +22,7 @@ mod pressure;
 mod probes;
 mod process_shares;
 mod pull_counts;
+mod pull_turns;
 mod report;
 mod worker;
 mod written;

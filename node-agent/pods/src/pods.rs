@@ -40,6 +40,7 @@ use crate::logs::{self, LogRequest};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
 use crate::process_shares::Tenants;
+use crate::pull_turns::PullTurns;
 use crate::report::Report;
 use crate::worker::{Desired, Shared, Termination, Worker, has_ended};
 
@@ -250,6 +251,7 @@ impl Pods {
             volume_reader: std::sync::OnceLock::new(),
             lookups: KeyedLocks::default(),
             pull_counts: Arc::default(),
+            pull_turns: PullTurns::default(),
             tenants: Tenants::default(),
             mount_lookups: KeyedLocks::default(),
             reports,

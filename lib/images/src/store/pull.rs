@@ -160,8 +160,10 @@ impl Images {
         };
         let unpack = async {
             while let Some((index, blob)) = arrivals.recv().await {
-                let _turn = self.unpacking.take(&names[index]).await;
                 let (digest, content) = (&layers[index].digest, Note::Holds(&diff_ids[index]));
+                // With the digest, because an endless blob that claims to be this layer must not hold up the true one.
+                let work = format!("{} {digest}", names[index]);
+                let _turn = self.unpacking.take(&work).await;
                 // Otherwise a config could claim that a blob of its own is another image's layer.
                 if is_missing(index) || !self.blobs.has_note(digest, content) {
                     let counts = serde_json::to_string(&tally).expect("a tally is plain data");

@@ -4,9 +4,10 @@
 //! are followed as the container would follow them, and never out of the root. The root is the
 //! merged view of the layers below, so whiteouts are plain removals: overlayfs writes them down.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
@@ -32,6 +33,9 @@ const WHITEOUT_PREFIX: &[u8] = b".wh.";
 const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
 /// Attributes of overlayfs itself: a layer that could set them could redirect directories.
 const RESERVED_ATTRIBUTE: &[u8] = b"trusted.overlay.";
+/// The memory for directories whose times are not set yet. Each counts with its path and this overhead.
+const PENDING_BYTES_MAX: usize = 16 << 20;
+const PENDING_OVERHEAD_BYTES: usize = 64;
 
 /// Unpacks the tar `layer` into `root`, and counts its files.
 pub(super) fn unpack(layer: impl Read, root: &Path, files: &mut Files) -> io::Result<()> {
@@ -39,8 +43,9 @@ pub(super) fn unpack(layer: impl Read, root: &Path, files: &mut Files) -> io::Re
     let root = nix::fcntl::open(root, flags, Mode::empty())?;
     let mut unpacking = Unpacking {
         root,
-        touched: HashSet::new(),
-        directory_times: Vec::new(),
+        touched: Paths::default(),
+        directory_times: HashMap::new(),
+        pending_bytes: 0,
     };
     let mut entries = Entries::new(layer);
     while let Some(entry) = entries.read()? {
@@ -51,16 +56,42 @@ pub(super) fn unpack(layer: impl Read, root: &Path, files: &mut Files) -> io::Re
                 io::Error::new(error.kind(), format!("entry {path}: {error}"))
             })?;
     }
-    unpacking.finish()?;
+    unpacking.set_directory_times()?;
     entries.finish()
 }
 
 struct Unpacking {
     root: OwnedFd,
     /// What this layer itself made: an opaque whiteout removes all but that.
-    touched: HashSet<PathBuf>,
+    touched: Paths,
     /// Set last, because making an entry in a directory changes them.
-    directory_times: Vec<(PathBuf, TimeSpec)>,
+    directory_times: HashMap<PathBuf, TimeSpec>,
+    pending_bytes: usize,
+}
+
+/// A set that holds 16 bytes for a path of any length. The hashes have random keys, so a layer cannot aim at a collision.
+#[derive(Default)]
+struct Paths {
+    keys: [RandomState; 2],
+    hashes: HashSet<[u64; 2]>,
+}
+
+impl Paths {
+    fn insert(&mut self, path: &Path) -> bool {
+        let hash = self.hash(path);
+        self.hashes.insert(hash)
+    }
+
+    fn contains(&self, path: &Path) -> bool {
+        self.hashes.contains(&self.hash(path))
+    }
+
+    fn hash(&self, path: &Path) -> [u64; 2] {
+        // `Path`'s own hash leaves out the separators, and mixes their positions without a key.
+        self.keys
+            .each_ref()
+            .map(|key| key.hash_one(path.as_os_str()))
+    }
 }
 
 impl Unpacking {
@@ -71,18 +102,18 @@ impl Unpacking {
         files: &mut Files,
     ) -> io::Result<()> {
         let path = inside(&entry.path)?;
-        files.add(path.as_os_str().len())?;
+        files.add()?;
         let Some(name) = path.file_name() else {
             return self.apply_root(entry);
         };
         let parent_path = path.parent().unwrap_or(Path::new(""));
         let parent = self.directory(parent_path)?;
-        self.touched.insert(path.clone());
+        self.touched.insert(&path);
         for implied in parent_path.ancestors() {
-            if !self.touched.insert(implied.to_owned()) {
+            if !self.touched.insert(implied) {
                 break;
             }
-            files.add(implied.as_os_str().len())?;
+            files.add()?;
         }
         if name.as_bytes() == OPAQUE_WHITEOUT {
             return self.clear(parent_path);
@@ -131,10 +162,30 @@ impl Unpacking {
         }
         set_attributes(entry, &parent, name)?;
         if entry.kind.is_dir() {
-            self.directory_times.push((path, entry.modified));
+            self.set_time_later(&path, entry.modified)?;
         } else {
             let flag = UtimensatFlags::NoFollowSymlink;
             utimensat(&parent, name, &entry.modified, &entry.modified, flag)?;
+        }
+        Ok(())
+    }
+
+    /// If too many directories wait, their times are set now. A tar lists a directory's content right after it, so
+    /// only those above `path` will change again.
+    fn set_time_later(&mut self, path: &Path, modified: TimeSpec) -> io::Result<()> {
+        let cost = |path: &Path| path.as_os_str().len() + PENDING_OVERHEAD_BYTES;
+        if self
+            .directory_times
+            .insert(path.to_owned(), modified)
+            .is_none()
+        {
+            self.pending_bytes += cost(path);
+        }
+        if self.pending_bytes > PENDING_BYTES_MAX {
+            self.set_directory_times()?;
+            self.directory_times
+                .retain(|above, _| path.starts_with(above));
+            self.pending_bytes = self.directory_times.keys().map(|kept| cost(kept)).sum();
         }
         Ok(())
     }
@@ -218,7 +269,7 @@ impl Unpacking {
         openat2(&self.root, path, how)
     }
 
-    fn finish(&self) -> io::Result<()> {
+    fn set_directory_times(&self) -> io::Result<()> {
         for (path, modified) in &self.directory_times {
             // A later entry may have replaced the directory by something else.
             if let Ok(directory) = self.open(path, OFlag::O_RDONLY) {

@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Settings;
 
-/// The unpacker remembers the paths of one layer in its memory.
-const PATHS_BYTES_MAX: u64 = 512 << 20;
-
 /// The counts of one pull. Each step gets them, and prints them again with its own layer.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tally {
@@ -28,9 +25,6 @@ pub(crate) struct Bytes {
 pub(crate) struct Files {
     count: u64,
     most: u64,
-    /// Of the present layer alone.
-    #[serde(skip)]
-    paths_bytes: u64,
 }
 
 /// A reader that fails at the limit.
@@ -54,7 +48,6 @@ impl Tally {
             files: Files {
                 count: 0,
                 most: files,
-                paths_bytes: 0,
             },
         }
     }
@@ -74,22 +67,15 @@ impl Bytes {
 }
 
 impl Files {
-    /// Counts a file whose path has this length.
-    pub(super) fn add(&mut self, path_bytes: usize) -> io::Result<()> {
+    pub(super) fn add(&mut self) -> io::Result<()> {
         self.count += 1;
-        self.paths_bytes += path_bytes as u64;
-        let why = if self.count > self.most {
-            format!(
-                "the image has more than {} files: make it smaller, or raise images.unpacked_files_max in agent.toml",
-                self.most
-            )
-        } else if self.paths_bytes > PATHS_BYTES_MAX {
-            let most = PATHS_BYTES_MAX >> 20;
-            format!("the paths of one layer have more than {most} MiB: split the layer")
-        } else {
+        if self.count <= self.most {
             return Ok(());
-        };
-        Err(io::Error::other(why))
+        }
+        Err(io::Error::other(format!(
+            "the image has more than {} files: make it smaller, or raise images.unpacked_files_max in agent.toml",
+            self.most
+        )))
     }
 }
 

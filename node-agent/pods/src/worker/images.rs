@@ -14,13 +14,14 @@ use fairlead_runtime::Runtime;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::AbortHandle;
 
 use super::events::Events;
 use super::waits::{StartFailure, Waits};
 use super::{Context, Desired};
 use crate::pod::{BACK_OFF, Wait, WaitReason, next_backoff_s};
+use crate::pull_turns::TENANTS_PULLS_MAX;
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -172,6 +173,7 @@ impl Pulls {
                 _ => Policy::IfNotPresent,
             },
             secrets,
+            is_of_tenant: desired.objects.tenant_of(&desired.pod).is_some(),
         };
         let earlier = self.attempts.remove(container);
         let earlier = earlier.filter(|attempt| attempt.request == request);
@@ -286,7 +288,14 @@ impl Pulls {
         let ended = self.ended.clone();
         let (sender, outcome) = oneshot::channel();
         let counts = Arc::clone(&cx.shared.pull_counts);
+        let turns = request
+            .is_of_tenant
+            .then(|| cx.shared.pull_turns.of(&cx.namespace));
         let task = tokio::spawn(async move {
+            let _turn = match turns {
+                Some(turns) => take_turn(turns, &request.name, &events).await,
+                None => None,
+            };
             let running = counts.begin();
             let pulled = pull(&*store, &request, &events).await;
             running.end(pulled.is_ok());
@@ -329,6 +338,21 @@ async fn pull(
     );
     events.normal("Pulled", message).await;
     Ok(image)
+}
+
+async fn take_turn(
+    turns: Arc<Semaphore>,
+    name: &str,
+    events: &Events,
+) -> Option<OwnedSemaphorePermit> {
+    if let Ok(turn) = Arc::clone(&turns).try_acquire_owned() {
+        return Some(turn);
+    }
+    let message = format!(
+        "Waiting to pull image {name:?}: a tenant may run {TENANTS_PULLS_MAX} pulls at a time on a node"
+    );
+    events.normal("Pulling", message).await;
+    turns.acquire_owned().await.ok()
 }
 
 /// The pod's `imagePullSecrets`, and the names of those that are missing or malformed.

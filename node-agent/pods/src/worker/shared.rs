@@ -16,6 +16,7 @@ use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
 use crate::process_shares::Tenants;
 use crate::pull_counts::PullCounts;
+use crate::pull_turns::PullTurns;
 use crate::report::Report;
 
 type VolumeReader = Box<dyn Fn(&str) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     pub(crate) images: Arc<Images>,
     pub(crate) logs: Arc<LogStore>,
     pub(crate) pull_counts: Arc<PullCounts>,
+    pub(crate) pull_turns: PullTurns,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,

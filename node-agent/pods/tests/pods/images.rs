@@ -319,6 +319,32 @@ fn stalled_registry_holds_up_neither_imports_nor_deletion() {
     });
 }
 
+#[test]
+fn tenants_third_pull_waits_and_another_namespaces_does_not() {
+    on_node(|mut node| async move {
+        let listener = TcpListener::bind(Registry::HOST).await.unwrap();
+        node.config.images.stall_seconds = 3600.try_into().unwrap();
+        node.restart_agent().await;
+        let [a, b, c, mut other] =
+            ["a", "b", "c", "other"].map(|name| sleeper(name, PRIVATE, "Always", json!([])));
+        other.metadata.namespace = Some("other".to_owned());
+        let tenants = || Objects::default().with_tenants(["default".to_owned()]);
+        let accept = async || {
+            let accepted = tokio::time::timeout(node::DEADLINE, listener.accept()).await;
+            accepted.unwrap().unwrap()
+        };
+        node.assign_with(&[&a, &b], tenants()).await;
+        let _stalled = (accept().await, accept().await);
+        node.assign_with(&[&a, &b, &c], tenants()).await;
+        node.wait_for_event("Pulling", "a tenant may run 2 pulls")
+            .await;
+        node.assign_with(&[&a, &b, &c, &other], tenants()).await;
+        let _of_other = accept().await;
+        node.assign_with(&[&b, &c, &other], tenants()).await;
+        accept().await;
+    });
+}
+
 /// A cluster in which the node `gone` was deleted, and the node `idle` has no pods.
 struct Cluster;
 

@@ -37,6 +37,7 @@ fn finds(index: &mut Index, name: &str, policy: Policy, secrets: &[PullSecret]) 
         name: name.to_owned(),
         policy,
         secrets: secrets.to_vec(),
+        is_of_tenant: false,
     };
     index
         .find(&name.parse().unwrap(), &request, at(0))

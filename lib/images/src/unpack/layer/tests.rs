@@ -236,3 +236,20 @@ fn implied_directories_count_towards_the_limit_on_files() {
         }
     }
 }
+
+#[test]
+fn directories_keep_their_times_even_if_too_many_wait_for_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let deep = vec!["d".repeat(250); 15].join("/");
+    let mut tar = Tar::new();
+    let below = (0..=PENDING_BYTES_MAX / deep.len()).map(|number| format!("{deep}/{number}"));
+    for path in [deep.clone()].into_iter().chain(below) {
+        tar = tar
+            .pax(&[("path", &path)])
+            .entry(EntryType::Directory, "long", "", "");
+    }
+    tar.unpack(dir.path()).unwrap();
+    for path in [format!("{deep}/0"), deep] {
+        assert_eq!(dir.path().join(path).metadata().unwrap().mtime(), 1_000_000);
+    }
+}
