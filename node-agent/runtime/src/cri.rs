@@ -35,6 +35,7 @@ use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
 use self::collect::LastUses;
+use self::images::Proofs;
 use self::state::Tracked;
 use super::{PodState, Runtime, RuntimeError, StartError, read_sandbox};
 use crate::spec::{ContainerInputs, SpecError};
@@ -61,6 +62,7 @@ pub(crate) struct CriRuntime {
     /// By uid.
     pods: Mutex<BTreeMap<String, Arc<Tracked>>>,
     last_uses: Mutex<LastUses>,
+    proofs: Mutex<Proofs>,
     full_disk: fairlead_images::FullDisk,
     /// `containerd` or `cri-o`.
     scheme: tokio::sync::OnceCell<String>,
@@ -81,6 +83,7 @@ impl CriRuntime {
             channel: endpoint.connect_lazy(),
             pods: Mutex::default(),
             last_uses: Mutex::default(),
+            proofs: Mutex::default(),
             full_disk: fairlead_images::FullDisk::default(),
             scheme: tokio::sync::OnceCell::new(),
             config,

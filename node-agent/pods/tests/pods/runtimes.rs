@@ -398,3 +398,67 @@ fn cleanup_removes_the_cni_files_that_the_agent_has_made() {
         assert_eq!(files(), ["10-fairlead.conflist", "loopback"]);
     });
 }
+
+#[test]
+fn tenant_gets_an_image_of_containerds_store_only_with_the_secret_that_has_pulled_it() {
+    on_node(|mut node| async move {
+        use_containerd(&mut node).await;
+        let dir = tempfile::tempdir().unwrap();
+        let command = Command::new(Registry::program(&Workspace::locate().unwrap()));
+        let _registry = Registry::start_without_tls(command, dir.path()).unwrap();
+        let plain = RegistrySettings {
+            plain_http: true,
+            ..RegistrySettings::default()
+        };
+        node.config.images.registries = [(Registry::HOST.to_owned(), plain)].into();
+        let (name, login) = (
+            format!("{}/private:1", Registry::HOST),
+            Registry::login(Registry::PASSWORD),
+        );
+        let (root, archive) = (dir.path().join("root"), dir.path().join("image.tar"));
+        fs::create_dir(&root).unwrap();
+        fs::write(root.join("name"), &name).unwrap();
+        let recipe = Recipe {
+            name: name.clone(),
+            ..Recipe::default()
+        };
+        fairlead_oci::pack(&root, &recipe, &archive).unwrap();
+        let keyring = Keyring::parse(login.as_bytes()).unwrap();
+        fairlead_images::push(
+            &archive,
+            &name.parse().unwrap(),
+            &keyring,
+            &node.config.images,
+        )
+        .await
+        .unwrap();
+        let secret = json!({
+            "metadata": {"name": "login", "namespace": "default", "uid": "login-uid"},
+            "stringData": {".dockerconfigjson": login},
+        });
+        let objects = Objects::new([], [serde_json::from_value(secret).unwrap()])
+            .with_tenants(["default".to_owned()]);
+        let user = |pod: &str, policy: &str, secrets: Value| {
+            // It cannot start, but only after it has got the image.
+            let container = json!({"name": "a", "image": name, "imagePullPolicy": policy, "command": ["/none"]});
+            node::pod(
+                pod,
+                json!({"restartPolicy": "Never", "imagePullSecrets": secrets, "containers": [container]}),
+            )
+        };
+        for (pod, policy) in [("owner", "IfNotPresent"), ("second", "Never")] {
+            let pod = user(pod, policy, json!([{"name": "login"}]));
+            node.assign_with(&[&pod], objects.clone()).await;
+            node.wait_until_ended(&pod).await;
+        }
+        for (pod, policy, reason) in [
+            ("never", "Never", "ErrImageNeverPull"),
+            ("asking", "IfNotPresent", "ImagePullBackOff"),
+        ] {
+            let pod = user(pod, policy, json!([]));
+            node.assign_with(&[&pod], objects.clone()).await;
+            node.wait_for(&pod, reason, |status| waiting(status) == Some(reason))
+                .await;
+        }
+    });
+}

@@ -1,6 +1,7 @@
 //! The images of a runtime. It pulls and keeps them itself, with the credentials that the agent finds.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use fairlead_images::{Image, Policy, Request};
@@ -11,7 +12,54 @@ use serde_json::Value;
 
 use super::CriRuntime;
 
+/// A pod whose pull was forgotten only has to ask the registry again.
+const PROOFS_MAX: usize = 4096;
+
+/// The pulls that have succeeded since the agent started, oldest first. A runtime gives any image in its store to
+/// whoever names it.
+#[derive(Default)]
+pub(super) struct Proofs(VecDeque<Proof>);
+
+#[derive(PartialEq)]
+struct Proof {
+    image_id: String,
+    /// The uids of all Secrets that the pod had. The runtime does not tell whether it needed one.
+    secrets: Vec<String>,
+}
+
+impl Proofs {
+    fn add(&mut self, request: &Request, image: &Image) {
+        let uids = request.secrets.iter().map(|secret| secret.uid.clone());
+        let Some(secrets) = uids.collect::<Option<Vec<_>>>() else {
+            return;
+        };
+        let image_id = image.id.clone();
+        let proof = Proof { image_id, secrets };
+        self.0.retain(|known| *known != proof);
+        if self.0.len() >= PROOFS_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(proof);
+    }
+
+    /// An image without a registry's digest was imported, and serves every pod.
+    fn allow(&self, request: &Request, image: &Image) -> bool {
+        let has = |uid: &String| {
+            request
+                .secrets
+                .iter()
+                .any(|own| own.uid.as_ref() == Some(uid))
+        };
+        let mut of_image = self.0.iter().filter(|proof| proof.image_id == image.id);
+        image.repo_digest.is_none() || of_image.any(|proof| proof.secrets.iter().all(has))
+    }
+}
+
 impl CriRuntime {
+    fn proofs(&self) -> MutexGuard<'_, Proofs> {
+        self.proofs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) async fn find_image(&self, request: &Request) -> Result<Option<Arc<Image>>, String> {
         let name = request
             .name
@@ -21,7 +69,8 @@ impl CriRuntime {
             return Ok(None);
         }
         // If the runtime does not answer, the pull says so.
-        Ok(self.describe_image(&name.to_string()).await.ok().flatten())
+        let image = self.describe_image(&name.to_string()).await.ok().flatten();
+        Ok(image.filter(|image| !request.is_of_tenant || self.proofs().allow(request, image)))
     }
 
     pub(super) async fn pull_image(&self, request: &Request) -> Result<Arc<Image>, String> {
@@ -33,7 +82,7 @@ impl CriRuntime {
         let logins = self.images.logins(&name, &request.secrets).await;
         let mut failures = Vec::new();
         for login in logins.map_err(|error| error.to_string())? {
-            let request = cri::PullImageRequest {
+            let pull = cri::PullImageRequest {
                 image: Some(spec(&name)),
                 auth: login.map(|login| cri::AuthConfig {
                     auth: if login.identity_token.is_empty() {
@@ -47,12 +96,14 @@ impl CriRuntime {
                 sandbox_config: None,
             };
             match ImageServiceClient::new(self.channel.clone())
-                .pull_image(request)
+                .pull_image(pull)
                 .await
             {
                 Ok(pulled) => {
                     let image = self.describe_image(&pulled.into_inner().image_ref).await?;
-                    return image.ok_or_else(|| "the image was removed at once".to_owned());
+                    let image = image.ok_or_else(|| "the image was removed at once".to_owned())?;
+                    self.proofs().add(request, &image);
+                    return Ok(image);
                 }
                 Err(status) => failures.push(self.failure("pull it", &status).to_string()),
             }
