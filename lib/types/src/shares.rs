@@ -2,6 +2,7 @@
 //! there is none, the owner that holds the most gives way.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     future::poll_fn,
     pin::pin,
@@ -39,9 +40,14 @@ struct Taken<Owner> {
     newest: u64,
     /// The places that can be lost, by their numbers. No owner is listed without one.
     of_owners: BTreeMap<Owner, BTreeMap<u64, Waker>>,
+    /// The same owners. The last one gives way first.
+    ranking: BTreeMap<Rank, Owner>,
     /// The places that cannot be lost.
     secured: BTreeSet<u64>,
 }
+
+/// How many places an owner can lose, and the number of the oldest.
+type Rank = (usize, Reverse<u64>);
 
 /// One of the [`Places`]. Dropping it frees it.
 pub struct Place<Owner: Ord> {
@@ -58,6 +64,7 @@ impl<Owner: Ord + Clone> Places<Owner> {
             count: 0,
             newest: 0,
             of_owners: BTreeMap::new(),
+            ranking: BTreeMap::new(),
             secured: BTreeSet::new(),
         };
         Self {
@@ -99,8 +106,7 @@ impl<Owner: Ord + Clone> Places<Owner> {
         }
         taken.newest += 1;
         let number = taken.newest;
-        let own = taken.of_owners.entry(owner.clone()).or_default();
-        own.insert(number, Waker::noop().clone());
+        taken.add(&owner, number);
         drop(taken);
         if let Some(waker) = displaced {
             waker.wake();
@@ -119,22 +125,38 @@ impl<Owner: Ord> Taken<Owner> {
         Owner: Clone,
     {
         let own = self.of_owners.get(newcomer).map_or(0, BTreeMap::len);
-        let all = self.of_owners.iter();
-        let all = all.filter_map(|(owner, held)| Some((owner, held.len(), *held.keys().next()?)));
-        let (owner, count, oldest) =
-            all.max_by_key(|(_, count, oldest)| (*count, std::cmp::Reverse(*oldest)))?;
+        let (&(count, Reverse(oldest)), owner) = self.ranking.last_key_value()?;
         (own == 0 || count > own + 1).then(|| (owner.clone(), oldest))
+    }
+
+    fn add(&mut self, owner: &Owner, number: u64)
+    where
+        Owner: Clone,
+    {
+        let held = self.of_owners.entry(owner.clone()).or_default();
+        let ranked = rank(held).and_then(|before| self.ranking.remove(&before));
+        held.insert(number, Waker::noop().clone());
+        let ranked = ranked.unwrap_or_else(|| owner.clone());
+        self.ranking.extend(rank(held).zip(Some(ranked)));
     }
 
     /// Takes a place off its owner's list. It still counts as taken.
     fn remove(&mut self, owner: &Owner, number: u64) -> Option<Waker> {
         let held = self.of_owners.get_mut(owner)?;
-        let waker = held.remove(&number);
+        let before = rank(held)?;
+        let waker = held.remove(&number)?;
+        let ranked = self.ranking.remove(&before);
+        self.ranking.extend(rank(held).zip(ranked));
         if held.is_empty() {
             self.of_owners.remove(owner);
         }
-        waker
+        Some(waker)
     }
+}
+
+fn rank(held: &BTreeMap<u64, Waker>) -> Option<Rank> {
+    let (oldest, _) = held.first_key_value()?;
+    Some((held.len(), Reverse(*oldest)))
 }
 
 impl<Owner: Ord> Place<Owner> {
@@ -225,8 +247,20 @@ mod tests {
             };
             assert_eq!(String::from_iter(taken.iter().map(holder)), expected);
             drop(taken);
-            assert_eq!(lock(&places.taken).count, 0, "{askers}");
+            let taken = lock(&places.taken);
+            assert_eq!((taken.count, taken.ranking.len()), (0, 0), "{askers}");
         }
+    }
+
+    #[test]
+    fn freed_and_secured_places_do_not_count_against_their_owner() {
+        let places = Places::new(5);
+        let [a1, a2, a3, b1, b2] = ['a', 'a', 'a', 'b', 'b'].map(|it| places.take(it).unwrap());
+        a1.secure();
+        drop(a2);
+        let _others = ['c', 'd'].map(|owner| places.take(owner).unwrap());
+        let held = [a1, a3, b1, b2].map(|place| place.is_held(Waker::noop()));
+        assert_eq!(held, [true, true, false, true]);
     }
 
     #[test]
