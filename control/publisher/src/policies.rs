@@ -25,7 +25,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use fairlead_api::{legs, log_pipeline, network::Vpc};
+use fairlead_api::{kinds::pod::mirror::MIRROR_ANNOTATION, legs, log_pipeline, network::Vpc};
 use fairlead_objects::{Cache, Object, ObjectName, pod_addresses};
 use fairlead_proto::octets;
 use fairlead_proto_node::{self as node, Endpoint};
@@ -349,6 +349,7 @@ impl Memory {
                 node: node.clone(),
                 identity,
                 workload: workload::describe(&group, &owner),
+                uid_hash: 0,
             };
             let known = known.remove(&name);
             self.count(group, endpoint, (name, known), churn);
@@ -462,8 +463,17 @@ fn describe(input: &Input<'_>, pod: &Pod, name: &ObjectName, vpc: u32) -> (Group
         node: node_of(pod).unwrap_or_default().to_owned(),
         identity: group.identity(input.seed, vpc),
         workload: workload::describe(&group, &workload::name_of(&pod.metadata)),
+        uid_hash: uid_hash(pod),
     };
     (group, endpoint)
+}
+
+/// A static pod has another uid than its mirror, and keeps its policies while its file changes.
+fn uid_hash(pod: &Pod) -> u64 {
+    let annotations = pod.metadata.annotations.as_ref();
+    let is_mirror = annotations.is_some_and(|all| all.contains_key(MIRROR_ANNOTATION));
+    let uid = pod.metadata.uid.as_deref().filter(|_| !is_mirror);
+    uid.map_or(0, node::uid_hash)
 }
 
 /// Matches the policies against the current groups. Returns whether the result is unchanged.

@@ -591,3 +591,13 @@ fn rules_follow_the_legs_and_their_namespaces_labels() {
     assert_eq!(again.endpoints, without.endpoints);
     assert_eq!(again.of_node("n1"), without.of_node("n1"));
 }
+
+#[test]
+fn endpoint_tells_a_pod_from_its_namesake_unless_it_is_a_mirror() {
+    let mut pod = pod("x", "a", json!({}));
+    pod.metadata.uid = Some("a".to_owned());
+    // Agents of other releases compute the same number.
+    assert_eq!(uid_hash(&pod), 0xaf63_dc4c_8601_ec8c);
+    fairlead_objects::annotate(&mut pod, MIRROR_ANNOTATION, "hash");
+    assert_eq!(uid_hash(&pod), 0);
+}

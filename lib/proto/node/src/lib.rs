@@ -13,6 +13,13 @@ pub use fairlead_proto::{join::*, tunnel::*};
 
 pub use self::generated::*;
 
+/// The [`Endpoint::uid_hash`] of a pod. No user chooses a uid, so the hash needs no key.
+pub fn uid_hash(uid: &str) -> u64 {
+    uid.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
 impl control_message::Message {
     /// Completes a Snapshot or a Delta with the joined pieces of [`ControlMessage::shared`].
     ///

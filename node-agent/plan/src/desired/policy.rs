@@ -27,6 +27,8 @@ pub struct Endpoint {
     pub identity: u64,
     /// Whether it is bound to another node. A local pod of the same name is then its deleted predecessor.
     pub is_elsewhere: bool,
+    /// The hash of its uid, or 0 if its name alone identifies it.
+    pub uid_hash: u64,
     /// Its description for flow history.
     pub workload: Arc<Workload>,
 }
@@ -165,6 +167,11 @@ impl Endpoint {
         self.addresses.iter().map(|address| (self.vpc, *address))
     }
 
+    /// Whether this is the local pod that has its name and `uid`, and not a successor of that pod.
+    pub fn is_local(&self, uid: &str) -> bool {
+        !self.is_elsewhere && (self.uid_hash == 0 || self.uid_hash == proto::uid_hash(uid))
+    }
+
     /// Shares the workload of `neighbour` if it is equal, to save memory.
     pub(super) fn check(
         at: &str,
@@ -194,6 +201,7 @@ impl Endpoint {
             addresses: addresses?,
             identity: sent.identity,
             is_elsewhere: !sent.node.is_empty() && sent.node != own.as_str(),
+            uid_hash: sent.uid_hash,
             workload,
         })
     }

@@ -7,7 +7,7 @@ use fairlead_dataplane_common::Address;
 use fairlead_types::VpcId;
 use ipnetwork::IpNetwork;
 
-use super::Held;
+use super::{Held, LocalPod};
 use crate::desired::{Desired, RouteTarget};
 
 /// The identities after the plan: the map's content, overlaid with the changes.
@@ -28,17 +28,17 @@ impl Identities<'_> {
 /// The result of [`identities`] for one address. Valid only if no VPC is peered.
 pub(super) fn identity_at(desired: &Desired, held: &Held, at: (u32, Address)) -> Option<u64> {
     let own = held.pods.values();
-    let own = own.filter(|pod| pod.entries.places().any(|place| place == at));
-    match own.filter_map(|pod| pod.name.as_ref()).next_back() {
-        Some(name) => local_identity(desired, name),
+    let mut own = own.filter(|pod| pod.entries.places().any(|place| place == at));
+    match own.rfind(|pod| pod.name.is_some()) {
+        Some(pod) => local_identity(desired, pod),
         None => desired.identity_at(VpcId(at.0), at.1.into()),
     }
 }
 
-/// The identity of a pod of this node. A namesake on another node gives it none, because the node lacks that one's rules.
-fn local_identity(desired: &Desired, name: &(String, String)) -> Option<u64> {
-    let endpoint = desired.endpoints.get(name)?;
-    (!endpoint.is_elsewhere).then_some(endpoint.identity)
+/// The identity of a pod of this node. A successor of the same name gives it none, because that one has other labels.
+fn local_identity(desired: &Desired, pod: &LocalPod) -> Option<u64> {
+    let endpoint = desired.endpoints.get(pod.name.as_ref()?)?;
+    endpoint.is_local(&pod.uid).then_some(endpoint.identity)
 }
 
 /// The identities of all pods, by VPC and address. Local pods override the desired state, because a
@@ -50,12 +50,9 @@ pub(super) fn identities(desired: &Desired, held: &Held) -> BTreeMap<(u32, Addre
         let at = addresses.map(|&address| (endpoint.vpc.0, Address::from(address)));
         identities.extend(at.map(|at| (at, endpoint.identity)));
     }
-    for pod in held.pods.values() {
-        let Some(name) = &pod.name else {
-            continue;
-        };
+    for pod in held.pods.values().filter(|pod| pod.name.is_some()) {
         for at in pod.entries.places() {
-            match local_identity(desired, name) {
+            match local_identity(desired, pod) {
                 Some(identity) => identities.insert(at, identity),
                 // Any identity here belongs to the address's previous owner.
                 None => identities.remove(&at),

@@ -364,6 +364,33 @@ fn deleted_pod_is_cut_off_although_its_name_is_reused_or_forgotten() {
 }
 
 #[test]
+fn deleted_pod_does_not_get_the_policies_of_a_namesake_on_its_node() {
+    let isolating = desired(vec![]);
+    for (uid_hash, cut_off) in [
+        (proto::uid_hash("another"), Some(CutOff::Unknown)),
+        (proto::uid_hash("uid"), None),
+        (0, None),
+    ] {
+        let namesake = proto::Endpoint {
+            node: own().as_str().to_owned(),
+            uid_hash,
+            ..endpoint("web", "10.244.1.9", STRANGER)
+        };
+        let changes = Changes {
+            endpoints: [(("shop".to_owned(), "web".to_owned()), Some(namesake))].into(),
+            ..Changes::default()
+        };
+        let reused = isolating.advance(&changes, &own()).unwrap().0;
+        let mut held = held();
+        apply(&mut held, &isolating, 7, |_| {});
+        for extent in [Extent::of(&isolating, &reused, &held), Extent::Everything] {
+            let plan = plan(&reused, &held, &extent, 9);
+            assert_eq!(plan.cut_off.get(&VETH).copied(), cut_off);
+        }
+    }
+}
+
+#[test]
 fn static_pod_without_a_mirror_is_free_unless_it_was_isolated() {
     let isolating = desired(vec![]);
     let mut no_mirror = isolating.clone();

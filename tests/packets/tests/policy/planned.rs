@@ -66,6 +66,7 @@ impl Planned {
             addresses: addresses.to_vec(),
             identity,
             is_elsewhere: false,
+            uid_hash: 0,
             workload: Arc::default(),
         };
         let name = ("shop".to_owned(), name.to_owned());

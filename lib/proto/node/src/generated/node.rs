@@ -816,6 +816,10 @@ pub struct Endpoint {
     /// description means that of the endpoint before it. A workload's pods thus share one, on the wire and in memory.
     #[prost(bytes = "bytes", tag = "6")]
     pub workload: ::prost::bytes::Bytes,
+    /// The 64-bit FNV-1a hash of the pod's uid. It tells the pod from a deleted namesake that still runs on the same node.
+    /// With 0, the name alone decides: for a leg, for a mirror pod, and from a leader of release 0.2.
+    #[prost(fixed64, tag = "7")]
+    pub uid_hash: u64,
 }
 /// The rules of all policies for the pods of one identity, or for the node itself. A subject that no policy selects
 /// has none. A connection meets three tiers in turn: admin, namespace and baseline. It passes if none decides.

@@ -20,6 +20,7 @@ fn endpoint(workload: &str, address: &str, identity: u64) -> Arc<Endpoint> {
         addresses: vec![address.parse().unwrap()],
         identity,
         is_elsewhere: false,
+        uid_hash: 0,
         workload: Arc::new(Workload {
             name: workload.to_owned(),
             labels: format!("id={identity},tier=back"),
