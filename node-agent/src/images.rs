@@ -78,6 +78,7 @@ pub(crate) fn serve_registry(data_dir: &Path, listen: Option<SocketAddr>) -> any
     // This ends the runtime's threads.
     drop(as_root);
     let settings = config.images(&layout);
+    fairlead_privileges::raise_file_limit()?;
     confine_registry(!settings.credential_providers.is_empty())?;
     runtime::Runtime::new()?.block_on(async {
         let referee = ControlPlane::new(config.control_endpoints, layout);

@@ -4,11 +4,13 @@
 //! registry, which thereby checks the pod's credentials and decides what a tag means.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_oci::{Archive, Digest, Document, Extent, Reference};
+use fairlead_types::shares::Places;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::request::Parts;
@@ -28,6 +30,10 @@ use crate::store::{ARCHIVES_DIR, Index, STORE_DIR, archives_in};
 use crate::{Error, NodeCertificate, Progress, Settings, blocking, cannot};
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+/// Handshakes have places of their own, so that strangers end no node's download.
+const HANDSHAKES_MAX: usize = 1024;
+/// Each may also hold a file open.
+const CONNECTIONS_MAX: usize = 4096;
 /// The pause after a failed accept, which usually means that descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -45,6 +51,8 @@ pub struct NodeRegistry {
     referee: Box<dyn Referee>,
     access: Access,
     blobs: Blobs,
+    handshakes: Places<IpAddr>,
+    connections: Places<IpAddr>,
 }
 
 impl NodeRegistry {
@@ -69,6 +77,8 @@ impl NodeRegistry {
             referee,
             access: Access::new(data_dir, settings)?,
             blobs: Blobs::open(&data_dir.join(STORE_DIR))?,
+            handshakes: Places::new(HANDSHAKES_MAX),
+            connections: Places::new(CONNECTIONS_MAX),
         })
     }
 
@@ -80,7 +90,7 @@ impl NodeRegistry {
                 Ok((stream, client)) => {
                     let registry = Arc::clone(&registry);
                     tokio::spawn(async move {
-                        if let Err(error) = registry.serve_connection(stream).await {
+                        if let Err(error) = registry.serve_connection(stream, client.ip()).await {
                             tracing::debug!(%client, %error, "a connection failed");
                         }
                     });
@@ -96,15 +106,21 @@ impl NodeRegistry {
     async fn serve_connection(
         self: Arc<Self>,
         stream: TcpStream,
+        source: IpAddr,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let crowded = "the registry is full, and this address has the most connections";
+        let place = self.handshakes.take(source).ok_or(crowded)?;
         let (tls, nodes) = self.certificate.server()?;
         let handshake = TlsAcceptor::from(tls).accept(stream);
-        let stream = tokio::time::timeout(HANDSHAKE_MAX, handshake).await??;
+        let handshake = place.hold(tokio::time::timeout(HANDSHAKE_MAX, handshake));
+        let stream = handshake.await.ok_or(crowded)???;
+        drop(place);
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let Some(client) = chain.first().filter(|_| nodes.include(chain)) else {
             return Err("the client is no node of this cluster".into());
         };
         let client = client.to_vec();
+        let place = self.connections.take(source).ok_or(crowded)?;
         let service = service_fn(move |request: Request<Incoming>| {
             let (registry, client) = (Arc::clone(&self), client.clone());
             async move {
@@ -114,7 +130,7 @@ impl NodeRegistry {
         });
         let server = hyper::server::conn::http1::Builder::new();
         let connection = server.serve_connection(TokioIo::new(stream), service);
-        Ok(connection.await?)
+        Ok(place.hold(connection).await.ok_or(crowded)??)
     }
 
     /// `client` is the certificate of the node that asks.

@@ -1,9 +1,11 @@
 //! Pulling from Debian's docker-registry, with TLS and a password, in the node's own network namespace.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::Command;
+use std::time::Duration;
 
 use fairlead_images::{
     CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, PullSecret,
@@ -13,9 +15,11 @@ use fairlead_oci::Recipe;
 use fairlead_pki::{Authority, Subject, Summary, Usage};
 use fairlead_pods::Objects;
 use k8s_openapi::api::core::v1::Pod;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use testbed::{Registry, Workspace};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::time::timeout;
 
 use crate::node::{self, IMAGE, Node, container, on_node, pod, waiting};
 
@@ -362,6 +366,22 @@ impl Referee for Cluster {
     }
 }
 
+/// Opens silent connections from another address, until the registry closes one.
+async fn crowd(registry: SocketAddr) -> Vec<TcpStream> {
+    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, files, files).unwrap();
+    let mut open = Vec::new();
+    for _ in 0..1100 {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        open.push(socket.connect(registry).await.unwrap());
+    }
+    // The registry waits twice as long for a handshake.
+    let closed = timeout(Duration::from_secs(5), open[1099].readable()).await;
+    closed.expect("a connection beyond the limit ends").unwrap();
+    open
+}
+
 #[test]
 fn peer_serves_imports_and_layers_to_nodes_only() {
     on_node(|mut node| async move {
@@ -383,7 +403,8 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut settings = node.config.images.clone();
-        settings.peers.push(listener.local_addr().unwrap());
+        let address = listener.local_addr().unwrap();
+        settings.peers.push(address);
         settings.node_certificate = certificate("a", "system:nodes");
         let data_dir = node.config.data_dir.clone();
         tokio::spawn(
@@ -411,7 +432,9 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
                 .map(|image| image.layers.len())
                 .map_err(|error| error.to_string())
         };
+        let silent = crowd(address).await;
         assert_eq!(pull("b", "system:nodes", IMAGE).await, Ok(2));
+        drop(silent);
         assert!(pull("d", "users", IMAGE).await.is_err());
         assert!(pull("gone", "system:nodes", IMAGE).await.is_err());
         // The peer fetches nothing for a node without such a pod, so that node goes to the registry.
