@@ -158,11 +158,13 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
     lacks
 }
 
-/// `EncryptionFailing` reports a phase that does not end.
+/// In the earlier phases, nodes accept plain packets, and one node can make such a phase last.
 fn encrypts(objects: &Cache) -> bool {
     objects.vpcs.iter().any(|vpc| {
         let (spec, status) = (&vpc.spec.encryption, &vpc.status.encryption);
         spec.as_ref().is_some_and(|spec| spec.enabled)
-            && status.as_ref().is_some_and(|it| it.phase != Phase::Plain)
+            && status.as_ref().is_some_and(|it| {
+                it.rotating || matches!(it.phase, Phase::Enforcing | Phase::Encrypted)
+            })
     })
 }

@@ -713,6 +713,22 @@ fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
 }
 
 #[test]
+fn encryption_is_no_safeguard_while_nodes_accept_plain_packets() {
+    let found = "warning ClusterUnhardened Cluster: It has tenants. Its nodes do not encrypt their traffic.";
+    for (rotating, expected) in [(false, vec![found]), (true, vec![])] {
+        let stall = |facts: &mut Facts| {
+            let status = json!({"phase": "Switching", "rotating": rotating, "since": ago(0)});
+            let vpc = json!({
+                "metadata": {"name": "default"}, "spec": {"encryption": {"enabled": true}},
+                "status": {"encryption": status},
+            });
+            put(&mut facts.objects.vpcs, patched(vpc, &[]));
+        };
+        with_tenant(stall, &expected);
+    }
+}
+
+#[test]
 fn selector_that_a_node_can_satisfy_by_itself_is_no_safeguard() {
     let found = "warning ClusterUnhardened Cluster: It has tenants. Any node can get all TLS keys. Any node can take \
                  the VIPs of AddressPool dmz.";
