@@ -12,7 +12,7 @@ mod restriction;
 use fairlead_api::peer_review;
 use fairlead_store::Snapshot;
 
-pub use amounts::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault};
+pub use amounts::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault, sum_fault};
 pub use namespaces::MirrorConsent;
 pub use own_node::{
     NODE_RANGES, Way, has_restricted_announcers, is_restricted_label, restrict_node,

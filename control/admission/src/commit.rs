@@ -80,7 +80,7 @@ pub async fn commit(
     decision: &Decision,
     transaction: Transaction,
 ) -> Result<Result<Committed, CommitError>, Status> {
-    object_size::check(context, decision, &transaction)?;
+    object_size::check(context, decision, &transaction, store.quota_bytes())?;
     store_quota::check(store, context, decision, &transaction)?;
     if decision
         .charges(context, store, context.snapshot)?

@@ -1,6 +1,6 @@
 //! Refuses the writes that would make one object too large. A request has a limit, but patches and reports add up.
 
-use fairlead_access::node::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault};
+use fairlead_access::node::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault, sum_fault};
 use fairlead_api::status::Status;
 use fairlead_registry::{Author, Context, Decision};
 use fairlead_store::{Entry, Transaction};
@@ -19,6 +19,7 @@ pub(crate) fn check(
     context: &Context<'_>,
     decision: &Decision,
     transaction: &Transaction,
+    quota_bytes: u64,
 ) -> Result<(), Status> {
     let bytes = transaction.ops.iter().map(added_bytes).max().unwrap_or(0);
     if bytes <= ALWAYS_SMALL_BYTES {
@@ -34,7 +35,9 @@ pub(crate) fn check(
         ))
     } else if is_report {
         let old = stored.and_then(|it| serde_json::from_slice::<Value>(&it.value).ok());
-        size_fault(&resource.plural, &old.unwrap_or_default(), &decision.object)
+        let (old, new) = (&old.unwrap_or_default(), &decision.object);
+        size_fault(&resource.plural, old, new)
+            .or_else(|| sum_fault(context.subject, (old, new), context.snapshot, quota_bytes))
     } else {
         None
     };

@@ -172,7 +172,18 @@ pub(crate) fn check_write(
     };
     if let Some(name) = user.node_name() {
         let (subject, snapshot) = (context.subject, context.snapshot);
-        node::restrict_write(name, subject, &old()?, &decision.object, snapshot)?;
+        // A client can write `managedFields` too, so they count towards the size.
+        let mut new = decision.object.clone();
+        new["metadata"]["managedFields"] =
+            decision.whole_object(context)["metadata"]["managedFields"].clone();
+        node::restrict_write(
+            name,
+            subject,
+            &old()?,
+            &new,
+            snapshot,
+            api.store.quota_bytes(),
+        )?;
     }
     if is_signing_request {
         return signing_request::check_write(&policy, user, context, &old()?, &mut decision.object);

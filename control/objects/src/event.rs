@@ -22,6 +22,8 @@ const HOST_CHARS_MAX: usize = 4096;
 const TIME_PER_KIB: Duration = Duration::from_millis(125);
 /// The most that a node's budget holds.
 const BURST_KIB: u32 = 8 << 10;
+/// Each repetition keeps an event for another hour, so a node pays for it again after this time.
+const PAID_FOR: Duration = Duration::from_secs(3600);
 
 /// Whether an event reports a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -83,7 +85,8 @@ pub struct Recorder {
     component: String,
     host: Option<String>,
     field_path: Option<String>,
-    recent: Arc<Mutex<HashMap<Key, ObjectName>>>,
+    /// Each with its name, and the time at which it was last charged.
+    recent: Arc<Mutex<HashMap<Key, (ObjectName, Instant)>>>,
     /// When each host's budget is full again.
     budgets: Arc<Mutex<HashMap<String, Instant>>>,
 }
@@ -154,7 +157,16 @@ impl Recorder {
 
     async fn write(&self, key: &Key, now: Time) -> Result<(), WriteError> {
         let known = self.recent().get(key).cloned();
-        if let Some(name) = known {
+        if let Some((name, charged)) = known {
+            if charged.elapsed() >= PAID_FOR {
+                if !self.charge(key) {
+                    return Ok(());
+                }
+                let mut recent = self.recent();
+                recent
+                    .entry(key.clone())
+                    .and_modify(|(_, charged)| *charged = Instant::now());
+            }
             let counted = self
                 .writer
                 .update::<Event>(&name, None, |event| {
@@ -167,7 +179,7 @@ impl Recorder {
                 other => return other.map(|_| ()),
             }
         }
-        if !self.may_create(key) {
+        if !self.charge(key) {
             debug!(host = self.host, "event dropped: too many");
             return Ok(());
         }
@@ -176,7 +188,7 @@ impl Recorder {
         if recent.len() >= RECENT_MAX {
             recent.clear();
         }
-        recent.insert(key.clone(), written.object.object_name());
+        recent.insert(key.clone(), (written.object.object_name(), Instant::now()));
         Ok(())
     }
 
@@ -187,12 +199,14 @@ impl Recorder {
         text.chars().take(HOST_CHARS_MAX).collect()
     }
 
-    /// Charges a new event to its host's budget.
-    fn may_create(&self, key: &Key) -> bool {
+    /// Charges an event to its host's budget. Returns whether that had room.
+    fn charge(&self, key: &Key) -> bool {
         let Some(host) = &self.host else {
             return true;
         };
-        let bytes = key.reason.len() + key.message.len() + key.about.uid.len();
+        // As the store has them: an escaped character takes up to six bytes.
+        let texts = [&key.reason, &key.message, &key.about.uid];
+        let bytes = serde_json::json!(texts).to_string().len();
         let kib = u32::try_from(1 + (bytes >> 10)).unwrap_or(u32::MAX);
         let mut budgets = self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
@@ -235,7 +249,7 @@ impl Recorder {
         }
     }
 
-    fn recent(&self) -> std::sync::MutexGuard<'_, HashMap<Key, ObjectName>> {
+    fn recent(&self) -> std::sync::MutexGuard<'_, HashMap<Key, (ObjectName, Instant)>> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

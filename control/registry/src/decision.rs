@@ -15,7 +15,9 @@ use fairlead_store::{Check, Expect, Key, Op, Snapshot, Transaction};
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::{Part, SnapshotState, Subject, put_record, step_aside_if};
+use crate::{
+    ORDINARY_STATUS_BYTES, Part, SnapshotState, Subject, large_status, put_record, step_aside_if,
+};
 
 /// The origin of a write.
 #[derive(Clone, Copy, Debug)]
@@ -291,6 +293,13 @@ impl Decision {
                 );
                 // The log keeps tens of thousands of values, and up to half of an encoder's buffer is unused.
                 encoded.bytes.tail = encoded.bytes.tail.to_vec().into();
+                let bytes = encoded.bytes.head.len() + encoded.bytes.tail.len();
+                if bytes as u64 > ORDINARY_STATUS_BYTES
+                    && *context.subject.resource == *fairlead_api::kinds::POD
+                    && let Some(index) = large_status::noted(&self.object, &encoded.index)
+                {
+                    encoded.index = index.into();
+                }
                 Op::Put {
                     key,
                     expect,

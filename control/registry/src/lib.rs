@@ -21,6 +21,7 @@ mod delete;
 mod draft;
 #[cfg(test)]
 mod fixture;
+mod large_status;
 mod lifecycle;
 mod part;
 mod quota;
@@ -36,6 +37,7 @@ pub use create::create;
 pub use decision::{Author, Context, Decision, Effect};
 pub use delete::{Deletion, FOREGROUND, ORPHAN, Propagation, delete};
 pub use draft::Draft;
+pub use large_status::{ORDINARY_STATUS_BYTES, noted_status_excess, status_excess};
 pub use part::Part;
 pub use quota::Charges;
 pub use registry::Registry;

@@ -68,7 +68,7 @@ pub fn restrict_action(node: &str, action: &Action<'_>, snapshot: &Snapshot) -> 
     ))
 }
 
-/// Refuses a create or an update by its content. `old` is null for a create.
+/// Refuses a create or an update by its content. `old` is null for a create. `quota_bytes` is the store's.
 ///
 /// # Errors
 /// 403.
@@ -78,6 +78,7 @@ pub fn restrict_write(
     old: &Value,
     new: &Value,
     snapshot: &Snapshot,
+    quota_bytes: u64,
 ) -> Result<(), Status> {
     let Subject { resource, name, .. } = subject;
     let (group, plural) = (resource.group.as_str(), resource.plural.as_str());
@@ -107,10 +108,9 @@ pub fn restrict_write(
         _ => None,
     });
     let refusal = refusal.or_else(|| amounts::size_fault(plural, old, new));
-    let refusal = refusal.or_else(|| match old {
-        Value::Null => amounts::count_fault(node, subject, snapshot),
-        _ => None,
-    });
+    let refusal =
+        refusal.or_else(|| amounts::sum_fault(subject, (old, new), snapshot, quota_bytes));
+    let refusal = refusal.or_else(|| amounts::count_fault(node, subject, old.is_null(), snapshot));
     refusal.map_or(Ok(()), |why| Err(resource.forbidden_because(name, &why)))
 }
 

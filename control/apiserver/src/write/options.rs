@@ -1,6 +1,6 @@
 //! The query parameters that creates, updates and patches share.
 
-use fairlead_access::User;
+use fairlead_access::{User, node::SESSION_MANAGER};
 use fairlead_api::{
     ownership::Manager,
     status::{FieldError, Status},
@@ -56,7 +56,11 @@ impl<'a> Options<'a> {
             };
             return Err(Status::invalid_kind("meta.k8s.io", kind, "", errors));
         }
-        let name = name.or_else(|| program_name(request)).unwrap_or("unknown");
+        let name = match request.user.node_name() {
+            // Each further name would add an entry to the `managedFields` of another's object.
+            Some(_) => SESSION_MANAGER,
+            None => name.or_else(|| program_name(request)).unwrap_or("unknown"),
+        };
         let dry_run = request.is_dry_run()?;
         Ok(Self {
             grantor: Some(&request.user),

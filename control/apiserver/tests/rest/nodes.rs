@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Client, Server},
+    fixture::{Client, Server, Setting},
     objects::pod,
     rbac::{assert_refused, grant},
 };
@@ -201,6 +201,52 @@ async fn node_records_events_only_about_its_own() {
             .await
             .expect(code);
     }
+}
+
+#[tokio::test]
+async fn node_cannot_grow_an_object_by_its_managed_fields() {
+    let server = Server::start().await;
+    let node = two_nodes(&server).await;
+    let status = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "status": {"message": "m"}});
+    let mut counts = Vec::new();
+    for manager in ["one", "two"] {
+        let path = format!("{DEFAULT}/pods/a/status?fieldManager={manager}");
+        let headers = [("content-type", "application/apply-patch+yaml")];
+        let answer = node
+            .send("PATCH", &path, &headers, &status.to_string())
+            .await;
+        let pod = answer.expect(200);
+        counts.push(pod["metadata"]["managedFields"].as_array().unwrap().len());
+    }
+    assert_eq!(counts[0], counts[1]);
+
+    let path = format!("{LEASES}/a");
+    let mut lease = node.post(LEASES, &named("a")).await.expect(201);
+    lease["metadata"]["managedFields"] = json!([{
+        "manager": "m", "operation": "Apply", "apiVersion": "coordination.k8s.io/v1", "fieldsType": "FieldsV1",
+        "fieldsV1": {"f:metadata": {"f:annotations": {format!("f:{}", "x".repeat(300 << 10)): {}}}},
+    }]);
+    lease["spec"] = json!({"holderIdentity": "a"});
+    assert_refused(node.put(&path, &lease).await, 403, "larger than 256 KiB");
+}
+
+#[tokio::test]
+async fn node_cannot_add_large_statuses_without_end() {
+    let limits = fairlead_store::Limits {
+        quota_bytes: 8 << 20,
+        ..Default::default()
+    };
+    let setting = Setting {
+        limits,
+        ..Setting::default()
+    };
+    let server = Server::with(setting).await;
+    let node = two_nodes(&server).await;
+    let path = format!("{DEFAULT}/pods/a/status");
+    let status = |kib: usize| json!({"status": {"message": "x".repeat(kib << 10)}});
+    node.patch(&path, "merge", &status(200)).await.expect(200);
+    let answer = node.patch(&path, "merge", &status(220)).await;
+    assert_refused(answer, 403, "192 KiB in sum");
 }
 
 #[tokio::test]
