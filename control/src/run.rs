@@ -12,7 +12,7 @@ use std::{
 use anyhow::Context;
 use fairlead_api::cluster_dns;
 use fairlead_controllers::QueueMetrics;
-use fairlead_credentials::{Caller, Gate, Trust};
+use fairlead_credentials::{Caller, Gate, Holder, Trust};
 use fairlead_doctor::{Doctor, NodeFacts};
 use fairlead_objects::Informer;
 use fairlead_outbound::Outbound;
@@ -49,6 +49,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a leader dies, all nodes connect to the other members at once.
 const BACKLOG: u32 = 4096;
+/// An agent needs one, and a few more while it looks for the leader.
+const NODE_CONNECTIONS_MAX: usize = 8;
 /// What a caller without a node's certificate may send in one call. A request to join takes about 1 KiB.
 const NEWCOMER_BYTES_MAX: u16 = 16 << 10;
 const NEWCOMER_CALLS_MAX: u32 = 4;
@@ -130,7 +132,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
     );
     let gate = credentials.api_gate.clone();
     let mut revoker = tokio::spawn(revocation::run(gate.clone(), store.clone()));
-    let mut node_server = serve_nodes(&gate, adopt(nodes)?, &publisher, &stop);
+    let mut node_server = serve_nodes(&gate, adopt(nodes)?, store.clone(), &publisher, &stop);
     let publishing = publisher.clone();
     let until_stopped = stopped(stop.clone());
     let mut publisher_task = tokio::spawn(async move { publishing.run(until_stopped).await });
@@ -331,11 +333,13 @@ fn adopt(listener: TcpListener) -> anyhow::Result<tokio::net::TcpListener> {
 fn serve_nodes(
     gate: &Gate,
     listener: tokio::net::TcpListener,
+    store: Store,
     publisher: &fairlead_publisher::Publisher,
     stop: &watch::Receiver<bool>,
 ) -> JoinHandle<Result<(), tonic::transport::Error>> {
-    let is_node = |caller: &Caller| caller.holder().is_some_and(|it| it.node().is_some());
-    let (nodes, newcomers) = gate.incoming_apart(listener, is_node);
+    let account =
+        move |holder: &Holder| fairlead_credentials::nodes::account(&store.snapshot(), holder);
+    let (nodes, newcomers) = gate.incoming_apart(listener, account, NODE_CONNECTIONS_MAX);
     let service = publisher.node_service();
     // It ends with the other server, which feeds it.
     tokio::spawn(
@@ -344,11 +348,12 @@ fn serve_nodes(
             .initial_stream_window_size(u32::from(NEWCOMER_BYTES_MAX))
             .max_connection_age(NEWCOMER_AGE_MAX)
             .max_connection_age_grace(NEWCOMER_AGE_MAX)
-            .add_service(service.max_decoding_message_size(NEWCOMER_BYTES_MAX.into()))
+            .add_service(service.with_message_bytes_max(NEWCOMER_BYTES_MAX.into()))
             .serve_with_incoming(newcomers),
     );
     tokio::spawn(
         server()
+            .max_concurrent_streams(fairlead_publisher::STREAMS_MAX)
             .initial_connection_window_size(tunnel::CONNECTION_WINDOW_BYTES)
             .add_service(publisher.node_service())
             .serve_with_incoming_shutdown(nodes, stopped(stop.clone())),

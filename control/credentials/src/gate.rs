@@ -1,6 +1,7 @@
 //! The TLS side of a member's port.
 
 mod connection;
+mod newest;
 mod room;
 
 use std::{
@@ -28,6 +29,7 @@ use tokio_rustls::TlsAcceptor;
 pub use self::connection::Connection;
 use self::{
     connection::Pass,
+    newest::Newest,
     room::{Room, Source},
 };
 
@@ -200,20 +202,24 @@ impl Gate {
         admitted.boxed()
     }
 
-    /// The connections at `listener` for two gRPC servers: those whose callers `is_first` chooses, and all others. The
-    /// second stream moves only while the first is polled, and ends with it.
+    /// The connections at `listener` for two gRPC servers: those to which `owner` gives an owner, and all others. An
+    /// owner keeps only its newest `connections_max`. The second stream moves only while the first is polled, and ends
+    /// with it.
     pub fn incoming_apart(
         &self,
         listener: TcpListener,
-        is_first: fn(&Caller) -> bool,
+        owner: impl Fn(&Holder) -> Option<String> + Send + 'static,
+        connections_max: usize,
     ) -> (Incoming, Incoming) {
+        let mut newest = Newest::new(connections_max);
         // The room bounds this queue.
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let first = self
             .incoming(listener, |_| true)
             .filter_map(move |accepted| {
                 let Ok(connection) = accepted;
-                if is_first(connection.caller()) {
+                if let Some(owner) = connection.caller().holder().and_then(|it| owner(it)) {
+                    newest.add(owner, &connection.switch);
                     return std::future::ready(Some(Ok(connection)));
                 }
                 // Without the second server, the connection ends.
@@ -318,6 +324,35 @@ mod tests {
         assert!(matches!(late.caller(), Caller::Stranger));
         drop((old, new));
         assert!(gate.state().open.is_empty());
+    }
+
+    #[tokio::test]
+    async fn owner_keeps_only_its_newest_connections() {
+        let trust = &steps(0)[0];
+        let (jane, trusted) = (leaf(trust), trust.cluster.trusted_pem());
+        let gate = Gate::new(&leaf(trust), &trusted).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let owner = |holder: &Holder| Some(holder.identity.user.clone());
+        let (mut incoming, _others) = gate.incoming_apart(listener, owner, 2);
+        let mut open = Vec::new();
+        for number in 0..4 {
+            let tls = fairlead_pki::client_config(Some(&jane), &trusted).unwrap();
+            let stream = TcpStream::connect(address).await.unwrap();
+            let name = "localhost".try_into().unwrap();
+            let client = TlsConnector::from(Arc::new(tls)).connect(name, stream);
+            let (client, server) = tokio::join!(client, incoming.next());
+            // A closed connection no longer counts.
+            if number != 2 {
+                open.push((client.unwrap(), server.unwrap().unwrap()));
+            }
+        }
+        let mut kept = Vec::new();
+        for (client, server) in &mut open {
+            client.write_u8(7).await.unwrap();
+            kept.push(server.read_u8().await.is_ok());
+        }
+        assert_eq!(kept, [false, true, true]);
     }
 
     #[tokio::test]

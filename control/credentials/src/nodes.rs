@@ -48,6 +48,16 @@ pub fn check(snapshot: &Snapshot, name: &str, certificate: &Summary) -> Result<(
     }
 }
 
+/// The name under which a node's connections and calls count. A certificate that has ended counts apart, so that its
+/// holder takes nothing from the machine that has the name now.
+pub fn account(snapshot: &Snapshot, holder: &crate::Holder) -> Option<String> {
+    let name = holder.node()?;
+    Some(match check(snapshot, name, &holder.certificate) {
+        Ok(()) => name.to_owned(),
+        Err(_) => format!("{name} (former)"),
+    })
+}
+
 /// Checks that the Node `name` exists.
 ///
 /// # Errors

@@ -3,7 +3,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use fairlead_api::{Generation, NodeName};
 use fairlead_metrics::Page;
 use fairlead_objects::Informer;
-use fairlead_proto_node::node_server::NodeServer;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
 use fairlead_views::{status::NodeProgress, vitals::Reading};
@@ -11,7 +10,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::{Config, Enrollment, NodeService, OpenError, shared::Shared, term::Term};
+use crate::{BoundedService, Config, Enrollment, OpenError, shared::Shared, term::Term};
 
 /// How many of the nodes that are behind are named.
 const NAMED_MAX: usize = 3;
@@ -49,11 +48,8 @@ impl Publisher {
     }
 
     /// The service that agents dial; served behind a [`Gate`](fairlead_credentials::Gate).
-    pub fn node_service(&self) -> NodeServer<NodeService> {
-        NodeServer::new(NodeService::new(
-            self.shared.clone(),
-            self.enrollment.clone(),
-        ))
+    pub fn node_service(&self) -> BoundedService {
+        BoundedService::new(self.shared.clone(), self.enrollment.clone())
     }
 
     /// Opens a stream to a node's agent. `kind` is `logs` or `query`.

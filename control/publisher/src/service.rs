@@ -11,7 +11,14 @@ use futures::Stream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{authorities, peer, reports::Reports, shared::Shared, tokens};
+use crate::{
+    authorities,
+    calls::{Kind, holding},
+    peer,
+    reports::Reports,
+    shared::Shared,
+    tokens,
+};
 
 /// Decides who may join the cluster as a node, and stay in it.
 #[async_trait]
@@ -26,8 +33,8 @@ pub trait Enrollment: Send + Sync {
     fn trust(&self) -> watch::Receiver<Arc<Trust>>;
 }
 
-/// The gRPC service that agents dial.
-pub struct NodeService {
+/// Answers the agents' calls.
+pub(crate) struct NodeService {
     shared: Arc<Shared>,
     enrollment: Arc<dyn Enrollment>,
 }
@@ -83,6 +90,7 @@ impl Node for NodeService {
         request: Request<Streaming<AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let (node, holder) = peer::node(&request, &self.shared.store)?;
+        let call = Arc::new(self.shared.calls.enter(&node, Kind::Session)?);
         self.shared.await_lead().await?;
         let mut incoming = request.into_inner();
         let hello = tokio::time::timeout(self.shared.config.idle_max, incoming.message())
@@ -127,13 +135,13 @@ impl Node for NodeService {
         let trusted = hello.authorities.clone();
         let noted = nodes::note_session(store, &node, certificate, &trusted).await;
         noted.map_err(peer::refusal)?;
-        let received = self
-            .shared
-            .clone()
-            .begin_session(hello, incoming, reports)?;
+        let received =
+            self.shared
+                .clone()
+                .begin_session(hello, incoming, reports, Arc::clone(&call))?;
         let (trust, issuer) = (self.enrollment.trust(), certificate.issuer.clone());
         let sent = authorities::announced_in(received, trust, trusted, issuer);
-        Ok(Response::new(Box::pin(sent)))
+        Ok(Response::new(Box::pin(holding(call, sent))))
     }
 
     async fn tunnel(
@@ -144,7 +152,7 @@ impl Node for NodeService {
         let sent = self
             .shared
             .tunnels
-            .accept(&node, request.into_inner())
+            .accept(&node, request.into_inner(), &self.shared.calls)
             .await?;
         Ok(Response::new(sent))
     }

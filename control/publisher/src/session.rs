@@ -1,5 +1,6 @@
 //! One agent's session: sends its state, and receives its reports.
 
+mod backlog;
 mod outgoing;
 mod receiving;
 mod registration;
@@ -22,16 +23,17 @@ use tonic::{Status, Streaming};
 use tracing::{info, warn};
 
 pub(crate) use self::outgoing::{Outgoing, Queued};
-use self::{receiving::receive, sending::Sender};
+use self::{
+    backlog::{Backlog, Waiting},
+    receiving::receive,
+    sending::Sender,
+};
 use crate::{
     abilities::Abilities,
     loads::{Loads, SentLoads, TELL_PERIOD},
     reports::{self, Reports},
     shared::{Shared, node_endpoint},
 };
-
-/// How many reports of an agent wait to be written. Its heartbeats do not wait.
-const REPORTS_MAX: usize = 64;
 
 /// How long an agent that refused a state is left alone before it gets the whole state again.
 const REFUSED_WAIT: Duration = Duration::from_secs(5);
@@ -51,16 +53,16 @@ impl Session {
     /// Runs until either side ends the session. Returns whether the agent ended it.
     pub(crate) async fn run(self, incoming: Streaming<AgentMessage>, reports: Reports) -> bool {
         let (refused, refusals) = mpsc::channel(1);
-        let (queue, reported) = mpsc::channel(REPORTS_MAX);
+        let (queue, reported) = Backlog::new();
         let (shared, node) = (&*self.shared, self.hello.node_name.as_str());
         if !self.hello.runs_proxy {
             // The node may have had a newer agent. The queue is empty.
             let status = agent_message::Message::ProxyStatus(ProxyStatus::default());
-            let _full = queue.try_send(Box::new(status));
+            queue.try_push(status);
         }
         if !self.hello.reports_uplinks {
             let unknown = agent_message::Message::UplinkReport(UplinkReport::default());
-            let _full = queue.try_send(Box::new(unknown));
+            queue.try_push(unknown);
         }
         if !self.hello.follows_logs {
             shared.logs.take(node, LogReport::default());
@@ -185,7 +187,7 @@ async fn name_members(shared: &Shared, outgoing: &Outgoing) -> End {
 /// Writes the agent's reports in order. Ends when the reports end, or with `true` when a write fails.
 async fn take(
     hello: &Hello,
-    mut reported: mpsc::Receiver<Box<agent_message::Message>>,
+    mut reported: mpsc::Receiver<Waiting>,
     mut reports: Reports,
     shared: &Shared,
     refused: mpsc::Sender<()>,
@@ -205,7 +207,7 @@ async fn take(
                 renewal = None;
                 agent_message::Message::Heartbeat(Heartbeat {})
             }
-            message = reported.recv() => match message.map(|message| *message) {
+            message = reported.recv() => match message.and_then(Waiting::into_report) {
                 None => return false,
                 Some(agent_message::Message::Heartbeat(_)) => {
                     renewal.get_or_insert_with(|| shared.next_renewals());
@@ -223,12 +225,13 @@ async fn take(
                         error = ack.error,
                         "state refused"
                     );
-                    let refused = refused.clone();
-                    tokio::spawn(async move {
-                        tokio::time::sleep(REFUSED_WAIT).await;
-                        // A refusal that is already queued covers this one.
-                        let _ = refused.try_send(());
-                    });
+                    // A refusal that already waits covers this one.
+                    if let Ok(refusal) = refused.clone().try_reserve_owned() {
+                        tokio::spawn(async move {
+                            tokio::time::sleep(REFUSED_WAIT).await;
+                            refusal.send(());
+                        });
+                    }
                 }
                 let generation = Generation(ack.generation);
                 shared.progress.acknowledged(node, generation, ack.error);

@@ -1,7 +1,7 @@
 //! The state that the leader's term and the gRPC service share, and the registry of sessions.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 use fairlead_access::token::Tokens;
 use fairlead_api::Generation;
 use fairlead_metrics::Histogram;
-use fairlead_objects::{Informer, Recorder, Writer};
+use fairlead_objects::{Informer, ObjectName, Recorder, Writer};
 use fairlead_proto_node::OpenTunnel;
 use fairlead_store::Store;
 use fairlead_stream::Stream;
@@ -22,6 +22,7 @@ use tonic::Status;
 
 use crate::{
     Config, OpenError,
+    calls::Calls,
     departures::Departures,
     liveness::{Contact, Limits, Liveness},
     loads::Loads,
@@ -48,7 +49,10 @@ pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) writer: Writer,
     pub(crate) recorder: Recorder,
+    pub(crate) calls: Calls,
     pub(crate) tunnels: Tunnels,
+    /// The Services that are being marked as waking.
+    pub(crate) waking: Mutex<HashSet<ObjectName>>,
     pub(crate) tokens: Tokens,
     pub(crate) store: Store,
     pub(crate) informer: Informer,
@@ -97,7 +101,9 @@ impl Shared {
             config,
             recorder: Recorder::new(writer.clone(), "kubelet"),
             writer,
+            calls: Calls::default(),
             tunnels: Tunnels::default(),
+            waking: Mutex::default(),
             tokens: Tokens::new(store.clone()),
             store,
             states: watch::Sender::new(None),

@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -11,6 +11,8 @@ use fairlead_stream::{Stream, tunnel};
 use futures::{StreamExt, stream::BoxStream};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Status, Streaming};
+
+use crate::calls::{Calls, Kind, holding};
 
 /// How long an agent that is heard may take to open a tunnel it was asked for.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,11 +37,14 @@ pub enum OpenError {
         seconds = OPEN_TIMEOUT.as_secs()
     )]
     Deadline(String),
+    /// The node has too many tunnels. The text names the limit.
+    #[error("{0}")]
+    Full(String),
 }
 
 struct Asked {
     node: String,
-    opened: oneshot::Sender<Stream>,
+    opened: oneshot::Sender<Result<Stream, OpenError>>,
 }
 
 /// The tunnels that were asked for and not opened yet.
@@ -101,7 +106,7 @@ impl Tunnels {
                 opened = is_open => opened.ok(),
                 () = session.closed() => None,
             }
-            .ok_or_else(|| OpenError::NotConnected(node.to_owned()))
+            .unwrap_or_else(|| Err(OpenError::NotConnected(node.to_owned())))
         };
         tokio::select! {
             biased;
@@ -116,6 +121,7 @@ impl Tunnels {
         &self,
         node: &str,
         mut incoming: Streaming<TunnelFrame>,
+        calls: &Calls,
     ) -> Result<BoxStream<'static, Result<TunnelFrame, Status>>, Status> {
         let first = tokio::time::timeout(OPEN_TIMEOUT, incoming.message())
             .await
@@ -134,13 +140,22 @@ impl Tunnels {
             }
         };
         let asked = asked.ok_or_else(|| Status::not_found("nobody asked for this tunnel"))?;
-        let (stream, response) = tunnel::accept(first, incoming);
+        let call = match calls.enter(node, Kind::Tunnel) {
+            Ok(call) => Arc::new(call),
+            Err(status) => {
+                let full = OpenError::Full(status.message().to_owned());
+                let _given_up = asked.opened.send(Err(full));
+                return Err(status);
+            }
+        };
+        let (stream, response) =
+            tunnel::accept(first, holding(Arc::clone(&call), incoming).boxed());
         // The requester may have given up meanwhile.
         asked
             .opened
-            .send(stream)
+            .send(Ok(stream))
             .map_err(|_| Status::cancelled("nobody waits for this tunnel"))?;
-        Ok(response.boxed())
+        Ok(holding(call, response).boxed())
     }
 
     fn asked(&self) -> MutexGuard<'_, HashMap<String, Asked>> {

@@ -1,6 +1,9 @@
 //! A node's request to wake a Service that sleeps.
 
-use std::sync::Arc;
+use std::{
+    collections::HashSet,
+    sync::{Arc, MutexGuard, PoisonError},
+};
 
 use fairlead_api::balancing::sleep::{self, Phase};
 use fairlead_objects::{ObjectName, WriteError};
@@ -21,6 +24,7 @@ pub(crate) fn wake(shared: &Arc<Shared>, node: &str, wake: node::Wake) {
             .services
             .get(&name)
             .is_some_and(|service| sleeps(service))
+            || !waking(shared).insert(name.clone())
         {
             continue;
         }
@@ -40,6 +44,11 @@ pub(crate) fn wake(shared: &Arc<Shared>, node: &str, wake: node::Wake) {
                     warn!(service = %name, error, "not marked as waking; its node will ask again");
                 }
             }
+            waking(&shared).remove(&name);
         });
     }
+}
+
+fn waking(shared: &Shared) -> MutexGuard<'_, HashSet<ObjectName>> {
+    shared.waking.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,13 +3,10 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use fairlead_proto_node::{AgentMessage, agent_message::Message};
-use tokio::{
-    sync::mpsc,
-    time::{Instant, interval, sleep},
-};
+use tokio::time::{Instant, interval, sleep};
 use tonic::Streaming;
 
-use super::End;
+use super::{End, backlog::Backlog};
 use crate::{liveness::Liveness, loads::BACKENDS_ASSUMED, shared::Shared};
 
 /// How often an agent counts as heard while its reports wait in the queue.
@@ -21,7 +18,7 @@ pub(super) async fn receive(
     shared: Arc<Shared>,
     node: String,
     mut incoming: Streaming<AgentMessage>,
-    queue: mpsc::Sender<Box<Message>>,
+    queue: Backlog,
 ) -> End {
     let (idle_max, lease_renewal) = (shared.config.idle_max, shared.config.lease_renewal);
     // Registration has renewed the Lease.
@@ -57,7 +54,7 @@ pub(super) async fn receive(
             Some(Message::LogReport(report)) => shared.logs.take(&node, report),
             // If the queue is full, the next heartbeat tries again.
             Some(heartbeat @ Message::Heartbeat(_)) => {
-                if heard - renewed >= lease_renewal && queue.try_send(Box::new(heartbeat)).is_ok() {
+                if heard - renewed >= lease_renewal && queue.try_push(heartbeat) {
                     renewed = heard;
                 }
             }
@@ -65,7 +62,7 @@ pub(super) async fn receive(
             Some(report) => {
                 tokio::select! {
                     biased;
-                    sent = queue.send(Box::new(report)) => if sent.is_err() { return End::Gone },
+                    is_queued = queue.push(report) => if !is_queued { return End::Gone },
                     // The agent has sent more than the queue holds, so it is alive.
                     () = keep_hearing(&shared.liveness, &node) => {}
                 }

@@ -10,6 +10,7 @@ use tracing::info;
 
 use super::{Outgoing, Queued, Session};
 use crate::{
+    calls::Call,
     reports::Reports,
     shared::{SessionHandle, Shared},
 };
@@ -24,6 +25,7 @@ impl Shared {
         hello: Hello,
         incoming: Streaming<AgentMessage>,
         reports: Reports,
+        call: Arc<Call>,
     ) -> Result<Queued, Status> {
         let (node, held) = (hello.node_name.clone(), Generation(hello.generation));
         let (outgoing, received) = Outgoing::new();
@@ -53,6 +55,7 @@ impl Shared {
         };
         tokio::spawn(async move {
             let has_left = session.run(incoming, reports).await;
+            drop(call);
             self.loads.end(&node, serial);
             let mut sessions = self.sessions();
             if sessions

@@ -71,6 +71,10 @@ impl Control {
     }
 
     pub(crate) async fn start_with(is_initialized: bool) -> Self {
+        Self::start_within(is_initialized, fairlead_store::Limits::default()).await
+    }
+
+    pub(crate) async fn start_within(is_initialized: bool, limits: fairlead_store::Limits) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::open(fairlead_store::Config {
             data_dir: directory.path().to_owned(),
@@ -79,7 +83,7 @@ impl Control {
             endpoint: "https://198.18.0.11:6445".to_owned(),
             tls: None,
             timing: fairlead_store::Timing::default(),
-            limits: fairlead_store::Limits::default(),
+            limits,
         })
         .await
         .unwrap();

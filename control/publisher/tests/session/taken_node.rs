@@ -11,10 +11,13 @@ use fairlead_api::{
 use fairlead_objects::{Object, ObjectName};
 use fairlead_proto_node::{
     self as node, EncryptionReport, Hello, NodeKey, StaticPods, agent_message::Message,
+    node_client::NodeClient,
 };
+use futures::{StreamExt, stream, stream::FuturesUnordered};
 use serde_json::{Value, json};
+use tonic::Code;
 
-use crate::fixture::{Agent, Control};
+use crate::fixture::{Agent, Control, within};
 
 async fn separate(control: &Control) {
     let change = |namespace: &mut Namespace| {
@@ -315,4 +318,75 @@ async fn node_takes_addresses_only_from_the_listed_ranges() {
     agent.say(status_at("198.18.0.77")).await;
     let follows = || (address() == "198.18.0.77").then_some(());
     control.until("the new address", follows).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_statuses_have_a_limit_in_sum_that_spares_other_namespaces_and_nodes() {
+    let limits = fairlead_store::Limits {
+        quota_bytes: 32 << 20,
+        ..Default::default()
+    };
+    let control = Control::start_within(true, limits).await;
+    let agents = [control.agent("n1").await, control.agent("n2").await];
+    // The limit is 1,024 KiB, and 768 KiB for a namespace that takes much.
+    let rows = [
+        (1, "default", 400, true),
+        (1, "default", 390, true),
+        (1, "default", 50, false),
+        (1, "default", 10, true),
+        (1, "kube-system", 50, true),
+        (2, "default", 400, true),
+    ];
+    let mut pods = Vec::new();
+    for (number, (node, namespace, kib, _)) in rows.into_iter().enumerate() {
+        let name = format!("p{number}");
+        let spec =
+            json!({"nodeName": format!("n{node}"), "containers": [{"name": "c", "image": "i"}]});
+        let pod = json!({"metadata": {"name": name, "namespace": namespace}, "spec": spec});
+        let pod: Pod = control.create(pod).await;
+        let report = node::PodStatus {
+            namespace: namespace.to_owned(),
+            name,
+            uid: pod.uid().to_owned(),
+            status_json: json!({"message": "x".repeat(kib << 10)}).to_string().into(),
+        };
+        agents[node - 1].say(Message::PodStatus(report)).await;
+        pods.push(pod.object_name());
+    }
+    told(&control, "n1", "by more than 768 KiB in sum").await;
+    let is_taken = |name: &ObjectName| {
+        let pod = control.writer.get::<Pod>(name).unwrap().unwrap();
+        pod.status.is_some_and(|status| status.message.is_some())
+    };
+    let last = || pods[4..].iter().all(is_taken).then_some(());
+    control.until("each node's last report", last).await;
+    assert_eq!(
+        Vec::from_iter(pods.iter().map(is_taken)),
+        rows.map(|row| row.3)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_has_a_limit_on_its_open_calls_and_their_size() {
+    let control = Control::start().await;
+    let client = NodeClient::new(control.channel(Some("system:node:n1")).await);
+    let csr_pem = "x".repeat(100_000);
+    let refusal = client.clone().renew(node::RenewRequest { csr_pem }).await;
+    assert_eq!(refusal.unwrap_err().code(), Code::OutOfRange);
+
+    let mut sessions = FuturesUnordered::from_iter((0..9).map(|_| {
+        let mut client = client.clone();
+        async move { client.session(stream::pending()).await }
+    }));
+    let refusal = within("a refusal", sessions.next()).await.unwrap();
+    assert!(refusal.unwrap_err().message().contains("has 8 sessions"));
+
+    let mut tunnels = FuturesUnordered::from_iter((0..1024).map(|_| {
+        let mut client = client.clone();
+        async move { client.tunnel(stream::pending()).await }
+    }));
+    let refusal = within("a refusal", tunnels.next()).await.unwrap();
+    let refusal = refusal.unwrap_err();
+    assert!(refusal.message().contains("1024 unanswered"), "{refusal}");
+    control.agent("n2").await.snapshot().await;
 }

@@ -148,9 +148,15 @@ async fn deliver(mut backlog: Receiver, local: Sender, outgoing: mpsc::Sender<Tu
                 credit: std::mem::take(&mut delivered),
                 ..TunnelFrame::default()
             };
-            let _call_ended = outgoing.send(frame).await;
+            tokio::select! {
+                biased;
+                _call_ended = outgoing.send(frame) => {}
+                () = local.closed() => break,
+            }
         }
     }
+    // A peer that takes no frames must not keep its data here after the reader has left.
+    drop(backlog);
     let frame = TunnelFrame {
         stop: true,
         ..TunnelFrame::default()
