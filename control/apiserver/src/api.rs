@@ -19,6 +19,7 @@ use crate::{
     discovery::Discovery,
     live_seats::Seats,
     metrics::{Metrics, state::StatePages},
+    open_requests::OpenRequests,
     versions::View,
 };
 
@@ -51,7 +52,8 @@ pub(crate) struct Api {
     pub(crate) fairness: Fairness,
     /// The bytes of requests' bodies.
     pub(crate) bodies: Budget,
-    /// The requests that another server answers.
+    pub(crate) open: OpenRequests,
+    /// The requests that another server or a node answers.
     pub(crate) passed_on: Budget,
     pub(crate) live_seats: Seats,
     pub(crate) metrics: Metrics,

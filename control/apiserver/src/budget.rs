@@ -1,5 +1,5 @@
-//! Bounds what a sender's open requests hold before, or without, a seat: the memory of their bodies, and connections
-//! to other servers.
+//! Bounds what a sender's open requests hold before, or without, a seat: the memory of their bodies and answers, and
+//! connections to other servers.
 
 use std::{
     collections::HashMap,
@@ -23,6 +23,7 @@ pub(crate) enum Payer {
 }
 
 /// The amounts that a [`Budget`] allows.
+#[derive(Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) of_one: usize,
     /// Beyond this sum, a sender may hold only `assured`.
@@ -32,7 +33,8 @@ pub(crate) struct Limits {
     pub(crate) describe: fn(usize) -> String,
 }
 
-/// The amounts that the senders hold.
+/// The amounts that the senders hold. Clones share them.
+#[derive(Clone)]
 pub(crate) struct Budget {
     limits: Limits,
     held: Arc<Mutex<Held>>,
@@ -72,29 +74,58 @@ impl Budget {
 
     /// Answers 429 if the payer has no room.
     pub(crate) fn charge(&self, payer: Payer, amount: usize) -> Result<Charge, Status> {
+        self.charge_with_room(payer, amount, 0)
+    }
+
+    /// As [`charge`](Self::charge), but the limits of one payer and of all are higher by `extra`.
+    pub(crate) fn charge_with_room(
+        &self,
+        payer: Payer,
+        amount: usize,
+        extra: usize,
+    ) -> Result<Charge, Status> {
         let mut held = lock(&self.held);
-        let own = held.of_payers.get(&payer).copied().unwrap_or(0) + amount;
-        let (limit, when) = if held.of_all + amount > self.limits.of_all {
+        self.fit(&held, &payer, amount, extra)?;
+        Ok(self.add(&mut held, payer, amount))
+    }
+
+    /// Answers 429 if the payer is beyond its limit already.
+    pub(crate) fn check(&self, payer: &Payer) -> Result<(), Status> {
+        self.fit(&lock(&self.held), payer, 0, 0)
+    }
+
+    /// Charges an amount that exists already, whatever the limits.
+    pub(crate) fn force(&self, payer: Payer, amount: usize) -> Charge {
+        self.add(&mut lock(&self.held), payer, amount)
+    }
+
+    fn fit(&self, held: &Held, payer: &Payer, amount: usize, extra: usize) -> Result<(), Status> {
+        let own = held.of_payers.get(payer).copied().unwrap_or(0) + amount;
+        let (limit, when) = if held.of_all + amount > self.limits.of_all + extra {
             (self.limits.assured, " while the member is short of room")
         } else {
-            (self.limits.of_one, "")
+            (self.limits.of_one + extra, "")
         };
-        if own > limit {
-            return Err(Status {
-                message: format!(
-                    "one user, or all service accounts of one namespace, may have {}{when}: send fewer requests at once",
-                    (self.limits.describe)(limit)
-                ),
-                ..too_many_requests()
-            });
+        if own <= limit {
+            return Ok(());
         }
+        Err(Status {
+            message: format!(
+                "one user, or all service accounts of one namespace, may have {}{when}: send fewer requests at once",
+                (self.limits.describe)(limit)
+            ),
+            ..too_many_requests()
+        })
+    }
+
+    fn add(&self, held: &mut Held, payer: Payer, amount: usize) -> Charge {
         held.of_all += amount;
-        held.of_payers.insert(payer.clone(), own);
-        Ok(Charge {
+        *held.of_payers.entry(payer.clone()).or_default() += amount;
+        Charge {
             held: Arc::clone(&self.held),
             payer,
             amount,
-        })
+        }
     }
 }
 

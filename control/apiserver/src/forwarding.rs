@@ -57,11 +57,18 @@ pub(crate) const LIMITS: Limits = Limits {
     describe: |requests| format!("{requests} open requests that this member passes on"),
 };
 
-/// The charge for a request that another server answers. It lasts as long as the answer, or the upgraded connection.
-#[derive(Clone)]
+/// The charge for a request that another server or a node answers. It lasts as long as the answer, or the upgraded
+/// connection.
+#[derive(Clone, Default)]
 pub(crate) struct Passage(Option<Arc<Charge>>);
 
 impl Passage {
+    /// Answers 429 if the user has no room.
+    pub(crate) fn charge(api: &Api, user: &User) -> Result<Self, Status> {
+        let charge = Payer::of(user).map(|payer| api.passed_on.charge(payer, 1));
+        Ok(Self(charge.transpose()?.map(Arc::new)))
+    }
+
     /// Puts a request together that is about to be passed on, or answers 429.
     pub(crate) fn open(
         api: &Api,
@@ -69,8 +76,7 @@ impl Passage {
         mut head: Parts,
         body: Incoming,
     ) -> Result<(Request<Incoming>, Self), Status> {
-        let charge = Payer::of(user).map(|payer| api.passed_on.charge(payer, 1));
-        let passage = Self(charge.transpose()?.map(Arc::new));
+        let passage = Self::charge(api, user)?;
         head.extensions.insert(passage.clone());
         Ok((Request::from_parts(head, body), passage))
     }

@@ -31,6 +31,7 @@ mod live;
 mod live_seats;
 mod metrics;
 mod nodes;
+mod open_requests;
 mod open_session;
 mod paths;
 mod pod;

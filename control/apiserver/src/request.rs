@@ -13,7 +13,10 @@ use fairlead_api::{
 use http::{HeaderMap, Method};
 use hyper::upgrade::OnUpgrade;
 
-use crate::{forecaster::DryRuns, open_session::OpenSession, paths::MEMBERS_PATH, query::Query};
+use crate::{
+    forecaster::DryRuns, forwarding::Passage, open_session::OpenSession, paths::MEMBERS_PATH,
+    query::Query,
+};
 
 /// The subresources whose responses last as long as the client wants.
 pub(crate) const LONG_RUNNING: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
@@ -31,6 +34,8 @@ pub(crate) struct Request {
     pub(crate) upgrade: Option<OnUpgrade>,
     /// The console session that sent the request.
     pub(crate) session: Option<OpenSession>,
+    /// Its charge, if a node answers it.
+    pub(crate) passage: Passage,
     /// The warnings and annotations of admission.
     pub(crate) notes: Notes,
     pub(crate) dry_runs: DryRuns,

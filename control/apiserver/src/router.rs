@@ -10,6 +10,7 @@ use fairlead_api::{
 };
 use fairlead_console::browser::{self, Visit};
 use fairlead_registry::{Part, Subject};
+use fairlead_store::Key;
 use futures::FutureExt;
 use http::{HeaderName, HeaderValue, Method};
 use hyper::body::Incoming;
@@ -33,6 +34,7 @@ use crate::{
         watch,
     },
     live, metrics,
+    open_requests::OpenRequest,
     open_session::{self, OpenSession},
     paths,
     query::Query,
@@ -76,10 +78,18 @@ pub(crate) async fn answer(
         request.extensions_mut().insert(session.clone());
     }
     let encoding = Encoding::of(&request);
-    let answering = pin!(try_answer(&api, peer, source, path, request));
-    let answered = AssertUnwindSafe(one_request(answering)).catch_unwind();
-    let mut response = match answered.await {
-        Ok(Ok(response)) => response,
+    let mut open = None;
+    let answered = {
+        let answering = pin!(try_answer(&api, peer, source, path, request, &mut open));
+        AssertUnwindSafe(one_request(answering))
+            .catch_unwind()
+            .await
+    };
+    let mut response = match answered {
+        Ok(Ok(response)) => match open.as_mut().map(|open| api.open.weigh(open, &response)) {
+            Some(Err(status)) => response::failure(&status),
+            Some(Ok(())) | None => response,
+        },
         Ok(Err(status)) => response::failure(&status),
         Err(_panic) => {
             tracing::error!(%method, path, audit_id, "the request's handler panicked");
@@ -99,6 +109,9 @@ pub(crate) async fn answer(
     fairness::release(&mut response);
     if let Some(session) = session {
         response = session.limit(response);
+    }
+    if let Some(open) = open {
+        response = open.follow(response);
     }
     inflight.end(labels, response.status());
     tracing::debug!(
@@ -124,6 +137,7 @@ async fn try_answer(
     source: IpAddr,
     raw_path: &str,
     request: http::Request<Incoming>,
+    open: &mut Option<OpenRequest>,
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
     if let Some(route) = console::Route::parse(&parts.method, raw_path) {
@@ -140,6 +154,12 @@ async fn try_answer(
     let target = Target::parse(&path);
     let Sender { user, passed_on } =
         access::check_request(api, peer, &parts, target, &query).await?;
+    let count_nodes = || {
+        api.store
+            .snapshot()
+            .count(&Key::prefix("", "nodes", None), None)
+    };
+    *open = api.open.admit(&user, &parts.method, count_nodes)?;
     let catalog = api.registry.catalog();
     let is_usage = matches!(target, Target::Object(object) if usage::serves(api, object.group, object.version));
     if (is_usage || target.needs_nodes(&catalog))
@@ -179,6 +199,11 @@ async fn try_answer(
     }
     let is_stream = watch || matches!(target, Target::Object(object) if object.is_long_running());
     let timeout = if is_stream { None } else { query.timeout()? };
+    let passage = if target.needs_nodes(&catalog) {
+        Passage::charge(api, &user)?
+    } else {
+        Passage::default()
+    };
     let begun = Instant::now();
     let reading = whole_body::read_charged(&api.bodies, || Payer::of(&user), incoming, timeout);
     let (body, _charge) = reading.await?;
@@ -190,6 +215,7 @@ async fn try_answer(
         body,
         upgrade: parts.extensions.get().cloned(),
         session: parts.extensions.get().cloned(),
+        passage,
         notes: Notes::default(),
         dry_runs: DryRuns::default(),
     };
@@ -225,7 +251,8 @@ async fn try_answer(
         let time_left = timeout.map(|limit| limit.saturating_sub(begun.elapsed()));
         warnings.extend(Box::pin(forecast::warnings(api, &request.user, writes, time_left)).await);
     }
-    Ok(response::with_warnings(response, &warnings))
+    let passage = request.passage.clone();
+    passage.follow(Ok(response::with_warnings(response, &warnings)))
 }
 
 async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response, Status> {

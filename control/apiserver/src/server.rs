@@ -33,6 +33,7 @@ use crate::{
     forwarding,
     live_seats::Seats,
     metrics::{Metrics, state::StatePages},
+    open_requests::{OpenRequests, SMALL_BYTES_MAX},
     paths::LINK_PATH,
     router, whole_body,
 };
@@ -100,6 +101,7 @@ async fn run(
         aggregation: Aggregation::new(Arc::clone(&aggregator)),
         fairness: Fairness::new(store.clone()),
         bodies: Budget::new(whole_body::LIMITS),
+        open: OpenRequests::default(),
         passed_on: Budget::new(forwarding::LIMITS),
         live_seats: Seats::default(),
         metrics: Metrics::default(),
@@ -273,6 +275,7 @@ impl Endpoint {
             .http2()
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .max_send_buf_size(SMALL_BYTES_MAX)
             .max_concurrent_streams(STREAMS_MAX);
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
         tokio::pin!(connection);

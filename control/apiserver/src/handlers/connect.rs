@@ -20,7 +20,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    Agents, admission, api::Api, open_session::OpenSession, pod, query::Query, request::Request,
+    Agents, admission,
+    api::Api,
+    budget::{Budget, Payer},
+    open_session::OpenSession,
+    pod,
+    query::Query,
+    request::Request,
     response::Response,
 };
 
@@ -83,18 +89,20 @@ pub(crate) async fn forward_ports(
         )));
     }
     let nodes = Arc::clone(&api.nodes);
+    let (budget, payer) = (api.passed_on.clone(), Payer::of(&request.user));
     let open = move |port| {
         let wanted = PortRequest {
             pod: id.clone(),
             port,
             address: None,
         };
-        open(
+        let opening = open(
             Arc::clone(&nodes),
             node.clone(),
             PORT_FORWARD,
             json!(wanted),
-        )
+        );
+        charged(budget.clone(), payer.clone(), opening)
     };
     upgrade(api, request, handshake.headers, move |io| {
         port_forward::serve(io, protocol, ports, open)
@@ -161,12 +169,19 @@ pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
     serve: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static,
 ) -> Result<Response, Status> {
     api.require_leader()?;
+    let passage = request.passage.clone();
     switch(
         api,
         request.upgrade.clone(),
         request.session.clone(),
         headers,
-        serve,
+        move |io| {
+            let serving = serve(io);
+            async move {
+                let _passage = passage;
+                serving.await
+            }
+        },
     )
 }
 
@@ -204,6 +219,27 @@ async fn open(
 ) -> Result<Stream, String> {
     let opened = nodes.open(&node, kind, request).await;
     opened.map_err(|status| status.message)
+}
+
+/// Counts a forwarded connection like a request of its own, until both of its directions have ended.
+async fn charged(
+    budget: Budget,
+    payer: Option<Payer>,
+    opening: impl Future<Output = Result<Stream, String>>,
+) -> Result<Stream, String> {
+    let Some(payer) = payer else {
+        return opening.await;
+    };
+    let charge = budget.charge(payer, 1).map_err(|status| status.message)?;
+    let (pod, (near, far)) = (opening.await?, Stream::pair());
+    tokio::spawn(async move {
+        let _charge = charge;
+        tokio::join!(
+            pod.receiver.forward(far.sender),
+            far.receiver.forward(pod.sender)
+        );
+    });
+    Ok(near)
 }
 
 pub(crate) fn refuse(error: HandshakeError) -> Status {

@@ -24,6 +24,7 @@ use crate::{
     audit::Trail,
     fairness,
     forecaster::DryRuns,
+    forwarding::Passage,
     paths::trigger::Route,
     query::Query,
     request::{Request, Target},
@@ -70,6 +71,7 @@ pub(crate) async fn hook(
         body,
         upgrade: None,
         session: None,
+        passage: Passage::default(),
         notes: Notes::default(),
         dry_runs: DryRuns::default(),
     };

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     accept::Form,
     api::Api,
+    budget::Charge,
     presentation::Presentation,
     query::Query,
     request::Request,
@@ -142,7 +143,10 @@ pub(crate) async fn watch(
         let selected =
             api.view(resource)
                 .select(snapshot, (&prefix, None), &encoder.selection, usize::MAX);
-        initial = Some(selected.await?.into_iter().map(Cow::into_owned).collect());
+        let selected = selected.await?;
+        let bytes = selected.len() * size_of::<Entry>();
+        let charge = api.open.keep_for_read(&request.user, bytes)?;
+        initial = Some((selected.into_iter().map(Cow::into_owned).collect(), charge));
     }
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let following = Following {
@@ -189,8 +193,8 @@ async fn open(api: &Api, prefix: &str, after: Revision) -> Result<Watch, Status>
 
 /// A watch under way.
 struct Following {
-    /// The existing objects that have not been sent yet.
-    initial: Option<VecDeque<Entry>>,
+    /// The existing objects that have not been sent yet, and the charge for their list.
+    initial: Option<(VecDeque<Entry>, Option<Charge>)>,
     /// The revision of the bookmark that ends the initial events, until it is sent.
     mark: Option<Revision>,
     encoder: Encoder,
@@ -262,7 +266,7 @@ impl Following {
 
     fn next_initial(&mut self) -> Option<Bytes> {
         let mut piece = Vec::new();
-        if let Some(initial) = &mut self.initial {
+        if let Some((initial, _)) = &mut self.initial {
             while piece.len() < PIECE_BYTES
                 && let Some(entry) = initial.pop_front()
             {

@@ -194,3 +194,34 @@ async fn user_whose_bodies_do_not_arrive_hinders_no_other() {
     let retrying = async { while jane.post(CONFIG_MAPS, &object("a")).await.code != 201 {} };
     timeout(TIMEOUT, retrying).await.unwrap();
 }
+
+#[tokio::test]
+async fn user_who_does_not_read_large_answers_gets_no_more_of_them() {
+    let server = server(json!({})).await;
+    let jane = server.client("jane", None);
+    let object =
+        |name: String| json!({"metadata": {"name": name}, "data": {"a": "x".repeat(1_000_000)}});
+    for number in 0..16 {
+        jane.post(CONFIG_MAPS, &object(format!("m{number}")))
+            .await
+            .expect(201);
+    }
+    let mut unread = Vec::new();
+    for number in 0..=17 {
+        let answer = timeout(TIMEOUT, jane.request("GET", CONFIG_MAPS, &[], "")).await;
+        let answer = answer.unwrap();
+        assert_eq!(answer.status(), if number < 17 { 200 } else { 429 });
+        unread.push(answer);
+    }
+    let one = format!("{CONFIG_MAPS}/m0");
+    let refusal = jane.get(&one).await;
+    assert!(refusal.text.contains("256 MiB of unread answers"));
+    jane.get("/api/v1/namespaces/default").await.expect(200);
+    jane.post(CONFIG_MAPS, &object("last".to_owned()))
+        .await
+        .expect(201);
+    server.client("joe", None).get(&one).await.expect(200);
+    drop(unread);
+    let retrying = async { while jane.get(&one).await.code != 200 {} };
+    timeout(TIMEOUT, retrying).await.unwrap();
+}

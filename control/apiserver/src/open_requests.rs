@@ -1,0 +1,260 @@
+//! Bounds the requests that a sender keeps open, such as watches, and the answers that it has not read yet.
+
+use std::{
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use fairlead_access::User;
+use fairlead_api::status::Status;
+use http::Method;
+use http_body_util::BodyExt;
+use hyper::body::{Frame, SizeHint};
+
+use crate::{
+    budget::{Budget, Charge, Limits, Payer},
+    response::{Body, Content, Response},
+};
+
+/// In requests. A controller has a watch for each kind that it follows.
+const REQUESTS: Limits = Limits {
+    of_one: 8192,
+    of_all: 32_768,
+    assured: 512,
+    describe: |requests| format!("{requests} open requests, such as watches"),
+};
+/// The limits on requests grow with the cluster, because a DaemonSet's pods have watches on every node.
+const REQUESTS_PER_NODE: usize = 32;
+/// In bytes. A sender that is within its limit gets one more answer of any size.
+const UNREAD: Limits = Limits {
+    of_one: 256 << 20,
+    of_all: 1 << 30,
+    assured: 16 << 20,
+    describe: |bytes| format!("{} MiB of unread answers", bytes >> 20),
+};
+/// The limit on requests bounds the answers up to this size.
+pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
+/// Probes of health come as this user, and nobody must be able to crowd them out.
+const ANONYMOUS: &str = "system:anonymous";
+
+/// Reads, writes and watches count apart, so that a slow list stops neither a Lease's renewal nor a watch.
+pub(crate) struct OpenRequests {
+    requests: Budget,
+    of_reads: Budget,
+    of_writes: Budget,
+    of_watches: Budget,
+}
+
+/// Counts until it is dropped.
+pub(crate) struct OpenRequest {
+    payer: Payer,
+    is_read: bool,
+    unread: Unread,
+    _charge: Charge,
+}
+
+enum Unread {
+    Little,
+    Whole(Arc<Charge>),
+    /// Each large event is charged by itself.
+    Events(Budget),
+}
+
+impl Default for OpenRequests {
+    fn default() -> Self {
+        Self {
+            requests: Budget::new(REQUESTS),
+            of_reads: Budget::new(UNREAD),
+            of_writes: Budget::new(UNREAD),
+            of_watches: Budget::new(UNREAD),
+        }
+    }
+}
+
+impl OpenRequests {
+    /// Counts a request, or answers 429. Returns `None` for a user without limits.
+    pub(crate) fn admit(
+        &self,
+        user: &User,
+        method: &Method,
+        count_nodes: impl FnOnce() -> usize,
+    ) -> Result<Option<OpenRequest>, Status> {
+        let Some(payer) = Payer::of(user).filter(|_| user.name != ANONYMOUS) else {
+            return Ok(None);
+        };
+        let is_read = matches!(*method, Method::GET | Method::HEAD);
+        if !is_read {
+            // A write cannot be refused once it has its answer.
+            self.of_writes.check(&payer)?;
+        }
+        let charge = match self.requests.charge(payer.clone(), 1) {
+            Err(_) if user.node_name().is_none() => {
+                let extra = count_nodes() * REQUESTS_PER_NODE;
+                self.requests.charge_with_room(payer.clone(), 1, extra)
+            }
+            charged => charged,
+        }?;
+        Ok(Some(OpenRequest {
+            payer,
+            is_read,
+            unread: Unread::Little,
+            _charge: charge,
+        }))
+    }
+
+    /// Charges an answer before it is encoded. A large answer to a read may become a 429.
+    pub(crate) fn weigh(
+        &self,
+        request: &mut OpenRequest,
+        response: &Response,
+    ) -> Result<(), Status> {
+        request.unread = match response.extensions().get::<Content>() {
+            Some(Content::Json(json)) if json.len() > SMALL_BYTES_MAX => {
+                let budget = if request.is_read {
+                    self.of_reads.check(&request.payer)?;
+                    &self.of_reads
+                } else {
+                    &self.of_writes
+                };
+                Unread::Whole(Arc::new(budget.force(request.payer.clone(), json.len())))
+            }
+            Some(Content::Events) => Unread::Events(self.of_watches.clone()),
+            Some(Content::Json(_)) | None => Unread::Little,
+        };
+        Ok(())
+    }
+
+    /// Charges what a watch keeps until it has sent the existing objects, or answers 429.
+    pub(crate) fn keep_for_read(
+        &self,
+        user: &User,
+        bytes: usize,
+    ) -> Result<Option<Charge>, Status> {
+        let Some(payer) = Payer::of(user).filter(|_| bytes > SMALL_BYTES_MAX) else {
+            return Ok(None);
+        };
+        self.of_reads.check(&payer)?;
+        Ok(Some(self.of_reads.force(payer, bytes)))
+    }
+}
+
+impl OpenRequest {
+    /// Keeps the charges until the answer is sent, or the client has left.
+    pub(crate) fn follow(self, response: Response) -> Response {
+        response.map(|body| {
+            Followed {
+                body,
+                request: self,
+            }
+            .boxed_unsync()
+        })
+    }
+
+    /// The connection queues a piece after the body has given it up, so the piece itself carries the charge.
+    fn charge(&self, bytes: Bytes) -> io::Result<Bytes> {
+        let charge = match &self.unread {
+            Unread::Whole(charge) => Arc::clone(charge),
+            Unread::Events(budget) if bytes.len() > SMALL_BYTES_MAX => {
+                let checked = budget.check(&self.payer);
+                checked.map_err(|status| io::Error::other(status.message))?;
+                Arc::new(budget.force(self.payer.clone(), bytes.len()))
+            }
+            Unread::Events(_) | Unread::Little => return Ok(bytes),
+        };
+        Ok(Bytes::from_owner(Piece {
+            bytes,
+            _charge: charge,
+        }))
+    }
+}
+
+struct Piece {
+    bytes: Bytes,
+    _charge: Arc<Charge>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+struct Followed {
+    body: Body,
+    request: OpenRequest,
+}
+
+impl hyper::body::Body for Followed {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        Poll::Ready(frame.map(|frame| match frame?.into_data() {
+            Ok(bytes) => self.request.charge(bytes).map(Frame::data),
+            Err(trailers) => Ok(trailers),
+        }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream;
+
+    use super::*;
+    use crate::response;
+
+    fn watch(open: &OpenRequests, user: &User, event: &Bytes) -> Result<Response, Status> {
+        let mut request = open.admit(user, &Method::GET, || 2)?.unwrap();
+        let response = response::events(stream::iter([Ok(event.clone())]));
+        open.weigh(&mut request, &response)?;
+        Ok(request.follow(response))
+    }
+
+    #[test]
+    fn accounts_of_a_namespace_share_a_limit_that_grows_with_the_nodes() {
+        let (open, event) = (OpenRequests::default(), Bytes::new());
+        let watch = |namespace: &str, number: usize| {
+            let user = User::service_account(namespace, &format!("r{number}"));
+            watch(&open, &user, &event)
+        };
+        let mut watches = Vec::from_iter((0..9000).map_while(|it| watch("shop", it).ok()));
+        assert_eq!(watches.len(), 8192 + 64);
+        let refusal = watch("shop", 0).unwrap_err();
+        assert!(refusal.code == 429 && refusal.message.contains("8256 open requests"));
+        assert!(watch("bank", 0).is_ok());
+        watches.pop();
+        assert!(watch("shop", 0).is_ok());
+    }
+
+    #[tokio::test]
+    async fn watch_is_cut_while_its_sender_has_too_many_unread_events() {
+        let (open, event) = (OpenRequests::default(), Bytes::from(vec![0; 3 << 20]));
+        let next = async |namespace: &str| {
+            let response = watch(&open, &User::service_account(namespace, "r"), &event);
+            response.unwrap().into_body().frame().await.unwrap()
+        };
+        let mut unread = Vec::new();
+        for _ in 0..86 {
+            unread.push(next("shop").await.unwrap());
+        }
+        assert!(next("shop").await.is_err());
+        assert!(next("bank").await.is_ok());
+        unread.pop();
+        assert!(next("shop").await.is_ok());
+    }
+}
