@@ -1,15 +1,15 @@
 //! Answers one request on each connection, without TLS: for health-check ports and a standalone balancer's metrics.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
 use bytes::Bytes;
+use fairlead_api::shares::Places;
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     net::TcpListener,
-    sync::Semaphore,
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -20,8 +20,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// How long it may take in all. Otherwise clients that read nothing could hold every place.
 const CONNECTION_MAX: Duration = Duration::from_secs(30);
-/// Clients of one port at the same time; more wait.
-const CLIENTS_MAX: usize = 64;
+/// Connections of one port. A further one ends the oldest of the address that has the most.
+const CLIENTS_MAX: usize = 128;
 
 /// Never returns. Dropping the future closes the port and its connections.
 pub(crate) async fn serve<A, F>(listener: TcpListener, answer: A)
@@ -29,17 +29,20 @@ where
     A: Fn(Request<Incoming>) -> F + Clone + Send + 'static,
     F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
+    let clients = Places::new(CLIENTS_MAX);
     let mut connections = JoinSet::new();
-    while let Ok(permit) = Arc::clone(&clients).acquire_owned().await {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+    loop {
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 let at = listener.local_addr().ok();
                 tracing::warn!(?at, %error, "cannot accept a connection");
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
+        };
+        let Some(place) = clients.take_anyway(client.ip()) else {
+            continue;
         };
         let answer = answer.clone();
         let service = service_fn(move |request| {
@@ -53,9 +56,37 @@ where
             .serve_connection(TokioIo::new(stream), service);
         connections.spawn(async move {
             // A client that went away is its own affair.
-            let _ended = timeout(CONNECTION_MAX, connection).await;
-            drop(permit);
+            let _ended = place.hold(timeout(CONNECTION_MAX, connection)).await;
         });
         while connections.try_join_next().is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::{TcpSocket, TcpStream},
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn silent_clients_keep_no_other_address_waiting() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener, |_| async { Response::default() }));
+        let mut silent = Vec::new();
+        for _ in 0..CLIENTS_MAX + 8 {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+            silent.push(socket.connect(address).await.unwrap());
+        }
+        let mut probe = TcpStream::connect(address).await.unwrap();
+        probe.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+        let mut answer = String::new();
+        let read = timeout(REQUEST_MAX / 2, probe.read_to_string(&mut answer)).await;
+        read.unwrap().unwrap();
+        assert!(answer.contains(" 200 "), "{answer}");
     }
 }
