@@ -10,17 +10,16 @@ mod rotating_file;
 mod unseen;
 
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     os::unix::{fs::PermissionsExt, net::UnixListener},
     path::{Path, PathBuf},
 };
 
-use fairlead_files::{AtomicFile, Survives};
+use fairlead_privileges::opener;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use resolv_conf::ResolvConf;
-pub use rotating_file::{RotatingFile, Rotation};
+pub use rotating_file::{RotatingFile, Rotation, log_grant};
 pub use unseen::{Unseen, unseen};
 
 /// Why a file could not be used.
@@ -77,7 +76,7 @@ pub enum Error {
 /// # Errors
 /// When it cannot be read or has an unknown, missing or malformed field.
 pub fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
-    let text = match fs::read_to_string(path) {
+    let text = match opener::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => {
@@ -150,13 +149,10 @@ pub fn create_private(directories: &[PathBuf]) -> Result<(), Error> {
 /// # Errors
 /// When it cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
-    AtomicFile::new(path, Survives::PowerLoss)
-        .private()
-        .write_with(|file| file.write_all(text.as_bytes()))
-        .map_err(|source| Error::Write {
-            path: path.to_owned(),
-            source,
-        })
+    opener::replace(path, text.as_bytes()).map_err(|source| Error::Write {
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Reads a whole file as text.
@@ -164,7 +160,7 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
 /// # Errors
 /// When it is absent or cannot be read.
 pub fn read(path: &Path) -> Result<String, Error> {
-    fs::read_to_string(path).map_err(|source| Error::Read {
+    opener::read_to_string(path).map_err(|source| Error::Read {
         path: path.to_owned(),
         source,
     })

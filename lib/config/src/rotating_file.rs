@@ -1,11 +1,12 @@
 //! A file of lines that is rotated by size.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::File,
     io::{self, BufWriter, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
+
+use fairlead_privileges::opener::{self, Grant};
 
 /// Where the log is, and how much of it is kept.
 #[derive(Clone, Debug)]
@@ -16,6 +17,17 @@ pub struct Rotation {
     pub size_bytes_max: u64,
     /// How many older files are kept.
     pub backups_max: u32,
+}
+
+/// Lets a confined process write the log at `path`, and rotate it.
+pub fn log_grant(path: &Path) -> Grant {
+    let own = path.file_name().unwrap_or_default().to_string_lossy();
+    let own = own.into_owned();
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    Grant::writable(&path.with_file_name("."), move |name| {
+        let suffix = name.strip_prefix(own.as_str());
+        suffix.is_some_and(|it| it.is_empty() || it.strip_prefix('.').is_some_and(is_number))
+    })
 }
 
 /// The newest file of a log. Only its owner may read it.
@@ -29,14 +41,9 @@ impl RotatingFile {
     /// Opens the file for appending, and creates it and its folder if necessary.
     pub fn open(rotation: Rotation) -> io::Result<Self> {
         if let Some(directory) = rotation.path.parent() {
-            fs::create_dir_all(directory)?;
+            opener::make_folder(directory)?;
         }
-        let mut options = OpenOptions::new();
-        let file = options
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(&rotation.path)?;
+        let file = opener::append(&rotation.path)?;
         Ok(Self {
             rotation,
             size_bytes: file.metadata()?.len(),
@@ -68,15 +75,16 @@ impl RotatingFile {
             number => path.with_added_extension(format!("{number}")),
         };
         // If an earlier attempt has moved the files but opened no new one, they must not move again.
-        if path.exists() {
+        if opener::exists(path) {
             // The files up to the first gap move. Without a gap, the oldest is overwritten.
             let last = self.rotation.backups_max;
-            let free = (1..last).find(|number| !numbered(*number).exists());
+            let free = (1..last).find(|number| !opener::exists(&numbered(*number)));
             for number in (0..free.unwrap_or(last)).rev() {
-                fs::rename(numbered(number), numbered(number + 1))?;
+                let next = numbered(number + 1);
+                opener::rename(&numbered(number), next.file_name().unwrap_or_default())?;
             }
             if last == 0 {
-                fs::remove_file(path)?;
+                opener::remove(path)?;
             }
         }
         *self = Self::open(self.rotation.clone())?;
@@ -86,6 +94,8 @@ impl RotatingFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -15,18 +15,20 @@ const COMMON: &str = "\
     faccessat faccessat2 fadvise64 fallocate fchdir fchmod fchmodat fchmodat2 fcntl fdatasync flock fstat fstatfs fsync \
     ftruncate futex futex_waitv get_robust_list getcpu getcwd getdents getdents64 getegid geteuid getgid getgroups \
     getpgid getpgrp getpid getppid getpriority getrandom getresgid getresuid getrlimit getrusage getsid gettid \
-    gettimeofday getuid inotify_add_watch inotify_init inotify_init1 inotify_rm_watch link linkat lseek lstat madvise \
+    gettimeofday getuid inotify_add_watch inotify_init inotify_init1 inotify_rm_watch lseek lstat madvise \
     membarrier mincore mkdir mkdirat mmap mprotect mremap msync munmap nanosleep newfstatat open openat openat2 pause \
     pipe pipe2 poll ppoll prctl pread64 preadv preadv2 prlimit64 pselect6 pwrite64 pwritev pwritev2 read readahead \
     readlink readlinkat readv rename renameat renameat2 restart_syscall rmdir rseq rt_sigaction rt_sigpending \
     rt_sigprocmask rt_sigreturn rt_sigsuspend rt_sigtimedwait sched_get_priority_max sched_get_priority_min \
     sched_getaffinity sched_getparam sched_getscheduler sched_yield select sendfile set_robust_list set_tid_address \
-    setpriority setrlimit sigaltstack splice stat statfs statx symlink symlinkat sync_file_range syncfs sysinfo tgkill \
+    setpriority setrlimit sigaltstack splice stat statfs statx sync_file_range syncfs sysinfo tgkill \
     time timerfd_create timerfd_gettime timerfd_settime times tkill truncate umask uname unlink unlinkat uretprobe \
     utimensat write writev";
 const NETWORK: &str = "\
     accept accept4 bind connect getpeername getsockname getsockopt listen recvfrom recvmmsg recvmsg sendmmsg sendmsg \
     sendto setsockopt shutdown";
+/// Root's processes use files in folders that a confined process can write to, and must not be led elsewhere.
+const LINKS: &str = "link linkat symlink symlinkat";
 const OWNERS: &str = "chown fchown fchownat fsetxattr lchown lsetxattr mknod mknodat setxattr";
 const PROGRAMS: &str = "\
     alarm arch_prctl capget execve execveat fgetxattr fork getitimer getxattr ioctl kill lgetxattr memfd_create mlock \
@@ -61,7 +63,7 @@ pub enum Calls {
     MapEntries,
     /// Entering network namespaces, and no others.
     NetworkNamespaces,
-    /// Files' owners and attributes, and special files.
+    /// Files' owners and attributes, links, and special files.
     Owners,
     /// Starting other programs, which inherit the filter.
     Programs,
@@ -86,8 +88,8 @@ impl Calls {
             Self::NeighbourDiscovery => vec![socket(AF_INET6, SOCK_RAW, IPPROTO_ICMPV6)],
             Self::MapEntries => one_of("bpf", 0, &MAP_COMMANDS),
             Self::NetworkNamespaces => one_of("setns", 1, &[libc::CLONE_NEWNET]),
-            Self::Owners => plain(OWNERS),
-            Self::Programs => plain(PROGRAMS),
+            Self::Owners => [OWNERS, LINKS].into_iter().flat_map(plain).collect(),
+            Self::Programs => [PROGRAMS, LINKS].into_iter().flat_map(plain).collect(),
         }
     }
 }
@@ -154,7 +156,10 @@ mod tests {
 
     #[test]
     fn every_name_has_a_number_on_both_architectures() {
-        for name in [COMMON, NETWORK, OWNERS, PROGRAMS].join(" ").split(' ') {
+        for name in [COMMON, NETWORK, LINKS, OWNERS, PROGRAMS]
+            .join(" ")
+            .split(' ')
+        {
             assert!(amd64_number(name).is_some(), "{name}");
             let is_old = ONLY_ON_AMD64.split(' ').any(|old| old == name);
             assert_eq!(arm64_number(name).is_none(), is_old, "{name}");

@@ -140,6 +140,7 @@ mod tests {
         under(&[], || {
             let folder = tempfile::tempdir().unwrap();
             fs::write(folder.path().join("file"), "text").unwrap();
+            assert!(std::os::unix::fs::symlink("file", folder.path().join("link")).is_err());
             assert_eq!(thread::spawn(|| 7).join().unwrap(), 7);
             assert_eq!(kill(getpid(), None), Ok(()));
             assert_eq!(kill(getpid(), Signal::SIGCONT), Err(Errno::ENOSYS));

@@ -11,7 +11,7 @@ use nix::{
     unistd::{Gid, Uid, geteuid, setfsuid, setgroups, setresgid, setresuid},
 };
 
-use crate::{Calls, filter, install_filter};
+use crate::{Calls, filter, in_child, install_filter};
 
 /// For the proxy: two for each of the 50,000 clients that its settings allow by default, and the pools.
 const FILES_WANTED: u64 = 1 << 20;
@@ -22,7 +22,7 @@ pub enum Identity {
     /// This user, with the group of the same number.
     User(u32),
     /// This user for signals, sysctls and the peers of Unix sockets. For files it stays root's user, with its groups, so
-    /// it can share a folder with root's commands. Where the user cannot be had, as in a container that does not map it,
+    /// what it makes belongs to root. Where the user cannot be had, as in a container that does not map it,
     /// the process logs that and stays root.
     WithRootsFiles(u32),
     /// Root, without the capabilities.
@@ -32,6 +32,19 @@ pub enum Identity {
 /// The user to become, which is none unless the process is root.
 pub fn user_to_become(user: u32) -> Option<Uid> {
     geteuid().is_root().then_some(Uid::from_raw(user))
+}
+
+/// This user, unless the process is root and cannot become it, as in a container that does not map it. That is logged.
+/// The process must have only one thread.
+pub fn user_or_root(user: u32) -> Identity {
+    let attempt = || in_child(|| become_user(user).map(|()| String::new()));
+    match geteuid().is_root().then(attempt) {
+        Some(Err(error)) => {
+            tracing::warn!(%error, "this process stays root");
+            Identity::Root
+        }
+        _ => Identity::User(user),
+    }
 }
 
 /// Allows a million open files, or as many as the process may.

@@ -1,22 +1,27 @@
 //! How a process gives up root before it reads the bytes of outsiders.
 //!
 //! The process first opens what only root may open. [`give_up`] then makes it one of the [`users`], drops its
-//! capabilities, and limits it to the system calls of its job. There is no way back.
+//! capabilities, and limits it to the system calls of its job. There is no way back. A [`Reach`] limits the files that
+//! it can open, and an [`opener`] uses the few files of root that it still needs.
 //!
 //! Refuses to know: what a process does.
 
-#![deny(unsafe_code)] // `sys` is the exception
+#![deny(unsafe_code)] // `sys` and `descriptors` are the exceptions
 
 mod calls;
+pub mod descriptors;
 mod filter;
 mod identity;
+pub mod opener;
 mod paths;
+mod reach;
 mod sys;
 
 pub use calls::{Calls, arm64_number};
 pub use caps::Capability;
-pub use identity::{Identity, give_up, raise_file_limit, user_to_become};
-pub use paths::{is_open_to_all, is_open_to_roots_user};
+pub use identity::{Identity, give_up, raise_file_limit, user_or_root, user_to_become};
+pub use paths::{is_open_to_all, is_reached_by_all};
+pub use reach::Reach;
 pub use sys::{in_child, install_filter};
 
 /// The users of our processes, among 65520 to 65529. Pods share `nobody`, images use 65532 and 65533, and neither

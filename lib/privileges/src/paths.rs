@@ -8,24 +8,17 @@ use std::{
 
 /// Whether every user may read the file. For a missing file, whether they may read the folder in which it would appear.
 pub fn is_open_to_all(path: &Path) -> bool {
-    let may_pass = |folder: &Metadata| folder.mode() & 0o001 != 0;
-    reached(path, may_pass).is_some_and(|file| file.mode() & 0o004 != 0)
+    reached(path).is_some_and(|file| file.mode() & 0o004 != 0)
 }
 
-/// Whether root's user reaches the path, and owns it. A missing path is judged by the folder in which it would appear.
-pub fn is_open_to_roots_user(path: &Path) -> bool {
-    let may_pass = |folder: &Metadata| {
-        let search = if folder.uid() == 0 { 0o100 } else { 0o001 };
-        folder.mode() & search != 0
-    };
-    reached(path, may_pass).is_some_and(|file| {
-        let needed = if file.is_dir() { 0o700 } else { 0o400 };
-        file.uid() == 0 && file.mode() & needed == needed
-    })
+/// Whether every user may pass the folders above the path.
+pub fn is_reached_by_all(path: &Path) -> bool {
+    reached(path).is_some()
 }
 
 /// The last part of `path` that exists, if all folders on the way may be passed, before and behind symbolic links.
-fn reached(path: &Path, may_pass: impl Fn(&Metadata) -> bool) -> Option<Metadata> {
+fn reached(path: &Path) -> Option<Metadata> {
+    let may_pass = |folder: &Metadata| folder.mode() & 0o001 != 0;
     let path = path::absolute(path).ok()?;
     let (named, real) = (path.ancestors()).find_map(|one| Some((one, one.canonicalize().ok()?)))?;
     let mut folders = named.ancestors().skip(1).chain(real.ancestors().skip(1));
@@ -35,7 +28,7 @@ fn reached(path: &Path, may_pass: impl Fn(&Metadata) -> bool) -> Option<Metadata
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt, chown, symlink};
+    use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
 
@@ -56,10 +49,6 @@ mod tests {
         assert!(paths.iter().all(|path| is_open_to_all(path)));
         set_mode(&home, 0o700);
         assert!(!paths.iter().any(|path| is_open_to_all(path)));
-        if nix::unistd::geteuid().is_root() {
-            assert!(paths.iter().all(|path| is_open_to_roots_user(path)));
-            chown(&home, Some(1000), None).unwrap();
-            assert!(!paths.iter().any(|path| is_open_to_roots_user(path)));
-        }
+        assert!(is_reached_by_all(&home) && !is_reached_by_all(&paths[0]));
     }
 }

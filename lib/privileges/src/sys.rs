@@ -1,11 +1,17 @@
 //! The system calls that have no safe wrapper.
 
-#![allow(unsafe_code, reason = "nix has no seccomp, and its fork is unsafe")]
+#![allow(
+    unsafe_code,
+    reason = "nix lacks seccomp and Landlock, and its fork is unsafe"
+)]
 
 use std::{
     fs,
     io::{self, Read, Write},
+    os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
     panic::{AssertUnwindSafe, catch_unwind},
+    ptr, thread,
+    time::{Duration, Instant},
 };
 
 use nix::{
@@ -14,11 +20,23 @@ use nix::{
         signal::Signal,
         wait::{WaitStatus, waitpid},
     },
-    unistd::{ForkResult, fork},
+    unistd::{ForkResult, Pid, fork},
 };
 
 /// The most that a child may tell its parent.
 const TOLD_BYTES_MAX: u64 = 1 << 16;
+/// A thread that has been joined stays in `/proc` for a moment.
+const THREADS_END_MAX: Duration = Duration::from_secs(2);
+/// linux/landlock.h.
+const LANDLOCK_CREATE_RULESET_VERSION: u32 = 1;
+const LANDLOCK_RULE_PATH_BENEATH: u32 = 1;
+
+/// `landlock_path_beneath_attr`.
+#[repr(C, packed)]
+struct PathBeneath {
+    allowed_access: u64,
+    parent_fd: RawFd,
+}
 
 /// Has the kernel ask `filter` about each system call of this thread and its children (seccomp(2)). There is no way back.
 ///
@@ -43,12 +61,8 @@ pub fn install_filter(filter: &[libc::sock_filter]) -> io::Result<()> {
 /// # Errors
 /// This process has several threads, `work` fails, or the copy is killed.
 pub fn in_child(work: impl FnOnce() -> io::Result<String>) -> io::Result<String> {
-    if fs::read_dir("/proc/self/task")?.count() != 1 {
-        return Err(io::Error::other("a process with threads cannot be copied"));
-    }
     let (reader, mut writer) = io::pipe()?;
-    // SAFETY: the process has one thread, so the child inherits no lock that is held.
-    let ForkResult::Parent { child } = unsafe { fork() }? else {
+    let Some(child) = fork_alone()? else {
         drop(reader);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             prctl::set_pdeathsig(Signal::SIGKILL)?;
@@ -60,8 +74,7 @@ pub fn in_child(work: impl FnOnce() -> io::Result<String>) -> io::Result<String>
             Err(_printed) => (1, "its process panicked".to_owned()),
         };
         let _parent_is_gone = writer.write_all(told.as_bytes());
-        // SAFETY: it ends the child without the parent's destructors.
-        unsafe { libc::_exit(code) }
+        exit_child(code)
     };
     drop(writer);
     let mut told = Vec::new();
@@ -74,4 +87,69 @@ pub fn in_child(work: impl FnOnce() -> io::Result<String>) -> io::Result<String>
         }
         _ => Err(io::Error::other(told)),
     }
+}
+
+/// Copies this process, unless it has several threads. The copy gets `None`, and must end by [`exit_child`].
+pub(crate) fn fork_alone() -> io::Result<Option<Pid>> {
+    let deadline = Instant::now() + THREADS_END_MAX;
+    while fs::read_dir("/proc/self/task")?.count() != 1 {
+        if Instant::now() > deadline {
+            return Err(io::Error::other("a process with threads cannot be copied"));
+        }
+        thread::sleep(Duration::from_millis(1));
+    }
+    // SAFETY: the process has one thread, so the child inherits no lock that is held.
+    Ok(match unsafe { fork() }? {
+        ForkResult::Parent { child } => Some(child),
+        ForkResult::Child => None,
+    })
+}
+
+pub(crate) fn exit_child(code: i32) -> ! {
+    // SAFETY: it ends the child without the parent's destructors.
+    unsafe { libc::_exit(code) }
+}
+
+/// The version of the kernel's Landlock, from 1.
+pub(crate) fn landlock_version() -> io::Result<libc::c_long> {
+    let (none, flags) = (ptr::null::<u64>(), LANDLOCK_CREATE_RULESET_VERSION);
+    // SAFETY: with this flag, the call reads no memory.
+    checked(unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, none, 0_usize, flags) })
+}
+
+/// A set of rules that refuses these rights wherever no rule allows them.
+pub(crate) fn landlock_rules(rights: u64) -> io::Result<OwnedFd> {
+    let (call, size) = (libc::SYS_landlock_create_ruleset, size_of::<u64>());
+    // SAFETY: the number is the first field of `landlock_ruleset_attr`, and the call reads only `size` bytes.
+    let rules = checked(unsafe { libc::syscall(call, &raw const rights, size, 0_u32) })?;
+    // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(rules as RawFd) })
+}
+
+pub(crate) fn landlock_allow(
+    rules: BorrowedFd<'_>,
+    place: BorrowedFd<'_>,
+    rights: u64,
+) -> io::Result<()> {
+    let rule = PathBeneath {
+        allowed_access: rights,
+        parent_fd: place.as_raw_fd(),
+    };
+    let (call, kind) = (libc::SYS_landlock_add_rule, LANDLOCK_RULE_PATH_BENEATH);
+    // SAFETY: the rule has the kernel's layout, and lives for the call.
+    let added = unsafe { libc::syscall(call, rules.as_raw_fd(), kind, &raw const rule, 0_u32) };
+    checked(added).map(drop)
+}
+
+pub(crate) fn landlock_restrict(rules: BorrowedFd<'_>) -> io::Result<()> {
+    let call = libc::SYS_landlock_restrict_self;
+    // SAFETY: the call reads no memory.
+    checked(unsafe { libc::syscall(call, rules.as_raw_fd(), 0_u32) }).map(drop)
+}
+
+fn checked(result: libc::c_long) -> io::Result<libc::c_long> {
+    if result < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(result)
 }

@@ -9,16 +9,16 @@
 //!
 //! Refuses to know: what a daemon does, and what its requests mean.
 
-#![deny(unsafe_code)]
+#![forbid(unsafe_code)]
 
 mod connection;
-pub mod descriptors;
 mod life;
 mod listener;
 mod protocol;
 mod supervisor;
 
 pub use connection::{Connection, kill, stop};
+pub use fairlead_privileges::descriptors;
 pub use life::mark_life;
 pub use listener::{Listener, detach};
 pub use supervisor::{Daemon, Supervisor};
