@@ -158,9 +158,14 @@ impl Layout {
         self.0.join("has-voted")
     }
 
+    /// The folder of the certificates and their keys.
+    pub(crate) fn pki(&self) -> PathBuf {
+        self.0.join("pki")
+    }
+
     /// A certificate or key: `ca`, `peer-ca`, `api`, `peer`.
     pub(crate) fn certificate(&self, name: &str) -> PathBuf {
-        self.0.join("pki").join(format!("{name}.pem"))
+        self.pki().join(format!("{name}.pem"))
     }
 
     /// The [`Trust`](fairlead_credentials::Trust), from the first rotation on. `ca` and `peer-ca` are then copies of the
@@ -171,7 +176,7 @@ impl Layout {
 
     /// The key of a [`certificate`](Self::certificate).
     pub(crate) fn key(&self, name: &str) -> PathBuf {
-        self.0.join("pki").join(format!("{name}.key"))
+        self.pki().join(format!("{name}.key"))
     }
 
     /// Makes the directory, readable by its owner alone, and refuses one that is in use.
@@ -186,7 +191,7 @@ impl Layout {
         }
         Ok(fairlead_config::create_private(&[
             self.0.clone(),
-            self.0.join("pki"),
+            self.pki(),
         ])?)
     }
 

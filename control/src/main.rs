@@ -225,11 +225,16 @@ fn main() -> anyhow::Result<()> {
         )
         .init();
     fairlead_pki::install_crypto_provider();
-    let command = Cli::parse().command;
-    if let Command::Run(run) = &command {
-        confinement::enter(&run.data_dir.data_dir, run.options.clone())?;
+    match Cli::parse().command {
+        Command::Run(run) => {
+            let Run { data_dir, options } = *run;
+            let reached = confinement::enter(&data_dir.data_dir, options.clone())?;
+            let running = run::run(&data_dir.data_dir, &reached, options);
+            let runtime = tokio::runtime::Runtime::new()?;
+            runtime.block_on(async { running.await.inspect_err(membership::exit_if_final) })
+        }
+        command => execute(command),
     }
-    execute(command)
 }
 
 #[tokio::main]
@@ -239,9 +244,7 @@ async fn execute(command: Command) -> anyhow::Result<()> {
         Command::Backup(command) => backup::run(command).await,
         Command::Init(init) => init::init(init),
         Command::Join(join) => join::join(join).await,
-        Command::Run(run) => run::run(&run.data_dir.data_dir, run.options)
-            .await
-            .inspect_err(membership::exit_if_final),
+        Command::Run(_) => unreachable!("it starts its own runtime"),
         Command::Kubeconfig(command) => kubeconfig::run(command).await,
         Command::Rotate(Rotate::Authority(command)) => authority::run(command).await,
         Command::Member(command) => member::run(command).await,

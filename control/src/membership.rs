@@ -1,9 +1,10 @@
 //! How a running member enters its cluster, and what an operator must do if it cannot.
 
-use std::{fmt, fs, io::ErrorKind, net::SocketAddr, path::Path};
+use std::{fmt, io::ErrorKind, net::SocketAddr, path::Path};
 
 use anyhow::Context;
 use fairlead_client::Kubeconfig;
+use fairlead_privileges::opener;
 use fairlead_store::{JoinError, MemberId, OpenError, Store};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::JoinHandle};
@@ -269,11 +270,11 @@ fn readdress(
 
 /// Removes a file, if it exists, so that no crash brings it back.
 pub(crate) fn consume(file: &Path) -> anyhow::Result<()> {
-    let removed = match fs::remove_file(file) {
+    let removed = match opener::remove(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         removed => removed,
     };
-    let synced = removed.and_then(|()| fs::File::open(file.with_file_name("."))?.sync_all());
+    let synced = removed.and_then(|()| opener::sync_folder(&file.with_file_name(".")));
     synced.with_context(|| format!("cannot remove {}", file.display()))
 }
 

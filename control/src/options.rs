@@ -13,8 +13,9 @@ use fairlead_access::{
     oidc::{ALGORITHMS, Provider},
 };
 use fairlead_api::names::dns_1123_subdomain;
-use fairlead_config::read;
+use fairlead_config::{log_grant, read};
 use fairlead_outbound::{Target, Trust};
+use fairlead_privileges::opener::Grant;
 use fairlead_scheduler::Profiles;
 use fairlead_store::{Keys, Limits};
 use serde::{Deserialize, Serialize};
@@ -140,15 +141,15 @@ impl Options {
         self
     }
 
-    /// The files and folders that the member uses.
-    pub(crate) fn paths(&self) -> Vec<PathBuf> {
-        // The audit log is rotated within its folder.
-        let audit_folder = (self.audit_log_path.as_ref()).map(|log| log.with_file_name("."));
+    /// Lets the opener write the audit log, if there is one.
+    pub(crate) fn audit_grant(&self) -> Option<Grant> {
+        self.audit_log_path.as_deref().map(log_grant)
+    }
+
+    /// The files that the member reads.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
         let named = [
-            &audit_folder,
-            &self.audit_log_path,
             &self.audit_policy_file,
-            &self.backup_dir,
             &self.backup_key_file,
             &self.backup_s3_ca_file,
             &self.backup_s3_credentials_file,

@@ -59,8 +59,9 @@ const NEWCOMER_AGE_MAX: Duration = Duration::from_secs(30);
 /// RFC 7348 §5.
 const VXLAN_PORT: u32 = 4789;
 
-pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
-    let layout = Layout::new(data_dir);
+/// `reached` is the path by which the member's user gets into `data_dir`.
+pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyhow::Result<()> {
+    let layout = Layout::new(reached);
     let config = layout.load_config()?;
     let options = flags.or(config.options.clone());
     let (audit, oidc) = (options.audit_log()?, options.oidc_provider()?);
@@ -226,7 +227,7 @@ pub(crate) async fn run(data_dir: &Path, flags: Options) -> anyhow::Result<()> {
         connected,
         stopped(stop.clone()),
     ));
-    tokio::spawn(api_address::set_first(Layout::new(data_dir)));
+    tokio::spawn(api_address::set_first(Layout::new(reached)));
     tracing::info!(member = config.member.name, "running");
 
     // These end before the stop signal only if they fail. The member must not run on without one of them.

@@ -1,12 +1,11 @@
 use std::{
-    fs::{self, File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{self, Path, PathBuf},
     thread,
     time::{Duration, Instant},
 };
 
+use fairlead_privileges::opener;
 use fairlead_store::{BulkFile, discard};
 
 /// The end of the name of a file that is not finished.
@@ -33,16 +32,14 @@ impl NewFile {
     /// Something is at `path` already, or its directory cannot be written.
     pub fn create(path: &Path) -> io::Result<Self> {
         let place = path::absolute(path)?;
-        if place.symlink_metadata().is_ok() {
+        if place.is_symlink() || opener::exists(&place) {
             let why = "it exists already: choose another name, or remove it";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
         let mut unfinished = place.clone().into_os_string();
         unfinished.push(format!(".{}{UNFINISHED}", std::process::id()));
-        let mut options = OpenOptions::new();
-        options.write(true).create_new(true).mode(0o600);
         Ok(Self {
-            file: BulkFile::new(options.open(&unfinished)?),
+            file: BulkFile::new(opener::create_new(Path::new(&unfinished))?),
             place,
             unfinished: unfinished.into(),
         })
@@ -63,9 +60,9 @@ impl NewFile {
     /// The disk fails.
     pub fn finish(self) -> io::Result<u64> {
         self.file.file().sync_all()?;
-        fs::rename(&self.unfinished, &self.place)?;
+        opener::rename(&self.unfinished, self.place.file_name().unwrap_or_default())?;
         let directory = self.place.parent().expect("the root is no new file");
-        File::open(directory)?.sync_all()?;
+        opener::sync_folder(directory)?;
         Ok(self.file.file().metadata()?.len())
     }
 }
@@ -86,13 +83,13 @@ impl Write for NewFile {
 impl Drop for NewFile {
     fn drop(&mut self) {
         // A finished file is gone from there.
-        let _ = discard(&self.unfinished);
+        let _ = opener::remove_or(&self.unfinished, discard);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
+    use std::{fs, os::unix::fs::PermissionsExt};
 
     use super::*;
 

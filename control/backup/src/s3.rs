@@ -6,6 +6,7 @@ use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc, time::Dura
 
 use bytes::Bytes;
 use fairlead_outbound::{Destination, Endpoint, Outbound, Target, Tls, Trust};
+use fairlead_privileges::opener;
 use fairlead_types::error_chain;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Method, Request, Uri, header};
@@ -127,7 +128,7 @@ impl Bucket {
         };
         Box::pin(async move {
             let path = directory.join(name);
-            let file = in_background(move || File::open(path)).await?;
+            let file = in_background(move || opener::open(&path)).await?;
             session.put(name, Arc::new(file)).await?;
             let names = session.list(series.prefix()).await?;
             for old in series.expired(&names, name) {

@@ -1,8 +1,9 @@
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
+use fairlead_privileges::opener::Grant;
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 
-use crate::file::UNFINISHED;
+use crate::{file::UNFINISHED, removal::remove_directly};
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 const EXTENSION: &str = ".backup";
@@ -70,6 +71,13 @@ impl Series {
     /// Whether `name` is that of a backup of this series that was never finished.
     pub fn is_unfinished(&self, name: &str) -> bool {
         name.starts_with(&self.prefix) && name.ends_with(UNFINISHED)
+    }
+
+    /// Lets a confined member keep this series in `directory`.
+    pub fn grant(&self, directory: &Path) -> Grant {
+        let own = self.clone();
+        let is_own = move |name: &str| own.time_of(name).is_some() || own.is_unfinished(name);
+        Grant::writable(directory, is_own).removing_by(remove_directly)
     }
 
     /// What all its names begin with.

@@ -1,10 +1,7 @@
 //! Writes, uploads and removes the scheduled backups.
 
 use std::{
-    fs::{self, DirBuilder},
     io,
-    os::unix::fs::DirBuilderExt,
-    path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -12,6 +9,7 @@ use std::{
 use anyhow::Context;
 use fairlead_backup::{NewFile, in_background, remove};
 use fairlead_outbound::Outbound;
+use fairlead_privileges::opener::{make_private_folder, names_in};
 use fairlead_store::{Keys, Snapshot};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -91,8 +89,7 @@ fn write_file(service: &Service, name: &str, snapshot: &Snapshot, keys: &Keys) -
     let Schedule {
         series, directory, ..
     } = schedule.expect("only a schedule writes files");
-    let mut private = DirBuilder::new();
-    private.recursive(true).mode(0o700).create(directory)?;
+    make_private_folder(directory)?;
     let names = names_in(directory)?;
     for left in names.iter().filter(|name| series.is_unfinished(name)) {
         remove(&directory.join(left))?;
@@ -143,9 +140,4 @@ async fn upload_until(
         }
         sleep(RETRY_AFTER).await;
     }
-}
-
-fn names_in(directory: &Path) -> io::Result<Vec<String>> {
-    let name = |file: io::Result<fs::DirEntry>| Ok(file?.file_name().to_string_lossy().into());
-    directory.read_dir()?.map(name).collect()
 }

@@ -10,8 +10,9 @@ use fairlead_api::duration;
 use fairlead_backup::{Bucket, Credentials, Series};
 use fairlead_config::read;
 use fairlead_outbound::Trust;
+use fairlead_privileges::opener::Grant;
 
-use super::load_keys;
+use super::{load_keys, socket};
 use crate::{config::Member, options::Options};
 
 const INTERVAL_DEFAULT: Duration = Duration::from_hours(12);
@@ -69,6 +70,13 @@ impl Settings {
             upload,
         });
         Ok(Self { key_file, schedule })
+    }
+
+    /// What the opener does for backups.
+    pub(crate) fn grants(&self, data_dir: &Path) -> Vec<Grant> {
+        let schedule = self.schedule.iter();
+        let series = schedule.map(|schedule| schedule.series.grant(&schedule.directory));
+        series.chain([socket::grant(data_dir)]).collect()
     }
 }
 

@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use fairlead_backup::in_background;
+use fairlead_privileges::opener::{self, Answer, Grant};
 use fairlead_store::Keys;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::net::UnixListener;
@@ -55,10 +56,19 @@ pub(super) fn ask(data_dir: &Path, stale: bool) -> anyhow::Result<(Offer, impl B
     Ok((answer.map_err(|why| anyhow!(why))?, stream))
 }
 
+/// Lets the opener bind the socket, which only root may then use.
+pub(super) fn grant(data_dir: &Path) -> Grant {
+    let data_dir = data_dir.to_owned();
+    Grant::task(NAME, move |_| {
+        at_socket(&data_dir, fairlead_config::bind_private).map(Answer::with_descriptor)
+    })
+}
+
 /// Binds the socket. The caller must have the store open, which keeps other members out of `data_dir`.
 pub(super) fn bind(data_dir: &Path) -> anyhow::Result<UnixListener> {
-    at_socket(data_dir, fairlead_config::bind_private)
-        .and_then(UnixListener::from_std)
+    opener::run(NAME, &[])
+        .context("the member has no opener of files")?
+        .and_then(|answer| UnixListener::from_std(answer.into_descriptor()?.into()))
         .with_context(|| format!("cannot listen on {}", data_dir.join(NAME).display()))
 }
 

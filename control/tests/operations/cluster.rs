@@ -2,9 +2,10 @@
 
 use std::{
     collections::HashMap,
-    fs,
+    fs::{self, Permissions},
     net::Ipv4Addr,
-    path::PathBuf,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU32, Ordering},
 };
@@ -23,6 +24,10 @@ pub(crate) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 pub(crate) fn deadline() -> Deadline {
     Deadline::seconds(60)
+}
+
+pub(crate) fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
 /// Members by the names of their data directories.

@@ -4,7 +4,7 @@ use std::{
     fs,
     io::{ErrorKind, Read, Write},
     net::{SocketAddr, TcpStream},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -16,7 +16,7 @@ use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
-use crate::cluster::{Cluster, MAPS, deadline};
+use crate::cluster::{Cluster, MAPS, deadline, set_mode};
 
 /// A follower forwards it to the leader.
 const FORWARDED: &str = "/fairlead/v1/status";
@@ -52,15 +52,27 @@ fn assert_is_cut(mut connection: Connection) {
     assert!(cuts.contains(&error.kind()), "{error}");
 }
 
+fn set_clock(clock: &Path, offset: &str) {
+    let new = clock.with_extension("new");
+    fs::write(&new, offset).unwrap();
+    set_mode(&new, 0o644);
+    fs::rename(new, clock).unwrap();
+}
+
 /// Starts members whose clocks are set by the returned file, and are 400 days behind at first.
 fn run_in_the_past(cluster: &mut Cluster, names: &[&str]) -> PathBuf {
     let libraries = fs::read_dir("/usr/lib").unwrap();
     let mut libraries = libraries.map(|it| it.unwrap().path().join("faketime/libfaketimeMT.so.1"));
     let library = libraries.find(|library| library.exists());
     let library = library.expect("libfaketime: `cargo xtask setup` installs it");
-    let clock = cluster.data("clock");
-    fs::write(&clock, "-400d").unwrap();
+    let folder = cluster.data("clocks");
+    fs::create_dir(&folder).unwrap();
+    set_mode(folder.parent().unwrap(), 0o755);
+    let clock = folder.join("clock");
+    set_clock(&clock, "-400d");
     let environment = [
+        // This is the only way to let a member's own process open a further folder.
+        ("FAIRLEAD_CONSOLE_PAGES", folder.to_str().unwrap()),
         ("LD_PRELOAD", library.to_str().unwrap()),
         ("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap()),
         ("FAKETIME_CACHE_DURATION", "1"),
@@ -102,7 +114,7 @@ async fn running_members_renew_all_their_certificates() {
     let mut cluster = Cluster::start(&["a", "b"]).await;
     let clock = run_in_the_past(&mut cluster, &["a", "b"]);
     // 300 of their 365 days are over.
-    fairlead_config::write_private(&clock, "-100d").unwrap();
+    set_clock(&clock, "-100d");
     for name in ["a", "b"] {
         let renewed = deadline().wait_for("renewed certificates", || {
             let days = days_left(&cluster.kubeconfig(name))?;
@@ -114,7 +126,7 @@ async fn running_members_renew_all_their_certificates() {
         });
         renewed.unwrap();
     }
-    fairlead_config::write_private(&clock, "+0").unwrap();
+    set_clock(&clock, "+0");
     let client = cluster.client("a");
     let is_today = async || {
         let map = client

@@ -159,24 +159,3 @@ async fn bad_name_and_port_of_the_api_are_refused_by_flag() {
     let refusal = cluster.command("b", &join).unwrap_err();
     assert!(refusal.contains("join through port 6444"), "{refusal}");
 }
-
-#[tokio::test]
-async fn member_gives_up_root_and_keeps_capabilities_only_for_another_users_folder() {
-    use std::os::unix::fs::{DirBuilderExt, chown};
-    if testbed::skip_without_root() {
-        return;
-    }
-    let mut cluster = Cluster::start(&["a"]).await;
-    cluster.serves("a").await;
-    assert_eq!(cluster.rights("a"), "user 65524, files 0, capabilities 0x0");
-    let home = cluster.data("home");
-    fs::DirBuilder::new().mode(0o700).create(&home).unwrap();
-    chown(&home, Some(1000), Some(1000)).unwrap();
-    let log = home.join("audit.log");
-    restart_with(&mut cluster, "a", &format!("audit_log_path = {log:?}"));
-    cluster.serves("a").await;
-    assert_eq!(cluster.rights("a"), "user 65524, files 0, capabilities 0xa");
-    assert!(cluster.log("a").contains("keeps CAP_DAC_OVERRIDE"));
-    let is_written = || fs::metadata(&log).is_ok_and(|log| log.len() > 0);
-    deadline().until("the audit log", is_written).unwrap();
-}

@@ -4,6 +4,7 @@ mod cluster;
 mod credentials;
 mod data;
 mod restart;
+mod rights;
 
 use std::fs;
 
