@@ -8,7 +8,8 @@ use std::path::Path;
 use anyhow::Context;
 use fairlead_images::{Error, Images, Listed, NodeRegistry, Progress};
 use fairlead_ports::Listener;
-use fairlead_privileges::{Calls, Capability, Identity, give_up, users};
+use fairlead_privileges::opener::{self, Grant};
+use fairlead_privileges::{Calls, Capability, Reach, give_up, user_or_root, users};
 use fairlead_views::images::{Change, Image, Origin};
 use k8s_openapi::api::core::v1::ContainerImage;
 use tokio::{net::TcpListener, runtime};
@@ -79,24 +80,29 @@ pub(crate) fn serve_registry(data_dir: &Path, listen: Option<SocketAddr>) -> any
     drop(as_root);
     let settings = config.images(&layout);
     fairlead_privileges::raise_file_limit()?;
-    confine_registry(!settings.credential_providers.is_empty())?;
+    let has_providers = !settings.credential_providers.is_empty();
+    let members = Grant::files([layout.members()]);
+    let referee = ControlPlane::new(config.control_endpoints, layout);
+    let registry = NodeRegistry::open(data_dir, settings, Box::new(referee))?;
+    let mut grants = registry.grants();
+    grants.push(members);
+    confine_registry(grants, has_providers).context("cannot confine the registry")?;
     runtime::Runtime::new()?.block_on(async {
-        let referee = ControlPlane::new(config.control_endpoints, layout);
-        let registry = NodeRegistry::open(data_dir, settings, Box::new(referee))?;
         tracing::info!(address = %listener.local_addr()?, "serving images");
         registry.serve(TcpListener::from_std(listener)?).await;
         Ok(())
     })
 }
 
-/// The registry shares the store and the node's key with the agent, so for files it stays root's user. An archive may
-/// appear at any time, and belong to whoever made it.
-fn confine_registry(has_providers: bool) -> std::io::Result<()> {
-    let kept = [Capability::CAP_DAC_READ_SEARCH];
-    if has_providers {
-        // A program that another user starts could not read root's credentials.
-        return give_up(Identity::Root, &kept, &[Calls::Network, Calls::Programs]);
-    }
-    let identity = Identity::WithRootsFiles(users::REGISTRY);
-    give_up(identity, &kept, &[Calls::Network])
+/// The registry's user owns no file. The opener uses the agent's for it, and runs the credential providers.
+fn confine_registry(grants: Vec<Grant>, has_providers: bool) -> std::io::Result<()> {
+    let identity = user_or_root(users::REGISTRY);
+    let mut calls = vec![Calls::Network];
+    calls.extend(has_providers.then_some(Calls::Programs));
+    // An archive may belong to whoever made it.
+    opener::start(grants, &[Capability::CAP_DAC_READ_SEARCH], &calls)?;
+    // The environment may name any file for these.
+    fairlead_http::tls::system_roots();
+    Reach::of_settings().enforce()?;
+    give_up(identity, &[], &[Calls::Network])
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use fairlead_files::{Survives, write_atomically};
 use fairlead_oci::Digest;
+use fairlead_privileges::opener::{self, Grant};
 use http::StatusCode;
 use tokio::io::AsyncWriteExt;
 
@@ -76,6 +77,11 @@ impl Blobs {
         })
     }
 
+    /// Lets the node's registry download blobs. Only the agent unpacks them, and so learns what they hold.
+    pub(crate) fn grant(&self) -> Grant {
+        Grant::writable(&self.dir, |name| !name.contains(".holds-"))
+    }
+
     pub(crate) fn path(&self, digest: &Digest) -> PathBuf {
         self.dir.join(digest.hex())
     }
@@ -97,15 +103,17 @@ impl Blobs {
     }
 
     pub(crate) fn has_note(&self, digest: &Digest, note: Note<'_>) -> bool {
-        self.note_path(digest, note).exists()
+        opener::exists(&self.note_path(digest, note))
     }
 
     pub(crate) fn add_note(&self, digest: &Digest, note: Note<'_>) -> Result<(), Error> {
         let path = self.note_path(digest, note);
-        if path.exists() {
+        if opener::exists(&path) {
             return Ok(());
         }
-        fs::write(&path, "").map_err(cannot("write", &path))
+        opener::append(&path)
+            .map(drop)
+            .map_err(cannot("write", &path))
     }
 
     fn note_path(&self, digest: &Digest, note: Note<'_>) -> PathBuf {
@@ -119,7 +127,7 @@ impl Blobs {
     /// Whether the blob is here, and may be part of an image at `location`.
     pub(crate) fn has_for(&self, digest: &Digest, location: &str) -> bool {
         let mut notes = [Note::Public, Note::From(location)].into_iter();
-        self.path(digest).exists() && notes.any(|note| self.has_note(digest, note))
+        opener::exists(&self.path(digest)) && notes.any(|note| self.has_note(digest, note))
     }
 
     /// Returns the blob's file, after downloading it from the first source that delivers it intact. A blob that has
@@ -184,7 +192,7 @@ impl Blobs {
         download.run().await?;
         // First, because whoever waits for the lock must not write to the renamed file.
         self.add_note(digest, note)?;
-        fs::rename(&path, complete).map_err(cannot("rename", &path))
+        opener::rename(&path, digest.hex().as_ref()).map_err(cannot("rename", &path))
     }
 }
 
@@ -207,7 +215,7 @@ impl Download<'_> {
         }
         let path = self.path.to_owned();
         let hash = move || {
-            let file = File::open(&path).map_err(cannot("read", &path))?;
+            let file = opener::open(&path).map_err(cannot("read", &path))?;
             // Nobody checks a blob again once it has its name, not even after a loss of power.
             file.sync_data().map_err(cannot("write", &path))?;
             Digest::of_reader(file).map_err(cannot("read", &path))
@@ -261,7 +269,7 @@ impl Download<'_> {
 
 /// Opens a partial file once no other task or process writes to it.
 async fn lock(path: &Path) -> io::Result<File> {
-    let file = File::options().append(true).create(true).open(path)?;
+    let file = opener::append(path)?;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),

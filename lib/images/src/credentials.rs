@@ -4,11 +4,12 @@ mod provider;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairlead_oci::Digest;
+use fairlead_privileges::opener;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -81,7 +82,7 @@ impl Keyring {
     /// # Errors
     /// It is unreadable or malformed.
     pub fn load(path: &Path) -> Result<Self, Error> {
-        match fs::read(path) {
+        match opener::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             bytes => Self::parse(&bytes.map_err(cannot("read", path))?)
                 .map_err(|error| Error::Other(format!("cannot use {}: {error}", path.display()))),

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_oci::{Archive, Digest, Document, Extent, Reference};
+use fairlead_privileges::opener::{self, Grant};
 use fairlead_types::shares::Places;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
@@ -26,7 +27,7 @@ use url::form_urlencoded;
 use crate::blobs::Blobs;
 use crate::registry::{Body, Payload};
 use crate::sources::Access;
-use crate::store::{ARCHIVES_DIR, Index, STORE_DIR, archives_in};
+use crate::store::{ARCHIVES_DIR, INDEX_FILE, Index, STORE_DIR, archives_in, is_archive};
 use crate::{Error, NodeCertificate, Progress, Settings, blocking, cannot};
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -80,6 +81,19 @@ impl NodeRegistry {
             handshakes: Places::new(HANDSHAKES_MAX),
             connections: Places::new(CONNECTIONS_MAX),
         })
+    }
+
+    /// All that the registry needs of the machine's files. With these, it can run as a user who owns none.
+    pub fn grants(&self) -> Vec<Grant> {
+        let own = self.certificate.clone();
+        let index = self.data_dir.join(STORE_DIR).join(INDEX_FILE);
+        let mut grants = vec![
+            Grant::files([own.certificate, own.key, own.authority, index]),
+            Grant::readable(&self.data_dir.join(ARCHIVES_DIR), is_archive),
+            self.blobs.grant(),
+        ];
+        grants.extend(self.access.grants());
+        grants
     }
 
     /// Serves every node that connects. Never returns.
@@ -181,7 +195,7 @@ impl NodeRegistry {
             .ok_or_else(missing)?
             .parse()?;
         let (path, _) = self.in_archives(&digest)?.ok_or_else(missing)?;
-        Ok(Archive::open(&path)?.document(&digest)?)
+        Ok(Archive::open_by(&path, opener::open)?.document(&digest)?)
     }
 
     /// Finds a blob of a repository. If a pod of the client needs the repository, a missing blob is fetched with this
@@ -213,7 +227,9 @@ impl NodeRegistry {
             let fetched = fetch.await;
             fetched.map_err(|error| Error::Other(error.to_string()))??;
         }
-        let bytes = path.metadata().map_err(cannot("read", &path))?.len();
+        let bytes = opener::metadata(&path)
+            .map_err(cannot("read", &path))?
+            .len();
         Ok((path, Extent { offset: 0, bytes }))
     }
 
@@ -222,7 +238,10 @@ impl NodeRegistry {
         let archives = archives_in(&dir).map_err(cannot("list", &dir))?;
         Ok(archives.into_iter().find_map(|(file, _)| {
             let path = dir.join(file);
-            let extent = Archive::open(&path).ok()?.blob(digest).ok()?;
+            let extent = Archive::open_by(&path, opener::open)
+                .ok()?
+                .blob(digest)
+                .ok()?;
             Some((path, extent))
         }))
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use fairlead_oci::{Digest, Document, INDEX_DEPTH_MAX, Manifest, Reference};
+use fairlead_privileges::opener::Grant;
 use http::StatusCode;
 
 use crate::credentials::{Credential, Provider};
@@ -65,6 +66,15 @@ impl Access {
             providers: providers.map(Provider::new).collect(),
             settings,
         })
+    }
+
+    /// Lets a confined process read the credentials and the registries' certificates, and ask the providers.
+    pub(crate) fn grants(&self) -> Vec<Grant> {
+        let registries = self.settings.registries.values();
+        let named = registries.flat_map(|one| one.authority.iter().chain(&one.client_certificate));
+        let files = Grant::files(named.chain([&self.credentials_file]).cloned());
+        let providers = self.providers.iter().map(Provider::grant);
+        providers.chain([files]).collect()
     }
 
     /// Lists the sources of `name`. Only the image's own registry gets a pod's credentials.

@@ -21,8 +21,8 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 pub use self::collect::{COLLECT_INTERVAL, FullDisk, is_fuller_than};
-pub(crate) use self::import::archives_in;
-pub(crate) use self::index::Index;
+pub(crate) use self::import::{archives_in, is_archive};
+pub(crate) use self::index::{FILE as INDEX_FILE, Index};
 use crate::blobs::Blobs;
 use crate::sources::Access;
 use crate::unpack::{EMPTY_LAYER, LAYERS_DIR};

@@ -73,9 +73,17 @@ impl Archive {
     /// # Errors
     /// The file cannot be read, or is no tar.
     pub fn open(path: &Path) -> Result<Self, Error> {
+        Self::open_by(path, |path| File::open(path))
+    }
+
+    /// As [`open`](Self::open), with another way to open the file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is no tar.
+    pub fn open_by(path: &Path, open: fn(&Path) -> io::Result<File>) -> Result<Self, Error> {
         let fail = |error| Error::Io(format!("read {}", path.display()), error);
         let (mut files, mut links) = (BTreeMap::new(), Vec::new());
-        let mut tar = tar::Archive::new(File::open(path).map_err(fail)?);
+        let mut tar = tar::Archive::new(open(path).map_err(fail)?);
         for entry in tar.entries_with_seek().map_err(fail)? {
             let entry = entry.map_err(fail)?;
             let (kind, path) = (entry.header().entry_type(), entry.path().map_err(fail)?);

@@ -83,7 +83,7 @@ pub(crate) fn from_a_peer(cluster: &mut Cluster) -> Result<()> {
     Deadline::seconds(60).until("the node's registry", is_serving)?;
     let rights = registry.rights()?;
     ensure!(
-        rights == "user 65525, files 0, capabilities 0x4",
+        rights == "user 65525, files 65525, capabilities 0x0",
         "{rights}"
     );
     let peer = address(FIRST).context("a node has an address")?;

@@ -1,9 +1,11 @@
 //! Kubelet's credential provider plugins: a request on standard input, an answer on standard output.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use fairlead_privileges::opener::{self, Grant};
 use jiff::SignedDuration;
 use serde::Deserialize;
 use serde_json::json;
@@ -50,8 +52,7 @@ impl Provider {
 
     /// The credentials for `HOST[:PORT]/REPOSITORY`.
     pub(crate) async fn lookup(&self, location: &str) -> Result<Vec<Credential>, Error> {
-        let patterns = &self.plugin.match_images;
-        if !patterns.iter().any(|one| pattern::matches(one, location)) {
+        if !self.is_for(location) {
             return Ok(Vec::new());
         }
         let registry = location.split('/').next().unwrap_or_default();
@@ -83,7 +84,50 @@ impl Provider {
         Ok(credentials)
     }
 
+    /// Lets the opener run the plugin, which may need root's credentials, for a confined process.
+    pub(crate) fn grant(&self) -> Grant {
+        let own = Self::new(self.plugin.clone());
+        Grant::task(&self.task(), move |location| {
+            let location = String::from_utf8_lossy(location);
+            if !own.is_for(&location) {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let output = builder
+                .enable_all()
+                .build()?
+                .block_on(own.output(&location));
+            let output = output.map_err(io::Error::other)?;
+            Ok(opener::Answer::with_bytes(output))
+        })
+    }
+
+    fn is_for(&self, location: &str) -> bool {
+        let patterns = &self.plugin.match_images;
+        patterns.iter().any(|one| pattern::matches(one, location))
+    }
+
+    /// Its name at the opener. Two plugins may differ in any setting.
+    fn task(&self) -> String {
+        format!("{:?}", self.plugin)
+    }
+
     async fn run(&self, location: &str) -> Result<Answer, String> {
+        let (task, input) = (self.task(), location.to_owned());
+        let output = if opener::has_task(&task) {
+            let asked = tokio::task::spawn_blocking(move || opener::run(&task, input.as_bytes()));
+            let answer = asked.await.ok().flatten().ok_or("it was not started")?;
+            answer.map_err(|error| error.to_string())?.bytes
+        } else {
+            self.output(location).await?
+        };
+        let answer = serde_json::from_slice::<Answer>(&output).ok();
+        answer
+            .filter(|answer| answer.api_version == API_VERSION)
+            .ok_or_else(|| format!("its output is no CredentialProviderResponse of {API_VERSION}"))
+    }
+
+    async fn output(&self, location: &str) -> Result<Vec<u8>, String> {
         let mut child = Command::new(&self.plugin.command)
             .args(&self.plugin.args)
             .envs(&self.plugin.env)
@@ -108,10 +152,7 @@ impl Provider {
             tracing::warn!(command = ?self.plugin.command, %stderr, "a credential provider failed");
             return Err(output.status.to_string());
         }
-        let answer = serde_json::from_slice::<Answer>(&output.stdout).ok();
-        answer
-            .filter(|answer| answer.api_version == API_VERSION)
-            .ok_or_else(|| format!("its output is no CredentialProviderResponse of {API_VERSION}"))
+        Ok(output.stdout)
     }
 }
 

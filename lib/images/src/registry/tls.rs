@@ -1,12 +1,12 @@
 //! TLS to registries, and between nodes.
 
 use std::fmt::Display;
-use std::fs;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use fairlead_http::tls::system_roots;
 use fairlead_pki::{Clients, Leaf, Trusted};
+use fairlead_privileges::opener;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -40,7 +40,8 @@ pub(super) fn for_registry(registry: &RegistrySettings) -> Result<Arc<ClientConf
     let Some(path) = &registry.client_certificate else {
         return Ok(Arc::new(builder.with_no_client_auth()));
     };
-    let key = PrivateKeyDer::from_pem_file(path).map_err(unusable(path))?;
+    let pem = opener::read(path).map_err(unusable(path))?;
+    let key = PrivateKeyDer::from_pem_slice(&pem).map_err(unusable(path))?;
     let config = builder.with_client_auth_cert(certificates(path)?, key);
     config.map(Arc::new).map_err(unusable(path))
 }
@@ -86,7 +87,7 @@ impl NodeCertificate {
 
     fn load(&self) -> Result<(Leaf, String, Nodes), Error> {
         fairlead_pki::install_crypto_provider();
-        let read = |path: &Path| fs::read_to_string(path).map_err(cannot("read", path));
+        let read = |path: &Path| opener::read_to_string(path).map_err(cannot("read", path));
         let leaf = Leaf {
             certificate_pem: read(&self.certificate)?,
             key_pem: read(&self.key)?,
@@ -146,7 +147,8 @@ impl ServerCertVerifier for Nodes {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let found = CertificateDer::pem_file_iter(path).map_err(unusable(path))?;
+    let pem = opener::read(path).map_err(unusable(path))?;
+    let found = CertificateDer::pem_slice_iter(&pem);
     match found.collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => Err(unusable(path)("it holds no PEM certificate")),
         found => found.map_err(unusable(path)),

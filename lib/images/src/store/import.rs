@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fairlead_files::remove_tree_if_any;
 use fairlead_oci::{Archive, Digest};
+use fairlead_privileges::opener;
 
 use super::Images;
 use super::index::{ArchiveRecord, Fingerprint};
@@ -121,13 +122,10 @@ impl Images {
 /// The archives in `dir`, sorted by file name.
 pub(crate) fn archives_in(dir: &Path) -> io::Result<Vec<(String, Metadata)>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
+    for name in opener::names_in(dir)? {
         // Through a symlink: archives may be shared between nodes.
-        if name.ends_with(".tar")
-            && !name.starts_with('.')
-            && let Ok(metadata) = fs::metadata(entry.path())
+        if is_archive(&name)
+            && let Ok(metadata) = opener::metadata(&dir.join(&name))
             && metadata.is_file()
         {
             found.push((name, metadata));
@@ -135,6 +133,10 @@ pub(crate) fn archives_in(dir: &Path) -> io::Result<Vec<(String, Metadata)>> {
     }
     found.sort_by(|(left, _), (right, _)| left.cmp(right));
     Ok(found)
+}
+
+pub(crate) fn is_archive(name: &str) -> bool {
+    name.ends_with(".tar") && !name.starts_with('.')
 }
 
 /// Copies an archive to a hidden file in `dir`. Returns its future name and its path. The name depends on the

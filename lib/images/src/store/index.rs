@@ -5,19 +5,20 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::{fs, io};
 
 use fairlead_files::{Survives, write_atomically};
 use fairlead_oci::{Digest, Reference};
+use fairlead_privileges::opener;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Listed, Policy, Request};
 use crate::{Error, Image, PullSecret, cannot};
 
-const FILE: &str = "index.json";
+pub(crate) const FILE: &str = "index.json";
 /// Bounds an entry if credentials rotate. A pod whose proof was dropped only has to ask the registry again.
 const PROOFS_MAX: usize = 200;
 
@@ -86,7 +87,7 @@ impl Pulled {
 impl Index {
     pub(crate) fn load(dir: &Path) -> Result<Self, Error> {
         let path = dir.join(FILE);
-        match fs::read(&path) {
+        match opener::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             bytes => bytes
                 .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))

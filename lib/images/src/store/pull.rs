@@ -116,6 +116,8 @@ impl Images {
         }
         let bytes = tokio::fs::read(&path).await;
         let bytes = bytes.map_err(cannot("read", &path))?;
+        // The node's registry can write to the blobs too. A layer is checked while it is unpacked.
+        digest.check("the stored config", Digest::of(&bytes))?;
         Ok(ConfigFile::parse(&bytes, layer_count)?)
     }
 

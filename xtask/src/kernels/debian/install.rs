@@ -78,6 +78,15 @@ pub(super) fn options(server: &mut Server) -> Result<()> {
     server.until("the node serves its images", |server| {
         server.run("ss --listening --tcp --numeric | grep 192.0.2.11:6446")
     })?;
+    for (unit, user) in [("fairlead-control", 65_524), ("fairlead-registry", 65_525)] {
+        server.until(&format!("{unit} is confined"), |server| {
+            server.run(&format!(
+                "grep -P 'Uid:(\\t{user}){{4}}' /proc/$(systemctl show --property=MainPID --value {unit})/status"
+            ))
+        })?;
+        let warning = server.run(&format!("journalctl --unit {unit} | grep Landlock || true"))?;
+        ensure!(warning.is_empty(), "{warning}");
+    }
     wait_for_node(server)
 }
 
