@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use fairlead_privileges::{self as privileges, Calls, Capability, Identity, users};
+use fairlead_privileges::{self as privileges, Calls, Capability, Identity, Reach, users};
 use fairlead_proto_follower::{Configuration, Reply, Request};
 use fairlead_supervisor::Listener;
 use futures::future::{join_all, ready};
@@ -44,6 +44,9 @@ pub struct Options {
     /// claims go to `DIR.claims`.
     #[arg(long, value_name = "DIR")]
     state: PathBuf,
+    /// A folder with logs; may be given several times. With this flag, the shipper can read no other folder.
+    #[arg(long, value_name = "DIR")]
+    read: Vec<PathBuf>,
     /// The user and group to become, if started as root.
     #[arg(long, value_name = "UID", default_value_t = users::FOLLOWER, value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
     user: u32,
@@ -73,11 +76,30 @@ pub fn run(options: &Options) -> Result<()> {
         }
         let agents = Listener::bind(&options.socket).with_context(cannot_bind)?;
         helper::start(options.user).context("cannot start the helper for sockets")?;
+        limit_files(options)?;
         let identity = Identity::User(options.user);
         privileges::give_up(identity, &CAPABILITIES, &[Calls::Network])?;
         serve(Process::resume(options.state.clone()), agents).await;
         Ok(())
     })
+}
+
+/// Keeps the capability from all files but those of `--read`.
+fn limit_files(options: &Options) -> Result<()> {
+    if options.read.is_empty() {
+        return Ok(());
+    }
+    for folder in &options.read {
+        // A rule needs a folder that exists. A pipeline reports one that it cannot read.
+        if let Err(error) = fs::create_dir_all(folder) {
+            tracing::warn!(folder = %folder.display(), %error, "cannot make a folder for logs");
+        }
+    }
+    // They are out of reach afterwards.
+    fairlead_http::tls::system_roots();
+    let own = [options.state.clone(), claims::folder(&options.state)];
+    let reach = Reach::of_libraries().reading(&options.read);
+    Ok(reach.writing(own).enforce()?)
 }
 
 async fn serve(process: Process, agents: Listener) {

@@ -16,13 +16,13 @@ mod report;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use fairlead_files::{Survives, remove_tree_if_any, write_atomically};
-use fairlead_pods::Pods;
+use fairlead_pods::{LogVolumes, Pods};
 use fairlead_proto_follower::PipelineStatus;
 use fairlead_proto_node as node;
 use k8s_openapi::api::core::v1::Pod;
@@ -57,6 +57,21 @@ pub(crate) struct Config {
     pub(crate) flow_log: PathBuf,
     /// For the node's name, and the folders of its pods.
     pub(crate) pods: fairlead_pods::Config,
+}
+
+impl Config {
+    fn volumes(&self) -> LogVolumes {
+        LogVolumes::of_node(&self.pods.run_dir)
+    }
+
+    /// The folders of all sources, and of the legs.
+    fn readable_folders(&self) -> Vec<PathBuf> {
+        let volumes = self.volumes();
+        let files = [&self.access_log, &self.flow_log].map(|file| file.parent());
+        let folders = [self.pods.log_dir.as_path(), volumes.dir(), &self.legs];
+        let all = folders.into_iter().chain(files.into_iter().flatten());
+        all.map(Path::to_owned).collect()
+    }
 }
 
 /// The pipelines of this node. Dropping this value leaves the follower and the legs in place.
@@ -192,6 +207,9 @@ impl LogPipelines {
     pub(crate) async fn destroy(config: &Config) -> io::Result<()> {
         fairlead_supervisor::kill(&config.socket).await?;
         legs::destroy(&config.legs)?;
+        let volumes = config.volumes();
+        volumes.retain(&BTreeSet::new())?;
+        remove_tree_if_any(volumes.dir())?;
         remove_tree_if_any(&config.state)?;
         remove_tree_if_any(&config.state.with_added_extension("claims"))?;
         fairlead_files::remove_file_if_any(&config.record)

@@ -37,19 +37,26 @@ pub struct Follower {
     agent: Connection,
     program: PathBuf,
     folder: TempDir,
+    logs: Option<PathBuf>,
     generation: u64,
 }
 
 impl Follower {
     /// Without pipelines. In the follower's own tests, `program` is `env!("CARGO_BIN_EXE_fairlead-follower")`.
     pub async fn start(program: impl Into<PathBuf>) -> Self {
+        Self::start_reading(program, None).await
+    }
+
+    /// As [`start`](Self::start). With `logs`, it can read only that folder.
+    pub async fn start_reading(program: impl Into<PathBuf>, logs: Option<PathBuf>) -> Self {
         let (program, folder) = (program.into(), tempfile::tempdir().unwrap());
-        let (process, agent) = launch(&program, folder.path()).await;
+        let (process, agent) = launch(&program, folder.path(), logs.as_deref()).await;
         Self {
             process,
             agent,
             program,
             folder,
+            logs,
             generation: 0,
         }
     }
@@ -71,7 +78,8 @@ impl Follower {
 
     /// Starts another process with the same state, and returns the earlier one. It gets no configuration.
     pub async fn start_again(&mut self) -> Child {
-        let (process, agent) = launch(&self.program, self.folder.path()).await;
+        let (process, agent) =
+            launch(&self.program, self.folder.path(), self.logs.as_deref()).await;
         self.agent = agent;
         std::mem::replace(&mut self.process, process)
     }
@@ -140,7 +148,7 @@ fn deadline() -> Deadline {
     Deadline::after(DEADLINE).every_ms(10)
 }
 
-async fn launch(program: &Path, folder: &Path) -> (Child, Connection) {
+async fn launch(program: &Path, folder: &Path, logs: Option<&Path>) -> (Child, Connection) {
     let socket = folder.join(SOCKET);
     let _of_the_earlier_process = std::fs::remove_file(&socket);
     let mut process = Command::new(program)
@@ -148,6 +156,10 @@ async fn launch(program: &Path, folder: &Path) -> (Child, Connection) {
         .arg(&socket)
         .arg("--state")
         .arg(folder.join("state"))
+        .args(
+            logs.into_iter()
+                .flat_map(|logs| [Path::new("--read"), logs]),
+        )
         .env("RUST_LOG", "warn")
         .stdin(Stdio::null())
         .kill_on_drop(true)

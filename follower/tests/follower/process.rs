@@ -8,10 +8,10 @@ use std::{
 
 use fairlead_proto_follower::log_output::{Http, Output, output::Receiver};
 use fairlead_proto_follower::{Joining, Pipeline};
-use follower_kit::pipeline;
+use follower_kit::{Container, Follower, pipeline};
 use testbed::ProcessId;
 
-use crate::setup::{Setup, numbers};
+use crate::setup::{PROGRAM, Setup, numbers};
 
 #[tokio::test]
 async fn dead_or_unusable_pipeline_delays_no_other() {
@@ -134,4 +134,18 @@ async fn follower_takes_over_an_earlier_users_places_and_only_its_helper_enters_
     follower_kit::until(async || helper.rights().ok() == Some(rights("0x200000"))).await;
     setup.follower.kill().await;
     follower_kit::until(async || !helper.is_running()).await;
+}
+
+#[tokio::test]
+async fn follower_reads_only_the_folders_that_it_was_started_with() {
+    let mut setup = Setup::new().await;
+    let allowed = setup.logs().join("allowed");
+    setup.follower = Follower::start_reading(PROGRAM, Some(allowed.clone())).await;
+    let (inside, outside) = (Container::new(&allowed, "web"), setup.container("other"));
+    inside.print(numbers(0..3));
+    outside.print(numbers(3..6));
+    setup.follow([outside.source(), inside.source()]).await;
+    let is_refused = |error: &str| error.contains("Permission denied");
+    (setup.until(|status| status.sent_records == 3 && is_refused(&status.last_error))).await;
+    assert_eq!(setup.receiver.messages(3).await, numbers(0..3));
 }

@@ -38,7 +38,9 @@ pub use fairlead_runtime::{
     node_info, node_resources,
 };
 pub use fairlead_shim::{SHIM_ARGUMENT, protect_agent, shim_main};
-pub use fairlead_volumes::{DriverInfo, TokenIssuer, TokenRequest, is_in_memory, is_managed};
+pub use fairlead_volumes::{
+    DriverInfo, LogVolumes, TokenIssuer, TokenRequest, is_in_memory, is_managed,
+};
 pub use logs::LogRequest;
 pub use logs::record::{PodLogs, RunLog};
 pub use logs::search::LogSearch;

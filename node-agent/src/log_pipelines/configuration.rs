@@ -71,6 +71,16 @@ pub(super) fn plan(
     (pipelines, problems)
 }
 
+/// The folders of the volumes that these pipelines read.
+pub(super) fn volume_folders(pipelines: &[Pipeline]) -> BTreeSet<PathBuf> {
+    let sources = pipelines.iter().flat_map(|pipeline| &pipeline.sources);
+    let folders = sources.filter_map(|source| match &source.files {
+        Some(Files::VolumeFiles(files)) => Some(PathBuf::from(&files.folder)),
+        _ => None,
+    });
+    folders.collect()
+}
+
 fn set_format(pipeline: &mut Pipeline, spec: &LogPipelineSpec) {
     let multiline = spec.multiline.clone().unwrap_or_default();
     pipeline.set_joining(

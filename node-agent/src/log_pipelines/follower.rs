@@ -1,6 +1,8 @@
 //! Starts, feeds and stops the follower's process.
 
-use std::{fs::DirBuilder, io, os::unix::fs::DirBuilderExt, path::PathBuf, time::Duration};
+use std::{
+    ffi::OsString, fs::DirBuilder, io, os::unix::fs::DirBuilderExt, path::PathBuf, time::Duration,
+};
 
 use fairlead_proto_follower::{Configuration, Pipeline, PipelineStatus, Reply, Request};
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
@@ -11,6 +13,8 @@ use super::Config;
 /// A follower that takes longer to answer is killed.
 const HUNG_MAX: Duration = Duration::from_secs(30);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The flag for a folder that the follower may read.
+const READ: &str = "--read";
 
 pub(super) struct Follower {
     supervisor: Supervisor,
@@ -24,20 +28,24 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) fn new(config: &Config) -> Self {
+        let mut arguments: Vec<OsString> = vec![
+            "--socket".into(),
+            config.socket.clone().into(),
+            "--state".into(),
+            config.state.clone().into(),
+        ];
+        for folder in config.readable_folders() {
+            arguments.extend([OsString::from(READ), folder.into()]);
+        }
         let supervisor = Supervisor::new(Daemon {
             name: "the log follower of this node",
             program: config.program.clone(),
-            arguments: vec![
-                "--socket".into(),
-                config.socket.clone().into(),
-                "--state".into(),
-                config.state.clone().into(),
-            ],
+            arguments,
             socket: config.socket.clone(),
             pause_max: RESTART_PAUSE_MAX,
         });
         Self {
-            supervisor,
+            supervisor: supervisor.minding(READ),
             socket: config.socket.clone(),
             state: config.state.clone(),
             node: config.pods.node_name.to_string(),

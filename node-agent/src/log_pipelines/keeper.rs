@@ -113,11 +113,15 @@ impl Keeper<'_> {
             (planned, state.restrained.clone())
         };
         let uids = Vec::from_iter(pipelines.iter().map(|pipeline| pipeline.key.clone()));
+        let volumes = configuration::volume_folders(&pipelines);
         let answer = if pipelines.is_empty() {
             self.follower.stop().await.map(|()| Vec::new())
         } else {
             self.follower.ask(Some(pipelines)).await
         };
+        if let Err(error) = logs.config.volumes().retain(&volumes) {
+            tracing::debug!(%error, "the follower still has a volume; the next round tries again");
+        }
         if let Err(error) = &answer {
             problems.extend(
                 uids.into_iter()

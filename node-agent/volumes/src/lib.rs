@@ -8,6 +8,7 @@
 mod atomic_dir;
 mod host_path;
 mod locks;
+mod log_volumes;
 mod projection;
 mod secret_dir;
 mod storage;
@@ -34,6 +35,7 @@ use k8s_openapi::api::core::v1::{
 
 use self::host_path::{check_host_path, is_on_shared_mount};
 pub use self::locks::KeyedLocks;
+pub use self::log_volumes::LogVolumes;
 pub use self::secret_dir::SecretDir;
 use self::secret_dir::is_secret;
 pub use self::storage::{DriverInfo, PodDisk, Record, Storage, StorageReport, is_managed};

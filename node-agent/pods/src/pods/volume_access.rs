@@ -3,12 +3,12 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use fairlead_files::{is_mount_point, unbind};
+use fairlead_files::is_mount_point;
 use fairlead_shim::{attach_mounts, clone_mounts};
-use fairlead_volumes::{PodDisk, SubPaths, volume_path};
+use fairlead_volumes::{LogVolumes, PodDisk, volume_path};
 use futures::future::BoxFuture;
 use nix::sched::{CloneFlags, setns, unshare};
 
@@ -24,45 +24,34 @@ impl Pods {
         let _has_one = self.shared.volume_reader.set(Box::new(finish));
     }
 
-    /// The folder of a pod's emptyDir or mounted volume. It is absent or empty while the pod lacks the volume.
+    /// Shows a pod's emptyDir or mounted volume among the [`LogVolumes`], and returns its folder there. That is absent
+    /// while the pod lacks the volume. The caller must remove the mounts that it no longer needs.
     ///
     /// # Errors
-    /// A volume in memory cannot be mounted in the node's namespace.
+    /// The volume cannot be mounted there.
     pub fn volume_folder(&self, uid: &str, name: &str, is_in_memory: bool) -> io::Result<PathBuf> {
         let shared = &self.shared;
+        let shown = LogVolumes::of_node(&shared.config.run_dir);
         if let Some(record) = shared.storage.of_pod(uid).remove(name) {
-            return Ok(record.path);
+            return shown.show_storage(uid, name, &record.path);
         }
-        let files_dir = PodDisk::of_pod(&shared.config.pod_data_dir(uid)).files_dir();
-        let path = volume_path(&files_dir, name);
+        let disk = PodDisk::of_pod(&shared.config.pod_data_dir(uid));
+        let has_own_disk = disk.file().is_some();
+        let path = volume_path(&disk.files_dir(), name);
         if !is_in_memory {
-            return Ok(path);
+            return shown.show_folder(uid, name, &path, has_own_disk);
         }
         // Only a shim has the volume in a namespace of its own.
         let Ok(Some(namespace)) = shared.runtimes.embedded().mount_namespace(uid) else {
-            return Ok(path);
+            return shown.show_memory(uid, name, &path);
         };
         let Some((device, tree)) = copy_mount(&namespace, &path)? else {
-            return Ok(path);
+            return shown.show_memory(uid, name, &path);
         };
-        // The mounts there are released with the pod's volumes.
-        let dir = SubPaths::dir_of_node(&shared.config.run_dir).join(uid);
         // A new sandbox has a new file system. The new path tells the reader so.
-        let prefix = format!("{name}@");
-        let target = dir.join(format!("{prefix}{device}"));
-        if !is_mount_point(&target) {
-            let mut private = fs::DirBuilder::new();
-            private.recursive(true).mode(0o700).create(&dir)?;
-            for entry in fs::read_dir(&dir)? {
-                let entry = entry?;
-                if entry.file_name().to_string_lossy().starts_with(&prefix) {
-                    unbind(&entry.path())?;
-                }
-            }
-            fs::create_dir(&target)?;
-            attach_mounts(tree.as_fd(), &target)?;
-        }
-        Ok(target)
+        shown.show(&format!("{uid}_{name}@{device}"), |target| {
+            attach_mounts(tree.as_fd(), target)
+        })
     }
 }
 

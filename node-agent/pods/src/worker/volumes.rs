@@ -9,7 +9,9 @@ use fairlead_api::storage::volumes;
 use fairlead_files::Tmpfs;
 use fairlead_podspec::PodContext;
 use fairlead_runtime::Limits;
-use fairlead_volumes::{Renewal, SecretDir, SubPaths, VolumeError, Volumes, is_managed};
+use fairlead_volumes::{
+    LogVolumes, Renewal, SecretDir, SubPaths, VolumeError, Volumes, is_managed,
+};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -133,6 +135,7 @@ impl PodVolumes {
         cx.shared.finish_reading(&cx.uid).await;
         sub_paths(cx).release(&cx.shared.lookups).await?;
         secret_dir(cx).release()?;
+        LogVolumes::of_node(&cx.shared.config.run_dir).release(&cx.uid)?;
         // Neither waits for the other's success.
         let removed = disk::release(cx).await;
         cx.shared.storage.release(&cx.uid, false).await.and(removed)
