@@ -2,6 +2,8 @@
 //!
 //! Source: `ValidateStatefulSet` in `k8s.io/kubernetes/pkg/apis/apps/validation`.
 
+use std::collections::HashSet;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use serde_json::{Value, json};
 
@@ -140,9 +142,10 @@ fn pod_template(spec: &Value) -> Value {
     let mut template = spec["template"].clone();
     let claims = list(spec, "/volumeClaimTemplates").iter();
     let claimed: Vec<&Value> = claims.map(|claim| &claim["metadata"]["name"]).collect();
+    let names: HashSet<Option<&str>> = claimed.iter().map(|name| name.as_str()).collect();
     let own = list(spec, "/template/spec/volumes")
         .iter()
-        .filter(|volume| !claimed.contains(&&volume["name"]));
+        .filter(|volume| !names.contains(&volume["name"].as_str()));
     // Only the name of such a volume matters to the checks.
     let added = claimed
         .iter()

@@ -3,6 +3,8 @@
 //! Source: `validateAffinity` and `validateTopologySpreadConstraints` in
 //! `k8s.io/kubernetes/pkg/apis/core/validation`.
 
+use std::collections::{HashMap, HashSet};
+
 use serde_json::Value;
 
 use crate::kinds::columns::{list, text};
@@ -146,8 +148,10 @@ fn pod_term(term: &Value, at: &str) -> Vec<FieldError> {
         at,
         &["matchLabelKeys", "mismatchLabelKeys"],
     ));
+    let mismatched = list(term.value, "/mismatchLabelKeys").iter();
+    let mismatched: HashSet<&str> = mismatched.filter_map(Value::as_str).collect();
     for key in term.get("matchLabelKeys").items() {
-        if list(term.value, "/mismatchLabelKeys").contains(key.value) {
+        if mismatched.contains(key.text()) {
             errors.push(key.invalid("exists in both matchLabelKeys and mismatchLabelKeys"));
         }
     }
@@ -189,6 +193,8 @@ fn label_keys(holder: &Value, at: &str, fields: &[&str]) -> Vec<FieldError> {
 
 fn spread(spec: &Value, at: &str) -> Vec<FieldError> {
     let constraints = list(spec, "/topologySpreadConstraints");
+    let pair_of = |one| (text(one, "/topologyKey"), text(one, "/whenUnsatisfiable"));
+    let last_positions: HashMap<_, usize> = constraints.iter().map(pair_of).zip(0..).collect();
     let mut errors = Vec::new();
     for (position, constraint) in constraints.iter().enumerate() {
         let at = format!("{at}[{position}]");
@@ -232,12 +238,7 @@ fn spread(spec: &Value, at: &str) -> Vec<FieldError> {
                 ));
             }
         }
-        let is_same = |other: &Value| {
-            ["topologyKey", "whenUnsatisfiable"]
-                .iter()
-                .all(|field| other[field] == constraint[field])
-        };
-        if constraints[position + 1..].iter().any(is_same) {
+        if last_positions[&pair_of(constraint)] > position {
             let pair = format!("{{{}, {action}}}", text(constraint, "/topologyKey"));
             errors.push(FieldError::duplicate(
                 format!("{at}.{{topologyKey, whenUnsatisfiable}}"),
