@@ -16,6 +16,7 @@ pub mod cluster_dns;
 pub mod cluster_network_policy;
 pub mod conditions;
 pub mod cron;
+pub mod decoded;
 pub mod doctor;
 pub mod duration;
 pub mod encryption;

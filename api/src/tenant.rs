@@ -13,10 +13,19 @@ pub const QUOTA: &str = "fairlead.io/quota";
 /// As an amount in [`QUOTA`], it removes a limit.
 pub const NO_LIMIT: &str = "none";
 
+/// The limit on the ports of all Services. Nodes get a backend for each port and pod.
+pub const SERVICE_PORTS: &str = "fairlead.io/service-ports";
+/// The limit on the size of all NetworkPolicies. Nodes get a copy of the rules for each kind of pod.
+pub const POLICY_ENTRIES: &str = "fairlead.io/policy-entries";
+/// The limit on the bytes of all objects in the store. Admission enforces it, and the ResourceQuota lacks it.
+pub const STORED_BYTES: &str = "fairlead.io/stored-bytes";
+/// As [`STORED_BYTES`], for the [memory](crate::decoded) that the objects take on each member.
+pub const DECODED_BYTES: &str = "fairlead.io/decoded-bytes";
+
 /// Amounts by the names of a ResourceQuota's `spec.hard`.
 pub type Limits = BTreeMap<String, String>;
 
-const DEFAULT_LIMITS: [(&str, &str); 24] = [
+const DEFAULT_LIMITS: &[(&str, &str)] = &[
     ("pods", "50"),
     ("requests.cpu", "8"),
     ("requests.memory", "16Gi"),
@@ -41,7 +50,45 @@ const DEFAULT_LIMITS: [(&str, &str); 24] = [
     ("count/networkpolicies.networking.k8s.io", "100"),
     ("count/gateways.gateway.networking.k8s.io", "2"),
     ("count/httproutes.gateway.networking.k8s.io", "100"),
+    ("count/grpcroutes.gateway.networking.k8s.io", "50"),
+    ("count/tlsroutes.gateway.networking.k8s.io", "20"),
+    ("count/tcproutes.gateway.networking.k8s.io", "20"),
+    ("count/udproutes.gateway.networking.k8s.io", "20"),
+    ("count/listenersets.gateway.networking.k8s.io", "20"),
+    ("count/backendtlspolicies.gateway.networking.k8s.io", "50"),
+    ("count/referencegrants.gateway.networking.k8s.io", "50"),
+    ("count/replicationcontrollers", "50"),
+    ("count/controllerrevisions.apps", "1000"),
+    ("count/horizontalpodautoscalers.autoscaling", "100"),
+    ("count/poddisruptionbudgets.policy", "100"),
+    ("count/serviceaccounts", "200"),
+    ("count/roles.rbac.authorization.k8s.io", "200"),
+    ("count/rolebindings.rbac.authorization.k8s.io", "200"),
+    ("count/leases.coordination.k8s.io", "200"),
+    ("count/resourceclaims.resource.k8s.io", "100"),
+    ("count/resourceclaimtemplates.resource.k8s.io", "50"),
+    ("count/logpipelines.net.fairlead.io", "20"),
+    ("count/triggers.net.fairlead.io", "200"),
+    (SERVICE_PORTS, "500"),
+    (POLICY_ENTRIES, "20k"),
+    (STORED_BYTES, "128Mi"),
+    (DECODED_BYTES, "256Mi"),
 ];
+
+/// The group and the plural of each resource that counts towards [`DECODED_BYTES`]. Members keep the others, such as
+/// Secrets, Events and custom kinds, only as text.
+pub fn decoded_resources() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let counted = DEFAULT_LIMITS.iter().filter_map(|(name, _)| {
+        let name = name.strip_prefix("count/")?;
+        let (plural, group) = name.split_once('.').unwrap_or((name, ""));
+        Some((group, plural))
+    });
+    counted.chain([
+        ("", "services"),
+        ("", "persistentvolumeclaims"),
+        ("discovery.k8s.io", "endpointslices"),
+    ])
+}
 
 /// The name of a tenant's ClusterNetworkPolicy.
 pub fn policy_name(namespace: &str) -> String {
@@ -53,8 +100,8 @@ pub fn policy_name(namespace: &str) -> String {
 /// # Errors
 /// Names the first malformed entry.
 pub fn limits(changes: &str) -> Result<Limits, String> {
-    let defaults = DEFAULT_LIMITS.map(|(name, amount)| (name.to_owned(), amount.to_owned()));
-    let mut limits = Limits::from(defaults);
+    let owned = |&(name, amount): &(&str, &str)| (name.to_owned(), amount.to_owned());
+    let mut limits: Limits = DEFAULT_LIMITS.iter().map(owned).collect();
     let entries = changes.split(',').map(str::trim);
     for entry in entries.filter(|entry| !entry.is_empty()) {
         let malformed = || {

@@ -3,6 +3,8 @@
 //! The member that takes a write decides, by its own quota and state. The state machine does not, because members of
 //! other versions or settings would then diverge. Concurrent writes can therefore exceed the quota a little.
 
+mod tenant_share;
+
 use fairlead_api::{metadata, status::Status};
 use fairlead_registry::{Author, Context, Decision, Effect};
 use fairlead_store::{Entry, Op, Snapshot, Store, Transaction};
@@ -46,25 +48,18 @@ pub(crate) fn check(
     decision: &Decision,
     transaction: &Transaction,
 ) -> Result<(), Status> {
+    tenant_share::check(store, context, decision, transaction)?;
     let (size, quota) = (store.bytes(), store.quota_bytes());
     let added: u64 = transaction.ops.iter().map(added_bytes).sum();
     let part = |percent: u64| quota / 100 * percent;
     if size + added <= part(LARGE_QUOTA_PERCENT) {
         return Ok(());
     }
-    let growth_bytes = added.saturating_sub(freed_bytes(context.snapshot, transaction));
-    let stored = context.snapshot.get(&context.subject.key());
-    let change = match stored {
-        None => Change::Create,
-        Some(stored) if deletes(decision, stored) => Change::Delete,
-        Some(_) => Change::Update { growth_bytes },
-    };
-    let resource = context.subject.resource.stored();
-    let is_own = matches!(context.author, Author::ControlPlane);
+    let (allowance, growth_bytes) = classify(context, decision, transaction);
     let namespace = context.subject.namespace.unwrap_or_default();
     let held = store.namespace_bytes(namespace);
     let is_large = held > part(LARGE_PERCENT);
-    let limit = match allowance(is_own, (&resource.group, &resource.plural), change) {
+    let limit = match allowance {
         Allowance::Quota if is_large => part(LARGE_QUOTA_PERCENT),
         Allowance::Reserve if is_large => part(LARGE_RESERVE_PERCENT),
         Allowance::Quota => quota,
@@ -93,6 +88,26 @@ pub(crate) fn check(
         name,
         &why,
     ))
+}
+
+/// How far a write may fill the store, and the bytes that it adds.
+fn classify(
+    context: &Context<'_>,
+    decision: &Decision,
+    transaction: &Transaction,
+) -> (Allowance, u64) {
+    let added: u64 = transaction.ops.iter().map(added_bytes).sum();
+    let growth_bytes = added.saturating_sub(freed_bytes(context.snapshot, transaction));
+    let stored = context.snapshot.get(&context.subject.key());
+    let change = match stored {
+        None => Change::Create,
+        Some(stored) if deletes(decision, stored) => Change::Delete,
+        Some(_) => Change::Update { growth_bytes },
+    };
+    let resource = context.subject.resource.stored();
+    let is_own = matches!(context.author, Author::ControlPlane);
+    let allowance = allowance(is_own, (&resource.group, &resource.plural), change);
+    (allowance, growth_bytes)
 }
 
 /// `is_own` is true for the control plane's writes, among them the nodes' reports.

@@ -6,12 +6,15 @@
 //! 2. [`validate`] after the kind's own validation.
 //! 3. [`quota::charge`] last. The quotas that it returns are committed with the object.
 //!
+//! [`bulk::check`] precedes them for a client's write.
+//!
 //! Refuses to know: the store, users, webhooks.
 
 #![forbid(unsafe_code)]
 
 mod amounts;
 mod awake_replicas;
+pub mod bulk;
 mod daemon_ids;
 mod default_class;
 pub mod default_tolerations;

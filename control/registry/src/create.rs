@@ -78,6 +78,7 @@ pub(crate) fn begin<'a>(
         late_refusal = metadata::text(&object, "resourceVersion").map(|_| {
             Status::bad_request("resourceVersion should not be set on objects to be created")
         });
+        context.check_bulk(None, &object)?;
         warnings = (resource.warnings)(&object);
     }
     let mut object = restrict(context, !name.is_empty(), object);

@@ -109,6 +109,15 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// The control plane's objects are exempt, so an admitted template always gets its pods and revisions.
+    pub(crate) fn check_bulk(&self, old: Option<&Value>, new: &Value) -> Result<(), Status> {
+        if !self.is_client() {
+            return Ok(());
+        }
+        let state = SnapshotState(self.snapshot);
+        fairlead_plugins::bulk::check(&self.plugin_input(&state, old), new)
+    }
+
     pub(crate) fn tracker(&self) -> Result<Tracker<'a>, Status> {
         Tracker::new(
             self.subject.resource,

@@ -128,6 +128,7 @@ impl Draft<'_> {
         if self.passes_plugins(context) {
             let state = SnapshotState(context.snapshot);
             let old = self.respelled.as_ref().or(self.base.stored());
+            context.check_bulk(old, &self.object)?;
             let write = context.plugin_input(&state, old);
             fairlead_plugins::mutate(&write, &mut self.object)?;
         }

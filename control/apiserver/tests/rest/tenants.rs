@@ -113,3 +113,76 @@ async fn views_keep_to_the_namespace() {
         json!({"namespace": "default", "since": since})
     );
 }
+
+const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";
+
+fn job(name: &str, variables: usize) -> serde_json::Value {
+    let env = Vec::from_iter((0..variables).map(|number| json!({"name": format!("A{number}")})));
+    let container = json!({"name": "a", "image": "b", "env": env});
+    let template = json!({"spec": {"restartPolicy": "Never", "containers": [container]}});
+    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {"template": template}})
+}
+
+async fn make_tenant(server: &Server, quota: &str) {
+    let metadata = json!({"labels": {"fairlead.io/tenant": "true"}, "annotations": {"fairlead.io/quota": quota}});
+    let (admin, patch) = (server.admin(), json!({"metadata": metadata}));
+    admin.patch(DEFAULT, "merge", &patch).await.expect(200);
+}
+
+#[tokio::test]
+async fn long_list_of_a_tenant_is_refused_by_every_verb_before_validation() {
+    let server = Server::start().await;
+    let admin = server.admin();
+    admin.post(JOBS, &job("old", 2049)).await.expect(201);
+    make_tenant(&server, "").await;
+    let named =
+        "spec.template.spec.containers.env: a list of a tenant's object may have 2048 items";
+    let mut invalid = job("new", 2049);
+    invalid["spec"]["parallelism"] = json!(-1);
+    assert_refused(admin.post(JOBS, &invalid).await, 403, named);
+
+    let path = format!("{JOBS}/old");
+    assert_refused(
+        admin.patch(&path, "merge", &job("old", 2050)).await,
+        403,
+        named,
+    );
+    let (applied, body) = (format!("{JOBS}/new?fieldManager=a"), {
+        let mut new = job("new", 0);
+        new["spec"]["template"]["spec"]["containers"][0]["args"] = json!(vec![""; 2049]);
+        new.to_string()
+    });
+    let headers = [("content-type", "application/apply-patch+yaml")];
+    assert_refused(
+        admin.send("PATCH", &applied, &headers, &body).await,
+        403,
+        "2048 items",
+    );
+    let labelled = json!({"metadata": {"labels": {"a": "b"}}});
+    admin.patch(&path, "merge", &labelled).await.expect(200);
+}
+
+#[tokio::test]
+async fn tenant_has_a_limit_on_its_stored_and_its_decoded_bytes() {
+    let server = Server::start().await;
+    let admin = server.admin();
+    make_tenant(
+        &server,
+        "fairlead.io/stored-bytes=1Mi,fairlead.io/decoded-bytes=1Mi",
+    )
+    .await;
+    admin.post(JOBS, &job("a", 1000)).await.expect(201);
+    let refused = admin.post(JOBS, &job("b", 1000)).await;
+    assert_refused(refused, 403, "fairlead.io/decoded-bytes=1Mi");
+    let deletion = format!("{JOBS}/a?propagationPolicy=Background");
+    admin.delete(&deletion).await.expect(200);
+    admin.post(JOBS, &job("b", 1000)).await.expect(201);
+
+    let maps = format!("{DEFAULT}/configmaps");
+    let map = |name: &str| json!({"metadata": {"name": name}, "data": {"k": "x".repeat(600_000)}});
+    admin.post(&maps, &map("a")).await.expect(201);
+    let refused = admin.post(&maps, &map("b")).await;
+    assert_refused(refused, 403, "fairlead.io/stored-bytes=1Mi");
+    make_tenant(&server, "fairlead.io/stored-bytes=none").await;
+    admin.post(&maps, &map("b")).await.expect(201);
+}

@@ -120,6 +120,33 @@ async fn every_field_that_a_namespaces_roles_can_write_is_classified() {
     assert_classified(&walk.faults(|section| ![KEYS, INGRESS_ANNOTATIONS].contains(&section)));
 }
 
+#[tokio::test]
+async fn tenants_quota_counts_every_kind_that_a_namespaces_roles_can_store() {
+    let server = Server::start().await;
+    let admin = server.admin();
+    bind(&admin, "admin", "jane").await.expect(201);
+    let limits = fairlead_api::tenant::limits("").unwrap();
+    let (table, mut uncounted) = (table(), BTreeSet::new());
+    for (group, plural) in writable(&server.client("jane", None)).await {
+        let is_served = group != "extensions"
+            && table
+                .entries
+                .contains_key(&(RESOURCES.to_owned(), plural.clone()));
+        let name = format!("count/{plural}.{group}");
+        let is_counted =
+            limits.contains_key(name.trim_end_matches('.')) || limits.contains_key(&plural);
+        if is_served && !plural.contains('/') && !is_counted {
+            uncounted.insert(plural);
+        }
+    }
+    // Only a tenant's bytes in the store bound its Events, and a review is not stored.
+    assert_eq!(
+        Vec::from_iter(uncounted),
+        ["events", "localsubjectaccessreviews"],
+        "give each new kind a count in api/src/tenant.rs"
+    );
+}
+
 #[test]
 fn every_annotation_and_label_in_the_code_is_classified() {
     let mut walk = Walk::new(table(), BTreeSet::new());

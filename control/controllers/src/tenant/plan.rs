@@ -45,7 +45,10 @@ pub(super) fn plan(tenant: &Tenant<'_>) -> Wanted {
     }
 }
 
-fn quota(namespace: &str, limits: Limits) -> ResourceQuota {
+fn quota(namespace: &str, mut limits: Limits) -> ResourceQuota {
+    // A status would show no usage for these.
+    limits.remove(tenant::STORED_BYTES);
+    limits.remove(tenant::DECODED_BYTES);
     let limits = limits.into_iter();
     let hard = limits.map(|(name, amount)| (name, Quantity(amount)));
     ResourceQuota {

@@ -3,10 +3,13 @@
 //! Source: `k8s.io/kubernetes/pkg/quota/v1/evaluator/core`.
 
 use fairlead_api::{
+    decode::{self, FieldValidation},
     footprint::{self, Side},
     json::{list, number, text},
     kinds::is_extended,
     quantity::Quantity,
+    tenant::{POLICY_ENTRIES, SERVICE_PORTS},
+    traffic_policy::EXTRA_RULES,
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -21,6 +24,7 @@ use crate::{
 pub(super) const PODS: Kind<'_> = ("", "pods");
 pub(super) const CLAIMS: Kind<'_> = ("", "persistentvolumeclaims");
 const SERVICES: Kind<'_> = ("", "services");
+const POLICIES: Kind<'_> = ("networking.k8s.io", "networkpolicies");
 
 /// Core resources whose plural also names their count.
 const COUNTED_BY_PLURAL: [&str; 6] = [
@@ -34,6 +38,10 @@ const COUNTED_BY_PLURAL: [&str; 6] = [
 const COMPUTE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 const STORAGE: &str = "requests.storage";
 const OF_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
+/// The entries of a policy that a lookup among the pods of all namespaces counts for.
+const LOOKUP_ENTRIES: usize = 100;
+/// Rules in an annotation count as at least one entry for this many bytes, because each reading parses them.
+const ENTRY_BYTES: usize = 16;
 
 /// The kind of the objects that use a resource; `None` if no object does. Events are never counted.
 pub(super) fn kind_of(resource: &str) -> Option<Kind<'_>> {
@@ -46,6 +54,8 @@ pub(super) fn kind_of(resource: &str) -> Option<Kind<'_>> {
         return [CLAIMS.1, STORAGE].contains(&of_class).then_some(CLAIMS);
     }
     match resource.split_once('.') {
+        _ if resource == SERVICE_PORTS => Some(SERVICES),
+        _ if resource == POLICY_ENTRIES => Some(POLICIES),
         Some(("services", "loadbalancers" | "nodeports")) => Some(SERVICES),
         Some(("requests", "storage")) => Some(CLAIMS),
         Some(("requests", name)) => (is_standard(name) || is_extended(name)).then_some(PODS),
@@ -57,7 +67,7 @@ pub(super) fn kind_of(resource: &str) -> Option<Kind<'_>> {
 
 /// Objects of all other kinds are only counted.
 pub(super) fn depends_on_content(kind: Kind<'_>) -> bool {
-    [PODS, SERVICES, CLAIMS].contains(&kind)
+    [PODS, SERVICES, CLAIMS, POLICIES].contains(&kind)
 }
 
 /// What `count` objects of a kind use by existing.
@@ -77,6 +87,7 @@ pub(super) fn of(kind: Kind<'_>, object: &Value, now: Timestamp) -> Amounts {
         PODS if holds_resources(object, now) => add_pod(&mut usage, object),
         SERVICES => add_service(&mut usage, object),
         CLAIMS => add_claim(&mut usage, object),
+        POLICIES => add_policy(&mut usage, object),
         _ => {}
     }
     usage
@@ -167,6 +178,44 @@ fn add_service(usage: &mut Amounts, service: &Value) {
     for (name, count) in [("nodeports", node_ports), ("loadbalancers", balancers)] {
         usage.insert(format!("services.{name}"), Quantity::count(count));
     }
+    usage.insert(SERVICE_PORTS.to_owned(), Quantity::count(ports.len()));
+}
+
+fn add_policy(usage: &mut Amounts, policy: &Value) {
+    let mut entries = entries_of(&policy["spec"]);
+    if let Some(text) = policy["metadata"]["annotations"][EXTRA_RULES].as_str() {
+        let extra = decode::apply_patch(text.as_bytes(), FieldValidation::Strict);
+        let of_rules = extra.map_or(0, |(rules, _)| entries_of(&rules));
+        entries += of_rules.max(text.len() / ENTRY_BYTES);
+    }
+    usage.insert(POLICY_ENTRIES.to_owned(), Quantity::count(entries));
+}
+
+/// A rule that looks beyond its namespace compiles to a list that grows with the cluster. So does each peer that names
+/// nodes or a Service.
+fn entries_of(spec: &Value) -> usize {
+    let mut lookups = 0;
+    for (rules, peers) in [("/ingress", "/from"), ("/egress", "/to")] {
+        for rule in list(spec, rules) {
+            let is_egress = peers == "/to";
+            let peers = list(rule, peers);
+            let with = |key: &str| peers.iter().filter(|peer| !peer[key].is_null()).count();
+            let mut ports = list(rule, "/ports").iter();
+            let seeks_name =
+                is_egress && peers.is_empty() && ports.any(|it| it["port"].is_string());
+            let is_wide = seeks_name || with("namespaceSelector") > 0;
+            lookups += usize::from(is_wide) + with("nodes") + with("service");
+        }
+    }
+    values(spec) + LOOKUP_ENTRIES * lookups
+}
+
+fn values(value: &Value) -> usize {
+    1 + match value {
+        Value::Array(items) => items.iter().map(values).sum::<usize>(),
+        Value::Object(members) => members.values().map(values).sum(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
+    }
 }
 
 /// A volume that has been expanded holds its allocated size, even if the request was lowered again.
@@ -184,5 +233,37 @@ fn add_claim(usage: &mut Amounts, claim: &Value) {
     let class = annotated.unwrap_or(text(claim, "/spec/storageClassName"));
     for (name, amount) in [(CLAIMS.1, Quantity::count(1)), (STORAGE, size)] {
         usage.insert(format!("{class}{OF_STORAGE_CLASS}{name}"), amount);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn policy_pays_for_its_values_and_for_each_look_beyond_its_namespace() {
+        let (own, all) = (json!({"podSelector": {}}), json!({"namespaceSelector": {}}));
+        let named = json!([{"port": "a"}, {"port": "b"}]);
+        for (spec, entries) in [
+            (json!({"ingress": [{"from": [own]}]}), 6),
+            (json!({"ingress": [{"from": [all]}]}), 106),
+            (json!({"ingress": [{"ports": named}]}), 8),
+            (json!({"egress": [{"ports": named}]}), 108),
+            (json!({"egress": [{"to": [own], "ports": named}]}), 11),
+            (json!({"egress": [{"to": [all], "ports": named}]}), 111),
+        ] {
+            let usage = of(POLICIES, &json!({"spec": spec}), Timestamp::UNIX_EPOCH);
+            assert_eq!(usage[POLICY_ENTRIES], Quantity::count(entries), "{spec}");
+        }
+    }
+
+    #[test]
+    fn rules_in_the_annotation_count_too() {
+        let extra = "egress: [{to: [{service: {name: db}}]}]";
+        let policy = json!({"metadata": {"annotations": {EXTRA_RULES: extra}}, "spec": {}});
+        let usage = of(POLICIES, &policy, Timestamp::UNIX_EPOCH);
+        assert_eq!(usage[POLICY_ENTRIES], Quantity::count(108));
     }
 }

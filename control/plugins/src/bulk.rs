@@ -1,0 +1,270 @@
+//! Limits the size of a tenant's object, and the lengths of its lists.
+//!
+//! Validation, the controllers, the scheduler and the publisher copy an object's parts, or compare them with each other
+//! and with every node. So this check comes before all others. The limits are far above what charts and operators write.
+
+use fairlead_api::{metadata, network::GROUP, status::Status, tenancy::Standing};
+use serde_json::Value;
+
+use crate::Write;
+
+/// What a limit counts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    /// The values of the object, at any depth.
+    AllValues,
+    /// The lengths of its keys and strings.
+    AllBytes,
+    /// The length of its name. Kubernetes sets no limit for a role or a binding.
+    NameBytes,
+    /// The items of any one list.
+    AnyItems,
+    /// The items of all lists with this name, together.
+    Items(&'static str),
+    /// The values below any one field with this name.
+    Values(&'static str),
+}
+
+const LIMITS: [(Unit, usize); 26] = [
+    (Unit::Items("containers"), 100),
+    (Unit::Items("initContainers"), 100),
+    (Unit::Items("ephemeralContainers"), 100),
+    (Unit::Items("volumes"), 256),
+    (Unit::Items("volumeMounts"), 1_024),
+    (Unit::Items("volumeClaimTemplates"), 32),
+    (Unit::Items("ports"), 512),
+    (Unit::Items("tolerations"), 128),
+    (Unit::Items("topologySpreadConstraints"), 16),
+    (
+        Unit::Items("requiredDuringSchedulingIgnoredDuringExecution"),
+        32,
+    ),
+    (
+        Unit::Items("preferredDuringSchedulingIgnoredDuringExecution"),
+        32,
+    ),
+    (Unit::Items("metrics"), 32),
+    (Unit::Items("subjects"), 256),
+    (Unit::Items("finalizers"), 32),
+    (Unit::Items("ownerReferences"), 256),
+    (Unit::Values("labels"), 128),
+    (Unit::Values("affinity"), 1_000),
+    (Unit::Values("nodeSelector"), 64),
+    (Unit::Values("selector"), 64),
+    (Unit::Values("labelSelector"), 256),
+    (Unit::Values("podSelector"), 256),
+    (Unit::Values("namespaceSelector"), 256),
+    (Unit::NameBytes, 512),
+    (Unit::AnyItems, 2_048),
+    (Unit::AllValues, 20_000),
+    (Unit::AllBytes, 1 << 20),
+];
+
+/// The content of ConfigMaps and Secrets, whose bytes have a limit of their own.
+const DATA: [&str; 3] = ["data", "binaryData", "stringData"];
+
+/// Checks an object that need not be valid. A stored object beyond a limit may change, as long as it does not grow.
+///
+/// # Errors
+/// `Forbidden` if a tenant's object exceeds a limit.
+pub fn check(write: &Write<'_>, object: &Value) -> Result<(), Status> {
+    // Nothing of ours reads the content of a custom kind.
+    let (group, _) = write.kind();
+    let is_known = !group.contains('.') || group.ends_with(".k8s.io") || group == GROUP;
+    if write.namespace.is_none() || !is_known {
+        return Ok(());
+    }
+    let new = Measure::of(write, object);
+    if new.excesses().next().is_none() || write.standing() != Standing::Tenant {
+        return Ok(());
+    }
+    let old = write.old.map(|old| Measure::of(write, old));
+    let old = old.unwrap_or_default();
+    let mut excesses = new.excesses();
+    match excesses.find(|&index| new.amounts[index] > old.amounts[index]) {
+        Some(index) => Err(write.forbidden(object, &new.refusal(index))),
+        None => Ok(()),
+    }
+}
+
+/// An object's amount for each of the [`LIMITS`].
+#[derive(Default)]
+struct Measure<'a> {
+    amounts: [usize; LIMITS.len()],
+    /// The fields at which the limits were passed.
+    fields: [String; LIMITS.len()],
+    path: Vec<&'a str>,
+    bytes: usize,
+}
+
+impl<'a> Measure<'a> {
+    fn of(write: &Write<'_>, object: &'a Value) -> Self {
+        let has_data = matches!(write.kind(), ("", "configmaps" | "secrets"));
+        let (mut measure, mut values) = (Self::default(), 0);
+        for (key, member) in object.as_object().into_iter().flatten() {
+            if key == "status" && write.resource.has_status() {
+                continue;
+            }
+            let before = measure.bytes;
+            values += measure.member(key, member);
+            if has_data && DATA.contains(&key.as_str()) {
+                measure.bytes = before;
+            }
+        }
+        for (amount, (unit, _)) in measure.amounts.iter_mut().zip(LIMITS) {
+            match unit {
+                Unit::AllValues => *amount = values,
+                Unit::AllBytes => *amount = measure.bytes,
+                Unit::NameBytes => *amount = metadata::name(object).len(),
+                Unit::AnyItems | Unit::Items(_) | Unit::Values(_) => {}
+            }
+        }
+        measure
+    }
+
+    /// Returns the number of values, including `value` itself.
+    fn value(&mut self, value: &'a Value) -> usize {
+        1 + match value {
+            Value::Array(items) => items.iter().map(|item| self.value(item)).sum::<usize>(),
+            Value::Object(members) => members.iter().map(|(key, it)| self.member(key, it)).sum(),
+            Value::String(text) => {
+                self.bytes += text.len();
+                0
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        }
+    }
+
+    fn member(&mut self, key: &'a str, value: &'a Value) -> usize {
+        self.bytes += key.len();
+        self.path.push(key);
+        let values = self.value(value);
+        if values > 1 {
+            self.record(key, value.as_array().map_or(0, Vec::len), values - 1);
+        }
+        self.path.pop();
+        values
+    }
+
+    fn record(&mut self, key: &str, items: usize, values: usize) {
+        for (index, &(unit, most)) in LIMITS.iter().enumerate() {
+            let before = self.amounts[index];
+            let amount = match unit {
+                Unit::Items(name) if name == key => before + items,
+                Unit::Values(name) if name == key => before.max(values),
+                Unit::AnyItems => before.max(items),
+                _ => continue,
+            };
+            self.amounts[index] = amount;
+            if before <= most && amount > most {
+                self.fields[index] = self.path.join(".");
+            }
+        }
+    }
+
+    /// The indexes of the exceeded limits.
+    fn excesses(&self) -> impl Iterator<Item = usize> {
+        (0..LIMITS.len()).filter(|&index| self.amounts[index] > LIMITS[index].1)
+    }
+
+    fn refusal(&self, index: usize) -> String {
+        let ((unit, most), amount) = (LIMITS[index], self.amounts[index]);
+        let field = &self.fields[index];
+        match unit {
+            Unit::AllValues => format!(
+                "a tenant's object may have {most} values in all its fields, and this one has {amount}: split it"
+            ),
+            Unit::AllBytes => format!(
+                "a tenant's object may have {most} bytes of text, and this one has {amount}: move long texts into a ConfigMap"
+            ),
+            Unit::NameBytes => format!(
+                "metadata.name: the name of a tenant's object may have {most} bytes, and this one has {amount}: shorten it"
+            ),
+            Unit::AnyItems => format!(
+                "{field}: a list of a tenant's object may have {most} items, and this one has {amount}: remove some"
+            ),
+            Unit::Items(name) => format!(
+                "{field}: a tenant's object may have {most} items in all its lists {name}, and this one has {amount}: remove some"
+            ),
+            Unit::Values(_) => format!(
+                "{field}: in a tenant's object, this field may hold {most} values, and it has {amount}: remove some"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::{World, kind, reason};
+
+    fn refusal(
+        standing: Standing,
+        (group, plural): (&str, &str),
+        old: Option<&Value>,
+        new: &Value,
+    ) -> String {
+        let (world, resource) = (World::of(standing), kind(group, plural));
+        let refused = check(&world.write(&resource, old), new).err();
+        refused.map_or_else(String::new, |status| reason(&status.message))
+    }
+
+    #[test]
+    fn refusal_names_the_field_and_its_limit() {
+        let some = |count: usize| vec![json!(""); count];
+        let ports = json!({"ports": some(300)});
+        for (spec, expected) in [
+            (json!({"volumes": some(256), "args": some(2048)}), ""),
+            (
+                json!({"template": {"volumes": some(257)}}),
+                "spec.template.volumes: a tenant's object may have 256 items",
+            ),
+            (
+                json!({"containers": [ports, ports]}),
+                "spec.containers.ports: a tenant's object may have 512 items",
+            ),
+            (
+                json!({"args": some(2049)}),
+                "spec.args: a list of a tenant's object may have 2048 items",
+            ),
+            (
+                json!({"affinity": {"a": some(600), "b": some(600)}}),
+                "spec.affinity: in a tenant's object, this field may hold 1000 values",
+            ),
+            (
+                json!({"a": vec![json!({"args": some(2000)}); 10]}),
+                "a tenant's object may have 20000 values",
+            ),
+            (
+                json!({"a": "x".repeat(1 << 20)}),
+                "a tenant's object may have 1048576 bytes",
+            ),
+        ] {
+            let object = json!({"spec": spec});
+            let found = refusal(Standing::Tenant, ("batch", "jobs"), None, &object);
+            assert!(found.starts_with(expected), "{found}");
+            assert_eq!(found.is_empty(), expected.is_empty(), "{found}");
+            assert_eq!(
+                refusal(Standing::Separated, ("batch", "jobs"), None, &object),
+                ""
+            );
+            assert_eq!(
+                refusal(Standing::Tenant, ("example.com", "jobs"), None, &object),
+                ""
+            );
+        }
+    }
+
+    #[test]
+    fn data_is_exempt_and_a_large_object_changes_without_growing() {
+        let data = json!({"data": {"a": "x".repeat(1 << 20)}});
+        assert_eq!(refusal(Standing::Tenant, ("", "secrets"), None, &data), "");
+        let pod = |count: usize| json!({"spec": {"volumes": vec![0; count]}});
+        for (count, is_admitted) in [(299, true), (300, true), (301, false)] {
+            let found = refusal(Standing::Tenant, ("", "pods"), Some(&pod(300)), &pod(count));
+            assert_eq!(found.is_empty(), is_admitted, "{count}");
+        }
+    }
+}
