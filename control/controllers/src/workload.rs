@@ -5,7 +5,7 @@ pub(crate) mod history;
 mod memory;
 mod pass;
 
-use fairlead_api::kinds::pod::mirror::MIRROR_ANNOTATION;
+use fairlead_api::{decoded, kinds::pod::mirror::MIRROR_ANNOTATION};
 use fairlead_objects::{EventType, Object, ObjectName, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
@@ -20,6 +20,8 @@ pub(crate) use self::{
 
 /// How many pods one pass creates or deletes at most.
 pub(crate) const BURST: usize = 500;
+/// One pass plans no more objects once they take this much memory. The objects that it creates bring the next pass.
+pub(crate) const BURST_BYTES: usize = 8 << 20;
 
 /// An object's name and uid. The uid keeps a write from reaching a successor of the same name.
 pub(crate) type Identity = (ObjectName, String);
@@ -49,6 +51,19 @@ impl Alarm {
     ) -> bool {
         let wait = pod_state::available_in(pod, min_ready_seconds.unwrap_or(0), now);
         wait.is_some_and(|wait| self.is_due(now.checked_add(wait).unwrap_or(Timestamp::MAX), now))
+    }
+}
+
+/// The memory that a copy of `object` takes.
+pub(crate) fn decoded_bytes(object: &impl serde::Serialize) -> usize {
+    decoded::bytes(&serde_json::json!(object))
+}
+
+/// How many of the `missing` copies of `template` one pass creates.
+pub(crate) fn burst(missing: usize, template: &impl serde::Serialize) -> usize {
+    match missing {
+        0 | 1 => missing,
+        _ => missing.min((BURST_BYTES / decoded_bytes(template)).clamp(1, BURST)),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{
     workload::{
         Alarm, BURST, Identity, PlannedEvent,
         amount::{Round, scaled},
-        count, created,
+        burst, count, created,
         history::{History, REVISION_LABEL},
         identity, label, planned_event, unless_zero,
     },
@@ -58,6 +58,8 @@ enum Pace {
 struct Planner<'a> {
     set: &'a DaemonSet,
     prototype: Pod,
+    /// How many pods the plan may create.
+    burst: usize,
     now: Timestamp,
     plan: Plan,
 }
@@ -115,6 +117,7 @@ pub(super) fn plan(set: &DaemonSet, cache: &Cache, back_off: &mut BackOff, now: 
         .collect();
     let mut planner = Planner {
         set,
+        burst: burst(BURST, &prototype),
         prototype,
         now,
         plan: Plan {
@@ -137,7 +140,6 @@ pub(super) fn plan(set: &DaemonSet, cache: &Cache, back_off: &mut BackOff, now: 
         planner.plan_node(slot, pace, back_off);
     }
     planner.roll(&slots, pace);
-    planner.plan.create.truncate(BURST);
     planner.plan.delete.truncate(BURST);
     planner.plan
 }
@@ -154,9 +156,10 @@ impl Planner<'_> {
     }
 
     fn create(&mut self, node: &str) {
-        self.plan
-            .create
-            .push(placement::for_node(&self.prototype, node));
+        if self.plan.create.len() < self.burst {
+            let pod = placement::for_node(&self.prototype, node);
+            self.plan.create.push(pod);
+        }
     }
 
     fn delete<'p>(&mut self, pods: impl IntoIterator<Item = &'p Pod>) {

@@ -26,7 +26,8 @@ use crate::{
         rank,
     },
     workload::{
-        Alarm, BURST, Identity, PlannedEvent, after, count, identity, planned_event, unless_zero,
+        Alarm, BURST, Identity, PlannedEvent, after, burst, count, identity, planned_event,
+        unless_zero,
     },
 };
 
@@ -330,12 +331,11 @@ impl Planner<'_> {
         } else {
             0
         };
-        let missing = wanted
-            .saturating_sub(self.active.len() + waited_for)
-            .min(BURST);
+        let missing = wanted.saturating_sub(self.active.len() + waited_for);
         if missing == 0 || !self.plan.delete.is_empty() || self.is_backing_off() {
             return;
         }
+        let missing = burst(missing, &self.spec.template);
         match self.ledger.indexes {
             Some(completions) => self.create_for_indexes(missing, completions),
             None => self.plan.create = vec![pods::new(self.job, self.spec); missing],

@@ -14,7 +14,7 @@ use super::{
     claim::{self, Claims},
     rank,
 };
-use crate::workload::{BURST, Identity, identity};
+use crate::workload::{BURST, Identity, burst, identity};
 
 /// What to do about the pods of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -42,7 +42,7 @@ pub(super) fn plan(set: &ReplicaSet, pods: &[&Pod], now: Timestamp) -> Plan {
     let wanted = usize::try_from(spec.replicas.unwrap_or(1)).unwrap_or(0);
     if !set.is_terminating() {
         if active.len() < wanted {
-            plan.create = (wanted - active.len()).min(BURST);
+            plan.create = burst(wanted - active.len(), &spec.template);
         } else {
             let excess = (active.len() - wanted).min(BURST);
             plan.delete = rank::first_to_go(&active, now)

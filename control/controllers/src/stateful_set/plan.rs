@@ -17,9 +17,9 @@ use super::replica;
 use crate::{
     replica_set::claim::{self, Claims},
     workload::{
-        Alarm, BURST, Identity,
+        Alarm, BURST, BURST_BYTES, Identity,
         amount::{Round, scaled},
-        count,
+        count, decoded_bytes,
         history::{History, REVISION_LABEL},
         identity, label, unless_zero,
     },
@@ -56,6 +56,8 @@ struct Planner<'a> {
     /// The names of the revision that an update leaves, and of the one that it goes to.
     current: String,
     newest: String,
+    /// The memory of the pods and claims that the plan creates.
+    planned_bytes: usize,
     plan: Plan,
 }
 
@@ -111,6 +113,7 @@ pub(super) fn plan(set: &StatefulSet, cache: &Cache, now: Timestamp) -> Plan {
         is_ordered: spec.pod_management_policy.as_deref() != Some("Parallel"),
         current,
         newest,
+        planned_bytes: 0,
         plan: Plan {
             history,
             status,
@@ -193,8 +196,7 @@ impl Planner<'_> {
 
     fn apply_retention(&mut self) {
         for (ordinal, pod) in &self.pods {
-            let names =
-                replica::volume_claims(self.set, *ordinal).map(|wanted| wanted.object_name());
+            let names = replica::claim_names(self.set, *ordinal);
             for stored in names.filter_map(|name| self.cache.persistent_volume_claims.get(&name)) {
                 let owners = replica::owners(self.set, pod, !self.wanted.contains(ordinal), stored);
                 if owners != stored.metadata.owner_references {
@@ -219,6 +221,7 @@ impl Planner<'_> {
                 Some(_) => {}
             }
             if self.plan.create.len() == BURST
+                || self.planned_bytes >= BURST_BYTES
                 || (self.is_ordered && !pod.is_some_and(|pod| self.is_healthy(pod)))
             {
                 return false;
@@ -233,11 +236,9 @@ impl Planner<'_> {
             stored.is_terminating() || claim::controller(stored, Pod::KIND).is_some()
         };
         let stored = &self.cache.persistent_volume_claims;
-        if replica::volume_claims(self.set, ordinal).any(|wanted| {
-            stored
-                .get(&wanted.object_name())
-                .is_some_and(|stored| is_stale(stored))
-        }) {
+        if replica::claim_names(self.set, ordinal)
+            .any(|name| stored.get(&name).is_some_and(|stored| is_stale(stored)))
+        {
             return;
         }
         self.create_volume_claims(ordinal);
@@ -247,17 +248,21 @@ impl Planner<'_> {
         let earlier = is_held_back
             .then(|| self.plan.history.template(&self.current))
             .flatten();
-        self.plan.create.push(match earlier {
+        let pod = match earlier {
             Some(template) => replica::pod(self.set, ordinal, &self.current, &template),
             None => replica::pod(self.set, ordinal, &self.newest, &self.set.spec.template),
-        });
+        };
+        self.planned_bytes += decoded_bytes(&pod);
+        self.plan.create.push(pod);
     }
 
     fn create_volume_claims(&mut self, ordinal: i64) {
         let stored = &self.cache.persistent_volume_claims;
-        let missing = replica::volume_claims(self.set, ordinal)
-            .filter(|wanted| stored.get(&wanted.object_name()).is_none());
-        self.plan.volume_claims.extend(missing);
+        let wanted = replica::volume_claims(self.set, ordinal);
+        for missing in wanted.filter(|wanted| stored.get(&wanted.object_name()).is_none()) {
+            self.planned_bytes += decoded_bytes(&missing);
+            self.plan.volume_claims.push(missing);
+        }
     }
 
     /// Removes surplus pods, from the highest ordinal down. Returns whether the plan may go on.

@@ -1,6 +1,8 @@
 //! What belongs to one ordinal of a StatefulSet: a pod, and a volume claim for each template.
 
-use fairlead_objects::Object;
+use std::collections::BTreeSet;
+
+use fairlead_objects::{Object, ObjectName};
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
@@ -52,15 +54,20 @@ pub(super) fn pod(
         .service_name
         .clone()
         .filter(|service| !service.is_empty());
-    for template in set.spec.volume_claim_templates.iter().flatten() {
-        let volume = template.object_name().name;
+    let templates = set.spec.volume_claim_templates.iter().flatten();
+    let mut claimed = BTreeSet::new();
+    // Of several templates with one name, the last decides the volume's place.
+    let volumes = templates.rev().map(|template| template.object_name().name);
+    let volumes = Vec::from_iter(volumes.filter(|volume| claimed.insert(volume.clone())));
+    if let Some(own) = &mut spec.volumes {
+        own.retain(|own| !claimed.contains(&own.name));
+    }
+    for volume in volumes.into_iter().rev() {
         let source = PersistentVolumeClaimVolumeSource {
             claim_name: format!("{volume}-{name}"),
             read_only: None,
         };
-        let volumes = spec.volumes.get_or_insert_default();
-        volumes.retain(|own| own.name != volume);
-        volumes.push(Volume {
+        spec.volumes.get_or_insert_default().push(Volume {
             name: volume,
             persistent_volume_claim: Some(source),
             ..Volume::default()
@@ -68,6 +75,18 @@ pub(super) fn pod(
     }
     pod.metadata.name = Some(name);
     pod
+}
+
+/// The names of an ordinal's volume claims.
+pub(super) fn claim_names(set: &StatefulSet, ordinal: i64) -> impl Iterator<Item = ObjectName> {
+    let templates = set.spec.volume_claim_templates.iter().flatten();
+    templates.map(move |template| {
+        ObjectName::new(set.namespace_name(), claim_name(set, template, ordinal))
+    })
+}
+
+fn claim_name(set: &StatefulSet, template: &PersistentVolumeClaim, ordinal: i64) -> String {
+    format!("{}-{}", template.object_name().name, pod_name(set, ordinal))
 }
 
 /// The volume claims of an ordinal, as they are created.
@@ -84,11 +103,7 @@ pub(super) fn volume_claims(
             labels.extend(set.spec.selector.match_labels.clone().unwrap_or_default());
             PersistentVolumeClaim {
                 metadata: ObjectMeta {
-                    name: Some(format!(
-                        "{}-{}",
-                        template.object_name().name,
-                        pod_name(set, ordinal)
-                    )),
+                    name: Some(claim_name(set, template, ordinal)),
                     namespace: set.metadata.namespace.clone(),
                     labels: Some(labels),
                     annotations: template.metadata.annotations.clone(),

@@ -464,3 +464,14 @@ fn extreme_values_keep_a_pass_within_its_bounds() {
         }
     }
 }
+
+#[test]
+fn large_template_is_copied_only_a_few_times_in_a_pass() {
+    let template =
+        json!({"spec": {"containers": [{"name": "c", "env": vec![json!({"name": "A"}); 2000]}]}});
+    for mode in ["NonIndexed", "Indexed"] {
+        let spec = json!({"parallelism": 1000, "completions": 1000, "completionMode": mode, "template": template});
+        let created = check(spec, json!({}), &[]).create.len();
+        assert!((1..10).contains(&created), "{mode}: {created}");
+    }
+}

@@ -218,3 +218,12 @@ fn extreme_values_keep_a_pass_within_its_bounds() {
         assert_eq!(plan(&set, &cache, now()).status.replicas, 3);
     }
 }
+
+#[test]
+fn large_template_is_copied_only_a_few_times_in_a_pass() {
+    let template =
+        json!({"spec": {"containers": [{"name": "c", "env": vec![json!({"name": "A"}); 2000]}]}});
+    let spec = json!({"replicas": 1000, "podManagementPolicy": "Parallel", "template": template});
+    let created = check(spec, "").create.len();
+    assert!((1..10).contains(&created), "{created}");
+}
