@@ -2,7 +2,7 @@
 
 use std::{
     cell::{OnceCell, RefCell},
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     ops::{Index, IndexMut},
     sync::Arc,
 };
@@ -28,6 +28,7 @@ pub(crate) struct Nodes {
     /// By label. Like `order`, they are computed on demand, and forgotten when labels change.
     domains: RefCell<HashMap<String, Arc<Domains>>>,
     order: OnceCell<Vec<NodeId>>,
+    label_keys: OnceCell<HashSet<String>>,
 }
 
 impl Nodes {
@@ -55,11 +56,25 @@ impl Nodes {
         })
     }
 
-    /// How the label `key` divides the nodes.
+    /// Whether any node has the label `key`.
+    pub(crate) fn has_label(&self, key: &str) -> bool {
+        let keys = self.label_keys.get_or_init(|| {
+            let nodes = self.infos.iter().filter_map(|info| info.node.as_deref());
+            let labels = nodes.filter_map(|node| node.metadata.labels.as_ref());
+            let keys: HashSet<&String> = labels.flat_map(BTreeMap::keys).collect();
+            keys.into_iter().cloned().collect()
+        });
+        keys.contains(key)
+    }
+
+    /// How the label `key` divides the nodes. A made-up key costs no table, and displaces none.
     pub(crate) fn domains(&self, key: &str) -> Arc<Domains> {
         let mut known = self.domains.borrow_mut();
         if let Some(domains) = known.get(key) {
             return Arc::clone(domains);
+        }
+        if !self.has_label(key) {
+            return Arc::new(Domains::new(std::iter::empty()));
         }
         if known.len() == LABELS_MAX {
             known.clear();
@@ -89,6 +104,7 @@ impl Nodes {
         if old.map(|old| &old.metadata.labels) != new.map(|new| &new.metadata.labels) {
             self.domains.get_mut().clear();
             self.order.take();
+            self.label_keys.take();
         }
         self.images.replace(id, old, new);
         self.infos[id].set_node(node);

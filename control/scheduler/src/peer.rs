@@ -172,6 +172,15 @@ impl Rules {
         rules
     }
 
+    /// Whether all terms are only about the pods of `namespace`.
+    pub(crate) fn stay_in(&self, namespace: &str) -> bool {
+        let preferred = self.preferred.iter().map(|(_, term)| term);
+        let mut terms = self.near.iter().chain(&self.apart).chain(preferred);
+        terms.all(|term| {
+            term.namespace_selector.is_none() && term.namespaces.iter().all(|it| it == namespace)
+        })
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.near.is_empty() && self.apart.is_empty() && self.preferred.is_empty()
     }

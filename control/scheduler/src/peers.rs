@@ -12,8 +12,9 @@ use crate::{node_info::NodeId, peer::Peer, topology::Counts};
 pub(crate) struct Peers {
     /// By namespace and likeness.
     groups: HashMap<String, HashMap<String, Group>>,
-    /// The namespace and likeness of the groups that have rules about others.
-    with_rules: BTreeSet<(String, String)>,
+    /// The namespace and likeness of the groups that have rules about others, after the only namespace that these
+    /// rules are about. That is empty if they may be about several.
+    with_rules: BTreeSet<(String, String, String)>,
 }
 
 /// Pods that are alike, and where they are.
@@ -62,12 +63,26 @@ impl Peers {
         namespaces.flat_map(|(_, groups)| groups.values())
     }
 
-    pub(crate) fn groups_with_rules(&self) -> impl Iterator<Item = &Group> {
-        let keys = self.with_rules.iter();
-        keys.filter_map(|(namespace, signature)| self.groups.get(namespace)?.get(signature))
+    /// The groups whose rules may be about a pod of `namespace`.
+    pub(crate) fn groups_with_rules_for<'a>(
+        &'a self,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = &'a Group> {
+        let about = move |scope: &'a str| {
+            let first = (scope.to_owned(), String::new(), String::new());
+            let keys = self.with_rules.range(first..);
+            keys.take_while(move |key| key.0 == scope)
+        };
+        let own = about(namespace).filter(move |_| !namespace.is_empty());
+        let keys = about("").chain(own);
+        keys.filter_map(|(_, home, signature)| self.groups.get(home)?.get(signature))
     }
 }
 
-fn key(peer: &Peer) -> (String, String) {
-    (peer.namespace.clone(), peer.signature.clone())
+fn key(peer: &Peer) -> (String, String, String) {
+    let scope = match peer.rules.stay_in(&peer.namespace) {
+        true => peer.namespace.clone(),
+        false => String::new(),
+    };
+    (scope, peer.namespace.clone(), peer.signature.clone())
 }

@@ -2,6 +2,8 @@
 //!
 //! Source: `k8s.io/kubernetes/pkg/scheduler/framework/plugins/interpodaffinity`.
 
+use std::collections::BTreeMap;
+
 use fairlead_objects::Table;
 use k8s_openapi::api::core::v1::Namespace;
 
@@ -19,25 +21,23 @@ const REQUIRED_WEIGHT: i64 = 1;
 
 /// Where rules have an effect: a tally for each label that they name.
 #[derive(Default)]
-struct Places<'a>(Vec<(&'a str, Tally)>);
+struct Places<'a>(BTreeMap<&'a str, Tally>);
 
 impl<'a> Places<'a> {
     fn of(&mut self, nodes: &Nodes, term: &'a Term) -> &mut Tally {
-        let known = self.0.iter().position(|(key, _)| *key == term.place);
-        let index = known.unwrap_or_else(|| {
-            self.0.push((&term.place, Tally::new(nodes, &term.place)));
-            self.0.len() - 1
-        });
-        &mut self.0[index].1
+        let entry = self.0.entry(term.place.as_str());
+        entry.or_insert_with(|| Tally::new(nodes, &term.place))
     }
 
     fn add(&mut self, nodes: &Nodes, term: &'a Term, group: &Group, weight: i64) {
-        self.of(nodes, term).add(group.nodes.iter(), weight);
+        if nodes.has_label(&term.place) {
+            self.of(nodes, term).add(group.nodes.iter(), weight);
+        }
     }
 
     /// For each label: the sum of the node's domain, if it has the label.
     fn around(&self, info: &NodeInfo) -> impl Iterator<Item = Option<i64>> {
-        self.0.iter().map(|(_, tally)| tally.around(info.id))
+        self.0.values().map(|tally| tally.around(info.id))
     }
 
     fn has_any_around(&self, info: &NodeInfo) -> bool {
@@ -73,14 +73,14 @@ impl<'a> PodAffinity<'a> {
                 tally.add(group.nodes.iter(), 1);
             }
         }
-        let mut sums = found.near.0.iter().flat_map(|(_, tally)| &tally.sums);
+        let mut sums = found.near.0.values().flat_map(|tally| &tally.sums);
         found.is_first_of_its_kind = sums.all(|sum| *sum == 0) && meets_all(pod);
         for term in &rules.apart {
             for group in selected(term, peers, namespaces) {
                 found.apart.add(nodes, term, group, 1);
             }
         }
-        for group in peers.groups_with_rules() {
+        for group in peers.groups_with_rules_for(&pod.namespace) {
             let terms = group.peer.rules.apart.iter();
             for term in terms.filter(|term| term.selects(pod, namespaces)) {
                 found.repelled_by.add(nodes, term, group, 1);
@@ -127,7 +127,7 @@ pub(crate) fn scores(
             weights.add(nodes, term, group, *weight);
         }
     }
-    for group in peers.groups_with_rules() {
+    for group in peers.groups_with_rules_for(&pod.namespace) {
         let rules = &group.peer.rules;
         let preferred = rules.preferred.iter().map(|(weight, term)| (*weight, term));
         let required = rules.near.iter().map(|term| (REQUIRED_WEIGHT, term));

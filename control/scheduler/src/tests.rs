@@ -218,6 +218,18 @@ fn pod_that_runs_keeps_others_away_by_its_own_rule() {
 }
 
 #[test]
+fn decision_reads_only_the_rules_that_can_be_about_its_namespace() {
+    let mut world = World::with(&[]);
+    for more in [json!({}), json!({"namespaceSelector": {}})] {
+        let spec = rule("podAntiAffinity", about("host", "web"), more);
+        world.run("a1", &pod("bank", &web(), spec));
+    }
+    let read = |namespace| world.peers.groups_with_rules_for(namespace).count();
+    assert_eq!([read("bank"), read("shop")], [2, 1]);
+    assert_eq!(world.nodes.domains("made-up").count, 0);
+}
+
+#[test]
 fn refusals_have_upstreams_words() {
     let world = World::with(&[("a1", "shop", web())]);
     for (spec, expected) in [
