@@ -6,6 +6,7 @@
 mod legs;
 mod pipeline;
 mod reports;
+mod secrets;
 mod shares;
 mod status;
 
@@ -20,15 +21,17 @@ use fairlead_proto_node as node;
 use fairlead_store::Key;
 use imbl::{OrdMap, ordmap::DiffItem};
 
-use self::pipeline::Pipeline;
 pub(crate) use self::{
     legs::PipelineLeg,
-    pipeline::{secret_value, selects},
+    pipeline::selects,
     reports::LogReports,
+    secrets::secret_value,
     status::{keep_statuses, set_ready},
 };
+use self::{pipeline::Pipeline, secrets::Secrets};
 use crate::{
     networks::{DEFAULT_VPC, Networks},
+    policies::EgressPolicies,
     set_aside::Problem,
 };
 
@@ -58,6 +61,7 @@ pub(crate) struct Memory {
     pipelines: Vec<Pipeline>,
     /// The Secrets that they refer to, including missing ones.
     secrets: BTreeSet<Key>,
+    values: Secrets,
     proxies: BTreeSet<String>,
     /// Only nodes that get something.
     selected: BTreeMap<String, Selection>,
@@ -94,7 +98,9 @@ pub(crate) fn guard(
     node: &str,
 ) -> Option<crate::policies::Guard> {
     let object = cache.log_pipelines.get(name)?;
-    let pipeline = Pipeline::read(cache, &object.metadata, &object.spec);
+    let policies = Arc::new(EgressPolicies::of(cache, &name.namespace));
+    let object = (&object.metadata, &object.spec);
+    let pipeline = Pipeline::read(cache, object, policies, &mut Secrets::default());
     let pods = cache.pods_on(node).map(|pod| &**pod);
     let pods = Vec::from_iter(pods.filter(|pod| pipeline.follows(pod)));
     let labels = legs::followed_labels(&pods, None);
@@ -166,11 +172,17 @@ impl Memory {
             .map(|one| (&one.metadata, &one.spec));
         let mut all = Vec::from_iter(own.chain(shared));
         all.sort_by_key(|(metadata, _)| metadata.creation_timestamp.as_ref().map(|time| time.0));
-        let read = all
-            .into_iter()
-            .map(|(metadata, spec)| Pipeline::read(cache, metadata, spec));
+        let mut policies = BTreeMap::new();
+        let read = all.into_iter().map(|(metadata, spec)| {
+            let namespace = metadata.namespace.as_deref().unwrap_or_default();
+            let own = policies
+                .entry(namespace)
+                .or_insert_with(|| Arc::new(EgressPolicies::of(cache, namespace)));
+            Pipeline::read(cache, (metadata, spec), Arc::clone(own), &mut self.values)
+        });
         self.pipelines = read.collect();
         self.secrets = self.pipelines.iter().flat_map(Pipeline::secrets).collect();
+        self.values.keep(&self.secrets);
         let verdicts = self.pipelines.iter().map(|one| {
             (
                 one.message.uid.clone(),

@@ -1,25 +1,20 @@
 //! A LogPipeline or a ClusterLogPipeline, read.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use fairlead_api::{
     kinds::{SECRET, pod::mirror::MIRROR_ANNOTATION},
-    log_pipeline::{LogPipelineSpec, SecretKey},
+    log_pipeline::LogPipelineSpec,
     selector::LabelSelector,
     tenancy::{SEPARATION, SETTINGS_NAMESPACE, TENANT, is_separated},
 };
 use fairlead_objects::{Cache, Object, ObjectName, annotation};
 use fairlead_proto_node as node;
 use fairlead_store::Key;
-use k8s_openapi::{
-    api::core::v1::{Pod, Secret},
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
-};
+use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 
+use super::secrets::{Secrets, secret_name};
 use crate::{policies::EgressPolicies, set_aside::Problem};
-
-/// Every node of a pipeline gets its values again whenever its pods change.
-const VALUE_BYTES_MAX: usize = 256 << 10;
 
 pub(super) struct Pipeline {
     /// The part that all nodes get alike.
@@ -27,7 +22,7 @@ pub(super) struct Pipeline {
     pub(super) generation: Option<i64>,
     pub(super) problem: Option<Problem>,
     /// Those of a LogPipeline's namespace.
-    pub(super) policies: EgressPolicies,
+    pub(super) policies: Arc<EgressPolicies>,
     spec: LogPipelineSpec,
     /// `None`: all.
     namespaces: Option<BTreeSet<String>>,
@@ -36,7 +31,12 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn read(cache: &Cache, metadata: &ObjectMeta, spec: &LogPipelineSpec) -> Self {
+    pub(super) fn read(
+        cache: &Cache,
+        (metadata, spec): (&ObjectMeta, &LogPipelineSpec),
+        policies: Arc<EgressPolicies>,
+        secrets: &mut Secrets,
+    ) -> Self {
         let ObjectName { namespace, name } = ObjectName::of(metadata);
         let namespaces = if namespace.is_empty() {
             spec.namespace_selector.as_ref().map(|selector| {
@@ -49,7 +49,7 @@ impl Pipeline {
             Some(BTreeSet::from([namespace.clone()]))
         };
         let references = spec.output.secrets().into_iter();
-        let values = references.map(|(field, key)| secret_value(cache, &namespace, &field, key));
+        let values = references.map(|(field, key)| secrets.value(cache, &namespace, &field, key));
         let values: Result<Vec<_>, Problem> = values.collect();
         let problem = values.as_ref().err().cloned();
         let listed = namespaces
@@ -59,7 +59,7 @@ impl Pipeline {
         let home = cache.namespaces.get(&ObjectName::cluster(&namespace));
         let created = home.and_then(|home| home.metadata.creation_timestamp.as_ref());
         Self {
-            policies: EgressPolicies::of(cache, &namespace),
+            policies,
             message: node::LogPipeline {
                 uid: metadata.uid.clone().unwrap_or_default(),
                 namespace,
@@ -146,42 +146,5 @@ pub(crate) fn selects(selector: Option<&LabelSelector>, metadata: &ObjectMeta) -
     selector.is_some_and(|selector| match &metadata.labels {
         Some(labels) => selector.matches(labels),
         None => selector.matches(&Default::default()),
-    })
-}
-
-/// `own` is the pipeline's namespace.
-fn secret_name(own: &str, reference: &SecretKey) -> ObjectName {
-    ObjectName::new(reference.namespace_for(own), &reference.name)
-}
-
-/// `own` is the referring object's namespace, and `field` the path of the reference.
-pub(crate) fn secret_value(
-    cache: &Cache,
-    own: &str,
-    field: &str,
-    reference: &SecretKey,
-) -> Result<node::SecretValue, Problem> {
-    let (name, key) = (secret_name(own, reference), &reference.key);
-    let problem = |reason, why: &str| Problem {
-        reason,
-        message: format!("{field}: the Secret {name} {why}"),
-    };
-    let secret = cache
-        .others
-        .get(&name.key(&SECRET))
-        .and_then(|json| serde_json::from_slice::<Secret>(json).ok());
-    let secret = secret.ok_or_else(|| problem("SecretMissing", "does not exist: create it"))?;
-    let value = secret.data.and_then(|mut data| data.remove(key));
-    let value =
-        value.ok_or_else(|| problem("SecretMissing", &format!("has no key {key:?}: add it")))?;
-    if value.0.len() > VALUE_BYTES_MAX {
-        let why = format!("has more than {VALUE_BYTES_MAX} bytes in {key:?}: shorten it");
-        return Err(problem("SecretTooLarge", &why));
-    }
-    Ok(node::SecretValue {
-        namespace: name.namespace,
-        name: name.name,
-        key: key.clone(),
-        value: value.0.into(),
     })
 }

@@ -365,3 +365,19 @@ fn status_sums_the_nodes_and_names_the_worst() {
         );
     }
 }
+
+#[test]
+fn pipelines_share_one_copy_of_a_secret_until_it_changes() {
+    let mut cluster = Cluster::new(&[("shop", "a", "n1")]);
+    let first = cluster.compile();
+    let more = json!({"metadata": metadata("shop", "more"), "spec": spec()});
+    set(&mut cluster.cache.log_pipelines, more);
+    let second = cluster.compile();
+    let all = pipelines(&first, "n1")
+        .iter()
+        .chain(pipelines(&second, "n1"));
+    let places = Vec::from_iter(all.map(|one| one.secrets[0].value.as_ptr()));
+    assert_eq!(places, [places[0]; 3]);
+    cluster.set_secret(Some("Yg=="));
+    assert_eq!(pipelines(&cluster.compile(), "n1")[0].secrets[0].value, "b");
+}
