@@ -77,7 +77,7 @@ pub(crate) async fn seated(
         let is_long = (width > 1 && request.method != Method::DELETE)
             || stored_bytes + request.body.len() > INLINE_BYTES_MAX;
         let mut response = if is_long {
-            aside(work).await?
+            aside(&request.user.name, work).await?
         } else {
             work.await?
         };
@@ -101,7 +101,7 @@ pub(crate) async fn over_objects<F: Future>(
     let seats = admit(api, flow, user, width).await?;
     let output = holding(seats, async {
         if width > 1 {
-            aside(work).await
+            aside(&user.name, work).await
         } else {
             work.await
         }
