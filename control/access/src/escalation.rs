@@ -21,6 +21,8 @@ pub const JOIN_TOKEN_TYPE: &str = "net.fairlead.io/join-token";
 
 /// A rule multiplies its lists, so a small role can stand for billions of permissions. `admin` has about 500.
 const PERMISSIONS_MAX: usize = 50_000;
+/// Each permission is looked up in all that the writer holds, and a writer can bind itself to any number of rules.
+const COMPARISONS_MAX: usize = 100_000_000;
 /// Limits the size of a refusal.
 const LISTED_MAX: usize = 100;
 
@@ -119,14 +121,19 @@ fn holds_everything(policy: &Policy, user: &User) -> bool {
 }
 
 fn check_held(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Result<(), String> {
-    if granted
-        .iter()
-        .map(permission_count)
-        .fold(0, usize::saturating_add)
-        > PERMISSIONS_MAX
-    {
+    let permissions = granted.iter().map(permission_count);
+    let permissions = permissions.fold(0, usize::saturating_add);
+    if permissions > PERMISSIONS_MAX {
         return Err(format!(
             "the role has more than {PERMISSIONS_MAX} permissions: split it"
+        ));
+    }
+    let words: usize = held.iter().map(|rule| word_count(rule)).sum();
+    if permissions.saturating_mul(words) > COMPARISONS_MAX {
+        return Err(format!(
+            "the role has {permissions} permissions, and your own rules are so long that at most {} can be checked: \
+             split the role, or remove some of your bindings",
+            COMPARISONS_MAX / words
         ));
     }
     let missing = granted.iter().flat_map(|rule| not_held(held, rule));
@@ -143,6 +150,15 @@ fn check_held(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Resu
 }
 
 fn permission_count(rule: &PolicyRule) -> usize {
+    let factors = target_lengths(rule).map(|length| length.max(1));
+    factors.fold(rule.verbs.len(), usize::saturating_mul)
+}
+
+fn word_count(rule: &PolicyRule) -> usize {
+    rule.verbs.len() + target_lengths(rule).sum::<usize>()
+}
+
+fn target_lengths(rule: &PolicyRule) -> impl Iterator<Item = usize> {
     [
         &rule.api_groups,
         &rule.resources,
@@ -150,8 +166,7 @@ fn permission_count(rule: &PolicyRule) -> usize {
         &rule.non_resource_urls,
     ]
     .into_iter()
-    .map(|list| items(list).len().max(1))
-    .fold(rule.verbs.len(), usize::saturating_mul)
+    .map(|list| items(list).len())
 }
 
 /// Describes each target of `rule` for which `held` lacks a verb.
@@ -228,6 +243,18 @@ mod tests {
             (rule.resources, rule.resource_names) = (lists.next(), lists.next());
         }
         rule
+    }
+
+    #[test]
+    fn many_permissions_are_not_looked_up_in_many_rules() {
+        let (held, names) = (rule("get pods"), vec!["a"; 40_000].join(","));
+        let granted = [rule(&format!("get pods {names}"))];
+        check_held(&User::default(), &[&held; 10], &granted).unwrap();
+        let refusal = check_held(&User::default(), &[&held; 1000], &granted).unwrap_err();
+        assert!(
+            refusal.contains("at most 33333 can be checked"),
+            "{refusal}"
+        );
     }
 
     #[test]
