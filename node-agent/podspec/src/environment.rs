@@ -12,6 +12,10 @@ use crate::{Objects, ReferenceError, Source, is_static};
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The `TERM` of a process with a terminal, unless the image or the pod sets one.
 const DEFAULT_TERM: &str = "xterm";
+/// Each variable can double an earlier one. Linux starts no program with more than 6 MiB of variables and arguments.
+const EXPANDED_MIB_MAX: usize = 16;
+/// The memory of a variable beside its name and its value.
+const VARIABLE_BYTES: usize = 64;
 
 /// Variables in order, each name once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +26,8 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// The environment of a container of `pod`.
+    /// The environment of a container of `pod`. If it succeeds, the container's arguments and mount paths expand to a
+    /// bounded size too.
     pub fn of(
         container: &Container,
         pod: &Pod,
@@ -53,6 +58,12 @@ impl Environment {
         for (name, value) in links::variables(services, namespace, wants_links) {
             environment.set(&name, value);
         }
+        let mut room = EXPANDED_MIB_MAX << 20;
+        let mut spend = |bytes: usize| {
+            let rest = room.checked_sub(bytes.saturating_add(VARIABLE_BYTES));
+            room = rest.ok_or(ReferenceError::TooLarge(EXPANDED_MIB_MAX))?;
+            Ok::<(), ReferenceError>(())
+        };
         for from in container.env_from.iter().flatten() {
             let (source, name, optional) = match (&from.config_map_ref, &from.secret_ref) {
                 (Some(map), _) => (Source::ConfigMap, &map.name, map.optional),
@@ -63,6 +74,7 @@ impl Environment {
             match objects.entries(source, namespace, name) {
                 Ok(entries) => {
                     for (key, value) in entries {
+                        spend(prefix.len() + key.len() + value.len())?;
                         // What is no text can be no variable.
                         if let Ok(value) = String::from_utf8(value) {
                             environment.set(&format!("{prefix}{key}"), value);
@@ -75,14 +87,32 @@ impl Environment {
         }
         for variable in container.env.iter().flatten() {
             let resolve = || resolve(variable, container, pod, objects, files, pod_context);
-            if let Some(value) = match &variable.value_from {
-                None => Some(environment.expand(variable.value.as_deref().unwrap_or_default())),
-                Some(_) => resolve()?,
-            } {
+            if variable.value_from.is_none() {
+                let text = variable.value.as_deref().unwrap_or_default();
+                spend(environment.expanded_bytes(text))?;
+                environment.set(&variable.name, environment.expand(text));
+            } else if let Some(value) = resolve()? {
+                spend(value.len())?;
                 environment.set(&variable.name, value);
             }
         }
+        let arguments = container.command.iter().chain(&container.args).flatten();
+        let mounts = container.volume_mounts.iter().flatten();
+        let paths = mounts.flat_map(|mount| mount.sub_path_expr.iter().chain([&mount.mount_path]));
+        for text in arguments.chain(paths) {
+            spend(environment.expanded_bytes(text))?;
+        }
         Ok(environment)
+    }
+
+    /// An upper bound on the length of `text` once it is expanded.
+    fn expanded_bytes(&self, text: &str) -> usize {
+        let mut bytes = text.len();
+        replace_references(text, |name| {
+            bytes += self.get(name).map_or(0, str::len);
+            String::new()
+        });
+        bytes
     }
 
     /// Adds a variable, or replaces its value.
@@ -146,6 +176,8 @@ impl Environment {
 fn replace_references(text: &str, mut value: impl FnMut(&str) -> String) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
+    // Otherwise each `$(` in this tail would be searched to its end.
+    let unclosed = text.rsplit(')').next().unwrap_or_default().len();
     while let Some(dollar) = rest.find('$') {
         expanded.push_str(&rest[..dollar]);
         rest = &rest[dollar + 1..];
@@ -154,6 +186,7 @@ fn replace_references(text: &str, mut value: impl FnMut(&str) -> String) -> Stri
             rest = after;
         } else if let Some((name, after)) = rest
             .strip_prefix('(')
+            .filter(|inner| inner.len() > unclosed)
             .and_then(|inner| inner.split_once(')'))
         {
             expanded.push_str(&value(name));
@@ -248,6 +281,35 @@ mod tests {
         }))
         .unwrap();
         Objects::new([map], [])
+    }
+
+    #[test]
+    fn references_cannot_multiply_a_variable_without_bound() {
+        use serde_json::json;
+        let doubled = |times: usize| {
+            let mut env = vec![json!({"name": "A", "value": "$(A)$(A)"}); times];
+            env.insert(0, json!({"name": "A", "value": "x"}));
+            env
+        };
+        let many = "$(A)".repeat(200);
+        for (mut spec, fits) in [
+            (json!({"env": doubled(17)}), true),
+            (json!({"env": doubled(60)}), false),
+            (json!({"env": doubled(17), "args": [many]}), false),
+            (
+                json!({"env": doubled(17), "volumeMounts": [{"name": "a", "mountPath": many}]}),
+                false,
+            ),
+            (
+                json!({"envFrom": vec![json!({"configMapRef": {"name": "m"}, "prefix": "P".repeat(1 << 20)}); 17]}),
+                false,
+            ),
+        ] {
+            spec["name"] = "c".into();
+            let refusal = environment(spec, &objects()).err();
+            assert_eq!(refusal.is_some_and(|why| why.contains("16 MiB")), !fits);
+        }
+        assert_eq!(Environment::default().expand("$() $($( $$"), "$() $($( $");
     }
 
     #[test]

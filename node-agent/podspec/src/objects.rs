@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::{
-    Metadata,
+    ByteString, Metadata,
     api::core::v1::{ConfigMap, Pod, Secret},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -65,6 +65,11 @@ pub enum ReferenceError {
     /// The downward API has no such field.
     #[error("field {0:?} of a pod is not offered to its containers")]
     Field(String),
+    /// The variables and all that refers to them would exceed this many MiB.
+    #[error(
+        "the variables, arguments and mount paths of a container may take {0} MiB once they are expanded: shorten them"
+    )]
+    TooLarge(usize),
     /// The variables for Services are not known yet.
     #[error("this node has not been told the cluster's Services yet")]
     Services,
@@ -90,6 +95,14 @@ fn by_name<K: Metadata<Ty = ObjectMeta>>(
         ))
     });
     named.collect()
+}
+
+fn text_at<'a>(data: Option<&'a BTreeMap<String, String>>, key: &str) -> Option<&'a [u8]> {
+    Some(data?.get(key)?.as_bytes())
+}
+
+fn bytes_at<'a>(data: Option<&'a BTreeMap<String, ByteString>>, key: &str) -> Option<&'a [u8]> {
+    Some(data?.get(key)?.0.as_slice())
 }
 
 impl Source {
@@ -164,6 +177,34 @@ impl Objects {
         })
     }
 
+    /// One of an object's [`entries`](Self::entries), without a copy of the others.
+    pub fn entry(
+        &self,
+        source: Source,
+        namespace: &str,
+        name: &str,
+        key: &str,
+    ) -> Result<&[u8], ReferenceError> {
+        let (kind, place) = (source.kind(), (namespace.to_owned(), name.to_owned()));
+        let found = match source {
+            Source::ConfigMap => self.config_maps.get(&place).map(|object| {
+                bytes_at(object.binary_data.as_ref(), key).or(text_at(object.data.as_ref(), key))
+            }),
+            Source::Secret => self.secrets.get(&place).map(|object| {
+                text_at(object.string_data.as_ref(), key).or(bytes_at(object.data.as_ref(), key))
+            }),
+        };
+        let name = place.1;
+        match found {
+            Some(Some(bytes)) => Ok(bytes),
+            Some(None) => {
+                let key = key.to_owned();
+                Err(ReferenceError::NoKey { kind, name, key })
+            }
+            None => Err(ReferenceError::NotFound { kind, name }),
+        }
+    }
+
     /// The uid of a Secret, if the node has it.
     pub fn secret_uid(&self, namespace: &str, name: &str) -> Option<String> {
         let secret = self.secrets.get(&(namespace.to_owned(), name.to_owned()))?;
@@ -178,20 +219,11 @@ impl Objects {
         name: &str,
         key: &str,
     ) -> Result<String, ReferenceError> {
-        let kind = source.kind();
-        let (name_owned, key_owned) = (name.to_owned(), key.to_owned());
-        let bytes = self
-            .entries(source, namespace, name)?
-            .remove(key)
-            .ok_or_else(|| ReferenceError::NoKey {
-                kind,
-                name: name_owned.clone(),
-                key: key_owned.clone(),
-            })?;
-        String::from_utf8(bytes).map_err(|_| ReferenceError::NotText {
-            kind,
-            name: name_owned,
-            key: key_owned,
+        let bytes = self.entry(source, namespace, name, key)?;
+        String::from_utf8(bytes.to_vec()).map_err(|_| ReferenceError::NotText {
+            kind: source.kind(),
+            name: name.to_owned(),
+            key: key.to_owned(),
         })
     }
 }

@@ -147,14 +147,16 @@ impl Volumes<'_> {
     /// The first volume that fails and that a container uses. The others are prepared all the same, or a deleted
     /// ConfigMap would let the pod's token expire.
     pub fn prepare(&self) -> Result<(), VolumeError> {
-        let outcomes = Vec::from_iter(self.volumes().map(|one| (one, self.prepare_one(one))));
+        let mut room = self.projected_bytes_max();
+        let outcomes = self.volumes();
+        let outcomes = Vec::from_iter(outcomes.map(|one| (one, self.prepare_one(one, &mut room))));
         let mut needed = outcomes
             .into_iter()
             .filter(|(one, _)| is_used(self.pod, one));
         needed.try_for_each(|(_, outcome)| outcome)
     }
 
-    fn prepare_one(&self, volume: &Volume) -> Result<(), VolumeError> {
+    fn prepare_one(&self, volume: &Volume, room: &mut usize) -> Result<(), VolumeError> {
         if is_managed(volume) || volume.host_path.is_some() {
             return Ok(());
         }
@@ -166,7 +168,7 @@ impl Volumes<'_> {
         let made = if let Some(empty_dir) = &volume.empty_dir {
             self.make_empty_dir(&path, empty_dir)
         } else {
-            let content = self.projection(volume)?;
+            let content = self.projection(volume, room)?;
             // If an agent of version 0.1 has run the pod in between, containers may have mounted its copy.
             let copy = volume_path(&self.dir, &volume.name);
             let has_copy = copy != path && copy.exists();
@@ -519,6 +521,18 @@ mod tests {
             "name": "m", "items": [{"key": "a", "path": "../x"}]}}));
         let objects = objects(serde_json::json!({"a": "1"}));
         assert!(prepare(&climbing, &objects, dir.path()).is_err());
+    }
+
+    #[test]
+    fn tenants_pod_cannot_multiply_a_config_map() {
+        let dir = tempfile::tempdir().unwrap();
+        let items = vec![serde_json::json!({"key": "a", "path": "a"}); 33];
+        let pod = pod(serde_json::json!({"name": "v", "configMap": {"name": "m", "items": items}}));
+        let objects = objects(serde_json::json!({"a": "x".repeat(1 << 20)}));
+        prepare(&pod, &objects, dir.path()).unwrap();
+        let objects = objects.with_tenants(["n".to_owned()]);
+        let error = prepare(&pod, &objects, dir.path()).unwrap_err();
+        assert!(error.to_string().contains("32 MiB"), "{error}");
     }
 
     #[test]

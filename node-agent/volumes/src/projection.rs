@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-use fairlead_podspec::{ReferenceError, Source, fields, roles};
+use fairlead_podspec::{Source, fields, roles};
 use k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, Volume, VolumeProjection,
 };
@@ -13,14 +13,29 @@ use crate::atomic_dir::{Content, ProjectedFile};
 
 /// Mode of projected files unless the volume says otherwise.
 const DEFAULT_MODE: u32 = 0o644;
+/// For all files of a tenant's pod. A pod can name one Secret any number of times, and each copy takes the node's memory.
+const TENANT_MIB_MAX: usize = 32;
+/// A file takes at least a page.
+const FILE_BYTES_MIN: usize = 4096;
 
 impl Volumes<'_> {
-    /// What a volume made of objects holds.
-    pub(super) fn projection(&self, volume: &Volume) -> Result<Content, VolumeError> {
+    /// The bytes that the pod's volumes made of objects may hold together.
+    pub(super) fn projected_bytes_max(&self) -> usize {
+        let tenant = self.objects.tenant_of(self.pod);
+        tenant.map_or(usize::MAX, |_| TENANT_MIB_MAX << 20)
+    }
+
+    /// What a volume made of objects holds. Its files take their bytes from `room`.
+    pub(super) fn projection(
+        &self,
+        volume: &Volume,
+        room: &mut usize,
+    ) -> Result<Content, VolumeError> {
         let mut files = Projection {
             volumes: self,
             volume: &volume.name,
             files: BTreeMap::new(),
+            room,
         };
         if let Some(source) = &volume.config_map {
             let default = bits(source.default_mode, DEFAULT_MODE);
@@ -99,10 +114,12 @@ struct Projection<'a> {
     volumes: &'a Volumes<'a>,
     volume: &'a str,
     files: BTreeMap<PathBuf, ProjectedFile>,
+    room: &'a mut usize,
 }
 
 impl Projection<'_> {
     fn add(&mut self, path: &str, mode: u32, content: Vec<u8>) -> Result<(), VolumeError> {
+        self.spend(content.len())?;
         let path = relative(self.volume, path)?;
         let file = ProjectedFile {
             mode,
@@ -113,12 +130,24 @@ impl Projection<'_> {
         Ok(())
     }
 
+    fn spend(&mut self, bytes: usize) -> Result<(), VolumeError> {
+        let rest = self.room.checked_sub(bytes.max(FILE_BYTES_MIN));
+        *self.room = rest.ok_or_else(|| VolumeError::Unusable {
+            volume: self.volume.to_owned(),
+            why: format!(
+                "the ConfigMaps, Secrets and other projected files of a tenant's pod may take {TENANT_MIB_MAX} MiB together: mount fewer"
+            ),
+        })?;
+        Ok(())
+    }
+
     /// If the pod's spec says who reads the token, nobody else may.
     fn add_token(
         &mut self,
         source: &ServiceAccountTokenProjection,
         default_mode: u32,
     ) -> Result<(), VolumeError> {
+        self.spend(0)?;
         let volumes = self.volumes;
         let token = volumes.tokens.text(volumes.pod, source);
         let token = token.map_err(|why| VolumeError::Token {
@@ -152,29 +181,24 @@ impl Projection<'_> {
             .namespace
             .as_deref()
             .unwrap_or_default();
-        let volume = self.volume.to_owned();
-        let entries = match self.volumes.objects.entries(source, namespace, name) {
-            Ok(entries) => entries,
-            Err(_) if optional == Some(true) => return Ok(()),
-            Err(source) => return Err(VolumeError::Reference { volume, source }),
-        };
+        let objects = self.volumes.objects;
+        let (volume, is_optional) = (self.volume.to_owned(), optional == Some(true));
         let Some(items) = items.filter(|items| !items.is_empty()) else {
-            return entries
-                .into_iter()
-                .try_for_each(|(key, content)| self.add(&key, default_mode, content));
+            return match objects.entries(source, namespace, name) {
+                Ok(entries) => entries
+                    .into_iter()
+                    .try_for_each(|(key, content)| self.add(&key, default_mode, content)),
+                Err(_) if is_optional => Ok(()),
+                Err(source) => Err(VolumeError::Reference { volume, source }),
+            };
         };
         for item in items {
-            match entries.get(&item.key).cloned() {
-                Some(content) => self.add(&item.path, bits(item.mode, default_mode), content)?,
-                None if optional == Some(true) => {}
-                None => {
-                    let source = ReferenceError::NoKey {
-                        kind: source.kind(),
-                        name: name.to_owned(),
-                        key: item.key.clone(),
-                    };
-                    return Err(VolumeError::Reference { volume, source });
+            match objects.entry(source, namespace, name, &item.key) {
+                Ok(content) => {
+                    self.add(&item.path, bits(item.mode, default_mode), content.to_vec())?
                 }
+                Err(_) if is_optional => {}
+                Err(source) => return Err(VolumeError::Reference { volume, source }),
             }
         }
         Ok(())
