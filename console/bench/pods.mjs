@@ -52,6 +52,7 @@ try {
   const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport });
   const signIn = await context.newPage();
   await signIn.goto(link);
+  await signIn.getByRole('button', { name: 'Use this link' }).click();
   await signIn.waitForURL((url) => !url.pathname.endsWith('/sign-in'));
   await signIn.close();
   // Chromium has just started, and the member is still reading the lists of the overview.

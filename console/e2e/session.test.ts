@@ -24,6 +24,17 @@ describe('signing in', () => {
     await tab.seesTitle('Sign in to Fairlead');
   });
 
+  test('a link changes no session without a click', async () => {
+    await tab.signInByLink(await newLink());
+    const key = () => tab.page.evaluate(() => localStorage.getItem('fairlead.key'));
+    const before = await key();
+    await tab.page.goto(await newLink());
+    await tab.page.getByText('This link signs you in as').waitFor();
+    expect(await key()).toBe(before);
+    await tab.go('/');
+    await signOut();
+  });
+
   test('a wrong token is refused, and a right one keeps the address', async () => {
     await tab.go('/');
     await tab.page.getByLabel('Or paste a token').fill('wrong');

@@ -108,6 +108,7 @@ export class Tab {
 
   async signInByLink(link: string): Promise<void> {
     await this.page.goto(link, { waitUntil: 'commit' });
+    await this.button('Use this link').click();
     await this.page.getByRole('navigation', { name: 'Main' }).waitFor();
   }
 

@@ -31,6 +31,11 @@ class Session {
     }
   }
 
+  /** The user that a link would sign in. The link stays valid. */
+  async userOf(link: string): Promise<User> {
+    return (await api.post<{ user: User }>(PATH, { link }, { query: { dryRun: 'All' } })).user;
+  }
+
   /** The caller then loads a page anew, so that nothing of the previous user remains in the tab. */
   async signIn(proof: Proof): Promise<void> {
     keepSessionKey((await api.post<{ key: string }>(PATH, proof)).key);

@@ -14,6 +14,8 @@
   let token = $state('');
   let failure = $state('');
   let isBusy = $state(false);
+  /** Anybody can send a browser to a link, so it needs a click. */
+  let offer = $state.raw<{ link: string; username: string }>();
 
   const here = () => (router.path === '/sign-in' ? HOME : location.pathname + location.search);
 
@@ -36,7 +38,17 @@
     // The history must not keep a code.
     router.go(href('/sign-in'), { replace: true });
     const proof = proofIn(address, departure);
-    if (proof) await enter(proof, departure?.next ?? HOME);
+    if (!proof) return;
+    offer = undefined;
+    if ('link' in proof)
+      offer = { link: proof.link, username: (await session.userOf(proof.link)).username };
+    else await enter(proof, departure?.next ?? HOME);
+  }
+
+  async function accept() {
+    const link = offer?.link;
+    offer = undefined;
+    if (link) await enter({ link }, HOME);
   }
 
   async function depart() {
@@ -78,7 +90,13 @@
       Your session has ended. Sign in again to return to this page.
     </p>
   {/if}
-  {#if settings.value?.oidc}
+  {#if offer}
+    <p class="offer">
+      This link signs you in as <strong>{offer.username}</strong>, and replaces any session of this
+      browser. Continue only if you made the link.
+    </p>
+    <button class="primary" disabled={isBusy} onclick={() => attempt(accept)}>Use this link</button>
+  {:else if settings.value?.oidc}
     <button class="primary" disabled={isBusy} onclick={() => attempt(depart)}
       >Continue with single sign-on</button
     >
@@ -96,7 +114,7 @@
         bind:value={token}
       /></label
     >
-    <button class={{ primary: !settings.value?.oidc }} disabled={isBusy}>Sign in</button>
+    <button class={{ primary: !offer && !settings.value?.oidc }} disabled={isBusy}>Sign in</button>
   </form>
   {#if settings.value}<p class="muted">Version {settings.value.version}</p>{/if}
 </main>
@@ -107,6 +125,9 @@
     max-width: 380px;
     margin: 14dvh auto 0;
     padding: 20px;
+  }
+  .offer {
+    overflow-wrap: anywhere;
   }
   input,
   button {

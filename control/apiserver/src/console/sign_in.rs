@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::{claims, credential_of, grant_of_token, ok, owner, seated};
 use crate::{
-    api::Api, audit::Trail, authenticator::Oidc, budget::Payer, paths::SESSION_PATH,
+    api::Api, audit::Trail, authenticator::Oidc, budget::Payer, paths::SESSION_PATH, query::Query,
     request::Target, response::Response, whole_body,
 };
 
@@ -52,6 +52,10 @@ pub(super) async fn sign_in(
         trail.identify(user, &action, Target::Path(SESSION_PATH));
     }
     let proven = proven?;
+    // The page shows whose link it has before it spends the link.
+    if Query::parse(head.uri.query()).has("dryRun") {
+        return Ok(ok(&json!({"user": *proven.user})));
+    }
     Ok(seated(api, &proven.user, head, open(api, &proven)).await)
 }
 

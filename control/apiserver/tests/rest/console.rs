@@ -90,6 +90,10 @@ async fn link_works_once_and_its_session_on_every_member() {
     let (leader, follower) = leader_and_follower().await;
     bind(&leader.admin(), "view", "jane").await.expect(201);
     let link = link_of(&leader.client("jane", None)).await;
+    let preview = post_as_page(&leader, &format!("{SESSION}?dryRun=All"), &link).await;
+    let preview = preview.expect(200);
+    assert_eq!(preview["user"]["username"], "jane");
+    assert!(preview["key"].is_null());
     let jane = Browser::sign_in(&follower, &link).await;
     post_as_page(&leader, SESSION, &link).await.expect(401);
     for server in [&leader, &follower] {
