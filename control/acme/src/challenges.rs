@@ -11,7 +11,7 @@ use rcgen::{CertificateParams, CustomExtension, KeyPair};
 
 use crate::{failure::Failure, plan::Proof, secret};
 
-const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(30);
+const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(45);
 
 /// The entries of one challenge's Secret.
 pub(crate) type Answer = Vec<(&'static str, Vec<u8>)>;

@@ -36,7 +36,7 @@ pub struct Config {
     /// How long a terminating pod waits if it goes on getting new connections, as the last pod of a Service does.
     pub departure_max: Duration,
     /// The total time that a backend may wait for its slices to show the deletion, and for every node to
-    /// acknowledge that. It exceeds `restart_max`.
+    /// acknowledge that. It exceeds `restart_max`. A node that lags for longer holds up no new pod either.
     pub acknowledgement_max: Duration,
     /// How long an agent may be silent before its session is ended.
     pub idle_max: Duration,

@@ -83,7 +83,7 @@ async fn write_all(
         since.insert(uid.to_owned(), generation);
         // Until its node knows, the pod may run, and a controller must not start its successor.
         let node = pod.spec.iter().filter_map(|spec| spec.node_name.as_ref());
-        let behind = shared.progress.behind(generation, node, |_| true, 1);
+        let behind = shared.progress.behind(generation, node, |_, _| true, 1);
         if behind.is_empty()
             && let Err(error) = write(&shared.writer, pod, problem).await
             && !matches!(error, WriteError::Missing(_))

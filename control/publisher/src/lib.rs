@@ -57,6 +57,7 @@ mod shares;
 mod silence;
 mod sleep;
 mod state;
+mod stragglers;
 mod term;
 mod tokens;
 mod tunnel;

@@ -96,19 +96,23 @@ impl Progress {
         self.tell();
     }
 
-    /// Up to `count_max` of the `nodes` for which `lives` holds and that lack this generation. A node that refuses
-    /// its state is left out: it is not ready, and would block all others.
+    /// Up to `count_max` of the `nodes` that lack this generation, and that `counts` with the one that they hold. A node
+    /// that refuses its state is left out: it is not ready, and would block all others.
     pub(crate) fn behind<'a>(
         &self,
         generation: Generation,
         nodes: impl Iterator<Item = &'a String>,
-        lives: impl Fn(&str) -> bool,
+        counts: impl Fn(&str, Generation) -> bool,
         count_max: usize,
     ) -> Vec<String> {
         let known = self.nodes();
-        let is_done = |node: &Node| node.effective() >= generation || !node.error.is_empty();
-        let behind = nodes.filter(|name| !known.get(*name).is_some_and(is_done) && lives(name));
-        behind.take(count_max).cloned().collect()
+        let behind = nodes.filter(|name| match known.get(*name) {
+            Some(node) if node.effective() >= generation || !node.error.is_empty() => false,
+            node => counts(name, node.map_or(Generation(0), Node::effective)),
+        });
+        // `counts` sees all of them, so that their waits run at the same time.
+        let behind = Vec::from_iter(behind);
+        behind.into_iter().take(count_max).cloned().collect()
     }
 
     /// For a wait that looks at [`behind`](Self::behind) again and again.
@@ -186,7 +190,7 @@ mod tests {
         progress.compared("n2", Generation(7));
         progress.disconnected("n3");
         let nodes = ["n1", "n2", "n3", "unheard", "lost"].map(str::to_owned);
-        let behind = || progress.behind(Generation(7), nodes.iter(), |node| node != "lost", 9);
+        let behind = || progress.behind(Generation(7), nodes.iter(), |node, _| node != "lost", 9);
         assert_eq!(behind(), ["n1", "n3", "unheard"]);
         tokio::time::advance(Duration::from_secs(1)).await;
         let lag = progress.list(Generation(7))[0].lag_ms;

@@ -30,6 +30,7 @@ use crate::{
     progress::Progress,
     renewals,
     state::Compiled,
+    stragglers::Stragglers,
     tunnel::Tunnels,
     update::Encodings,
     vitals::Vitals,
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) states: watch::Sender<Option<Arc<Compiled>>>,
     sessions: Mutex<HashMap<String, SessionHandle>>,
     pub(crate) progress: Progress,
+    pub(crate) stragglers: Stragglers,
     pub(crate) departures: Departures,
     pub(crate) encodings: Encodings,
     pub(crate) liveness: Liveness,
@@ -89,6 +91,7 @@ impl Shared {
             steady_min: config.steady_min,
         };
         Self {
+            stragglers: Stragglers::new(config.acknowledgement_max),
             departures: Departures::new(config.departure_max, config.acknowledgement_max),
             encodings: Encodings::default(),
             liveness: Liveness::new(limits),
@@ -146,30 +149,38 @@ impl Shared {
     }
 
     /// Up to `count_max` nodes that may still forward by a state older than `generation`. A node counts while its
-    /// agent restarts, because its maps go on working. A lost node does not, nor does one that refuses its state.
+    /// agent restarts, because its maps go on working. A lost node does not, nor does one that refuses its state,
+    /// or has kept others waiting for too long.
     pub(crate) fn behind(&self, generation: Generation, count_max: usize) -> Vec<String> {
-        let lives = |node: &str| self.liveness.contact(node) != Contact::Lost;
-        self.behind_among(generation, lives, count_max)
+        let published = self.states.borrow().as_ref().map(|state| state.generation);
+        let counts = |node: &str, held| {
+            if self.liveness.contact(node) == Contact::Lost {
+                self.stragglers.forget(node);
+                return false;
+            }
+            published < Some(generation) || self.stragglers.is_awaited(node, held, generation)
+        };
+        self.behind_among(generation, counts, count_max)
     }
 
     /// Whether any node is [`behind`](Self::behind), or is so and was lost only a moment ago. Its agent, or this
     /// leader, may merely have stalled, while its maps go on balancing.
     pub(crate) fn may_forward_by_older(&self, generation: Generation) -> bool {
-        let may_live = |node: &str| self.liveness.may_live(node);
+        let may_live = |node: &str, _| self.liveness.may_live(node);
         !self.behind_among(generation, may_live, 1).is_empty()
     }
 
     fn behind_among(
         &self,
         generation: Generation,
-        lives: impl Fn(&str) -> bool,
+        counts: impl Fn(&str, Generation) -> bool,
         count_max: usize,
     ) -> Vec<String> {
         let Some(state) = self.states.borrow().clone() else {
             return Vec::new();
         };
         self.progress
-            .behind(generation, state.dataplane.nodes.keys(), lives, count_max)
+            .behind(generation, state.dataplane.nodes.keys(), counts, count_max)
     }
 
     /// As [`require_lead`](Self::require_lead), but gives an election the time to end.

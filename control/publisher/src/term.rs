@@ -244,9 +244,9 @@ impl Term<'_> {
         };
         // The first compilation covers the whole cluster, and so does one after a change of the networks.
         let compiled = step_aside(|| compile::compile(&input, memory));
-        self.shared
-            .progress
-            .retain(|node| compiled.workloads.contains_key(node));
+        let exists = |node: &str| compiled.workloads.contains_key(node);
+        self.shared.progress.retain(exists);
+        self.shared.stragglers.retain(exists);
         debug!(
             generation = compiled.generation.0,
             services = compiled.dataplane.services.len(),
