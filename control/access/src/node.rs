@@ -8,6 +8,7 @@ mod own_node;
 mod own_pods;
 mod references;
 mod restriction;
+mod values;
 
 use fairlead_api::peer_review;
 use fairlead_store::Snapshot;
@@ -20,6 +21,7 @@ pub use own_node::{
 pub use own_pods::{may_tell_of, restrict_pod_status};
 pub use references::images_of;
 pub use restriction::{restrict_action, restrict_token, restrict_write};
+pub use values::value_fault;
 
 use crate::{Action, Objects, action::items, defaults};
 

@@ -21,7 +21,7 @@ use fairlead_store::{CommitError, Committed, Crowd, Patience, Store, Transaction
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use self::group::{Group, Verdict};
-use crate::{object_size, store_quota};
+use crate::{node_reports, object_size, store_quota};
 
 /// How often a write loses to other members' writes before the caller sees the conflict.
 const ATTEMPTS_MAX: usize = 64;
@@ -73,14 +73,16 @@ struct Open {
 /// `transaction`, but its revision may be that of a later write.
 ///
 /// # Errors
-/// `Forbidden` if the write would exceed a quota, that of a namespace or the store's. 413 if the object gets too large.
+/// `Forbidden` if the write would exceed a quota, that of a namespace or the store's. 413 if the object gets too large,
+/// and 422 for a faulty value in a node's report.
 pub async fn commit(
     store: &Store,
     context: &Context<'_>,
     decision: &Decision,
     transaction: Transaction,
 ) -> Result<Result<Committed, CommitError>, Status> {
-    object_size::check(context, decision, &transaction, store.quota_bytes())?;
+    object_size::check(context, &transaction)?;
+    node_reports::check(context, decision, &transaction, store.quota_bytes())?;
     store_quota::check(store, context, decision, &transaction)?;
     if decision
         .charges(context, store, context.snapshot)?

@@ -15,6 +15,7 @@ mod commit;
 mod conditions;
 mod conversion;
 mod matching;
+mod node_reports;
 mod notes;
 mod object_size;
 mod policy;

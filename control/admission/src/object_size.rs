@@ -1,10 +1,8 @@
 //! Refuses the writes that would make one object too large. A request has a limit, but patches and reports add up.
 
-use fairlead_access::node::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault, sum_fault};
 use fairlead_api::status::Status;
-use fairlead_registry::{Author, Context, Decision};
+use fairlead_registry::Context;
 use fairlead_store::{Entry, Transaction};
-use serde_json::Value;
 
 use crate::store_quota::{SMALL_GROWTH_BYTES, added_bytes};
 
@@ -14,40 +12,25 @@ const OBJECT_MIB_MAX: u64 = 8;
 const SMALL_GROWTH_MIB_MAX: u64 = 32;
 
 /// # Errors
-/// 413 if the object grows beyond the limit of all objects, or a node's report grows it beyond a node's limit.
-pub(crate) fn check(
-    context: &Context<'_>,
-    decision: &Decision,
-    transaction: &Transaction,
-    quota_bytes: u64,
-) -> Result<(), Status> {
+/// 413 if the object grows beyond the limit of all objects.
+pub(crate) fn check(context: &Context<'_>, transaction: &Transaction) -> Result<(), Status> {
     let bytes = transaction.ops.iter().map(added_bytes).max().unwrap_or(0);
-    if bytes <= ALWAYS_SMALL_BYTES {
+    let stored = || context.snapshot.get(&context.subject.key());
+    if bytes <= OBJECT_MIB_MAX << 20 || !is_too_large(stored().map_or(0, Entry::bytes), bytes) {
         return Ok(());
     }
-    let (resource, name) = (context.subject.resource, context.subject.name);
-    let stored = context.snapshot.get(&context.subject.key());
-    let is_report =
-        matches!(context.author, Author::ControlPlane) && context.manager.name == SESSION_MANAGER;
-    let why = if is_too_large(stored.map_or(0, Entry::bytes), bytes) {
-        Some(format!(
-            "an object cannot grow beyond {OBJECT_MIB_MAX} MiB; remove some of its content"
-        ))
-    } else if is_report {
-        let old = stored.and_then(|it| serde_json::from_slice::<Value>(&it.value).ok());
-        let (old, new) = (&old.unwrap_or_default(), &decision.object);
-        size_fault(&resource.plural, old, new)
-            .or_else(|| sum_fault(context.subject, (old, new), context.snapshot, quota_bytes))
-    } else {
-        None
-    };
-    why.map_or(Ok(()), |why| {
-        Err(Status {
-            code: 413,
-            reason: "RequestEntityTooLarge",
-            ..resource.forbidden_because(name, &why)
-        })
-    })
+    let why =
+        format!("an object cannot grow beyond {OBJECT_MIB_MAX} MiB; remove some of its content");
+    Err(too_large(context, &why))
+}
+
+pub(crate) fn too_large(context: &Context<'_>, why: &str) -> Status {
+    let subject = context.subject;
+    Status {
+        code: 413,
+        reason: "RequestEntityTooLarge",
+        ..subject.resource.forbidden_because(subject.name, why)
+    }
 }
 
 fn is_too_large(old_bytes: u64, new_bytes: u64) -> bool {

@@ -28,8 +28,8 @@ use tracing::{debug, info, warn};
 use crate::nodes::note_new_addresses;
 
 const LEASES: &str = "kube-node-lease";
-/// The code of a write that would make its object too large.
-const TOO_LARGE: u16 = 413;
+/// The codes of a write that would make its object too large or invalid.
+const UNFIT: [u16; 2] = [413, 422];
 
 /// Why a report was not taken.
 #[derive(Debug, thiserror::Error)]
@@ -144,8 +144,8 @@ impl Reports {
         let (name, mut refused) = (ObjectName::cluster(&self.node), Vec::new());
         let restricted = |node: &mut Node| refused = self.change_node(node, &mut change);
         let written = self.writer.update::<Node>(&name, None, restricted).await;
-        refused.extend(refusal_of_size(&written));
-        if refusal_of_size(&written).is_none() {
+        refused.extend(unfitness(&written));
+        if unfitness(&written).is_none() {
             written?;
         }
         self.tell_refused(refused).await;
@@ -244,7 +244,7 @@ impl Reports {
             }
         };
         let written = self.writer.update::<Pod>(&name, None, change).await;
-        refused.extend(refusal_of_size(&written));
+        refused.extend(unfitness(&written));
         self.done(written)?;
         self.tell_refused(refused).await;
         Ok(())
@@ -382,7 +382,7 @@ impl Reports {
         match written {
             Ok(_) | Err(WriteError::Missing(_)) => Ok(()),
             // A new session would repeat the report, and one pod could so keep its node from reporting.
-            Err(WriteError::Refused(status)) if status.code == TOO_LARGE => {
+            Err(WriteError::Refused(status)) if UNFIT.contains(&status.code) => {
                 warn!(node = self.node, why = status.message, "report refused");
                 Ok(())
             }
@@ -398,10 +398,10 @@ impl Reports {
     }
 }
 
-/// Why a write was too large, if it was.
-fn refusal_of_size<T>(written: &Result<T, WriteError>) -> Option<String> {
+/// Why a write was too large or invalid, if it was.
+fn unfitness<T>(written: &Result<T, WriteError>) -> Option<String> {
     match written {
-        Err(WriteError::Refused(status)) if status.code == TOO_LARGE => {
+        Err(WriteError::Refused(status)) if UNFIT.contains(&status.code) => {
             Some(status.message.clone())
         }
         _ => None,

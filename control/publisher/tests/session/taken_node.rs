@@ -390,3 +390,19 @@ async fn node_has_a_limit_on_its_open_calls_and_their_size() {
     assert!(refusal.message().contains("1024 unanswered"), "{refusal}");
     control.agent("n2").await.snapshot().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn report_with_a_value_that_clients_cannot_read_is_refused() {
+    let control = Control::start().await;
+    drop(register(&control, json!({})).await);
+    let zone = json!({"topology.kubernetes.io/zone": "z".repeat(5000)});
+    let agent = register(&control, json!({"labels": zone})).await;
+    told(&control, "n1", "faulty label").await;
+    let status_json = json!({"capacity": {"cpu": "plenty"}}).to_string().into();
+    agent
+        .say(Message::NodeStatus(node::NodeStatus { status_json }))
+        .await;
+    told(&control, "n1", "faulty value").await;
+    let node = json!(stored(&control, "n1")).to_string();
+    assert!(!node.contains("plenty") && !node.contains("zzz"), "{node}");
+}
