@@ -10,6 +10,12 @@ use tokio::sync::Notify;
 
 use super::Claims;
 
+/// Far more than the pipelines of one node, or the sets of labels among its pods.
+const ITEMS_MAX: usize = 4096;
+/// A node can invent uids, and `unwritten` is cleaned only while pipelines exist.
+const UNWRITTEN_MAX: usize = 65_536;
+const UID_BYTES_MAX: usize = 64;
+
 #[derive(Default)]
 pub(crate) struct LogReports {
     state: Mutex<State>,
@@ -37,11 +43,17 @@ impl LogReports {
     pub(crate) fn take(&self, node: &str, report: LogReport) {
         let mut state = self.state();
         let (mut claims, mut statuses) = (BTreeMap::new(), HashMap::new());
-        for mut status in report.pipelines {
-            let lines = state.unwritten.entry(status.uid.clone()).or_default();
-            lines.sent = lines.sent.saturating_add(status.sent_lines);
-            lines.missed = lines.missed.saturating_add(status.missed_lines);
-            claims.extend(status.claim.take().map(|claim| (status.uid.clone(), claim)));
+        let reported = report.pipelines.into_iter().take(ITEMS_MAX);
+        for mut status in reported.filter(|status| status.uid.len() <= UID_BYTES_MAX) {
+            if state.unwritten.len() < UNWRITTEN_MAX || state.unwritten.contains_key(&status.uid) {
+                let lines = state.unwritten.entry(status.uid.clone()).or_default();
+                lines.sent = lines.sent.saturating_add(status.sent_lines);
+                lines.missed = lines.missed.saturating_add(status.missed_lines);
+            }
+            if let Some(mut claim) = status.claim.take() {
+                claim.pods.truncate(ITEMS_MAX);
+                claims.insert(status.uid.clone(), claim);
+            }
             statuses.insert(status.uid.clone(), status);
         }
         if statuses.is_empty() {
@@ -69,5 +81,27 @@ impl LogReports {
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invented_pipelines_take_bounded_memory() {
+        let reports = LogReports::default();
+        for round in 0..20 {
+            let status = |index| LogPipelineStatus {
+                uid: format!("{round}-{index}"),
+                sent_lines: 1,
+                ..LogPipelineStatus::default()
+            };
+            let pipelines = (0..5000).map(status).collect();
+            reports.take("n1", LogReport { pipelines });
+        }
+        let state = reports.state();
+        let held = (state.unwritten.len(), state.nodes["n1"].len());
+        assert_eq!(held, (UNWRITTEN_MAX, ITEMS_MAX));
     }
 }
