@@ -15,12 +15,14 @@ use futures::{
 };
 use jiff::Timestamp;
 use serde_json::json;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Agents;
 
 /// A node that searches sends something every 2 s.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// The reply to the client begins only after each node's first item, so signs of life do not extend this.
+const FIRST_ITEM_WAIT: Duration = Duration::from_secs(30);
 /// A search that follows looks this often for nodes that have joined or returned.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -68,7 +70,12 @@ pub(super) async fn connected(nodes: &dyn Agents) -> BTreeSet<String> {
 
 impl Asking {
     async fn next(&mut self) -> Option<Item> {
+        let (is_first, begun) = (self.reply.is_none() && !self.has_failed, Instant::now());
         while self.ready.is_empty() {
+            if is_first && begun.elapsed() > FIRST_ITEM_WAIT {
+                self.fail("it has not listed its pods in time");
+                break;
+            }
             if self.has_failed {
                 if !self.search.follow {
                     return None;
