@@ -2,7 +2,7 @@
 //!
 //! Source of the rules and messages: `k8s.io/kubernetes/plugin/pkg/admission/noderestriction`.
 
-use fairlead_api::status::Status;
+use fairlead_api::{metadata::finalizers, status::Status};
 use fairlead_registry::Subject;
 use fairlead_store::Snapshot;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -106,6 +106,11 @@ pub fn restrict_write(
             })
         }
         _ => None,
+    });
+    // A finalizer would outlast the node, and keep the object's namespace from being deleted.
+    let refusal = refusal.or_else(|| {
+        (finalizers(old) != finalizers(new))
+            .then(|| format!("node {node:?} cannot change finalizers"))
     });
     let refusal = refusal.or_else(|| amounts::size_fault(plural, old, new));
     let refusal =

@@ -201,6 +201,10 @@ async fn node_records_events_only_about_its_own() {
             .await
             .expect(code);
     }
+    let about = json!({"kind": "Pod", "namespace": "default", "name": "a"});
+    let held = json!({"metadata": {"name": "e", "finalizers": ["example.com/hold"]}, "involvedObject": about});
+    let events = format!("{DEFAULT}/events");
+    node.post(&events, &held).await.expect(403);
 }
 
 #[tokio::test]
