@@ -4,7 +4,7 @@ use fairlead_access::node::{NODE_RANGES, has_restricted_announcers, is_restricte
 use fairlead_api::{
     doctor::Check,
     encryption::Phase,
-    tenancy::{self, SEPARATION, SETTINGS_NAMESPACE, STRICT, TENANT},
+    tenancy::{self, SEPARATION, SETTINGS_NAMESPACE, STATIC_PODS, STRICT, TENANT},
     tenant::{OBJECT_NAME, policy_name},
 };
 use fairlead_objects::{Cache, Object, ObjectName};
@@ -137,6 +137,15 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
             lack(
                 "A node can claim any address.",
                 "Run `kubectl annotate namespace kube-system fairlead.io/node-ranges=CIDR,CIDR`.",
+            );
+        }
+        if system
+            .and_then(|it| label(it, STATIC_PODS))
+            .is_none_or(|wish| wish == "true")
+        {
+            lack(
+                "A node can add pods to the Services of kube-system.",
+                "Run `kubectl label namespace kube-system fairlead.io/static-pods=false --overwrite`.",
             );
         }
         let mut pools = objects.address_pools.iter();

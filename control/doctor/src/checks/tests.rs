@@ -628,7 +628,7 @@ fn pods_that_separation_would_refuse_are_named() {
 /// A tenant with all its safeguards, in a cluster with all of its own.
 fn put_tenant(facts: &mut Facts) {
     let system = json!({"metadata": {
-        "name": "kube-system", "labels": {"fairlead.io/separation": "strict"},
+        "name": "kube-system", "labels": {"fairlead.io/separation": "strict", "fairlead.io/static-pods": "false"},
         "annotations": {"fairlead.io/node-ranges": "198.18.0.0/24"},
     }});
     put(&mut facts.objects.namespaces, patched(system, &[]));
@@ -707,8 +707,8 @@ fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
     };
     lasting(plain, &[]);
     let found = "warning ClusterUnhardened Cluster: It has tenants. Its other namespaces are not separated. Its nodes \
-                 do not encrypt their traffic. Any node can get all TLS keys. A node can claim any address. A member \
-                 stores Secrets unencrypted.";
+                 do not encrypt their traffic. Any node can get all TLS keys. A node can claim any address. A node \
+                 can add pods to the Services of kube-system. A member stores Secrets unencrypted.";
     with_tenant(plain, &[found]);
 }
 
