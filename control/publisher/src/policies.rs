@@ -25,7 +25,13 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use fairlead_api::{kinds::pod::mirror::MIRROR_ANNOTATION, legs, log_pipeline, network::Vpc};
+use fairlead_api::{
+    kinds::pod::mirror::MIRROR_ANNOTATION,
+    legs, log_pipeline,
+    network::Vpc,
+    tenancy::{TENANT, is_tenant},
+    traffic_policy::Tier,
+};
 use fairlead_objects::{Cache, Object, ObjectName, pod_addresses};
 use fairlead_proto::octets;
 use fairlead_proto_node::{self as node, Endpoint};
@@ -58,7 +64,10 @@ const OUTSIDER: u64 = 2;
 /// The identity of a node's node ports, as the subject of the NodePolicies that cover them.
 const NODE_PORTS: u64 = u64::MAX;
 
-/// Takes the place of the rules that a node's state has no room for.
+/// The memory for the rules of all of a tenant's groups. Each group with other policies needs a copy of its own.
+const TENANT_BYTES_MAX: usize = 32 << 20;
+
+/// Takes the place of the rules that a node's state, or a tenant's share of the memory, has no room for.
 static NOTHING_ALLOWED: LazyLock<Arc<Rules>> = LazyLock::new(|| {
     Arc::new(Rules::new(node::SubjectPolicy {
         isolates_ingress: true,
@@ -226,17 +235,30 @@ impl Memory {
             for pod in self.cache.pods_on(node) {
                 let ObjectName { namespace, name } = pod.object_name();
                 let endpoint = self.endpoints.get(&(namespace, name));
-                if endpoint.is_some_and(|endpoint| identities.contains(&endpoint.identity)) {
+                if let Some(endpoint) = endpoint.filter(|it| identities.contains(&it.identity)) {
+                    let cause = match self.exceeds_tenants_share(endpoint.identity) {
+                        true => format!(
+                            "the rules for all pods of this tenant exceed {} MiB",
+                            TENANT_BYTES_MAX >> 20
+                        ),
+                        false => format!(
+                            "the rules for the pods of {node} exceed {} MiB, and this namespace has the most",
+                            POLICIES_BYTES_MAX >> 20
+                        ),
+                    };
                     let message = format!(
-                        "the rules for the pods of {node} exceed {} MiB, and this namespace has the most, so the pod reaches \
-                         only the DNS: make the namespace's policies smaller",
-                        POLICIES_BYTES_MAX >> 20
+                        "{cause}, so the pod reaches only the DNS: make the namespace's policies smaller"
                     );
                     let reason = "PolicyNotInForce";
                     problems.set(&**pod, Some(Problem { reason, message }));
                 }
             }
         }
+    }
+
+    fn exceeds_tenants_share(&self, identity: u64) -> bool {
+        let rules = self.subjects.get(&identity);
+        rules.is_some_and(|rules| Arc::ptr_eq(rules, &NOTHING_ALLOWED))
     }
 
     /// The identities among a node's `subjects` whose rules find no room in its state.
@@ -399,7 +421,8 @@ impl Memory {
             Some((*identity, Arc::clone(subject)))
         });
         let mut now = BTreeMap::from_iter(subjects);
-        let cut_off = self.too_large(&now);
+        let mut cut_off = self.too_large(&now);
+        cut_off.extend(now.keys().filter(|one| self.exceeds_tenants_share(**one)));
         now.extend(
             cut_off
                 .iter()
@@ -554,9 +577,26 @@ fn put_together(memory: &mut Memory) {
     }
     let mut before = std::mem::take(&mut memory.recipes);
     memory.subjects.clear();
+    let mut of_tenants: HashMap<&str, usize> = HashMap::new();
     for (identity, policies) in of_subjects {
         let group = &*groups[&identity];
-        let entry = memory.recipes.entry(Recipe::new(group, &policies));
+        let recipe = Recipe::new(group, &policies);
+        let label = group.namespace_labels.get(TENANT).map(String::as_str);
+        if is_tenant(label) && !memory.recipes.contains_key(&recipe) {
+            let own = policies
+                .iter()
+                .filter(|one| one.policy.tier == Tier::Namespace);
+            let bytes: usize = own.map(|one| one.bytes()).sum();
+            let spent = of_tenants.entry(&group.namespace).or_default();
+            if *spent + bytes > TENANT_BYTES_MAX {
+                memory
+                    .subjects
+                    .insert(identity, Arc::clone(&NOTHING_ALLOWED));
+                continue;
+            }
+            *spent += bytes;
+        }
+        let entry = memory.recipes.entry(recipe);
         let rules = entry.or_insert_with_key(|recipe| {
             before.remove(recipe).unwrap_or_else(|| {
                 let message = rules::combine(Some(group), &policies, groups);

@@ -84,6 +84,30 @@ impl Resolved {
         rules.any(|rule| !rule.named_ports.is_empty())
     }
 
+    /// An estimate of the memory that its rules take for one subject. It builds none of them.
+    pub(super) fn bytes(&self) -> usize {
+        const RULE_BYTES: usize = 320;
+        const TEXT_BYTES: usize = 96;
+        const NUMBER_BYTES: usize = 8;
+        /// A named port becomes one rule for each number that a peer gives it.
+        const NUMBERS_OF_NAME: usize = 64;
+        let mut bytes = 0;
+        for direction in Direction::BOTH {
+            for (rule, peers) in self.rules(direction) {
+                let excepted: usize = rule.blocks.iter().map(|block| block.except.len()).sum();
+                let texts = rule.blocks.len() + excepted + rule.names.len() + peers.nodes.len();
+                let (identities, named) = (peers.identities.len(), rule.named_ports.len());
+                let numbers = identities + rule.ports.len() + rule.icmp.len() + named;
+                bytes += RULE_BYTES + texts * TEXT_BYTES + numbers * NUMBER_BYTES;
+                if direction == Direction::Egress {
+                    let rules = identities.min(NUMBERS_OF_NAME);
+                    bytes += named * (identities * NUMBER_BYTES + rules * RULE_BYTES);
+                }
+            }
+        }
+        bytes
+    }
+
     fn rules(&self, direction: Direction) -> impl Iterator<Item = (&Rule, &Peers)> {
         let peers = &self.peers[direction as usize];
         self.policy.rules(direction).iter().zip(peers)

@@ -601,3 +601,19 @@ fn endpoint_tells_a_pod_from_its_namesake_unless_it_is_a_mirror() {
     fairlead_objects::annotate(&mut pod, MIRROR_ANNOTATION, "hash");
     assert_eq!(uid_hash(&pod), 0);
 }
+
+#[test]
+fn tenants_rules_are_built_only_as_far_as_its_share_goes() {
+    let ports = vec![json!({"port": "absent"}); 12_000];
+    let large = json!({"spec": {"podSelector": {}, "egress": [{"to": [{"podSelector": {}}], "ports": ports}]}});
+    let own = PODS.map(|name| json!({"spec": {"podSelector": {"matchLabels": {"pod": name}}}}));
+    let mut cache = cluster(&[&own[..], &[large]].concat());
+    let mut memory = Memory::default();
+    for (tenant, expected) in [("true", 1), ("false", 0)] {
+        let namespace = json!({"metadata": {"name": "x", "labels": {TENANT: tenant}}});
+        set::<Namespace>(&mut cache.namespaces, namespace);
+        compiled(&cache, &mut memory);
+        let cut_off: usize = memory.cut_off.values().map(BTreeSet::len).sum();
+        assert_eq!((cut_off, memory.recipes.len()), (expected, 3 - expected));
+    }
+}
