@@ -87,15 +87,22 @@ impl Set {
 /// Older versions made a set for each spelling of a template. Among those, the one in use must win: it has the same
 /// spelling, or else the highest revision.
 pub(super) fn current(all: &[Set], deployment: &Deployment) -> Option<usize> {
-    let matching = |is_same: fn(&PodTemplateSpec, &PodTemplateSpec) -> bool| {
-        (0..all.len()).filter(move |index| {
-            let own = all[*index].object.spec.template.as_ref();
-            own.is_some_and(|own| is_same(&deployment.spec.template, own))
-        })
-    };
     let revision = |index: &usize| history::number(&all[*index].object, REVISION);
-    let literal = matching(template::is_same).next();
-    literal.or_else(|| matching(template::means_same).max_by_key(revision))
+    let literal = matching(all, deployment, template::without_hash).next();
+    literal.or_else(|| matching(all, deployment, template::meaning).max_by_key(revision))
+}
+
+/// The indexes of the sets whose template has the same `form` as the Deployment's.
+fn matching<T: PartialEq>(
+    all: &[Set],
+    deployment: &Deployment,
+    form: fn(&PodTemplateSpec) -> T,
+) -> impl Iterator<Item = usize> {
+    let wanted = form(&deployment.spec.template);
+    (0..all.len()).filter(move |index| {
+        let own = all[*index].object.spec.template.as_ref();
+        own.is_some_and(|own| form(own) == wanted)
+    })
 }
 
 /// A Deployment's ReplicaSets, oldest first, and which one has the current template.

@@ -2,7 +2,7 @@
 
 use fairlead_api::schema;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The label that tells the ReplicaSets of a Deployment apart.
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
@@ -23,19 +23,14 @@ pub(crate) fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> Strin
         .collect()
 }
 
-/// Whether two templates are the same but for the hash label.
-pub(super) fn is_same(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
-    without_hash(one) == without_hash(other)
-}
-
-/// As [`is_same`], but zero values that Go cannot tell from absent ones are no difference.
-pub(super) fn means_same(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
+/// As [`without_hash`], in a form in which zero values that Go cannot tell from absent ones are no difference.
+pub(super) fn meaning(template: &PodTemplateSpec) -> Value {
     let kind = schema::type_named("core.v1.PodTemplateSpec").expect("it is in the table of types");
-    let go_form = |template| schema::go_form(kind, &json!(without_hash(template)));
-    go_form(one) == go_form(other)
+    schema::go_form(kind, &json!(without_hash(template)))
 }
 
-fn without_hash(template: &PodTemplateSpec) -> PodTemplateSpec {
+/// The form in which two templates are compared.
+pub(super) fn without_hash(template: &PodTemplateSpec) -> PodTemplateSpec {
     let mut template = template.clone();
     if let Some(metadata) = &mut template.metadata {
         if let Some(labels) = &mut metadata.labels {
