@@ -15,6 +15,9 @@ pub struct Tmpfs {
     pub path: PathBuf,
     /// The kernel's default if `None`.
     pub size_bytes: Option<u64>,
+    /// How many files, directories and links it can hold; the kernel's default if `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files_max: Option<u64>,
     /// If set, it is a hugetlbfs with pages of this size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page_bytes: Option<u64>,
@@ -46,6 +49,9 @@ fn try_mount(tmpfs: &Tmpfs) -> io::Result<()> {
     let mut options = format!("mode={mode:o}");
     if let Some(size) = tmpfs.size_bytes {
         options.push_str(&format!(",size={size}"));
+    }
+    if let Some(count) = tmpfs.files_max {
+        options.push_str(&format!(",nr_inodes={count}"));
     }
     let mut kind = "tmpfs";
     if let Some(bytes) = tmpfs.page_bytes {

@@ -4,20 +4,22 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::FileKeySelector;
 
-use crate::ReferenceError;
+use crate::{Budget, ReferenceError};
 
 const BLANKS: [char; 2] = [' ', '\t'];
 
 /// The content of the files that exist, by volume and path.
 pub type EnvFiles = BTreeMap<(String, String), String>;
 
-/// The selected value; `None` if it is optional and absent.
+/// The selected value; `None` if it is optional and absent. The search is charged to `read`.
 pub(crate) fn value(
     files: &EnvFiles,
     selector: &FileKeySelector,
+    read: &mut Budget,
 ) -> Result<Option<String>, ReferenceError> {
     let (volume, path) = (selector.volume_name.clone(), selector.path.clone());
     let text = files.get(&(volume.clone(), path.clone()));
+    read.charge(text.map_or(0, String::len))?;
     let why = match text.map(|text| find(text, &selector.key)) {
         Some(Ok(Some(value))) => return Ok(Some(value.to_owned())),
         Some(Ok(None)) | None if selector.optional == Some(true) => return Ok(None),

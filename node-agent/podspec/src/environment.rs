@@ -3,31 +3,58 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
+use k8s_openapi::api::core::v1::{Container, EnvVarSource, Pod};
 
 use super::{EnvFiles, PodContext, env_files, fields, links};
-use crate::{Objects, ReferenceError, Source, is_static};
+use crate::{Budget, Objects, ReferenceError, Source, is_static};
 
 /// What a container without a PATH gets; a runtime could find no command without one.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The `TERM` of a process with a terminal, unless the image or the pod sets one.
 const DEFAULT_TERM: &str = "xterm";
-/// Each variable can double an earlier one. Linux starts no program with more than 6 MiB of variables and arguments.
-const EXPANDED_MIB_MAX: usize = 16;
-/// The memory of a variable beside its name and its value.
-const VARIABLE_BYTES: usize = 64;
+
+/// `execve` never takes more, so this limit stops no container that could start.
+const OF_EXECVE: Budget = Budget::new(
+    "the container's variables and arguments",
+    6 << 20,
+    "Linux passes no more to a program, so put large values into a volume",
+);
+/// What `execve` counts for each string beside its text: a pointer and a NUL.
+const STRING_BYTES: usize = 9;
+/// About what a string costs the agent beside its text. A tenant's pod pays that.
+const TENANTS_STRING_BYTES: usize = 64;
+/// Bounds the time for one environment. It also counts the values that are skipped or replaced.
+const READ: Budget = Budget::new(
+    "the values and files that the container's variables are taken from",
+    64 << 20,
+    "name each source only once",
+);
 
 /// Variables in order, each name once.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Environment {
     variables: Vec<(String, String)>,
     /// Where each name is among them: a namespace may have thousands of Services.
     places: HashMap<String, usize>,
+    /// The variables are charged to it.
+    budget: Budget,
+    /// The cost of a variable or an argument beside its text.
+    string_bytes: usize,
+}
+
+impl Default for Environment {
+    fn default() -> Self {
+        Self {
+            variables: Vec::new(),
+            places: HashMap::new(),
+            budget: OF_EXECVE,
+            string_bytes: STRING_BYTES,
+        }
+    }
 }
 
 impl Environment {
-    /// The environment of a container of `pod`. If it succeeds, the container's arguments and mount paths expand to a
-    /// bounded size too.
+    /// The environment of a container of `pod`.
     pub fn of(
         container: &Container,
         pod: &Pod,
@@ -39,14 +66,18 @@ impl Environment {
     ) -> Result<Self, ReferenceError> {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let mut environment = Self::default();
-        environment.set("PATH", DEFAULT_PATH.to_owned());
-        environment.set("HOSTNAME", hostname.to_owned());
+        if objects.tenant_of(pod).is_some() {
+            environment.budget = Budget::of_tenants_container(pod);
+            environment.string_bytes = TENANTS_STRING_BYTES;
+        }
+        environment.set("PATH", DEFAULT_PATH.to_owned())?;
+        environment.set("HOSTNAME", hostname.to_owned())?;
         if container.tty == Some(true) {
-            environment.set("TERM", DEFAULT_TERM.to_owned());
+            environment.set("TERM", DEFAULT_TERM.to_owned())?;
         }
         for variable in image {
             if let Some((name, value)) = variable.split_once('=') {
-                environment.set(name, value.to_owned());
+                environment.set(name, value.to_owned())?;
             }
         }
         let services = pod_context.services.as_deref();
@@ -56,14 +87,9 @@ impl Environment {
         let spec = pod.spec.as_ref();
         let wants_links = spec.and_then(|spec| spec.enable_service_links) != Some(false);
         for (name, value) in links::variables(services, namespace, wants_links) {
-            environment.set(&name, value);
+            environment.set(&name, value)?;
         }
-        let mut room = EXPANDED_MIB_MAX << 20;
-        let mut spend = |bytes: usize| {
-            let rest = room.checked_sub(bytes.saturating_add(VARIABLE_BYTES));
-            room = rest.ok_or(ReferenceError::TooLarge(EXPANDED_MIB_MAX))?;
-            Ok::<(), ReferenceError>(())
-        };
+        let mut read = READ;
         for from in container.env_from.iter().flatten() {
             let (source, name, optional) = match (&from.config_map_ref, &from.secret_ref) {
                 (Some(map), _) => (Source::ConfigMap, &map.name, map.optional),
@@ -74,10 +100,10 @@ impl Environment {
             match objects.entries(source, namespace, name) {
                 Ok(entries) => {
                     for (key, value) in entries {
-                        spend(prefix.len() + key.len() + value.len())?;
+                        read.charge(prefix.len() + key.len() + value.len() + TENANTS_STRING_BYTES)?;
                         // What is no text can be no variable.
-                        if let Ok(value) = String::from_utf8(value) {
-                            environment.set(&format!("{prefix}{key}"), value);
+                        if let Ok(value) = str::from_utf8(value) {
+                            environment.set(&format!("{prefix}{key}"), value.to_owned())?;
                         }
                     }
                 }
@@ -86,43 +112,37 @@ impl Environment {
             }
         }
         for variable in container.env.iter().flatten() {
-            let resolve = || resolve(variable, container, pod, objects, files, pod_context);
-            if variable.value_from.is_none() {
+            let source = variable.value_from.as_ref();
+            let value = if let Some(file) = source.and_then(|it| it.file_key_ref.as_ref()) {
+                env_files::value(files, file, &mut read)?
+            } else if let Some(source) = source {
+                resolve(source, container, pod, objects, pod_context, &mut read)?
+            } else {
                 let text = variable.value.as_deref().unwrap_or_default();
-                spend(environment.expanded_bytes(text))?;
-                environment.set(&variable.name, environment.expand(text));
-            } else if let Some(value) = resolve()? {
-                spend(value.len())?;
-                environment.set(&variable.name, value);
+                let value = environment.expand(text, &mut environment.unused_budget())?;
+                read.charge(value.len())?;
+                Some(value)
+            };
+            if let Some(value) = value {
+                environment.set(&variable.name, value)?;
             }
-        }
-        let arguments = container.command.iter().chain(&container.args).flatten();
-        let mounts = container.volume_mounts.iter().flatten();
-        let paths = mounts.flat_map(|mount| mount.sub_path_expr.iter().chain([&mount.mount_path]));
-        for text in arguments.chain(paths) {
-            spend(environment.expanded_bytes(text))?;
         }
         Ok(environment)
     }
 
-    /// An upper bound on the length of `text` once it is expanded.
-    fn expanded_bytes(&self, text: &str) -> usize {
-        let mut bytes = text.len();
-        replace_references(text, |name| {
-            bytes += self.get(name).map_or(0, str::len);
-            String::new()
-        });
-        bytes
-    }
-
     /// Adds a variable, or replaces its value.
-    pub fn set(&mut self, name: &str, value: String) {
+    fn set(&mut self, name: &str, value: String) -> Result<(), ReferenceError> {
         if let Some(place) = self.places.get(name) {
-            self.variables[*place].1 = value;
+            let present = &mut self.variables[*place].1;
+            self.budget.refund(present.len());
+            self.budget.charge(value.len())?;
+            *present = value;
         } else {
+            (self.budget).charge(name.len() + value.len() + self.string_bytes)?;
             self.places.insert(name.to_owned(), self.variables.len());
             self.variables.push((name.to_owned(), value));
         }
+        Ok(())
     }
 
     fn get(&self, name: &str) -> Option<&str> {
@@ -130,32 +150,62 @@ impl Environment {
         Some(&self.variables[place].1)
     }
 
-    /// Replaces `$(NAME)` by the variable's value; `$$` is a dollar; an unknown name stays.
-    pub fn expand(&self, text: &str) -> String {
-        replace_references(text, |name| match self.get(name) {
-            Some(value) => value.to_owned(),
-            None => format!("$({name})"),
-        })
+    /// A budget as large as that of the variables, for what is not passed to the program with them.
+    pub fn unused_budget(&self) -> Budget {
+        self.budget.unused()
     }
 
-    /// The same, where every name must have a value.
+    /// The program's arguments: those of the image as they are, and then the container's `own`, expanded.
     ///
     /// # Errors
-    /// The names that have none, with commas.
-    pub fn expand_all(&self, text: &str) -> Result<String, String> {
+    /// They need more than the variables have left of the budget.
+    pub fn arguments<'a>(
+        &self,
+        of_image: impl IntoIterator<Item = &'a String>,
+        own: impl IntoIterator<Item = &'a String>,
+    ) -> Result<Vec<String>, ReferenceError> {
+        let (mut budget, mut arguments) = (self.budget, Vec::new());
+        for text in of_image {
+            budget.charge(text.len() + self.string_bytes)?;
+            arguments.push(text.clone());
+        }
+        for text in own {
+            budget.charge(self.string_bytes)?;
+            arguments.push(self.expand(text, &mut budget)?);
+        }
+        Ok(arguments)
+    }
+
+    /// Replaces `$(NAME)` by the variable's value; `$$` is a dollar; an unknown name stays.
+    ///
+    /// # Errors
+    /// The result does not fit into `budget`.
+    pub fn expand(&self, text: &str, budget: &mut Budget) -> Result<String, ReferenceError> {
+        replace_references(text, budget, |name| self.get(name))
+    }
+
+    /// The same, where every name must have a value. The inner error has the names that have none, with commas.
+    ///
+    /// # Errors
+    /// The result does not fit into `budget`.
+    pub fn expand_all(
+        &self,
+        text: &str,
+        budget: &mut Budget,
+    ) -> Result<Result<String, String>, ReferenceError> {
         let mut missing = BTreeSet::new();
-        let expanded = replace_references(text, |name| {
+        let expanded = replace_references(text, budget, |name| {
             let value = self.get(name).unwrap_or_default();
             if value.is_empty() {
                 missing.insert(name.to_owned());
             }
-            value.to_owned()
-        });
-        if missing.is_empty() {
+            Some(value)
+        })?;
+        Ok(if missing.is_empty() {
             Ok(expanded)
         } else {
             Err(Vec::from_iter(missing).join(", "))
-        }
+        })
     }
 
     /// Names and values.
@@ -172,46 +222,50 @@ impl Environment {
     }
 }
 
-/// Replaces each `$(NAME)` by what `value` says of the name, and `$$` by a dollar.
-fn replace_references(text: &str, mut value: impl FnMut(&str) -> String) -> String {
-    let mut expanded = String::with_capacity(text.len());
+/// Replaces `$$` by a dollar, and each `$(NAME)` by its `value`, if it has one.
+fn replace_references<'a>(
+    text: &str,
+    budget: &mut Budget,
+    mut value: impl FnMut(&str) -> Option<&'a str>,
+) -> Result<String, ReferenceError> {
+    let mut expanded = String::new();
+    let mut push = |part: &str| budget.charge(part.len()).map(|()| expanded.push_str(part));
+    // No reference begins in the end that has no `)`. A search there for each `$(` would take quadratic time.
+    let unclosed = text.len() - text.rfind(')').map_or(0, |last| last + 1);
     let mut rest = text;
-    // Otherwise each `$(` in this tail would be searched to its end.
-    let unclosed = text.rsplit(')').next().unwrap_or_default().len();
     while let Some(dollar) = rest.find('$') {
-        expanded.push_str(&rest[..dollar]);
-        rest = &rest[dollar + 1..];
+        push(&rest[..dollar])?;
+        let from_dollar = &rest[dollar..];
+        rest = &from_dollar[1..];
         if let Some(after) = rest.strip_prefix('$') {
-            expanded.push('$');
+            push("$")?;
             rest = after;
-        } else if let Some((name, after)) = rest
-            .strip_prefix('(')
-            .filter(|inner| inner.len() > unclosed)
-            .and_then(|inner| inner.split_once(')'))
+        } else if rest.len() > unclosed
+            && let Some((name, after)) = rest
+                .strip_prefix('(')
+                .and_then(|inner| inner.split_once(')'))
         {
-            expanded.push_str(&value(name));
+            let reference = &from_dollar[..from_dollar.len() - after.len()];
+            push(value(name).unwrap_or(reference))?;
             rest = after;
         } else {
-            expanded.push('$');
+            push("$")?;
         }
     }
-    expanded.push_str(rest);
-    expanded
+    push(rest)?;
+    Ok(expanded)
 }
 
-/// The value of `valueFrom`; `None` if it is optional and absent.
+/// The value of a `valueFrom` that names no file; `None` if it is optional and absent. It is charged to `read`.
 fn resolve(
-    variable: &EnvVar,
+    source: &EnvVarSource,
     container: &Container,
     pod: &Pod,
     objects: &Objects,
-    files: &EnvFiles,
     pod_context: &PodContext,
+    read: &mut Budget,
 ) -> Result<Option<String>, ReferenceError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let Some(source) = &variable.value_from else {
-        return Ok(None);
-    };
     let (kind, name, key, optional) = if let Some(reference) = &source.config_map_key_ref {
         (
             Source::ConfigMap,
@@ -227,16 +281,17 @@ fn resolve(
             reference.optional,
         )
     } else if let Some(reference) = &source.field_ref {
-        return fields::field(reference, pod, pod_context).map(Some);
+        let value = fields::field(reference, pod, pod_context)?;
+        return read.charge(value.len()).map(|()| Some(value));
     } else if let Some(reference) = &source.resource_field_ref {
         return fields::resource(reference, pod, &container.name, pod_context).map(Some);
-    } else if let Some(reference) = &source.file_key_ref {
-        return env_files::value(files, reference);
     } else {
         return Ok(None);
     };
+    let entry = objects.entry(kind, namespace, name, key);
+    read.charge(entry.map_or(0, <[u8]>::len))?;
     match objects.text(kind, namespace, name, key) {
-        Ok(text) => Ok(Some(text)),
+        Ok(text) => Ok(Some(text.to_owned())),
         Err(_) if optional == Some(true) => Ok(None),
         Err(error) => Err(error),
     }
@@ -281,35 +336,6 @@ mod tests {
         }))
         .unwrap();
         Objects::new([map], [])
-    }
-
-    #[test]
-    fn references_cannot_multiply_a_variable_without_bound() {
-        use serde_json::json;
-        let doubled = |times: usize| {
-            let mut env = vec![json!({"name": "A", "value": "$(A)$(A)"}); times];
-            env.insert(0, json!({"name": "A", "value": "x"}));
-            env
-        };
-        let many = "$(A)".repeat(200);
-        for (mut spec, fits) in [
-            (json!({"env": doubled(17)}), true),
-            (json!({"env": doubled(60)}), false),
-            (json!({"env": doubled(17), "args": [many]}), false),
-            (
-                json!({"env": doubled(17), "volumeMounts": [{"name": "a", "mountPath": many}]}),
-                false,
-            ),
-            (
-                json!({"envFrom": vec![json!({"configMapRef": {"name": "m"}, "prefix": "P".repeat(1 << 20)}); 17]}),
-                false,
-            ),
-        ] {
-            spec["name"] = "c".into();
-            let refusal = environment(spec, &objects()).err();
-            assert_eq!(refusal.is_some_and(|why| why.contains("16 MiB")), !fits);
-        }
-        assert_eq!(Environment::default().expand("$() $($( $$"), "$() $($( $");
     }
 
     #[test]
@@ -373,15 +399,63 @@ mod tests {
     #[test]
     fn sub_path_needs_a_value_for_every_name() {
         let mut environment = Environment::default();
-        environment.set("POD", "web-0".to_owned());
-        environment.set("EMPTY", String::new());
-        assert_eq!(environment.expand_all("a/$(POD)/$$").unwrap(), "a/web-0/$");
+        environment.set("POD", "web-0".to_owned()).unwrap();
+        environment.set("EMPTY", String::new()).unwrap();
+        let mut budget = environment.unused_budget();
+        let mut expand = |text| environment.expand_all(text, &mut budget).unwrap();
+        assert_eq!(expand("a/$(POD)/$$").unwrap(), "a/web-0/$");
         assert_eq!(
-            environment
-                .expand_all("$(NONE)/$(EMPTY)/$(POD)")
-                .unwrap_err(),
+            expand("$(NONE)/$(EMPTY)/$(POD)").unwrap_err(),
             "EMPTY, NONE"
         );
+    }
+
+    #[test]
+    fn unclosed_references_stay_and_cost_one_pass() {
+        let environment = environment(serde_json::json!({"name": "c"}), &objects()).unwrap();
+        let unclosed = "$(".repeat(1 << 20);
+        let text = format!("$(A){unclosed}$$");
+        let expanded = environment.expand(&text, &mut environment.unused_budget());
+        assert!(expanded.unwrap() == format!("image{unclosed}$"));
+        let expanded = environment.expand("$() $($( $$", &mut environment.unused_budget());
+        assert_eq!(expanded.unwrap(), "$() $($( $");
+    }
+
+    #[test]
+    fn small_spec_cannot_name_more_than_the_limit() {
+        use serde_json::json;
+        let map = json!({"metadata": {"name": "m", "namespace": "n"}, "data": {"K": "x".repeat(100_000)}});
+        let trusted = Objects::new([serde_json::from_value(map).unwrap()], []);
+        let tenants = trusted.clone().with_tenants(["n".to_owned()]);
+        let doubling = vec![json!({"name": "A", "value": "$(A)$(A)"}); 40];
+        let from = |prefix: String| json!({"configMapRef": {"name": "m"}, "prefix": prefix});
+        let prefixed = |count| Vec::from_iter((0..count).map(|index| from(format!("P{index}"))));
+        for (key, list, objects, expected) in [
+            ("env", doubling, &trusted, Some("limit of 6144 KiB")),
+            ("envFrom", prefixed(60), &trusted, None),
+            ("envFrom", prefixed(70), &trusted, Some("limit of 6144 KiB")),
+            ("envFrom", prefixed(10), &tenants, None),
+            ("envFrom", prefixed(11), &tenants, Some("limit of 1024 KiB")),
+            ("envFrom", vec![from(String::new()); 20], &tenants, None),
+            (
+                "envFrom",
+                vec![from(String::new()); 700],
+                &tenants,
+                Some("limit of 65536 KiB"),
+            ),
+        ] {
+            let refusal = environment(json!({"name": "c", key: list}), objects).err();
+            let names = |text| refusal.as_ref().is_some_and(|it| it.contains(text));
+            assert!(
+                expected.map_or(refusal.is_none(), names),
+                "{expected:?}: {refusal:?}"
+            );
+        }
+        let spec = json!({"name": "c", "envFrom": prefixed(5)});
+        let environment = environment(spec, &tenants).unwrap();
+        let own = vec!["$(P0K)".to_owned(); 6];
+        assert!(environment.arguments([], &own[..5]).is_ok());
+        assert!(environment.arguments([], &own).is_err());
     }
 
     #[test]

@@ -64,32 +64,29 @@ fn joined(addresses: &[IpAddr]) -> String {
 
 /// Labels or annotations as a downward volume lists them: `key="escaped value"`.
 fn listed(map: Option<&BTreeMap<String, String>>) -> String {
-    let lines: Vec<String> = map
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| {
-            format!(
-                "{key}=\"{}\"",
-                String::from_iter(value.chars().map(escaped))
-            )
-        })
-        .collect();
-    lines.join("\n")
+    let mut text = String::new();
+    for (key, value) in map.into_iter().flatten() {
+        let separator = if text.is_empty() { "" } else { "\n" };
+        text.extend([separator, key.as_str(), "=\""]);
+        value.chars().for_each(|c| push_escaped(&mut text, c));
+        text.push('"');
+    }
+    text
 }
 
-/// A character as Go's `%q` writes it, so that Go's `strconv.Unquote` can read it.
-fn escaped(c: char) -> String {
+/// Adds a character as Go's `%q` writes it, so that Go's `strconv.Unquote` can read it.
+fn push_escaped(text: &mut String, c: char) {
     match c {
-        '"' | '\\' | '\n' | '\r' | '\t' => c.escape_default().to_string(),
-        '\x07' => r"\a".to_owned(),
-        '\x08' => r"\b".to_owned(),
-        '\x0b' => r"\v".to_owned(),
-        '\x0c' => r"\f".to_owned(),
-        _ if c.is_ascii_control() => format!(r"\x{:02x}", u32::from(c)),
+        '"' | '\\' | '\n' | '\r' | '\t' => text.extend(c.escape_default()),
+        '\x07' => text.push_str(r"\a"),
+        '\x08' => text.push_str(r"\b"),
+        '\x0b' => text.push_str(r"\v"),
+        '\x0c' => text.push_str(r"\f"),
+        _ if c.is_ascii_control() => text.push_str(&format!(r"\x{:02x}", u32::from(c))),
         _ if c.is_control() || (c.is_whitespace() && c != ' ') => {
-            format!(r"\u{:04x}", u32::from(c))
+            text.push_str(&format!(r"\u{:04x}", u32::from(c)));
         }
-        _ => c.to_string(),
+        _ => text.push(c),
     }
 }
 

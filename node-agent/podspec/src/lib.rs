@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod budget;
 mod containers;
 mod context;
 mod env_files;
@@ -17,6 +18,7 @@ mod objects;
 mod priority;
 mod storage_objects;
 
+pub use budget::Budget;
 pub use containers::{Role, container, roles};
 pub use context::{ClusterService, ClusterServicePort, PodContext};
 pub use env_files::EnvFiles;

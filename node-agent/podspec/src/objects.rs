@@ -65,14 +65,19 @@ pub enum ReferenceError {
     /// The downward API has no such field.
     #[error("field {0:?} of a pod is not offered to its containers")]
     Field(String),
-    /// The variables and all that refers to them would exceed this many MiB.
-    #[error(
-        "the variables, arguments and mount paths of a container may take {0} MiB once they are expanded: shorten them"
-    )]
-    TooLarge(usize),
     /// The variables for Services are not known yet.
     #[error("this node has not been told the cluster's Services yet")]
     Services,
+    /// A [`Budget`](crate::Budget) is used up.
+    #[error("{what} exceed the limit of {kib} KiB: {advice}")]
+    Limit {
+        /// What has been charged.
+        what: &'static str,
+        /// The limit.
+        kib: usize,
+        /// What the pod's owner can do.
+        advice: &'static str,
+    },
 }
 
 /// Which of the two kinds a reference means.
@@ -83,6 +88,12 @@ pub enum Source {
     /// A Secret in the pod's namespace.
     Secret,
 }
+
+/// The two maps of a ConfigMap or a Secret.
+type Maps<'a> = (
+    Option<&'a BTreeMap<String, String>>,
+    Option<&'a BTreeMap<String, ByteString>>,
+);
 
 fn by_name<K: Metadata<Ty = ObjectMeta>>(
     objects: impl IntoIterator<Item = K>,
@@ -97,20 +108,19 @@ fn by_name<K: Metadata<Ty = ObjectMeta>>(
     named.collect()
 }
 
-fn text_at<'a>(data: Option<&'a BTreeMap<String, String>>, key: &str) -> Option<&'a [u8]> {
-    Some(data?.get(key)?.as_bytes())
-}
-
-fn bytes_at<'a>(data: Option<&'a BTreeMap<String, ByteString>>, key: &str) -> Option<&'a [u8]> {
-    Some(data?.get(key)?.0.as_slice())
-}
-
 impl Source {
     /// The kind as kubelet's messages spell it.
     pub fn kind(self) -> &'static str {
         match self {
             Self::ConfigMap => "configmap",
             Self::Secret => "secret",
+        }
+    }
+
+    fn not_found(self, name: &str) -> ReferenceError {
+        ReferenceError::NotFound {
+            kind: self.kind(),
+            name: name.to_owned(),
         }
     }
 }
@@ -147,37 +157,38 @@ impl Objects {
         self.tenants.get(namespace).map(String::as_str)
     }
 
+    /// The API server lets no key be in both maps.
+    fn maps(
+        &self,
+        source: Source,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Maps<'_>, ReferenceError> {
+        let key = (namespace.to_owned(), name.to_owned());
+        let maps = match source {
+            Source::ConfigMap => (self.config_maps.get(&key))
+                .map(|object| (object.data.as_ref(), object.binary_data.as_ref())),
+            Source::Secret => (self.secrets.get(&key))
+                .map(|object| (object.string_data.as_ref(), object.data.as_ref())),
+        };
+        maps.ok_or_else(|| source.not_found(name))
+    }
+
     /// Everything an object holds.
     pub fn entries(
         &self,
         source: Source,
         namespace: &str,
         name: &str,
-    ) -> Result<BTreeMap<String, Vec<u8>>, ReferenceError> {
-        let key = (namespace.to_owned(), name.to_owned());
-        let entries = match source {
-            Source::ConfigMap => self.config_maps.get(&key).map(|object| {
-                let text = object.data.iter().flatten();
-                let binary = object.binary_data.iter().flatten();
-                text.map(|(key, value)| (key.clone(), value.clone().into_bytes()))
-                    .chain(binary.map(|(key, value)| (key.clone(), value.0.clone())))
-                    .collect()
-            }),
-            Source::Secret => self.secrets.get(&key).map(|object| {
-                let data = object.data.iter().flatten();
-                let text = object.string_data.iter().flatten();
-                data.map(|(key, value)| (key.clone(), value.0.clone()))
-                    .chain(text.map(|(key, value)| (key.clone(), value.clone().into_bytes())))
-                    .collect()
-            }),
-        };
-        entries.ok_or_else(|| ReferenceError::NotFound {
-            kind: source.kind(),
-            name: name.to_owned(),
-        })
+    ) -> Result<BTreeMap<&str, &[u8]>, ReferenceError> {
+        let (text, binary) = self.maps(source, namespace, name)?;
+        let (text, binary) = (text.into_iter().flatten(), binary.into_iter().flatten());
+        let text = text.map(|(key, value)| (key.as_str(), value.as_bytes()));
+        let binary = binary.map(|(key, value)| (key.as_str(), value.0.as_slice()));
+        Ok(binary.chain(text).collect())
     }
 
-    /// One of an object's [`entries`](Self::entries), without a copy of the others.
+    /// One entry.
     pub fn entry(
         &self,
         source: Source,
@@ -185,24 +196,14 @@ impl Objects {
         name: &str,
         key: &str,
     ) -> Result<&[u8], ReferenceError> {
-        let (kind, place) = (source.kind(), (namespace.to_owned(), name.to_owned()));
-        let found = match source {
-            Source::ConfigMap => self.config_maps.get(&place).map(|object| {
-                bytes_at(object.binary_data.as_ref(), key).or(text_at(object.data.as_ref(), key))
-            }),
-            Source::Secret => self.secrets.get(&place).map(|object| {
-                text_at(object.string_data.as_ref(), key).or(bytes_at(object.data.as_ref(), key))
-            }),
-        };
-        let name = place.1;
-        match found {
-            Some(Some(bytes)) => Ok(bytes),
-            Some(None) => {
-                let key = key.to_owned();
-                Err(ReferenceError::NoKey { kind, name, key })
-            }
-            None => Err(ReferenceError::NotFound { kind, name }),
-        }
+        let (text, binary) = self.maps(source, namespace, name)?;
+        let text = text.and_then(|all| all.get(key)).map(String::as_bytes);
+        let found = text.or_else(|| Some(binary?.get(key)?.0.as_slice()));
+        found.ok_or_else(|| ReferenceError::NoKey {
+            kind: source.kind(),
+            name: name.to_owned(),
+            key: key.to_owned(),
+        })
     }
 
     /// The uid of a Secret, if the node has it.
@@ -218,9 +219,9 @@ impl Objects {
         namespace: &str,
         name: &str,
         key: &str,
-    ) -> Result<String, ReferenceError> {
+    ) -> Result<&str, ReferenceError> {
         let bytes = self.entry(source, namespace, name, key)?;
-        String::from_utf8(bytes.to_vec()).map_err(|_| ReferenceError::NotText {
+        str::from_utf8(bytes).map_err(|_| ReferenceError::NotText {
             kind: source.kind(),
             name: name.to_owned(),
             key: key.to_owned(),

@@ -12,6 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fairlead_files::{Survives, remove_tree_if_any, write_atomically};
 use fairlead_images::{Image, Images, Progress};
+use fairlead_podspec::Budget;
 use fairlead_shim::protocol::{
     CONFINEMENT_FILE, CONTAINERS_DIR, ContainerRecord, ContainerState, EXIT_FILE, Executed, Exit,
     IDENTITY_FILE, Phase, READY, RECORD_FILE, Request, Response, SANDBOX_FILE, SPEC_FILE,
@@ -323,13 +324,15 @@ impl Runtime for EmbeddedRuntime {
         let users = sandbox.users.as_ref().map(Users::of_processes);
         let confinement =
             for_steps(&mut spec, sandbox.steps, users).map_err(|error| fail(&error))?;
+        let spec = serde_json::to_vec(&spec).map_err(|error| fail(&error))?;
+        if from.is_of_tenant {
+            // The file lies in the node's memory. An image adds to it, and JSON's escapes do.
+            let mut budget = Budget::of_tenants_container(from.pod);
+            budget.charge(spec.len()).map_err(SpecError::from)?;
+        }
         let write = || -> io::Result<()> {
             fs::create_dir_all(&dir)?;
-            write_atomically(
-                &dir.join(SPEC_FILE),
-                &serde_json::to_vec(&spec)?,
-                Survives::ProcessCrash,
-            )?;
+            write_atomically(&dir.join(SPEC_FILE), &spec, Survives::ProcessCrash)?;
             if let Some(confinement) = &confinement {
                 let bytes = serde_json::to_vec(confinement)?;
                 write_atomically(&dir.join(CONFINEMENT_FILE), &bytes, Survives::ProcessCrash)?;

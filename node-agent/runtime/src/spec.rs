@@ -127,6 +127,8 @@ pub struct ContainerInputs<'a> {
     pub hardware: &'a Hardware,
     /// In any order. Their targets are absolute, without `.` or `..`.
     pub mounts: &'a [BindMount],
+    /// Whether the pod's namespace is a tenant's.
+    pub is_of_tenant: bool,
 }
 
 /// Which namespaces a container has, beside its own mounts.
@@ -283,26 +285,14 @@ pub(crate) fn arguments(
     image: &Image,
     environment: &Environment,
 ) -> Result<Vec<String>, SpecError> {
-    let expand = |texts: &Vec<String>| -> Vec<String> {
-        texts.iter().map(|text| environment.expand(text)).collect()
-    };
-    let command = container
-        .command
-        .as_ref()
-        .filter(|command| !command.is_empty());
-    let args = container.args.as_ref().filter(|args| !args.is_empty());
-    let mut arguments = match command {
-        Some(command) => expand(command),
-        // `ENTRYPOINT [""]` removes the entrypoint of a base image.
-        None => (image.config.entrypoint.clone())
-            .filter(|entrypoint| entrypoint != &[""])
-            .unwrap_or_default(),
-    };
-    match (args, command) {
-        (Some(args), _) => arguments.extend(expand(args)),
-        (None, None) => arguments.extend(image.config.cmd.clone().unwrap_or_default()),
-        (None, Some(_)) => {}
-    }
+    let command = container.command.as_deref().unwrap_or_default();
+    let args = container.args.as_deref().unwrap_or_default();
+    // `ENTRYPOINT [""]` removes the entrypoint of a base image.
+    let entrypoint = (image.config.entrypoint.iter())
+        .filter(|entrypoint| command.is_empty() && **entrypoint != [""]);
+    let cmd = (image.config.cmd.iter()).filter(|_| command.is_empty() && args.is_empty());
+    let of_image = entrypoint.chain(cmd).flatten();
+    let arguments = environment.arguments(of_image, command.iter().chain(args))?;
     if arguments.is_empty() {
         Err(SpecError::NoCommand)
     } else {

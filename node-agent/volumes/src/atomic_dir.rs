@@ -3,9 +3,11 @@
 //! The files are in a directory that is named after the time of writing. The link `..data` points to it, and the names
 //! that programs use are links through `..data`. One rename of that link publishes a new version.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::ops::Bound;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
@@ -19,24 +21,25 @@ const RESERVED: &[u8] = b"..";
 
 /// A file of a projected volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ProjectedFile {
+pub(super) struct ProjectedFile<'a> {
     pub(super) mode: u32,
     /// Its owner, if that is not root.
     pub(super) user: Option<u32>,
-    pub(super) content: Vec<u8>,
+    /// Borrowed from its object, which a pod may list under many paths.
+    pub(super) content: Cow<'a, [u8]>,
 }
 
 /// The desired files of a directory.
-pub(super) struct Content {
-    pub(super) files: BTreeMap<PathBuf, ProjectedFile>,
+pub(super) struct Content<'a> {
+    pub(super) files: BTreeMap<PathBuf, ProjectedFile<'a>>,
     /// The pod's `fsGroup`. It gets everything, and may read it.
     pub(super) group: Option<u32>,
     /// Where containers mount other volumes inside this one. The removal of an old version would detach a mount in it,
     /// so no link may lead to these paths.
-    pub(super) mount_points: Vec<PathBuf>,
+    pub(super) mount_points: BTreeSet<PathBuf>,
 }
 
-impl Content {
+impl Content<'_> {
     /// Publishes the files in `dir`, unless they are there. Completes a call that was interrupted.
     pub(super) fn write(&self, dir: &Path) -> io::Result<()> {
         self.make_dir(dir)?;
@@ -61,7 +64,21 @@ impl Content {
     fn publish(&self, dir: &Path) -> io::Result<PathBuf> {
         let version = jiff::Timestamp::now().strftime("..%Y_%m_%d_%H_%M_%S.%N");
         let version = PathBuf::from(version.to_string());
-        self.make_dir(&dir.join(&version))?;
+        if let Err(error) = self.fill(dir, &version) {
+            // Otherwise each further attempt would take more of the space that is lacking.
+            let _first_error_counts = remove_tree_if_any(&dir.join(&version));
+            return Err(error);
+        }
+        let swap = dir.join("..data_tmp");
+        remove_tree_if_any(&swap)?;
+        symlink(&version, &swap)?;
+        lchown(&swap, None, self.group)?;
+        fs::rename(&swap, dir.join(DATA))?;
+        Ok(version)
+    }
+
+    fn fill(&self, dir: &Path, version: &Path) -> io::Result<()> {
+        self.make_dir(&dir.join(version))?;
         for (path, file) in &self.files {
             let path = version.join(path);
             self.make_parents(dir, &path)?;
@@ -72,21 +89,15 @@ impl Content {
             fchown(&written, file.user, self.group)?;
             written.set_permissions(mode(self.mode_of(file)))?;
         }
-        let swap = dir.join("..data_tmp");
-        remove_tree_if_any(&swap)?;
-        symlink(&version, &swap)?;
-        lchown(&swap, None, self.group)?;
-        fs::rename(&swap, dir.join(DATA))?;
-        Ok(version)
+        Ok(())
     }
 
     /// Links each top-level name. A directory at or above a mount point is a real one, and its entries are linked
     /// instead. A file that is a mount point gets a hard link, and so keeps its first content.
     fn add_links(&self, dir: &Path) -> io::Result<()> {
-        let points = || self.mount_points.iter();
         let names = self.files.keys().map(|path| {
             let parts = path.ancestors().filter(|part| part.parent().is_some());
-            let free = parts.filter(|part| !points().any(|point| point.starts_with(part)));
+            let free = parts.filter(|part| at_or_below(&self.mount_points, part).next().is_none());
             free.last().unwrap_or(path)
         });
         for name in BTreeSet::from_iter(names) {
@@ -95,7 +106,7 @@ impl Content {
                 continue;
             }
             self.make_parents(dir, name)?;
-            if points().any(|point| point == name) {
+            if self.mount_points.contains(name) {
                 fs::hard_link(dir.join(DATA).join(name), &link)?;
             } else {
                 let up = PathBuf::from_iter(name.iter().skip(1).map(|_| ".."));
@@ -114,11 +125,11 @@ impl Content {
                 let bits = path.metadata().map(|found| found.mode() & 0o7777);
                 // 0.1.0 left the mode alone. A new version would empty a running pod's `subPath` mounts.
                 bits.is_ok_and(|bits| bits == self.mode_of(file) || bits == file.mode)
-                    && fs::read(path).is_ok_and(|content| content == file.content)
+                    && fs::read(path).is_ok_and(|content| content == *file.content)
             })
     }
 
-    fn mode_of(&self, file: &ProjectedFile) -> u32 {
+    fn mode_of(&self, file: &ProjectedFile<'_>) -> u32 {
         file.mode | self.group.map_or(0, |_| 0o440)
     }
 
@@ -139,6 +150,15 @@ impl Content {
         chown(path, None, self.group)?;
         fs::set_permissions(path, mode(self.group.map_or(0o755, |_| 0o2755)))
     }
+}
+
+/// Those of `paths` that start with `top`. Paths are ordered by their parts, so these are neighbours.
+pub(super) fn at_or_below<'a>(
+    paths: &'a BTreeSet<PathBuf>,
+    top: &'a Path,
+) -> impl Iterator<Item = &'a PathBuf> {
+    let later = paths.range::<Path, _>((Bound::Included(top), Bound::Unbounded));
+    later.take_while(move |path| path.starts_with(top))
 }
 
 /// Removes the links at or below `name` that lead to nothing. Anything else is a mount point, or a `subPath`.
@@ -172,12 +192,12 @@ fn count_files(dir: &Path) -> io::Result<usize> {
 mod tests {
     use super::*;
 
-    fn content(files: &[(&str, &str)], mount_points: &[&str]) -> Content {
+    fn content(files: &[(&str, &str)], mount_points: &[&str]) -> Content<'static> {
         let files = files.iter().map(|(path, text)| {
             let file = ProjectedFile {
                 mode: 0o400,
                 user: None,
-                content: text.as_bytes().to_vec(),
+                content: text.as_bytes().to_vec().into(),
             };
             (PathBuf::from(path), file)
         });

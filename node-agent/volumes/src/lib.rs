@@ -13,6 +13,7 @@ mod projection;
 mod secret_dir;
 mod storage;
 mod sub_paths;
+mod tenants;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -27,10 +28,10 @@ use fairlead_api::quantity::Quantity;
 use fairlead_api::storage::{is_used, volumes};
 use fairlead_files::Tmpfs;
 use fairlead_podspec::{
-    BindMount, Device, Environment, Objects, PodContext, ReferenceError, roles,
+    BindMount, Budget, Device, Environment, Objects, PodContext, ReferenceError, roles,
 };
 use k8s_openapi::api::core::v1::{
-    Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume,
+    Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume, VolumeMount,
 };
 
 use self::host_path::{check_host_path, is_on_shared_mount};
@@ -48,7 +49,7 @@ pub const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Why a volume cannot be offered yet: Event `FailedMount`, tried again.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    /// A ConfigMap, a Secret or a field is missing.
+    /// A ConfigMap, a Secret or a field is missing, or too large.
     #[error("volume {volume:?}: {source}")]
     Reference {
         /// The volume's name.
@@ -147,16 +148,31 @@ impl Volumes<'_> {
     /// The first volume that fails and that a container uses. The others are prepared all the same, or a deleted
     /// ConfigMap would let the pod's token expire.
     pub fn prepare(&self) -> Result<(), VolumeError> {
-        let mut room = self.projected_bytes_max();
-        let outcomes = self.volumes();
-        let outcomes = Vec::from_iter(outcomes.map(|one| (one, self.prepare_one(one, &mut room))));
-        let mut needed = outcomes
-            .into_iter()
-            .filter(|(one, _)| is_used(self.pod, one));
-        needed.try_for_each(|(_, outcome)| outcome)
+        let (mut in_memory, mut on_disk) = if self.is_of_tenant() {
+            (tenants::IN_MEMORY, tenants::ON_DISK)
+        } else {
+            (Budget::UNLIMITED, Budget::UNLIMITED)
+        };
+        let mut outcome = Ok(());
+        for volume in self.volumes() {
+            let budget = if is_secret(volume) {
+                &mut in_memory
+            } else {
+                &mut on_disk
+            };
+            let prepared = self.prepare_one(volume, budget);
+            if prepared.is_err() && outcome.is_ok() && is_used(self.pod, volume) {
+                outcome = prepared;
+            }
+        }
+        outcome
     }
 
-    fn prepare_one(&self, volume: &Volume, room: &mut usize) -> Result<(), VolumeError> {
+    fn is_of_tenant(&self) -> bool {
+        self.objects.tenant_of(self.pod).is_some()
+    }
+
+    fn prepare_one(&self, volume: &Volume, budget: &mut Budget) -> Result<(), VolumeError> {
         if is_managed(volume) || volume.host_path.is_some() {
             return Ok(());
         }
@@ -168,7 +184,7 @@ impl Volumes<'_> {
         let made = if let Some(empty_dir) = &volume.empty_dir {
             self.make_empty_dir(&path, empty_dir)
         } else {
-            let content = self.projection(volume, room)?;
+            let content = self.projection(volume, budget)?;
             // If an agent of version 0.1 has run the pod in between, containers may have mounted its copy.
             let copy = volume_path(&self.dir, &volume.name);
             let has_copy = copy != path && copy.exists();
@@ -231,6 +247,7 @@ impl Volumes<'_> {
                 mode: Some(self.empty_dir_mode(&source, 0o1777)),
                 group: self.fs_group(),
                 avoids_swap: page.is_none(),
+                files_max: None,
             })
         });
         mounts.collect()
@@ -279,7 +296,7 @@ impl Volumes<'_> {
         (sub_paths, namespace): (&SubPaths, Option<&File>),
         lookups: &KeyedLocks<PathBuf>,
     ) -> Result<Vec<BindMount>, VolumeError> {
-        let mut mounts = Vec::new();
+        let (mut mounts, mut budget) = (Vec::new(), environment.unused_budget());
         let wanted = container.volume_mounts.as_deref().unwrap_or_default();
         for (index, mount) in wanted.iter().enumerate() {
             let volume = self
@@ -297,18 +314,14 @@ impl Volumes<'_> {
             if let Some(host) = volume.host_path.as_ref().filter(|host| !has_type(host)) {
                 look_up_host_path(lookups, &volume.name, host.clone()).await?;
             }
-            let sub_path = match &mount.sub_path_expr {
-                Some(expression) => {
-                    let expanded = environment.expand_all(expression);
-                    Some(expanded.map_err(|missing| VolumeError::SubPathExpr {
-                        name: mount.name.clone(),
-                        expression: expression.clone(),
-                        missing,
-                    })?)
-                }
-                None => mount.sub_path.clone(),
-            };
-            let sub_path = sub_path.filter(|path| !path.is_empty());
+            let (target, sub_path) = paths_of(mount, environment, &mut budget)?;
+            if self.is_of_tenant() {
+                let checked = tenants::check_mount(self.pod, &target, sub_path.as_deref());
+                checked.map_err(|why| VolumeError::Unusable {
+                    volume: volume.name.clone(),
+                    why,
+                })?;
+            }
             let writable = volume.empty_dir.is_some()
                 || volume.host_path.is_some()
                 || self
@@ -329,7 +342,7 @@ impl Volumes<'_> {
             let mut bind = BindMount {
                 is_shared,
                 source: root,
-                target: environment.expand(&mount.mount_path),
+                target,
                 read_only: mount.read_only == Some(true) || !writable,
                 follows_node: mount.mount_propagation.as_deref() == Some("HostToContainer"),
                 read_only_below: matches!(
@@ -398,6 +411,39 @@ impl Volumes<'_> {
 /// The folder of a volume that the node makes itself, below the pod's directory `dir`.
 pub fn volume_path(dir: &Path, volume: &str) -> PathBuf {
     dir.join("volumes").join(volume)
+}
+
+/// A mount's path in the container, and its `subPath`, with the variables expanded.
+fn paths_of(
+    mount: &VolumeMount,
+    environment: &Environment,
+    budget: &mut Budget,
+) -> Result<(String, Option<String>), VolumeError> {
+    let too_long = |source| VolumeError::Reference {
+        volume: mount.name.clone(),
+        source,
+    };
+    let sub_path = match &mount.sub_path_expr {
+        Some(expression) => {
+            let expanded = environment.expand_all(expression, budget);
+            let expanded = expanded.map_err(too_long)?;
+            Some(expanded.map_err(|missing| VolumeError::SubPathExpr {
+                name: mount.name.clone(),
+                expression: expression.clone(),
+                missing,
+            })?)
+        }
+        None => mount.sub_path.clone(),
+    };
+    let target = environment.expand(&mount.mount_path, budget);
+    let sub_path = sub_path.filter(|path| !path.is_empty());
+    Ok((target.map_err(too_long)?, sub_path))
+}
+
+/// Whether a mount names a part of its volume.
+pub fn has_sub_path(mount: &VolumeMount) -> bool {
+    let parts = [&mount.sub_path, &mount.sub_path_expr];
+    parts.into_iter().flatten().any(|part| !part.is_empty())
 }
 
 fn has_type(host: &HostPathVolumeSource) -> bool {
@@ -524,18 +570,6 @@ mod tests {
     }
 
     #[test]
-    fn tenants_pod_cannot_multiply_a_config_map() {
-        let dir = tempfile::tempdir().unwrap();
-        let items = vec![serde_json::json!({"key": "a", "path": "a"}); 33];
-        let pod = pod(serde_json::json!({"name": "v", "configMap": {"name": "m", "items": items}}));
-        let objects = objects(serde_json::json!({"a": "x".repeat(1 << 20)}));
-        prepare(&pod, &objects, dir.path()).unwrap();
-        let objects = objects.with_tenants(["n".to_owned()]);
-        let error = prepare(&pod, &objects, dir.path()).unwrap_err();
-        assert!(error.to_string().contains("32 MiB"), "{error}");
-    }
-
-    #[test]
     fn volume_that_fails_does_not_hold_back_later_ones() {
         let dir = tempfile::tempdir().unwrap();
         let mut both = pod(serde_json::json!({"name": "s", "secret": {"secretName": "s"}}));
@@ -589,5 +623,40 @@ mod tests {
             fs::read_to_string(volume.join("labels")).unwrap(),
             "app=\"a\""
         );
+    }
+
+    #[test]
+    fn tenants_volume_is_measured_before_any_of_it_is_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let trusted = objects(serde_json::json!({"large": "x".repeat(1 << 20), "empty": ""}));
+        let tenants = trusted.clone().with_tenants(["n".to_owned()]);
+        for (index, (key, count, is_in_memory, objects, expected)) in [
+            ("large", 3, true, &tenants, None),
+            ("large", 4, true, &tenants, Some("limit of 4096 KiB")),
+            ("large", 4, true, &trusted, None),
+            ("large", 4, false, &tenants, None),
+            ("large", 16, false, &tenants, Some("limit of 16384 KiB")),
+            ("empty", 1025, true, &tenants, Some("limit of 4096 KiB")),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let item = |path: u32| serde_json::json!({"key": key, "path": path.to_string()});
+            let map =
+                serde_json::json!({"name": "m", "items": Vec::from_iter((0..count).map(item))});
+            let pod = pod(if is_in_memory {
+                serde_json::json!({"name": "v", "projected": {"sources": [{"configMap": map}]}})
+            } else {
+                serde_json::json!({"name": "v", "configMap": map})
+            });
+            let dir = dir.path().join(index.to_string());
+            let refusal = prepare(&pod, objects, &dir).err().map(|it| it.to_string());
+            assert_eq!(dir.exists(), expected.is_none(), "{index}: {refusal:?}");
+            assert!(
+                refusal
+                    .unwrap_or_default()
+                    .contains(expected.unwrap_or_default())
+            );
+        }
     }
 }

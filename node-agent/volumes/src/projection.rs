@@ -1,41 +1,35 @@
 //! The files of the volumes that are made of objects: ConfigMaps, Secrets, the downward API and tokens.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use fairlead_podspec::{Source, fields, roles};
+use fairlead_podspec::{Budget, ReferenceError, Source, fields, roles};
 use k8s_openapi::api::core::v1::{
-    DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, Volume, VolumeProjection,
+    DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, Volume, VolumeMount,
+    VolumeProjection,
 };
 
-use super::{VolumeError, Volumes};
-use crate::atomic_dir::{Content, ProjectedFile};
+use super::{VolumeError, Volumes, has_sub_path};
+use crate::atomic_dir::{Content, ProjectedFile, at_or_below};
 
 /// Mode of projected files unless the volume says otherwise.
 const DEFAULT_MODE: u32 = 0o644;
-/// For all files of a tenant's pod. A pod can name one Secret any number of times, and each copy takes the node's memory.
-const TENANT_MIB_MAX: usize = 32;
-/// A file takes at least a page.
-const FILE_BYTES_MIN: usize = 4096;
+/// The cost of each part of a file's path. It stands for an inode, a link and the rest of the last page.
+const PART_BYTES: usize = 4096;
 
 impl Volumes<'_> {
-    /// The bytes that the pod's volumes made of objects may hold together.
-    pub(super) fn projected_bytes_max(&self) -> usize {
-        let tenant = self.objects.tenant_of(self.pod);
-        tenant.map_or(usize::MAX, |_| TENANT_MIB_MAX << 20)
-    }
-
-    /// What a volume made of objects holds. Its files take their bytes from `room`.
-    pub(super) fn projection(
-        &self,
-        volume: &Volume,
-        room: &mut usize,
-    ) -> Result<Content, VolumeError> {
+    /// What a volume made of objects holds. If it fits into `budget`, it is charged to that.
+    pub(super) fn projection<'a>(
+        &'a self,
+        volume: &'a Volume,
+        budget: &mut Budget,
+    ) -> Result<Content<'a>, VolumeError> {
         let mut files = Projection {
             volumes: self,
             volume: &volume.name,
             files: BTreeMap::new(),
-            room,
+            budget: *budget,
         };
         if let Some(source) = &volume.config_map {
             let default = bits(source.default_mode, DEFAULT_MODE);
@@ -81,6 +75,7 @@ impl Volumes<'_> {
                 volume: volume.name.clone(),
             });
         }
+        *budget = files.budget;
         Ok(Content {
             files: files.files,
             group: self.fs_group(),
@@ -89,19 +84,20 @@ impl Volumes<'_> {
     }
 
     /// The paths in a volume at which a container mounts something else.
-    fn mount_points_in(&self, volume: &str) -> Vec<PathBuf> {
-        let mut points = Vec::new();
+    fn mount_points_in(&self, volume: &str) -> BTreeSet<PathBuf> {
+        let mut points = BTreeSet::new();
+        let absolute = |mount: &VolumeMount| Path::new("/").join(&mount.mount_path);
         for (_, container) in roles(self.pod) {
             let mounts = || container.volume_mounts.iter().flatten();
-            for outer in mounts().filter(|mount| mount.name == volume) {
-                let parts = [&outer.sub_path, &outer.sub_path_expr];
-                if parts.into_iter().flatten().any(|part| !part.is_empty()) {
-                    continue;
-                }
-                let root = Path::new("/").join(&outer.mount_path);
-                points.extend(mounts().filter_map(|inner| {
-                    let target = Path::new("/").join(&inner.mount_path);
-                    relative(volume, target.strip_prefix(&root).ok()?.to_str()?).ok()
+            let whole = mounts().filter(|mount| mount.name == volume && !has_sub_path(mount));
+            let roots = BTreeSet::from_iter(whole.map(absolute));
+            if roots.is_empty() {
+                continue;
+            }
+            let targets = BTreeSet::from_iter(mounts().map(absolute));
+            for root in &roots {
+                points.extend(at_or_below(&targets, root).filter_map(|target| {
+                    relative(volume, target.strip_prefix(root).ok()?.to_str()?).ok()
                 }));
             }
         }
@@ -113,32 +109,34 @@ impl Volumes<'_> {
 struct Projection<'a> {
     volumes: &'a Volumes<'a>,
     volume: &'a str,
-    files: BTreeMap<PathBuf, ProjectedFile>,
-    room: &'a mut usize,
+    files: BTreeMap<PathBuf, ProjectedFile<'a>>,
+    budget: Budget,
 }
 
-impl Projection<'_> {
-    fn add(&mut self, path: &str, mode: u32, content: Vec<u8>) -> Result<(), VolumeError> {
-        self.spend(content.len())?;
-        let path = relative(self.volume, path)?;
+impl<'a> Projection<'a> {
+    fn add(&mut self, path: &str, mode: u32, content: Cow<'a, [u8]>) -> Result<(), VolumeError> {
         let file = ProjectedFile {
             mode,
             user: None,
             content,
         };
+        self.insert(path, file)
+    }
+
+    fn insert(&mut self, path: &str, file: ProjectedFile<'a>) -> Result<(), VolumeError> {
+        let path = relative(self.volume, path)?;
+        let bytes = file.content.len() + path.iter().count() * PART_BYTES;
+        let charged = self.budget.charge(bytes);
+        charged.map_err(|source| self.unusable(source))?;
         self.files.insert(path, file);
         Ok(())
     }
 
-    fn spend(&mut self, bytes: usize) -> Result<(), VolumeError> {
-        let rest = self.room.checked_sub(bytes.max(FILE_BYTES_MIN));
-        *self.room = rest.ok_or_else(|| VolumeError::Unusable {
+    fn unusable(&self, source: ReferenceError) -> VolumeError {
+        VolumeError::Reference {
             volume: self.volume.to_owned(),
-            why: format!(
-                "the ConfigMaps, Secrets and other projected files of a tenant's pod may take {TENANT_MIB_MAX} MiB together: mount fewer"
-            ),
-        })?;
-        Ok(())
+            source,
+        }
     }
 
     /// If the pod's spec says who reads the token, nobody else may.
@@ -147,7 +145,6 @@ impl Projection<'_> {
         source: &ServiceAccountTokenProjection,
         default_mode: u32,
     ) -> Result<(), VolumeError> {
-        self.spend(0)?;
         let volumes = self.volumes;
         let token = volumes.tokens.text(volumes.pod, source);
         let token = token.map_err(|why| VolumeError::Token {
@@ -159,11 +156,9 @@ impl Projection<'_> {
         let file = ProjectedFile {
             mode: if is_private { 0o600 } else { default_mode },
             user,
-            content: token.into(),
+            content: token.as_bytes().into(),
         };
-        self.files
-            .insert(relative(self.volume, &source.path)?, file);
-        Ok(())
+        self.insert(&source.path, file)
     }
 
     fn add_object(
@@ -174,31 +169,23 @@ impl Projection<'_> {
         optional: Option<bool>,
         default_mode: u32,
     ) -> Result<(), VolumeError> {
-        let namespace = self
-            .volumes
-            .pod
-            .metadata
-            .namespace
-            .as_deref()
-            .unwrap_or_default();
-        let objects = self.volumes.objects;
-        let (volume, is_optional) = (self.volume.to_owned(), optional == Some(true));
+        let (pod, objects) = (self.volumes.pod, self.volumes.objects);
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let Some(items) = items.filter(|items| !items.is_empty()) else {
             return match objects.entries(source, namespace, name) {
                 Ok(entries) => entries
                     .into_iter()
-                    .try_for_each(|(key, content)| self.add(&key, default_mode, content)),
-                Err(_) if is_optional => Ok(()),
-                Err(source) => Err(VolumeError::Reference { volume, source }),
+                    .try_for_each(|(key, content)| self.add(key, default_mode, content.into())),
+                Err(_) if optional == Some(true) => Ok(()),
+                Err(error) => Err(self.unusable(error)),
             };
         };
         for item in items {
+            let mode = bits(item.mode, default_mode);
             match objects.entry(source, namespace, name, &item.key) {
-                Ok(content) => {
-                    self.add(&item.path, bits(item.mode, default_mode), content.to_vec())?
-                }
-                Err(_) if is_optional => {}
-                Err(source) => return Err(VolumeError::Reference { volume, source }),
+                Ok(content) => self.add(&item.path, mode, content.into())?,
+                Err(_) if optional == Some(true) => {}
+                Err(error) => return Err(self.unusable(error)),
             }
         }
         Ok(())
@@ -216,14 +203,11 @@ impl Projection<'_> {
                 (None, Some(field)) => fields::resource(field, pod, "", pod_context),
                 (None, None) => continue,
             };
-            let value = value.map_err(|source| VolumeError::Reference {
-                volume: self.volume.to_owned(),
-                source,
-            })?;
+            let value = value.map_err(|source| self.unusable(source))?;
             self.add(
                 &item.path,
                 bits(item.mode, default_mode),
-                value.into_bytes(),
+                value.into_bytes().into(),
             )?;
         }
         Ok(())

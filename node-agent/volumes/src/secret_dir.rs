@@ -14,7 +14,7 @@ use fairlead_files::{
 };
 use k8s_openapi::api::core::v1::{Pod, Volume};
 
-use crate::{tokens, volume_path};
+use crate::{tenants, tokens, volume_path};
 
 /// The tmpfs of one pod.
 pub struct SecretDir {
@@ -48,7 +48,7 @@ impl SecretDir {
     ///
     /// # Errors
     /// The mount or a removal fails.
-    pub fn mount(&self, pod: &Pod, data_dir: &Path) -> Result<(), String> {
+    pub fn mount(&self, pod: &Pod, data_dir: &Path, is_of_tenant: bool) -> Result<(), String> {
         let held = volumes(pod).filter(|volume| is_secret(volume));
         let mut on_disk = Vec::from_iter(held.map(|volume| volume_path(data_dir, &volume.name)));
         let has_own_users = pod.spec.as_ref().and_then(|spec| spec.host_users) == Some(false);
@@ -63,6 +63,8 @@ impl SecretDir {
                 path: self.dir.clone(),
                 mode: Some(0o700),
                 avoids_swap: true,
+                size_bytes: is_of_tenant.then_some(tenants::TMPFS_BYTES),
+                files_max: is_of_tenant.then_some(tenants::TMPFS_FILES),
                 ..Tmpfs::default()
             })?;
         }

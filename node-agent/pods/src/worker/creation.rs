@@ -108,7 +108,9 @@ impl Creation<'_> {
         let inherited = Vec::from_iter(
             of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),
         );
-        let files = env_files::read(cx, container).await.map_err(unusable)?;
+        let files = env_files::read(cx, desired, container)
+            .await
+            .map_err(unusable)?;
         let environment = Environment::of(
             container,
             &desired.pod,
@@ -156,6 +158,7 @@ impl Creation<'_> {
             single_process_oom_kill: cx.shared.config.settings.single_process_oom_kill,
             hardware: &hardware,
             mounts: &mounts,
+            is_of_tenant: desired.is_of_tenant(),
         };
         let started = cx.runtime.start_container(&cx.uid, record, &from).await;
         started.map_err(|error| match error {

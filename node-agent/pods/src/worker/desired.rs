@@ -37,6 +37,11 @@ impl Desired {
         }
     }
 
+    /// Whether the pod's namespace is a tenant's.
+    pub(crate) fn is_of_tenant(&self) -> bool {
+        self.objects.tenant_of(&self.pod).is_some()
+    }
+
     /// Whether the pod's spec sets a flag.
     pub(super) fn sets(&self, flag: impl Fn(&PodSpec) -> Option<bool>) -> bool {
         self.pod.spec.as_ref().and_then(flag) == Some(true)

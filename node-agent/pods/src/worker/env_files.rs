@@ -6,18 +6,32 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
-use fairlead_podspec::EnvFiles;
+use fairlead_podspec::{Budget, EnvFiles};
 use k8s_openapi::api::core::v1::Container;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sched::{CloneFlags, setns, unshare};
 
-use super::Context;
+use super::{Context, Desired};
 
 const FILE_BYTES_MAX: usize = 1 << 20;
+/// For all files of one container.
+const FILES_BYTES_MAX: usize = 64 << 20;
+const TENANTS_FILES_BYTES_MAX: usize = 2 << 20;
 const READ_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Reads each file once. Those that do not exist are left out.
-pub(super) async fn read(cx: &Context, container: &Container) -> Result<EnvFiles, String> {
+pub(super) async fn read(
+    cx: &Context,
+    desired: &Desired,
+    container: &Container,
+) -> Result<EnvFiles, String> {
+    let bytes_max = if desired.is_of_tenant() {
+        TENANTS_FILES_BYTES_MAX
+    } else {
+        FILES_BYTES_MAX
+    };
+    let what = "the files of the container's fileKeyRefs";
+    let mut budget = Budget::new(what, bytes_max, "name fewer or smaller files");
     let mut files = EnvFiles::new();
     for variable in container.env.as_deref().unwrap_or_default() {
         let Some(selector) =
@@ -46,7 +60,11 @@ pub(super) async fn read(cx: &Context, container: &Container) -> Result<EnvFiles
                 read_within(&volume, &path)
             });
         match text.await.flatten() {
-            Ok(text) => drop(files.insert(key, text)),
+            Ok(text) => {
+                let charged = budget.charge(text.len());
+                charged.map_err(|error| error.to_string())?;
+                files.insert(key, text);
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(format!("file {:?} in volume {:?}: {error}", key.1, key.0)),
         }

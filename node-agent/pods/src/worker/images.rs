@@ -2,14 +2,14 @@
 //!
 //! A pull runs in a task, so a slow registry delays neither the pod's other containers nor its deletion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairlead_files::open_beneath;
 use fairlead_images::{Image, Keyring, Policy, Progress, PullSecret, Request};
-use fairlead_podspec::Source;
+use fairlead_podspec::{Budget, Source};
 use fairlead_runtime::Runtime;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
@@ -25,6 +25,13 @@ use crate::pull_turns::TENANTS_PULLS_MAX;
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Each container's pull holds a copy of the pod's credentials.
+const TENANTS_PULL_SECRETS: Budget = Budget::new(
+    "the pod's pull secrets",
+    64 << 10,
+    "name fewer or smaller ones",
+);
 
 /// The images that a pod's containers wait for.
 #[derive(Default)]
@@ -364,16 +371,19 @@ fn pull_secrets(desired: &Desired) -> (Vec<PullSecret>, Vec<String>) {
         .iter()
         .flat_map(|spec| spec.image_pull_secrets.iter().flatten());
     let (mut secrets, mut unusable) = (Vec::new(), Vec::new());
+    let (mut seen, mut budget) = (BTreeSet::new(), TENANTS_PULL_SECRETS);
     for name in named
         .map(|secret| &secret.name)
-        .filter(|name| !name.is_empty())
+        .filter(|name| !name.is_empty() && seen.insert(*name))
     {
-        let entries = objects
-            .entries(Source::Secret, namespace, name)
-            .unwrap_or_default();
-        let content = entries
-            .get(".dockerconfigjson")
-            .or(entries.get(".dockercfg"));
+        let entry = |key| objects.entry(Source::Secret, namespace, name, key).ok();
+        let content = entry(".dockerconfigjson").or_else(|| entry(".dockercfg"));
+        if desired.is_of_tenant()
+            && let Err(error) = budget.charge(content.map_or(0, <[u8]>::len))
+        {
+            unusable.push(format!("{name}, because {error}"));
+            break;
+        }
         match content.and_then(|content| Keyring::parse(content).ok()) {
             Some(keyring) => secrets.push(PullSecret {
                 uid: objects.secret_uid(namespace, name),

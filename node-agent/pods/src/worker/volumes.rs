@@ -93,7 +93,7 @@ impl PodVolumes {
     ) -> Result<Vec<Tmpfs>, String> {
         // A shim that lives on keeps the place that it has started with.
         if !matches!(cx.runtime.mount_namespace(&cx.uid), Ok(Some(_))) {
-            secret_dir(cx).mount(&desired.pod, &cx.files_dir())?;
+            secret_dir(cx).mount(&desired.pod, &cx.files_dir(), desired.is_of_tenant())?;
         }
         let volumes = self.of(cx, desired, pod_context);
         let checked = volumes.check_host_paths(&cx.shared.lookups).await;

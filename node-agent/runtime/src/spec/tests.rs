@@ -56,6 +56,7 @@ impl Node {
             single_process_oom_kill: self.single_process_oom_kill,
             hardware: &Hardware::default(),
             mounts: &[],
+            is_of_tenant: false,
         });
         built.map(|(spec, _)| spec)
     }

@@ -363,8 +363,8 @@ pub(super) fn secrets(
         .map_err(|error| error.to_string())?;
     let texts = entries
         .into_iter()
-        .map(|(key, value)| match String::from_utf8(value) {
-            Ok(text) => Ok((key, text)),
+        .map(|(key, value)| match str::from_utf8(value) {
+            Ok(text) => Ok((key.to_owned(), text.to_owned())),
             Err(_) => Err(format!("key {key} of secret {name:?} is not UTF-8 text")),
         });
     texts.collect()

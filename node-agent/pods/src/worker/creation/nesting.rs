@@ -1,12 +1,13 @@
 //! Mounts that lie inside other mounts of the same container.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use fairlead_podspec::BindMount;
 use fairlead_shim::Root;
-use fairlead_volumes::KeyedLocks;
+use fairlead_volumes::{KeyedLocks, has_sub_path};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 /// How long a volume may take to say whether it is a directory.
@@ -35,17 +36,27 @@ pub(super) async fn make_mount_points(
     mounts: &[BindMount],
     lookups: &KeyedLocks<PathBuf>,
 ) {
-    for inner in mounts {
-        let around = mounts.iter().filter_map(|outer| {
-            let below = Path::new(&inner.target).strip_prefix(&outer.target).ok()?;
-            (outer.target != inner.target).then_some((outer, below))
-        });
-        let Some((outer, below)) = around.max_by_key(|(outer, _)| outer.target.len()) else {
+    let projected = projected_targets(pod, container);
+    let mut sorted = Vec::from_iter(mounts);
+    sorted.sort_by(|one, other| Path::new(&one.target).cmp(Path::new(&other.target)));
+    // The mounts that contain the present one, the outermost first.
+    let mut around: Vec<&BindMount> = Vec::new();
+    for inner in sorted {
+        let target = Path::new(&inner.target);
+        while around
+            .last()
+            .is_some_and(|outer| outer.target == inner.target || !target.starts_with(&outer.target))
+        {
+            around.pop();
+        }
+        let outer = around.last().copied();
+        around.push(inner);
+        let Some(outer) = outer.filter(|outer| projected.contains(&outer.target)) else {
             continue;
         };
-        if !is_projected(pod, container, &outer.target) {
+        let Ok(below) = target.strip_prefix(&outer.target) else {
             continue;
-        }
+        };
         let source = inner.source.clone();
         let is_dir = move || fs::metadata(source).map(|found| found.is_dir());
         let is_dir = lookups
@@ -59,22 +70,21 @@ pub(super) async fn make_mount_points(
     }
 }
 
-/// Whether the container has a whole volume of files that the agent writes at `target`.
-fn is_projected(pod: &Pod, container: &Container, target: &str) -> bool {
-    let mut mounts = container.volume_mounts.iter().flatten();
-    let Some(mount) = mounts.find(|mount| clean(&mount.mount_path) == target) else {
-        return false;
-    };
-    let mut parts = [&mount.sub_path, &mount.sub_path_expr]
-        .into_iter()
-        .flatten();
-    let mut volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
-    parts.all(String::is_empty)
-        && volumes.any(|volume| {
-            volume.name == mount.name
-                && (volume.config_map.is_some()
-                    || volume.secret.is_some()
-                    || volume.downward_api.is_some()
-                    || volume.projected.is_some())
-        })
+/// Where the container has a whole volume of files that the agent writes.
+fn projected_targets(pod: &Pod, container: &Container) -> BTreeSet<String> {
+    let projected = fairlead_api::storage::volumes(pod).filter(|volume| {
+        volume.config_map.is_some()
+            || volume.secret.is_some()
+            || volume.downward_api.is_some()
+            || volume.projected.is_some()
+    });
+    let names = BTreeSet::from_iter(projected.map(|volume| &volume.name));
+    // If paths differ only in their spelling, any of those mounts may be the one on top.
+    let (whole, others): (Vec<_>, Vec<_>) = (container.volume_mounts.iter().flatten())
+        .partition(|mount| names.contains(&mount.name) && !has_sub_path(mount));
+    let mut targets = BTreeSet::from_iter(whole.iter().map(|mount| clean(&mount.mount_path)));
+    for mount in others {
+        targets.remove(&clean(&mount.mount_path));
+    }
+    targets
 }
