@@ -229,7 +229,13 @@ pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<(Value, User), SpecErr
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
     if !privileged {
-        let profile = seccomp::profile(from.pod, container, &capabilities, from.seccomp_dir)?;
+        let profile = seccomp::profile(
+            from.pod,
+            container,
+            &capabilities,
+            from.seccomp_dir,
+            from.is_of_tenant,
+        )?;
         if let Some(profile) = profile {
             linux["seccomp"] = profile;
         }

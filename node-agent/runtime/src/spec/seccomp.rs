@@ -16,6 +16,10 @@ const NEW_NAMESPACES: u64 = 0x7e02_0000;
 /// Address families of socket(2) that reach the node past its pods' networks.
 const AF_ALG: u64 = 38;
 const AF_VSOCK: u64 = 40;
+/// One more than the kernel's last family (linux/socket.h).
+const AF_MAX: u64 = 46;
+/// The network's calls of 32-bit programs. Their arguments are in memory, where no filter can look.
+const SOCKETCALL: &str = "socketcall";
 
 /// The profile of a container, its own or its pod's; `None` if it may do everything. `dir` has the node's own.
 pub(super) fn profile(
@@ -23,10 +27,11 @@ pub(super) fn profile(
     container: &Container,
     capabilities: &[String],
     dir: &Path,
+    is_of_tenant: bool,
 ) -> Result<Option<Value>, SpecError> {
     let requested = requested(pod, container);
     match requested.map(|profile| (&*profile.type_, profile.localhost_profile.as_deref())) {
-        Some(("RuntimeDefault", _)) => Ok(Some(default(capabilities))),
+        Some(("RuntimeDefault", _)) => Ok(Some(default(capabilities, is_of_tenant))),
         Some(("Localhost", Some(name))) => local(&dir.join(name)).map(Some),
         Some(_) | None => Ok(None),
     }
@@ -56,7 +61,7 @@ fn local(path: &Path) -> Result<Value, SpecError> {
     Ok(profile)
 }
 
-fn default(capabilities: &[String]) -> Value {
+fn default(capabilities: &[String], is_of_tenant: bool) -> Value {
     let has = |name: &str| capabilities.iter().any(|known| known == name);
     let lines = SYSTEM_CALLS.lines().filter(|line| !line.starts_with('#'));
     let allowed = lines.flat_map(|line| {
@@ -65,7 +70,7 @@ fn default(capabilities: &[String]) -> Value {
         let is_allowed = needed.is_none_or(has);
         words.filter(move |_| is_allowed)
     });
-    let allowed: Vec<&str> = allowed.collect();
+    let allowed = Vec::from_iter(allowed.filter(|name| !is_of_tenant || *name != SOCKETCALL));
     let mut rules = vec![json!({"names": allowed, "action": "SCMP_ACT_ALLOW"})];
     let mut allow_if = |name: &str, condition: Value| {
         rules.push(json!({"names": [name], "action": "SCMP_ACT_ALLOW", "args": [condition]}));
@@ -75,12 +80,16 @@ fn default(capabilities: &[String]) -> Value {
         let condition = json!({"index": 0, "value": domain, "op": "SCMP_CMP_EQ"});
         allow_if("personality", condition);
     }
-    for (value, op) in [
-        (AF_ALG, "SCMP_CMP_LT"),
-        (AF_ALG + 1, "SCMP_CMP_EQ"),
-        (AF_VSOCK, "SCMP_CMP_GT"),
-    ] {
-        allow_if("socket", json!({"index": 0, "value": value, "op": op}));
+    // A filter compares 64 bits, of which the kernel reads 32. So no rule may allow all values above a family.
+    allow_if(
+        "socket",
+        json!({"index": 0, "value": AF_ALG, "op": "SCMP_CMP_LT"}),
+    );
+    for family in (AF_ALG + 1..AF_MAX).filter(|family| *family != AF_VSOCK) {
+        allow_if(
+            "socket",
+            json!({"index": 0, "value": family, "op": "SCMP_CMP_EQ"}),
+        );
     }
     if !has("CAP_SYS_ADMIN") {
         let condition = json!({
@@ -90,6 +99,12 @@ fn default(capabilities: &[String]) -> Value {
         // Its flags are in memory, where no filter can look: programs then use clone.
         rules.push(json!({
             "names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::ENOSYS,
+        }));
+    }
+    if is_of_tenant {
+        // A program that knows the separate calls then uses those.
+        rules.push(json!({
+            "names": [SOCKETCALL], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::ENOSYS,
         }));
     }
     json!({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules})
@@ -106,7 +121,7 @@ mod tests {
         }}))
         .unwrap();
         let container = &pod.spec.as_ref().unwrap().containers[0];
-        profile(&pod, container, &["CAP_SYS_CHROOT".to_owned()], dir)
+        profile(&pod, container, &["CAP_SYS_CHROOT".to_owned()], dir, false)
     }
 
     #[test]
@@ -130,5 +145,20 @@ mod tests {
         serde_json::from_value::<LinuxSeccomp>(profile).unwrap();
         let missing = of(&all, &named("none.json")).unwrap_err().to_string();
         assert!(missing.contains("none.json: No such file"), "{missing}");
+    }
+
+    #[test]
+    fn only_a_tenant_loses_socketcall() {
+        for (is_of_tenant, expected) in [(false, "SCMP_ACT_ALLOW"), (true, "SCMP_ACT_ERRNO")] {
+            let profile = default(&[], is_of_tenant);
+            let mut rules = profile["syscalls"].as_array().unwrap().iter();
+            let names_it = |rule: &&Value| {
+                rule["names"]
+                    .as_array()
+                    .unwrap()
+                    .contains(&json!(SOCKETCALL))
+            };
+            assert_eq!(rules.find(names_it).unwrap()["action"], expected);
+        }
     }
 }
