@@ -15,6 +15,7 @@ mod eviction;
 mod ledger;
 mod logs;
 mod names;
+mod namespace_work;
 mod network_files;
 mod pod;
 mod pods;

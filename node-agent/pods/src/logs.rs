@@ -23,6 +23,8 @@ use tokio::sync::mpsc;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes handed on at once.
 const CHUNK_BYTES: usize = 32 * 1024;
+/// After so many bytes, a reading lets other tasks run, even if it has found nothing to send.
+const TURN_BYTES: usize = 256 * 1024;
 
 /// What `kubectl logs` asks.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -125,7 +127,7 @@ async fn copy(
         buffer: Vec::new(),
         continues: false,
     };
-    let mut line = Vec::new();
+    let (mut line, mut in_turn) = (Vec::new(), 0);
     loop {
         // Both are asked before reading, so that the reading finds all that was written until then.
         let ran = runs();
@@ -134,7 +136,14 @@ async fn copy(
             next = rotation::successor(path, reader.get_ref().get_ref())?;
         }
         loop {
-            reader.read_until(b'\n', &mut line)?;
+            in_turn += reader.read_until(b'\n', &mut line)?;
+            if in_turn >= TURN_BYTES {
+                in_turn = 0;
+                tokio::task::yield_now().await;
+                if sender.is_closed() {
+                    return Ok(());
+                }
+            }
             if line.last() != Some(&b'\n') {
                 // The end, or half a line: the rest is appended to it by a later read.
                 break;
@@ -277,21 +286,30 @@ impl Output {
 /// The last bytes of a container's output, for `terminationMessagePolicy:
 /// FallbackToLogsOnError`: at most 80 lines and 2048 bytes, as upstream.
 pub(crate) fn termination_tail(path: &Path) -> Option<String> {
-    const LINES: u64 = 80;
+    const LINES: usize = 80;
     const BYTES_MAX: usize = 2048;
+    /// Each status of the pod reads this much of the log's end.
+    const WINDOW_BYTES: u64 = 32 * 1024;
     let mut file = File::open(path).ok()?;
-    let (start, _) = tail(&mut file, LINES).ok()?;
+    let start = file.metadata().ok()?.len().saturating_sub(WINDOW_BYTES);
     file.seek(SeekFrom::Start(start)).ok()?;
     let mut text = Vec::new();
-    file.read_to_end(&mut text).ok()?;
-    let mut words = Vec::new();
-    for line in text.split(|byte| *byte == b'\n').filter_map(Line::parse) {
+    file.take(WINDOW_BYTES).read_to_end(&mut text).ok()?;
+    let mut lines = text.split_inclusive(|byte| *byte == b'\n');
+    // The window cuts its first line. If that line matters, it is long, and its prefix lies before the result.
+    let first = if start > 0 { lines.next() } else { None };
+    let mut words = first.unwrap_or_default().to_vec();
+    for line in lines.filter_map(|line| Line::parse(line.strip_suffix(b"\n").unwrap_or(line))) {
         words.extend_from_slice(line.message);
         if !line.partial {
             words.push(b'\n');
         }
     }
-    let cut = words.len().saturating_sub(BYTES_MAX);
+    let last = words
+        .split_inclusive(|byte| *byte == b'\n')
+        .rev()
+        .take(LINES);
+    let cut = words.len() - last.map(<[u8]>::len).sum::<usize>().min(BYTES_MAX);
     Some(String::from_utf8_lossy(&words[cut..]).into_owned())
 }
 

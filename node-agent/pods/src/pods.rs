@@ -37,6 +37,7 @@ use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
 use crate::logs::{self, LogRequest};
+use crate::namespace_work::{NamespaceWork, Namespaces, aside};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
 use crate::process_shares::Tenants;
@@ -168,6 +169,13 @@ impl Entry {
         asked.agrees_with(metadata.namespace.as_deref(), metadata.name.as_deref())
     }
 
+    /// The work of the pod's namespace, if that is a tenant's.
+    fn tenants_work(&self, shared: &Shared) -> Option<Arc<NamespaceWork>> {
+        let desired = self.desired.borrow();
+        let tenant = desired.objects.tenant_of(&desired.pod)?;
+        Some(shared.namespaces.of(tenant))
+    }
+
     /// The pod with its latest status, which the control plane may not have yet.
     fn pod(&self) -> Pod {
         let mut pod = Pod::clone(&self.desired.borrow().pod);
@@ -254,6 +262,7 @@ impl Pods {
             pull_turns: PullTurns::default(),
             tenants: Tenants::default(),
             mount_lookups: KeyedLocks::default(),
+            namespaces: Namespaces::default(),
             reports,
         });
         let roster = Mutex::new(Roster {
@@ -419,6 +428,7 @@ impl Pods {
             grace_s: 0,
         });
         let pod = Arc::clone(&desired.pod);
+        let is_of_tenant = desired.is_of_tenant();
         let predecessors = roster.predecessors(&desired);
         let (desired_sender, desired_receiver) = watch::channel(desired);
         let (state_sender, state) = watch::channel(PodState::default());
@@ -434,7 +444,7 @@ impl Pods {
                 while state.changed().await.is_ok() {}
             }
             let reports = shared.reports.clone();
-            if Worker::run(
+            let work = Box::pin(Worker::run(
                 shared,
                 chosen,
                 shortage,
@@ -442,9 +452,13 @@ impl Pods {
                 state_sender,
                 status_sender,
                 counted,
-            )
-            .await
-            {
+            ));
+            let is_gone = if is_of_tenant {
+                aside(work).await
+            } else {
+                work.await
+            };
+            if is_gone {
                 report_gone(&reports, &pod).await;
             }
         });
@@ -526,8 +540,9 @@ impl Pods {
             return Err(format!("container {container:?} has no log yet"));
         }
         let path = logs::path(&dir, &container, attempt);
-        let state = entry.state.clone();
+        let (state, tenant) = (entry.state.clone(), entry.tenants_work(&self.shared));
         drop(roster);
+        let place = tenant.as_ref().map(|work| work.stream()).transpose()?;
         let log_path = path.clone();
         let runs = move || {
             state.borrow().containers.iter().any(|container| {
@@ -536,7 +551,14 @@ impl Pods {
             })
         };
         let (sender, receiver) = mpsc::channel(16);
-        tokio::spawn(logs::send(path, request, runs, sender));
+        tokio::spawn(async move {
+            let sending = logs::send(path, request, runs, sender);
+            match tenant {
+                Some(work) => work.read(sending).await,
+                None => sending.await,
+            }
+            drop(place);
+        });
         Ok(receiver)
     }
 }

@@ -144,3 +144,19 @@ fn status_decides_which_run_is_meant() {
         assert_eq!(found, expected, "{state} {last:?}");
     }
 }
+
+#[test]
+fn termination_message_is_the_end_of_a_long_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("0.log");
+    let line = |text: &str| format!("2026-01-01T00:00:01.000000000Z stdout F {text}\n");
+    let long = "x".repeat(100_000);
+    for (log, expected) in [
+        (LOG.to_owned(), "one\ntwo\nthree\n".to_owned()),
+        (line("a").repeat(5000), "a\n".repeat(80)),
+        (line(&long), format!("{}\n", &long[..2047])),
+    ] {
+        fs::write(&path, log).unwrap();
+        assert_eq!(termination_tail(&path), Some(expected));
+    }
+}

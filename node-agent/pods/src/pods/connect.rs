@@ -6,8 +6,10 @@ use fairlead_runtime::{PodState, Runtime, port, read_sandbox};
 use fairlead_shim::protocol::Phase;
 use fairlead_stream::Stream;
 use fairlead_stream::pod::{PodId, PortRequest, ProcessRequest};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Pods;
+use crate::namespace_work::NamespaceWork;
 
 impl Pods {
     /// Runs a command in a container, and ends it if `stream` is cancelled. Failures go to `stream`.
@@ -28,6 +30,10 @@ impl Pods {
     /// Connects `stream` to a TCP port in a pod. Failures go to `stream`.
     pub async fn forward_port(&self, request: PortRequest, stream: Stream) {
         let PortRequest { pod, port, address } = request;
+        let _place = match self.place(&pod, NamespaceWork::stream).await {
+            Ok(place) => place,
+            Err(reason) => return stream.sender.fail(reason),
+        };
         let connected = async {
             self.running_pod(&pod).await?;
             let sandbox = read_sandbox(&self.shared.config.pod_run_dir(&pod.uid));
@@ -43,6 +49,10 @@ impl Pods {
     }
 
     async fn serve(&self, request: ProcessRequest, stream: Stream) {
+        let _place = match self.place(&request.pod, NamespaceWork::session).await {
+            Ok(place) => place,
+            Err(reason) => return stream.sender.fail(reason),
+        };
         let (runtime, state) = match self.running_pod(&request.pod).await {
             Ok(found) => found,
             Err(reason) => return stream.sender.fail(reason),
@@ -64,6 +74,18 @@ impl Pods {
             stream,
         );
         served.await;
+    }
+
+    /// Takes one of a tenant's places. Any other pod needs none.
+    async fn place(
+        &self,
+        pod: &PodId,
+        take: fn(&NamespaceWork) -> Result<OwnedSemaphorePermit, String>,
+    ) -> Result<Option<OwnedSemaphorePermit>, String> {
+        let roster = self.roster.lock().await;
+        let entry = roster.workers.get(&pod.uid).filter(|entry| entry.is(pod));
+        let work = entry.and_then(|entry| entry.tenants_work(&self.shared));
+        work.as_deref().map(take).transpose()
     }
 
     async fn running_pod(&self, pod: &PodId) -> Result<(Arc<dyn Runtime>, PodState), String> {

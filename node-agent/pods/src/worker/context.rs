@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::events::Events;
 use super::{Desired, Shared};
 use crate::names::Names;
+use crate::namespace_work::NamespaceWork;
 
 /// Every state of a worker gets this as `cx`.
 pub(super) struct Context {
@@ -23,6 +24,7 @@ pub(super) struct Context {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) events: Events,
+    work: Arc<NamespaceWork>,
 }
 
 impl Context {
@@ -32,11 +34,21 @@ impl Context {
         let name = pod.metadata.name.clone().unwrap_or_default();
         Self {
             events: Events::new(shared.reports.clone(), &namespace, &name, &uid),
+            work: shared.namespaces.of(&namespace),
             shared,
             runtime,
             uid,
             namespace,
             name,
+        }
+    }
+
+    /// Runs work whose cost the pod's owner decides. A tenant's pods do that one at a time.
+    pub(super) fn in_turn<T>(&self, desired: &Desired, work: impl FnOnce() -> T) -> T {
+        if desired.is_of_tenant() {
+            self.work.compute(work)
+        } else {
+            work()
         }
     }
 

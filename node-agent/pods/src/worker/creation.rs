@@ -111,18 +111,21 @@ impl Creation<'_> {
         let files = env_files::read(cx, desired, container)
             .await
             .map_err(unusable)?;
-        let environment = Environment::of(
-            container,
-            &desired.pod,
-            &inherited,
-            &names.kernel,
-            &desired.objects,
-            &files,
-            &pod_context,
-        )
-        .map_err(unusable)?;
+        let environment = cx.in_turn(desired, || {
+            Environment::of(
+                container,
+                &desired.pod,
+                &inherited,
+                &names.kernel,
+                &desired.objects,
+                &files,
+                &pod_context,
+            )
+        });
+        let environment = environment.map_err(unusable)?;
         let volumes = self.volumes.of(cx, desired, &pod_context);
-        volumes.prepare().map_err(unusable)?;
+        let prepared = cx.in_turn(desired, || volumes.prepare());
+        prepared.map_err(unusable)?;
         let lookups = &cx.shared.lookups;
         volumes.check_host_paths(lookups).await.map_err(unusable)?;
         let namespace = cx.runtime.mount_namespace(&cx.uid).map_err(unusable)?;

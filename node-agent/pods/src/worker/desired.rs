@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use crate::pod::Failure;
 
 /// What the control plane and the node want of a pod.
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub(crate) struct Desired {
     pub(crate) pod: Arc<Pod>,
     pub(crate) terminating: bool,
@@ -16,6 +16,23 @@ pub(crate) struct Desired {
     pub(crate) removed: bool,
     pub(crate) termination: Option<Termination>,
     pub(crate) objects: Arc<Objects>,
+}
+
+/// The node makes new [`Objects`] only if they differ. To compare them again for each pod would take long.
+impl PartialEq for Desired {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            pod,
+            terminating,
+            removed,
+            termination,
+            objects,
+        } = self;
+        Arc::ptr_eq(objects, &other.objects)
+            && (*terminating, *removed) == (other.terminating, other.removed)
+            && *termination == other.termination
+            && *pod == other.pod
+    }
 }
 
 /// The node's decision that a pod must fail.

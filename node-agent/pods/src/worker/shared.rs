@@ -14,6 +14,7 @@ use crate::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
+use crate::namespace_work::Namespaces;
 use crate::process_shares::Tenants;
 use crate::pull_counts::PullCounts;
 use crate::pull_turns::PullTurns;
@@ -40,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) lookups: KeyedLocks<PathBuf>,
     /// Asks the machine's own file systems for their figures. A pod's lookup below one of them does not delay that.
     pub(crate) mount_lookups: KeyedLocks<PathBuf>,
+    pub(crate) namespaces: Namespaces,
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,

@@ -97,8 +97,8 @@ impl PodVolumes {
         }
         let volumes = self.of(cx, desired, pod_context);
         let checked = volumes.check_host_paths(&cx.shared.lookups).await;
-        let prepared = volumes
-            .prepare()
+        let prepared = cx
+            .in_turn(desired, || volumes.prepare())
             .and(checked)
             .and_then(|()| volumes.memory_volumes(memory_bytes_max(cx, &desired.pod)));
         self.has_failed = prepared.is_err();
@@ -112,7 +112,7 @@ impl PodVolumes {
     pub(super) fn renew(&self, cx: &Context, desired: &Desired, pod_context: &PodContext) {
         let volumes = self.of(cx, desired, pod_context);
         let text = "cannot renew the pod's volumes";
-        match volumes.prepare() {
+        match cx.in_turn(desired, || volumes.prepare()) {
             Ok(()) => {}
             Err(error @ (VolumeError::Io { .. } | VolumeError::Token { .. })) => {
                 tracing::warn!(pod = cx.name, namespace = cx.namespace, %error, "{text}");

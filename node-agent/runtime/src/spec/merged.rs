@@ -2,13 +2,16 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use fairlead_shim::ACCOUNT_FILE_BYTES_MAX;
 
 /// The kernel's limit for the links in one path.
 const LINKS_MAX: usize = 40;
+/// The names that one path may lead through, with those in its links. Each is looked up in every layer.
+const NAMES_MAX: usize = 256;
 
 /// What a name stands for.
 enum Entry {
@@ -18,11 +21,28 @@ enum Entry {
     File(PathBuf),
 }
 
-/// The text of the regular file at `path`. `layers` are the topmost first.
-pub(super) fn read(layers: Vec<PathBuf>, path: &str) -> Option<String> {
+/// The text of the regular file at `path`, or an empty one. `layers` are the topmost first.
+///
+/// # Errors
+/// The file cannot be read now. A pod that has the image as a volume may hold a lease on it, which would block.
+pub(super) fn read(layers: Vec<PathBuf>, path: &str) -> io::Result<String> {
+    let Some(path) = find(layers, path) else {
+        return Ok(String::new());
+    };
+    let (mut options, mut bytes) = (File::options(), Vec::new());
+    let file = options
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(path)?;
+    file.take(ACCOUNT_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn find(layers: Vec<PathBuf>, path: &str) -> Option<PathBuf> {
     let reversed = |path: &Path| Vec::from_iter(path.iter().rev().map(OsString::from));
     let (mut names, mut parents, mut links) = (reversed(Path::new(path)), vec![layers], 0);
-    while let Some(name) = names.pop() {
+    for _ in 0..NAMES_MAX {
+        let name = names.pop()?;
         match name.to_str() {
             Some("/") => parents.truncate(1),
             Some(".") => {}
@@ -33,12 +53,7 @@ pub(super) fn read(layers: Vec<PathBuf>, path: &str) -> Option<String> {
                     links += 1;
                     names.extend(reversed(&target));
                 }
-                Entry::File(path) if names.is_empty() => {
-                    let (file, mut bytes) = (File::open(path).ok()?, Vec::new());
-                    let mut start = file.take(ACCOUNT_FILE_BYTES_MAX);
-                    start.read_to_end(&mut bytes).ok()?;
-                    return Some(String::from_utf8_lossy(&bytes).into_owned());
-                }
+                Entry::File(path) if names.is_empty() => return Some(path),
                 Entry::Link(_) | Entry::File(_) => return None,
             },
         }

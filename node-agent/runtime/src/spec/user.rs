@@ -25,13 +25,15 @@ pub(super) fn resolve(
     image: &Image,
     layers_dir: &Path,
 ) -> Result<User, SpecError> {
-    let read = |path| {
+    let read = |path: &str| {
         let layers = image.layers.iter().rev().map(|name| layers_dir.join(name));
-        merged::read(layers.collect(), path).unwrap_or_default()
+        merged::read(layers.collect(), path).map_err(|error| {
+            SpecError::Unusable(format!("cannot read the image's /{path}: {error}"))
+        })
     };
     let accounts = Accounts {
-        passwd: &read("etc/passwd"),
-        group: &read("etc/group"),
+        passwd: &read("etc/passwd")?,
+        group: &read("etc/group")?,
     };
     let of_image = image.config.user.as_deref().unwrap_or_default();
     choose(pod, container, of_image, &accounts)
