@@ -1,5 +1,6 @@
 //! Gives the files of a volume to a pod's `fsGroup`.
 
+use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -8,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 const FILE_BITS: u32 = 0o660;
 const DIRECTORY_BITS: u32 = 0o2770;
+/// A pod chooses the depth of the tree. Below this one, the walk keeps no descriptor, and returns by `..`.
+const HELD_LEVELS: usize = 32;
 
 /// A pod's `fsGroup` and `fsGroupChangePolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,26 +30,75 @@ pub(super) fn apply(root: &Path, group: Group) -> io::Result<()> {
     {
         return Ok(());
     }
-    let mut directories = vec![(fs::read_dir(held(&root))?, root)];
-    while let Some((entries, directory)) = directories.last_mut() {
-        // A directory comes after its content, so the root is right only if the walk was complete.
-        let Some(entry) = entries.next() else {
-            change(directory, group.id, DIRECTORY_BITS)?;
-            directories.pop();
+    let mut levels = vec![Level::enter(root, group.id)?];
+    while let Some(mut level) = levels.pop() {
+        let directory = level.directory.take();
+        let directory = directory.expect("the deepest level is open");
+        if let Some(name) = level.pending.pop() {
+            let child = open_if_any(&held(&directory).join(name))?;
+            // A writer may have replaced it meanwhile.
+            let child = child.filter(|child| child.metadata().is_ok_and(|found| found.is_dir()));
+            let is_held = child.is_none() || levels.len() < HELD_LEVELS;
+            level.directory = is_held.then_some(directory);
+            levels.push(level);
+            levels.extend(child.map(|it| Level::enter(it, group.id)).transpose()?);
             continue;
-        };
-        let file = match open(&entry?.path()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            other => other?,
-        };
-        let kind = file.metadata()?.file_type();
-        if kind.is_dir() {
-            directories.push((fs::read_dir(held(&file))?, file));
-        } else if !kind.is_symlink() {
-            change(&file, group.id, FILE_BITS)?;
+        }
+        // A directory comes after its content, so the root is right only if the walk was complete.
+        change(&directory, group.id, DIRECTORY_BITS)?;
+        if let Some(parent) = levels.last_mut().filter(|it| it.directory.is_none()) {
+            let above = open(&held(&directory).join(".."))?;
+            if identity(&above)? != parent.identity {
+                return Err(io::Error::other("a directory was moved during the walk"));
+            }
+            parent.directory = Some(above);
         }
     }
     Ok(())
+}
+
+/// A directory on the way from the root to the present one.
+struct Level {
+    /// `None` while the walk is below it, unless it is one of the [`HELD_LEVELS`].
+    directory: Option<File>,
+    identity: (u64, u64),
+    /// The subdirectories that the walk has not entered.
+    pending: Vec<OsString>,
+}
+
+impl Level {
+    /// Changes all entries but the subdirectories.
+    fn enter(directory: File, group: u32) -> io::Result<Self> {
+        let mut pending = Vec::new();
+        for entry in fs::read_dir(held(&directory))? {
+            let entry = entry?;
+            let Some(file) = open_if_any(&entry.path())? else {
+                continue;
+            };
+            let kind = file.metadata()?.file_type();
+            if kind.is_dir() {
+                pending.push(entry.file_name());
+            } else if !kind.is_symlink() {
+                change(&file, group, FILE_BITS)?;
+            }
+        }
+        Ok(Self {
+            identity: identity(&directory)?,
+            directory: Some(directory),
+            pending,
+        })
+    }
+}
+
+fn identity(file: &File) -> io::Result<(u64, u64)> {
+    file.metadata().map(|found| (found.dev(), found.ino()))
+}
+
+fn open_if_any(path: &Path) -> io::Result<Option<File>> {
+    match open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 fn open(path: &Path) -> io::Result<File> {
@@ -92,6 +144,23 @@ mod tests {
             }
             apply(&root, Group { id, trusts_root }).unwrap();
             assert_eq!((mode(&file), mode(&outside)), (expected, 0o600));
+        }
+    }
+
+    #[test]
+    fn walk_returns_from_below_the_held_levels() {
+        let dir = tempfile::tempdir().unwrap();
+        let deep = dir.path().join("d/".repeat(3 * HELD_LEVELS));
+        let files = ["a/b/file", "c/file"].map(|name| deep.join(name));
+        for file in &files {
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, "").unwrap();
+        }
+        let (id, trusts_root) = (nix::unistd::getegid().as_raw(), false);
+        apply(dir.path(), Group { id, trusts_root }).unwrap();
+        let paths = files.iter().flat_map(|file| file.ancestors());
+        for path in paths.filter(|path| path.starts_with(dir.path())) {
+            assert_eq!(path.metadata().unwrap().mode() & 0o660, 0o660, "{path:?}");
         }
     }
 }
