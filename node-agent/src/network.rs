@@ -56,10 +56,10 @@ impl PodNetwork for DataplaneNetwork {
         checked.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))
     }
 
-    fn reached_at(&self, uid: &str, address: IpAddr) -> IpAddr {
-        let known_as = self.dataplane.host_addresses(uid).unwrap_or_default();
+    fn reached_at(&self, uid: &str, address: IpAddr) -> Option<IpAddr> {
+        let known_as = self.dataplane.host_addresses(uid)?;
         let is_same_family = |alias: &IpAddr| alias.is_ipv4() == address.is_ipv4();
-        known_as.into_iter().find(is_same_family).unwrap_or(address)
+        known_as.into_iter().find(is_same_family)
     }
 
     async fn detach(&self, uid: &str, netns: &Path) -> Result<(), NetworkError> {

@@ -78,7 +78,8 @@ pub(crate) struct Target {
     pub(crate) uid: String,
     pub(crate) id: String,
     pub(crate) container: Container,
-    pub(crate) address: IpAddr,
+    /// `None` if the pod is not connected.
+    pub(crate) address: Option<IpAddr>,
     pub(crate) started_at: Timestamp,
 }
 
@@ -152,7 +153,7 @@ impl Probes {
             uid: self.uid.clone(),
             id: id.to_owned(),
             container: container.clone(),
-            address,
+            address: Some(address),
             started_at,
         };
         let (runtime, results) = (Arc::clone(&self.runtime), Arc::clone(&self.results));
@@ -399,7 +400,10 @@ async fn address(
             IntOrString::String(name) => format!("the container has no port named {name:?}"),
         })?;
     let Some(host) = host.filter(|host| !host.is_empty()) else {
-        return Ok(SocketAddr::new(target.address, port));
+        let address = target
+            .address
+            .ok_or("the pod is not connected to the network")?;
+        return Ok(SocketAddr::new(address, port));
     };
     if let Ok(address) = host.parse() {
         return Ok(SocketAddr::new(address, port));

@@ -376,7 +376,9 @@ impl Worker {
                 continue;
             }
             let spec = roles(&desired.pod).find(|(_, spec)| spec.name == container.record.name);
-            if let (Some((_, spec)), Some(address)) = (spec, self.network.reached_at(&self.cx)) {
+            if let (Some((_, spec)), Some(address)) =
+                (spec, self.network.reached_at(&self.cx, desired))
+            {
                 running.push(id);
                 let known = known_probe_result(&desired.pod, &container.record.url());
                 self.probes.begin(id, spec, address, started_at, known);
@@ -386,7 +388,7 @@ impl Worker {
     }
 
     fn target(&self, desired: &Desired, id: &str) -> Option<Target> {
-        let address = self.network.reached_at(&self.cx)?;
+        let address = self.network.reached_at(&self.cx, desired);
         self.runs.target(&self.cx, &desired.pod, id, address)
     }
 

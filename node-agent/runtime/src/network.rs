@@ -40,10 +40,11 @@ pub trait PodNetwork: Send + Sync {
     }
 
     /// Where this machine's own processes, probes among them, reach the pod that is connected and has
-    /// `address`. That is there, unless the address means something in the pod's own network only.
-    fn reached_at(&self, uid: &str, address: IpAddr) -> IpAddr {
+    /// `address`. That is there, unless the address means something in the pod's own network only. `None` if the pod
+    /// is not connected, because its address may then be another's.
+    fn reached_at(&self, uid: &str, address: IpAddr) -> Option<IpAddr> {
         let _ = uid;
-        address
+        Some(address)
     }
 
     /// Disconnects the pod and removes the namespace.

@@ -77,9 +77,12 @@ impl Network {
     }
 
     /// Where probes and hooks reach the pod.
-    pub(super) fn reached_at(&self, cx: &Context) -> Option<IpAddr> {
+    pub(super) fn reached_at(&self, cx: &Context, desired: &Desired) -> Option<IpAddr> {
         let address = *self.pod_ips.first()?;
-        Some(cx.shared.network.reached_at(&cx.uid, address))
+        if desired.sets(|spec| spec.host_network) {
+            return Some(address);
+        }
+        cx.shared.network.reached_at(&cx.uid, address)
     }
 
     /// What the pod is told about its addresses, its node and its Services.

@@ -170,7 +170,7 @@ impl Runs {
         cx: &Context,
         pod: &Pod,
         id: &str,
-        address: IpAddr,
+        address: Option<IpAddr>,
     ) -> Option<Target> {
         let state = self.watched.borrow();
         let run = state.containers.iter().find(|run| run.record.id == id)?;
