@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 
 /// How long a group may stay busy after its last process was killed.
 const REMOVE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The group below a pod's in which the shim's steps work for it.
+const STEPS_GROUP: &str = "steps";
 const SLICE_SUFFIX: &str = ".slice";
 /// The v1 controllers from which language runtimes learn their limits.
 const VISIBLE_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
@@ -112,6 +114,17 @@ impl PodCgroups {
             .filter(|group| group.exists())
             .chain([own.filter(|own| own.starts_with(&top)).unwrap_or(top)])
             .collect()
+    }
+
+    /// Moves the calling step below the pod's groups, so that their limits hold for its further work.
+    pub(crate) fn join_as_step(&self) -> io::Result<()> {
+        let limiting = ["cpu", "memory", "pids"].into_iter();
+        let legacy = limiting.filter_map(|controller| self.legacy_of(controller));
+        legacy.chain([self.unified.clone()]).try_for_each(|pod| {
+            let group = pod.join(STEPS_GROUP);
+            fs::create_dir_all(&group)?;
+            fs::write(group.join("cgroup.procs"), std::process::id().to_string())
+        })
     }
 
     /// The groups that a container finds below `/sys/fs/cgroup`, each with its name there. The name of the only

@@ -16,8 +16,10 @@ use nix::unistd::pipe2;
 use super::attachment::Attachments;
 use super::create::{ERROR_FILE, PID_FILE};
 use super::log_file::{LogFile, Rotation, Stream};
+use super::pace::Pace;
 use super::protocol::{
-    ContainerRecord, ContainerState, Descriptor, EXIT_FILE, Exit, Phase, Sandbox,
+    CONFINEMENT_FILE, ContainerRecord, ContainerState, Descriptor, EXIT_FILE, Exit, Phase,
+    SPEC_FILE, Sandbox,
 };
 use super::{rootfs, stdio};
 use crate::sys;
@@ -233,6 +235,7 @@ impl Container {
         index: usize,
         sandbox: &Sandbox,
         attachments: &mut Attachments,
+        pace: &mut Pace,
     ) -> bool {
         let mut chunk = [0; 64 * 1024];
         let output = &mut self.outputs[index];
@@ -240,6 +243,7 @@ impl Container {
         let ended = match output.pipe.read(&mut chunk) {
             Ok(0) => true,
             Ok(count) => {
+                pace.charge_lines(&chunk[..count]);
                 attachments.copy(&self.state.record.id, stream, &chunk[..count]);
                 if let Some(log) = &mut self.log {
                     // A full disk must not stop the container: its output is lost instead.
@@ -426,6 +430,9 @@ impl Container {
         let id = &self.state.record.id;
         let _ = sandbox.cgroups.kill_container(id);
         rootfs::unmount(&self.dir);
+        for name in [SPEC_FILE, CONFINEMENT_FILE] {
+            let _goes_with_the_run = fs::remove_file(self.dir.join(name));
+        }
         let _ = sandbox.cgroups.remove_container(id);
     }
 }

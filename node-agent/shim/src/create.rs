@@ -22,7 +22,7 @@ use super::program::Program;
 use super::protocol::{ContainerRecord, RECORD_FILE, SANDBOX_FILE, SPEC_FILE, Sandbox};
 use super::root::Root;
 use super::stdio::Streams;
-use super::{image_volumes, mounts, owners, sub_paths};
+use super::{image_volumes, mounts, owners, priority, sub_paths};
 use crate::cgroup::devices;
 use crate::failure::Cannot;
 use crate::json_file::read;
@@ -56,6 +56,14 @@ fn create(container_dir: &Path) -> Result<(), String> {
     let rootfs = container_dir.join("rootfs");
     let open_root = || Root::open(&rootfs, owner).cannot(format_args!("open {}", rootfs.display()));
     let volumes_dir = record.writable_dir.join("volumes");
+    if json["annotations"][image_volumes::ANNOTATION].is_string() {
+        // The image decides how much work the copies are. `Program::load` sets the container's own score.
+        priority::die_first();
+        if sandbox.is_of_tenant {
+            let joined = sandbox.cgroups.join_as_step();
+            joined.cannot("join the pod's cgroups")?;
+        }
+    }
     image_volumes::add(&mut json, &open_root()?, &volumes_dir)?;
     let mut direct = Trees::open(&json)?;
     let spec = Spec::deserialize(&json).cannot("understand the container's spec")?;
@@ -91,7 +99,7 @@ fn create(container_dir: &Path) -> Result<(), String> {
             .and_then(|group| sys::restrict_devices(group.as_fd(), &rules))
             .cannot("restrict the container's devices")?;
     }
-    process.start()?;
+    process.start(None)?;
     // A short program may have ended already.
     Identity::of(pid)
         .map_or(Ok(()), |it| {

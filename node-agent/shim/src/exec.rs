@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
@@ -26,6 +27,7 @@ use crate::sys;
 pub(super) const TIMED_OUT: i32 = 124;
 /// The exit code that says the command could not be run (as a shell does).
 const CANNOT_RUN: i32 = 126;
+const NOT_RUNNING: &str = "the container is not running";
 
 /// Runs `argv` in the container of `container_dir`, for at most `timeout_ms`. Its output goes to
 /// this process' own.
@@ -44,20 +46,38 @@ fn exec(container_dir: &Path, timeout_ms: &OsStr, argv: &[OsString]) -> Result<i
         .to_str()
         .and_then(|text| text.parse().ok())
         .ok_or("the timeout is not a number of milliseconds")?;
-    let pid = start(
-        container_dir,
-        describe(container_dir, argv)?,
-        Streams::Inherited,
-    )?;
-    wait(pid, timeout_ms).map_err(|error| format!("cannot wait for the command: {error}"))
+    let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
+    begin(container_dir)?;
+    let process = describe(container_dir, argv)?;
+    let pid = match start(container_dir, process, Streams::Inherited, deadline) {
+        Err(_) if Instant::now() >= deadline => return Ok(TIMED_OUT),
+        started => started?,
+    };
+    wait(pid, deadline).map_err(|error| format!("cannot wait for the command: {error}"))
+}
+
+/// Checks that the container runs. In a tenant's pod, the calling step then counts towards the pod's limits.
+pub(super) fn begin(container_dir: &Path) -> Result<(), String> {
+    first_process(container_dir).ok_or(NOT_RUNNING)?;
+    let (sandbox, _) = load(container_dir)?;
+    if !sandbox.is_of_tenant {
+        return Ok(());
+    }
+    let joined = sandbox.cgroups.join_as_step();
+    joined.cannot("join the pod's cgroups")
 }
 
 /// Starts an OCI process in the container, under the container's confinement. The calling step ends up in the
 /// container's mount namespace, and must open no path afterwards.
-pub(super) fn start(container_dir: &Path, process: Value, streams: Streams) -> Result<Pid, String> {
+pub(super) fn start(
+    container_dir: &Path,
+    process: Value,
+    streams: Streams,
+    deadline: Instant,
+) -> Result<Pid, String> {
     let (sandbox, record) = load(container_dir)?;
     let program = Program::load(container_dir, process)?;
-    let (first_pid, first) = first_process(container_dir).ok_or("the container is not running")?;
+    let (first_pid, first) = first_process(container_dir).ok_or(NOT_RUNNING)?;
     let groups = sandbox.cgroups.of_process(&record.id, first_pid);
     let groups = groups.into_iter().map(|group| {
         let file = File::options().write(true).open(group.join("cgroup.procs"));
@@ -81,8 +101,9 @@ pub(super) fn start(container_dir: &Path, process: Value, streams: Streams) -> R
         file.write_all(pid.to_string().as_bytes())
             .cannot(format_args!("join the cgroup {}", group.display()))
     });
-    let started = joined.and_then(|()| process.start());
+    let started = joined.and_then(|()| process.start(Some(deadline)));
     if started.is_err() {
+        let _has_ended = kill(pid, Signal::SIGKILL);
         let _otherwise_the_shim_does = reap(pid);
     }
     started.map(|()| pid)
@@ -107,10 +128,11 @@ pub(super) fn describe(container_dir: &Path, argv: &[OsString]) -> Result<Value,
     Ok(process)
 }
 
-fn wait(pid: Pid, timeout_ms: u32) -> std::io::Result<i32> {
+fn wait(pid: Pid, deadline: Instant) -> std::io::Result<i32> {
     let pidfd = sys::pidfd_open(pid.as_raw())?;
     let mut ended = [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)];
-    let timeout = PollTimeout::try_from(timeout_ms).unwrap_or(PollTimeout::MAX);
+    let left = deadline.saturating_duration_since(Instant::now());
+    let timeout = PollTimeout::try_from(left.as_millis() + 1).unwrap_or(PollTimeout::MAX);
     let timed_out = poll(&mut ended, timeout)? == 0;
     if timed_out {
         kill(pid, Signal::SIGKILL)?;

@@ -22,18 +22,21 @@ pub(super) struct Execution {
 }
 
 impl Execution {
-    pub(super) fn read(&mut self) {
-        let mut chunk = [0; 4096];
+    /// Returns how many bytes it has read.
+    pub(super) fn read(&mut self) -> usize {
+        let (mut chunk, mut total) = ([0; 4096], 0);
         for _ in 0..PIPE_BYTES_MAX / chunk.len() {
             let Some(Ok(count)) = self.pipe.as_mut().map(|pipe| pipe.read(&mut chunk)) else {
-                return;
+                break;
             };
             if count == 0 {
                 self.pipe = None;
             }
             let space = EXEC_OUTPUT_BYTES_MAX.saturating_sub(self.output.len());
             self.output.extend_from_slice(&chunk[..count.min(space)]);
+            total += count;
         }
+        total
     }
 
     pub(super) fn finish(&mut self) -> Executed {

@@ -2,7 +2,7 @@
 //! It lies beside the container's writable layer, and is removed with it.
 
 use std::collections::HashMap;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -22,6 +22,8 @@ use crate::failure::Cannot;
 pub const ANNOTATION: &str = "net.fairlead.io/image-volumes";
 /// The kernel's limit for one extended attribute, and for a file's list of them.
 const ATTRIBUTE_BYTES_MAX: usize = 64 * 1024;
+/// The paths that a copy remembers of files with several names. Each name of a further file becomes a file of its own.
+const LINKED_BYTES_MAX: usize = 32 << 20;
 
 /// Fills the volumes below `dir`, and adds their mounts to `spec`, before all others.
 ///
@@ -65,27 +67,45 @@ pub(super) fn add(spec: &mut Value, root: &Root, dir: &Path) -> Result<(), Strin
     Ok(())
 }
 
+/// What is left to do in the directory that is being copied.
+enum Task {
+    /// Copy this entry.
+    Copy(OsString),
+    /// Give the directory these attributes, and go on in its parent. Each new entry has changed its time.
+    Leave(Box<Metadata>),
+}
+
 /// Copies with owners, modes, times, extended attributes, holes and hard links. No process can change either tree yet.
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
-    let mut pending = vec![(from.to_owned(), to.to_owned())];
-    let (mut directories, mut linked) = (Vec::new(), HashMap::new());
+    let (mut from_dir, mut to_dir) = (from.to_owned(), to.to_owned());
+    let (mut pending, mut linked) = (Vec::new(), HashMap::<_, PathBuf>::new());
+    let mut linked_bytes = 0;
     let mut buffer = vec![0; 2 * ATTRIBUTE_BYTES_MAX];
-    while let Some((from, to)) = pending.pop() {
+    enter(from, to, fs::symlink_metadata(from)?, &mut pending)?;
+    while let Some(task) = pending.pop() {
+        let (from, to) = match task {
+            Task::Copy(name) => (from_dir.join(&name), to_dir.join(&name)),
+            Task::Leave(found) => {
+                copy_attributes(&from_dir, &to_dir, &found, &mut buffer)?;
+                from_dir.pop();
+                to_dir.pop();
+                continue;
+            }
+        };
         let found = fs::symlink_metadata(&from)?;
         if found.is_dir() {
-            fs::create_dir(&to)?;
-            for entry in fs::read_dir(&from)? {
-                let name = entry?.file_name();
-                pending.push((from.join(&name), to.join(&name)));
-            }
-            directories.push((from, to, found));
+            enter(&from, &to, found, &mut pending)?;
+            (from_dir, to_dir) = (from, to);
             continue;
         }
-        if found.nlink() > 1
-            && let Some(first) = linked.insert((found.dev(), found.ino()), to.clone())
-        {
+        let inode = (found.dev(), found.ino());
+        if let Some(first) = linked.get(&inode) {
             fs::hard_link(first, &to)?;
             continue;
+        }
+        if found.nlink() > 1 && linked_bytes < LINKED_BYTES_MAX {
+            linked_bytes += to.as_os_str().len();
+            linked.insert(inode, to.clone());
         }
         if found.is_file() {
             fairlead_images::copy_sparse(&from, &to)?;
@@ -97,9 +117,17 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
         }
         copy_attributes(&from, &to, &found, &mut buffer)?;
     }
-    // Last, because each new entry changes its directory's time.
-    let mut directories = directories.iter();
-    directories.try_for_each(|(from, to, found)| copy_attributes(from, to, found, &mut buffer))
+    Ok(())
+}
+
+/// Makes a directory's copy, and adds the tasks that fill and finish it.
+fn enter(from: &Path, to: &Path, found: Metadata, pending: &mut Vec<Task>) -> io::Result<()> {
+    fs::create_dir(to)?;
+    pending.push(Task::Leave(Box::new(found)));
+    for entry in fs::read_dir(from)? {
+        pending.push(Task::Copy(entry?.file_name()));
+    }
+    Ok(())
 }
 
 fn copy_attributes(from: &Path, to: &Path, found: &Metadata, buffer: &mut [u8]) -> io::Result<()> {
@@ -135,5 +163,25 @@ mod tests {
         copy_tree(&from, &to).unwrap();
         let copy = to.join("file").metadata().unwrap();
         assert_eq!((copy.len(), copy.blocks()), (64 << 20, 0));
+    }
+
+    #[test]
+    fn directories_keep_their_times_and_files_their_links() {
+        let dir = tempfile::tempdir().unwrap();
+        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
+        for name in ["a/b", "c"] {
+            fs::create_dir_all(from.join(name)).unwrap();
+        }
+        fs::write(from.join("a/b/file"), "").unwrap();
+        fs::hard_link(from.join("a/b/file"), from.join("c/link")).unwrap();
+        let directories = ["", "a", "a/b", "c"];
+        for name in directories {
+            let opened = fs::File::open(from.join(name)).unwrap();
+            opened.set_modified(std::time::UNIX_EPOCH).unwrap();
+        }
+        copy_tree(&from, &to).unwrap();
+        let found = |name| to.join(name).metadata().unwrap();
+        assert_eq!(found("a/b/file").ino(), found("c/link").ino());
+        assert_eq!(directories.map(|name| found(name).mtime()), [0; 4]);
     }
 }

@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use fairlead_stream::pod::StdioOptions;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -23,6 +24,8 @@ use crate::sys;
 const DEFAULT_TERM: &str = "xterm";
 /// The time between SIGHUP and SIGKILL for a command whose client has left.
 const HANGUP_GRACE_MS: u16 = 2000;
+/// How long a command may take to start. The agent gives up after as long.
+const START_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Runs `argv` with the [`StdioOptions`] that `stdio` holds as JSON.
 pub(super) fn run(container_dir: &Path, stdio: &OsStr, argv: &[OsString]) -> Result<(), String> {
@@ -35,6 +38,8 @@ pub(super) fn run(container_dir: &Path, stdio: &OsStr, argv: &[OsString]) -> Res
 
 fn serve(session: &Session, dir: &Path, stdio: &OsStr, argv: &[OsString]) -> io::Result<u8> {
     let stdio: StdioOptions = serde_json::from_slice(stdio.as_encoded_bytes())?;
+    let deadline = Instant::now() + START_WAIT_MAX;
+    exec::begin(dir).map_err(io::Error::other)?;
     let mut process = exec::describe(dir, argv).map_err(io::Error::other)?;
     let (mut pipes, mut console) = (Vec::new(), None);
     let streams = if stdio.tty {
@@ -58,7 +63,7 @@ fn serve(session: &Session, dir: &Path, stdio: &OsStr, argv: &[OsString]) -> io:
             connect(Descriptor::Stderr, stdio.stderr, &mut pipes)?,
         ])
     };
-    let pid = exec::start(dir, process, streams).map_err(io::Error::other)?;
+    let pid = exec::start(dir, process, streams, deadline).map_err(io::Error::other)?;
     let descriptors = console.map_or(Ok(pipes), |console| {
         share_terminal(receive_master(console)?, stdio)
     });

@@ -29,6 +29,7 @@ pub mod log_file;
 mod mounts;
 mod orphans;
 mod owners;
+mod pace;
 mod priority;
 mod process;
 mod processes;

@@ -83,18 +83,18 @@ impl LogFile {
 
     /// Takes what a stream produced; whole lines are written at once.
     pub(crate) fn append(&mut self, stream: Stream, mut data: &[u8]) -> io::Result<()> {
-        let now = Timestamp::now();
+        let prefix = prefix(stream);
         let mut out = Vec::with_capacity(data.len() + 64);
         let mut pending = std::mem::take(&mut self.pending[stream as usize]);
         while let Some(newline) = data.iter().position(|byte| *byte == b'\n') {
             pending.extend_from_slice(&data[..newline]);
             data = &data[newline + 1..];
-            cut_parts(&mut out, now, stream, &mut pending);
-            line(&mut out, now, stream, 'F', &pending);
+            cut_parts(&mut out, &prefix, &mut pending);
+            line(&mut out, &prefix, b'F', &pending);
             pending.clear();
         }
         pending.extend_from_slice(data);
-        cut_parts(&mut out, now, stream, &mut pending);
+        cut_parts(&mut out, &prefix, &mut pending);
         self.pending[stream as usize] = pending;
         self.write(&out)
     }
@@ -106,7 +106,7 @@ impl LogFile {
             return Ok(());
         }
         let mut out = Vec::new();
-        line(&mut out, Timestamp::now(), stream, 'P', &pending);
+        line(&mut out, &prefix(stream), b'P', &pending);
         self.write(&out)
     }
 
@@ -170,16 +170,22 @@ pub fn rotated(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn cut_parts(out: &mut Vec<u8>, now: Timestamp, stream: Stream, pending: &mut Vec<u8>) {
+/// The beginning of the lines that are written now.
+fn prefix(stream: Stream) -> String {
+    format!("{:.9} {} ", Timestamp::now(), stream.name())
+}
+
+fn cut_parts(out: &mut Vec<u8>, prefix: &str, pending: &mut Vec<u8>) {
     while pending.len() > LINE_BYTES_MAX {
         let rest = pending.split_off(LINE_BYTES_MAX);
-        line(out, now, stream, 'P', pending);
+        line(out, prefix, b'P', pending);
         *pending = rest;
     }
 }
 
-fn line(out: &mut Vec<u8>, now: Timestamp, stream: Stream, tag: char, message: &[u8]) {
-    out.extend_from_slice(format!("{now:.9} {} {tag} ", stream.name()).as_bytes());
+fn line(out: &mut Vec<u8>, prefix: &str, tag: u8, message: &[u8]) {
+    out.extend_from_slice(prefix.as_bytes());
+    out.extend_from_slice(&[tag, b' ']);
     out.extend_from_slice(message);
     out.push(b'\n');
 }

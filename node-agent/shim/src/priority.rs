@@ -25,3 +25,8 @@ pub(crate) fn yield_to_agent() {
         let _always_permitted = sys::set_niceness(0);
     }
 }
+
+/// Gives up the agent's OOM score, so that the kernel kills this step before any pod.
+pub(crate) fn die_first() {
+    let _always_permitted = std::fs::write("/proc/self/oom_score_adj", "1000");
+}

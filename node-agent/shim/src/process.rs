@@ -1,8 +1,9 @@
 //! Forks the process that becomes a container's program or a command, and learns whether it has.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
 
 use nix::sys::prctl::set_dumpable;
 use nix::unistd::{ForkResult, Pid, setsid};
@@ -45,13 +46,20 @@ impl Waiting {
         sys::exit_at_once(1)
     }
 
-    /// Lets the process continue, and waits until it runs its program.
-    pub(super) fn start(mut self) -> Result<(), String> {
+    /// Lets the process continue, and waits until it runs its program. The container's processes can stop it before that,
+    /// so a command has a `deadline`.
+    pub(super) fn start(mut self, deadline: Option<Instant>) -> Result<(), String> {
+        let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        // A timeout of zero is refused.
+        let left = left.map(|left| left + Duration::from_millis(1));
         let mut message = String::new();
-        self.channel
-            .write_all(&[0])
-            .and_then(|()| self.channel.read_to_string(&mut message))
-            .cannot("reach the new process, which has been killed")?;
+        let read = (self.channel.set_read_timeout(left))
+            .and_then(|()| self.channel.write_all(&[0]))
+            .and_then(|()| self.channel.read_to_string(&mut message));
+        if matches!(&read, Err(error) if error.kind() == ErrorKind::WouldBlock) {
+            return Err("the command has not started in time".to_owned());
+        }
+        read.cannot("reach the new process, which has been killed")?;
         if message.is_empty() {
             Ok(())
         } else {

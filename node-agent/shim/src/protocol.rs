@@ -60,6 +60,9 @@ pub struct Sandbox {
     /// Whether the containers see each other's processes. Absent in what an older agent wrote.
     #[serde(default)]
     pub shares_processes: bool,
+    /// Whether the pod is a tenant's. The shim then paces its output, and its steps count towards its limits.
+    #[serde(default)]
+    pub is_of_tenant: bool,
     /// What the shim's steps understand: [`STEPS`] of the agent that started it, 0 of one that did not say.
     #[serde(default)]
     pub steps: u32,

@@ -22,6 +22,7 @@ use super::container::Container;
 use super::execution::Execution;
 use super::identity::Identity;
 use super::orphans::Orphans;
+use super::pace::Pace;
 use super::protocol::{
     ContainerRecord, IDENTITY_FILE, PROCESSES, Request, Response, SANDBOX_FILE, SOCKET, Sandbox,
 };
@@ -67,6 +68,7 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
     announce().map_err(|error| fail("say that the shim is ready", &error))?;
     Shim {
         pod_dir: pod_dir.to_owned(),
+        pace: Pace::new(sandbox.is_of_tenant),
         sandbox,
         containers,
         listener,
@@ -90,6 +92,7 @@ struct Shim {
     clients: Vec<Client>,
     executions: Vec<Execution>,
     attachments: Attachments,
+    pace: Pace,
     orphans: Orphans,
     termination: SignalFd,
     next_client: u64,
@@ -149,6 +152,7 @@ impl Shim {
 
     /// Sleeps until something happens and says what, in the order of the poll set.
     fn wait(&self) -> io::Result<Vec<Source>> {
+        let pause = self.pace.pause_until(Instant::now());
         let mut sources = vec![Source::Listener];
         let mut fds = vec![PollFd::new(self.listener.as_fd(), PollFlags::POLLIN)];
         let mut add = |source, fd, flags| {
@@ -172,8 +176,9 @@ impl Shim {
             if let Some(fd) = container.waited() {
                 add(Source::Process(index), fd, PollFlags::POLLIN);
             }
-            // A slow client makes the container wait.
-            if container.is_running() && self.attachments.is_behind(&container.state.record.id) {
+            // A pause or a slow client makes the container wait.
+            let waits = pause.is_some() || self.attachments.is_behind(&container.state.record.id);
+            if container.is_running() && waits {
                 continue;
             }
             for (pipe, output) in container.outputs.iter().enumerate() {
@@ -190,7 +195,7 @@ impl Shim {
                 execution.ended.as_fd(),
                 PollFlags::POLLIN,
             );
-            if let Some(pipe) = &execution.pipe {
+            if let Some(pipe) = execution.pipe.as_ref().filter(|_| pause.is_none()) {
                 add(
                     Source::ExecutionOutput(index),
                     pipe.as_fd(),
@@ -206,6 +211,7 @@ impl Shim {
             .iter()
             .filter_map(Container::deadline)
             .chain(self.shutdown.map(|(_, deadline)| deadline))
+            .chain(pause)
             .min();
         let timeout = deadline.map_or(PollTimeout::NONE, |deadline| {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -242,9 +248,12 @@ impl Shim {
                 })
             }
             Source::Process(index) => self.containers[index].process_ended(&self.sandbox),
-            Source::Output(index, pipe) => {
-                self.containers[index].read_output(pipe, &self.sandbox, &mut self.attachments)
-            }
+            Source::Output(index, pipe) => self.containers[index].read_output(
+                pipe,
+                &self.sandbox,
+                &mut self.attachments,
+                &mut self.pace,
+            ),
             Source::Termination => {
                 self.terminate();
                 false
@@ -253,7 +262,7 @@ impl Shim {
             Source::Attachment | Source::Orphans => false,
             Source::ExecutionOutput(index) => {
                 if let Some(execution) = self.executions.get_mut(index) {
-                    execution.read();
+                    self.pace.charge(execution.read());
                 }
                 false
             }

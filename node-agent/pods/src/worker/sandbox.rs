@@ -174,6 +174,7 @@ fn describe(cx: &Context, desired: &Desired, names: &Names) -> std::io::Result<S
         host_ipc: desired.sets(|spec| spec.host_ipc),
         shares_processes: desired.sets(|spec| spec.share_process_namespace),
         sysctls: fairlead_runtime::sysctls(&desired.pod),
+        is_of_tenant: desired.is_of_tenant(),
         steps: STEPS,
         users: cx.users(desired)?,
         tmpfs: vec![Tmpfs {
