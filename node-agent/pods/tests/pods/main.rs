@@ -24,6 +24,7 @@ mod storage;
 mod streams;
 mod sub_paths;
 mod tenants_disks;
+mod tenants_limits;
 mod tokens;
 
 use std::os::unix::fs::PermissionsExt as _;

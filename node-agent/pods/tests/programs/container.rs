@@ -30,6 +30,7 @@ fn main() {
                 Ok(_) => println!("opened"),
                 Err(error) => println!("{:?}", error.kind()),
             },
+            "socket" => println!("{}", socket(argument.parse().unwrap())),
             "input" => {
                 let _ = std::io::stdin().read_to_end(&mut Vec::new());
                 println!("input ended");
@@ -75,6 +76,23 @@ fn hoard(path: &str) {
     let written = (0..256).try_for_each(|_| file.write_all(&block));
     println!("{:?}", written.map_err(|error| error.kind()));
     std::mem::forget(file);
+}
+
+/// Makes a datagram socket, and passes all 64 bits of its family to the kernel.
+fn socket(family: u64) -> String {
+    unsafe extern "C" {
+        fn syscall(number: i64, ...) -> i64;
+    }
+    let number = if cfg!(target_arch = "x86_64") {
+        41
+    } else {
+        198
+    };
+    // SAFETY: socket(2) takes no pointer.
+    match unsafe { syscall(number, family, 2_u64, 0_u64) } {
+        -1 => format!("{:?}", std::io::Error::last_os_error().kind()),
+        _ => "opened".to_owned(),
+    }
 }
 
 /// Answers 200, or 503 as long as /tmp/unready exists.
