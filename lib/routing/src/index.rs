@@ -7,7 +7,7 @@ use std::{cmp::Ordering, sync::Arc};
 
 use smallvec::SmallVec;
 
-use crate::{Few, Map, Request, Route, fnv, names::Names, rule::Rule};
+use crate::{Few, Map, Request, Route, effort::Effort, fnv, names::Names, rule::Rule};
 
 #[derive(Clone, Default)]
 pub(crate) struct Index {
@@ -73,7 +73,7 @@ impl Index {
     /// Undoes the [`Self::insert`] of `route`.
     pub(crate) fn remove(&mut self, route: &Arc<Route>) {
         for (site, hostname) in &route.places {
-            for rule in &route.rules {
+            for (rule_index, rule) in route.rules.iter().enumerate() {
                 let group = self.group(site, hostname);
                 group.subtract(rule);
                 let key = (group.id, fnv::hash(fnv::START, rule.stem()));
@@ -83,11 +83,11 @@ impl Index {
                         self.groups.remove(site, name);
                     }
                 }
-                // An earlier rule of the route may have had the same stem.
-                let Some(bucket) = self.buckets.get_mut(&key) else {
-                    continue;
-                };
-                bucket.retain(|entry| !Arc::ptr_eq(&entry.route, route));
+                let bucket = self.buckets.get_mut(&key).expect("the rule was inserted");
+                let route = route.clone();
+                let entry = Entry { route, rule_index };
+                let at = bucket.partition_point(|other| other.precedence(&entry).is_lt());
+                bucket.remove(at);
                 if bucket.is_empty() {
                     self.buckets.remove(&key);
                 }
@@ -111,11 +111,14 @@ impl Index {
         outline: Option<&Outline>,
         single_label: bool,
         request: &Request<'_>,
+        effort: &mut Effort,
     ) -> Option<(&Arc<Route>, &Rule)> {
         let entry = match outline {
-            Some(Outline { id, lengths }) => self.best_of(*id, lengths.iter().copied(), request),
+            Some(Outline { id, lengths }) => {
+                self.best_of(*id, lengths.iter().copied(), request, effort)
+            }
             None => (self.groups.covering(site, request.host, single_label))
-                .find_map(|group| self.best_of(group.id, group.lengths(), request)),
+                .find_map(|group| self.best_of(group.id, group.lengths(), request, effort)),
         }?;
         Some((&entry.route, entry.rule()))
     }
@@ -136,6 +139,7 @@ impl Index {
         group: u64,
         lengths: impl Iterator<Item = Length>,
         request: &Request<'_>,
+        effort: &mut Effort,
     ) -> Option<&Entry> {
         let path = request.path.as_bytes();
         let (mut state, mut hashed) = (fnv::START, 0);
@@ -154,7 +158,7 @@ impl Index {
             let better = bucket
                 .iter()
                 .take_while(|entry| best.is_none_or(|best| entry.precedence(best).is_lt()))
-                .find(|entry| entry.rule().holds(request));
+                .find(|entry| entry.rule().holds(request, effort));
             best = better.or(best);
         }
         best

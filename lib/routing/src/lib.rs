@@ -12,6 +12,7 @@
 mod affinity;
 mod cors;
 mod counters;
+mod effort;
 mod explain;
 mod filters;
 mod fnv;

@@ -17,6 +17,11 @@ pub enum Refusal {
     /// The path is too long to be matched.
     #[error("the path is longer than 8 KiB")]
     LongPath,
+    /// A tenant's routes need too long to match it.
+    #[error(
+        "this host's routes need too long for this request; shorten its path, query or headers"
+    )]
+    LongSearch,
     /// The host belongs to another site than the connection.
     #[error("this host needs a connection of its own")]
     Misdirected,
@@ -29,7 +34,9 @@ impl Refusal {
     /// The status of the answer.
     pub fn status(self) -> StatusCode {
         match self {
-            Self::BadHost | Self::BadPath | Self::AmbiguousPath => StatusCode::BAD_REQUEST,
+            Self::BadHost | Self::BadPath | Self::AmbiguousPath | Self::LongSearch => {
+                StatusCode::BAD_REQUEST
+            }
             Self::LongPath => StatusCode::URI_TOO_LONG,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::NoRoute => StatusCode::NOT_FOUND,

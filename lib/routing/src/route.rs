@@ -61,8 +61,11 @@ impl Route {
             [] => &any,
             matches => matches,
         };
-        let rules = (matches.iter().enumerate())
-            .filter_map(|(at, spec)| Rule::new(at, spec).map_err(|f| faults.push(f)).ok());
+        let rules = (matches.iter().enumerate()).filter_map(|(at, one)| {
+            Rule::new(at, one, spec.is_metered)
+                .map_err(|f| faults.push(f))
+                .ok()
+        });
         let mut route = Self {
             key,
             origin: spec.origin.clone().unwrap_or_default(),

@@ -1,13 +1,18 @@
 //! One match of a route.
 
 use fairlead_proto_proxy::{self as proto, r#match};
-use http::{HeaderName, Method};
+use http::{HeaderName, Method, header};
 use smallvec::SmallVec;
 
 use crate::{
-    Pattern, Request, path,
+    Pattern, Request,
+    effort::Effort,
+    path,
     unusable::{self, Unusable},
 };
+
+/// Finding a field of a request takes as long as this many steps, besides those for its bytes.
+const LOOKUP_STEPS: usize = 16;
 
 pub(crate) struct Rule {
     /// Its place in the item's `matches`.
@@ -23,6 +28,7 @@ struct Conditions {
     headers: Box<[(HeaderName, Expected)]>,
     query: Box<[(String, Expected)]>,
     cookies: Box<[(String, Expected)]>,
+    is_metered: bool,
 }
 
 pub(crate) enum PathRule {
@@ -30,7 +36,7 @@ pub(crate) enum PathRule {
     /// Without a slash at its end, so the root is empty.
     Prefix(Text),
     TextPrefix(Text),
-    Pattern(Pattern),
+    Pattern(Box<Pattern>),
 }
 
 /// How a request's path has matched its route. Rewrites and templates take the prefix or the groups from it.
@@ -52,11 +58,15 @@ pub(crate) struct Specificity {
 
 enum Expected {
     Text(String),
-    Pattern(Pattern),
+    Pattern(Box<Pattern>),
 }
 
 impl Rule {
-    pub(crate) fn new(position: usize, spec: &proto::Match) -> Result<Self, Unusable> {
+    pub(crate) fn new(
+        position: usize,
+        spec: &proto::Match,
+        is_metered: bool,
+    ) -> Result<Self, Unusable> {
         let spelled = |text: &str| {
             let spelled = path::respell(text).ok_or_else(|| Unusable::value("path", text))?;
             Ok::<_, Unusable>(Text::from_slice(spelled.as_bytes()))
@@ -76,7 +86,8 @@ impl Rule {
                     0 => text.len(),
                     stated => stated as usize,
                 };
-                (PathRule::Pattern(Pattern::new(text)?), length)
+                let pattern = Pattern::compile(text, is_metered)?;
+                (PathRule::Pattern(Box::new(pattern)), length)
             }
         };
         let method = (!spec.method.is_empty())
@@ -94,9 +105,10 @@ impl Rule {
             specificity.has_method || specificity.headers_and_cookies + specificity.parameters > 0;
         let conditions = Conditions {
             method,
-            headers: fields(&spec.headers, unusable::header_name)?,
-            query: fields(&spec.query, |name| Ok(name.to_owned()))?,
-            cookies: fields(&spec.cookies, |name| Ok(name.to_owned()))?,
+            headers: fields(&spec.headers, is_metered, unusable::header_name)?,
+            query: fields(&spec.query, is_metered, |name| Ok(name.to_owned()))?,
+            cookies: fields(&spec.cookies, is_metered, |name| Ok(name.to_owned()))?,
+            is_metered,
         };
         Ok(Self {
             position,
@@ -119,59 +131,75 @@ impl Rule {
         matches!(self.path, PathRule::TextPrefix(_) | PathRule::Pattern(_))
     }
 
-    pub(crate) fn holds(&self, request: &Request<'_>) -> bool {
-        self.path.holds(request.path.as_bytes())
-            && (self.conditions.as_ref()).is_none_or(|conditions| conditions.hold(request))
+    /// False too if the rule is metered, and `effort` does not suffice to tell.
+    pub(crate) fn holds(&self, request: &Request<'_>, effort: &mut Effort) -> bool {
+        self.path.holds(request.path.as_bytes(), effort)
+            && (self.conditions.as_ref()).is_none_or(|conditions| conditions.hold(request, effort))
     }
 }
 
 impl Conditions {
-    fn hold(&self, request: &Request<'_>) -> bool {
-        let header = |(name, expected): &(HeaderName, Expected)| {
-            request.header(name).is_some_and(|v| expected.is(&v))
-        };
-        let parameter = |(name, expected): &(String, Expected)| {
+    fn hold(&self, request: &Request<'_>, effort: &mut Effort) -> bool {
+        if self.method.as_ref().is_some_and(|m| m != request.method) {
+            return false;
+        }
+        if self.is_metered && (effort.is_exhausted() || !effort.spend(self.steps(request))) {
+            return false;
+        }
+        self.headers.iter().all(|(name, expected)| {
+            let value = request.header(name);
+            value.is_some_and(|value| expected.is(&value, effort))
+        }) && self.query.iter().all(|(name, expected)| {
             let value = request.parameter(name);
-            value.is_some_and(|value| expected.is(value.as_bytes()))
+            value.is_some_and(|value| expected.is(value.as_bytes(), effort))
+        }) && self.cookies.iter().all(|(name, expected)| {
+            let value = request.cookie(name);
+            value.is_some_and(|value| expected.is(value, effort))
+        })
+    }
+
+    /// What it takes to find the values of all its fields in `request`.
+    fn steps(&self, request: &Request<'_>) -> usize {
+        let of_header = |name: &HeaderName| {
+            let values = request.headers.get_all(name).into_iter();
+            values.fold(LOOKUP_STEPS, |sum, value| sum + LOOKUP_STEPS + value.len())
         };
-        let cookie = |(name, expected): &(String, Expected)| {
-            request.cookie(name).is_some_and(|v| expected.is(v))
-        };
-        self.method.as_ref().is_none_or(|m| m == request.method)
-            && self.headers.iter().all(header)
-            && self.query.iter().all(parameter)
-            && self.cookies.iter().all(cookie)
+        let headers = self.headers.iter().map(|(name, _)| of_header(name));
+        let cookies = self.cookies.iter().map(|_| of_header(&header::COOKIE));
+        let query = self.query.len() * (LOOKUP_STEPS + request.query.map_or(0, str::len));
+        query + headers.chain(cookies).sum::<usize>()
     }
 }
 
 impl PathRule {
-    fn holds(&self, path: &[u8]) -> bool {
+    fn holds(&self, path: &[u8], effort: &mut Effort) -> bool {
         match self {
             Self::Exact(text) => path == text.as_slice(),
             Self::Prefix(text) => (path.strip_prefix(text.as_slice()))
                 .is_some_and(|rest| matches!(rest, [] | [b'/', ..])),
             Self::TextPrefix(text) => path.starts_with(text),
-            Self::Pattern(pattern) => pattern.matches(path),
+            Self::Pattern(pattern) => pattern.matches(path, effort),
         }
     }
 }
 
 impl Expected {
-    fn is(&self, value: &[u8]) -> bool {
+    fn is(&self, value: &[u8], effort: &mut Effort) -> bool {
         match self {
             Self::Text(text) => text.as_bytes() == value,
-            Self::Pattern(pattern) => pattern.matches(value),
+            Self::Pattern(pattern) => pattern.matches(value, effort),
         }
     }
 }
 
 fn fields<Name>(
     specs: &[proto::Field],
+    is_metered: bool,
     name: impl Fn(&str) -> Result<Name, Unusable>,
 ) -> Result<Box<[(Name, Expected)]>, Unusable> {
     let field = |spec: &proto::Field| {
         let expected = if spec.is_pattern {
-            Expected::Pattern(Pattern::new(&spec.value)?)
+            Expected::Pattern(Box::new(Pattern::compile(&spec.value, is_metered)?))
         } else {
             Expected::Text(spec.value.clone())
         };

@@ -1,6 +1,6 @@
 //! Listeners, sites, routes and challenges, as requests look them up.
 
-use std::{collections::HashSet, net::IpAddr, sync::Arc};
+use std::{collections::HashSet, mem, net::IpAddr, sync::Arc};
 
 use fairlead_proto_proxy::{self as proto, Fault, SiteMode, Traffic, Update, item::Value};
 use http::{HeaderMap, Method};
@@ -9,6 +9,7 @@ use prost::Message as _;
 
 use crate::{
     Counters, Few, Map, Networks, Refusal, Request, Route,
+    effort::Effort,
     index::{Index, Outline},
     names::Names,
     path,
@@ -28,6 +29,8 @@ pub struct Table {
     sites_by_name: Names<Few<Arc<Site>>>,
     routes: Map<Arc<str>, Arc<Route>>,
     index: Index,
+    /// The sites whose routes have changed in the running [`Table::apply`].
+    touched_sites: HashSet<Arc<str>>,
     challenges: Map<Arc<str>, Arc<Challenge>>,
     faults: OrdMap<Arc<str>, String>,
 }
@@ -94,6 +97,7 @@ impl Table {
         for item in &update.items {
             self.put(&item.key, item.value.as_ref());
         }
+        self.renew_outlines();
     }
 
     /// The settings as they were sent: a 0 stands for the default.
@@ -167,17 +171,19 @@ impl Table {
     /// The route for `request` among those of `site`, or else the listener's fallback.
     ///
     /// # Errors
-    /// There is none, or a pod could take the path for one that another route protects.
+    /// There is none, a pod could take the path for one that another route protects, or a tenant's routes take too long.
     pub fn find(
         &self,
         listener: &Listener,
         site: Option<&Site>,
         request: &Request<'_>,
     ) -> Result<Found<'_>, Refusal> {
-        let found = self.best(listener, site, request).ok_or(Refusal::NoRoute)?;
+        let effort = &mut Effort::default();
+        let found = self.best(listener, site, request, effort)?;
+        let found = found.ok_or(Refusal::NoRoute)?;
         for path in path::lenient_readings(request.path) {
             let path = &path;
-            let other = self.best(listener, site, &Request { path, ..*request });
+            let other = self.best(listener, site, &Request { path, ..*request }, effort)?;
             if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route)) {
                 return Err(Refusal::AmbiguousPath);
             }
@@ -200,7 +206,9 @@ impl Table {
             query: None,
             headers: &HeaderMap::new(),
         };
-        Some(self.best_of_site(listener, site, &request)?.0)
+        // Such routes have neither patterns nor conditions.
+        let effort = &mut Effort::default();
+        Some(self.best_of_site(listener, site, &request, effort)?.0)
     }
 
     /// The answer, if `request` asks for a pending HTTP-01 challenge (RFC 8555 §8.3).
@@ -237,13 +245,18 @@ impl Table {
         listener: &Listener,
         site: Option<&Site>,
         request: &Request<'_>,
-    ) -> Option<Found<'_>> {
-        let matched = site.and_then(|site| self.best_of_site(listener, site, request));
+        effort: &mut Effort,
+    ) -> Result<Option<Found<'_>>, Refusal> {
+        let matched = site.and_then(|site| self.best_of_site(listener, site, request, effort));
+        // An untried rule may guard the request against the one that has matched.
+        if effort.is_exhausted() {
+            return Err(Refusal::LongSearch);
+        }
         let (route, rule) = match matched {
-            Some((route, rule)) => (route, Some(rule)),
-            None => (self.routes.get(&*listener.spec.fallback)?, None),
+            Some((route, rule)) => (Some(route), Some(rule)),
+            None => (self.routes.get(&*listener.spec.fallback), None),
         };
-        Some(Found { route, rule })
+        Ok(route.map(|route| Found { route, rule }))
     }
 
     fn best_of_site(
@@ -251,9 +264,16 @@ impl Table {
         listener: &Listener,
         site: &Site,
         request: &Request<'_>,
+        effort: &mut Effort,
     ) -> Option<(&Arc<Route>, &Rule)> {
         let single_label = listener.spec.single_label_wildcards;
-        (self.index).find(&site.key, site.outline.as_ref(), single_label, request)
+        (self.index).find(
+            &site.key,
+            site.outline.as_ref(),
+            single_label,
+            request,
+            effort,
+        )
     }
 
     fn keys(&self) -> impl Iterator<Item = &Arc<str>> {
@@ -349,17 +369,23 @@ impl Table {
         }
         let route = Arc::new(route);
         self.index.insert(&route);
-        self.renew_outlines(&route);
+        self.touch_sites(&route);
         self.routes.insert(route.key.clone(), route);
     }
 
     /// Call it after `route` has entered or left the index.
-    fn renew_outlines(&mut self, route: &Route) {
-        for (key, _) in &route.places {
-            if let Some(site) = self.sites.get(key.as_str())
-                && site.outline != self.index.outline(key)
+    fn touch_sites(&mut self, route: &Route) {
+        let sites = (route.places.iter()).filter_map(|(key, _)| self.sites.get(key.as_str()));
+        (self.touched_sites).extend(sites.map(|site| site.key.clone()));
+    }
+
+    /// It runs once for an update, because it copies a site with all its authorities.
+    fn renew_outlines(&mut self) {
+        for key in mem::take(&mut self.touched_sites) {
+            if let Some(site) = self.sites.get(&key)
+                && site.outline != self.index.outline(&key)
             {
-                self.replace_site(site.key.clone(), site.spec.clone());
+                self.replace_site(key, site.spec.clone());
             }
         }
     }
@@ -368,7 +394,7 @@ impl Table {
         self.faults.remove(key);
         if let Some(route) = self.routes.remove(key) {
             self.index.remove(&route);
-            self.renew_outlines(&route);
+            self.touch_sites(&route);
         } else if let Some(site) = self.sites.remove(key) {
             let (listener, name) = (&site.spec.listener, &site.spec.hostname);
             let namesakes = self.sites_by_name.get_mut(listener, name);

@@ -2,6 +2,9 @@
 
 use crate::{Client, Matched, Request, path, rule::PathRule};
 
+/// No URL is this long. A template that repeats a variable could otherwise make gigabytes of one request.
+const TEXT_BYTES_MAX: usize = 256 << 10;
+
 /// Replaces `$scheme`, `$host`, `$http_host`, `$request_uri`, `$escaped_request_uri`, and `$1` to `$9` by the groups of
 /// the pattern that matched. Any other `$` stays. What is put in is not searched again.
 pub(crate) fn expand(
@@ -14,6 +17,9 @@ pub(crate) fn expand(
     let mut parts = template.split('$');
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
+        if text.len() > TEXT_BYTES_MAX {
+            break;
+        }
         let (name, rest) = split_name(part);
         match (name, name.as_bytes()) {
             ("scheme", _) => text.push_str(client.scheme()),

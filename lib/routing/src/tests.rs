@@ -1,5 +1,6 @@
 //! Tests of the whole crate, through its table.
 
+mod effort;
 mod explain;
 mod filters;
 mod guards;

@@ -267,6 +267,9 @@ pub struct Route {
     /// Whether the proxy's own errors are gRPC statuses even for requests of other content types.
     #[prost(bool, tag = "13")]
     pub grpc: bool,
+    /// Whether it is a tenant's. A request may spend only a limited effort on the patterns and conditions of such routes.
+    #[prost(bool, tag = "14")]
+    pub is_metered: bool,
 }
 /// The object that a route comes from. The proxy uses it only as the labels of logs and metrics.
 #[allow(clippy::all)]

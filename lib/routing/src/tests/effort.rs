@@ -1,0 +1,60 @@
+//! What one request may spend on a tenant's routes.
+
+use fairlead_proto_proxy::path_change::Change;
+
+use super::*;
+
+/// Routes that all lie in one bucket, and a wider one that matches every request.
+fn crowd(count: usize, path: &Path, change: impl Fn(&mut proto::Route)) -> Table {
+    let routes = (0..count).map(|at| route(&format!("r{at}"), path.clone(), &change));
+    table(routes.chain([route("wide", prefix("/"), |_| {})]))
+}
+
+#[test]
+fn request_that_needs_too_many_patterns_is_refused_and_not_passed_to_a_wider_route() {
+    let (path, long) = (Path::Pattern(".*a.{90}b".into()), "x".repeat(8_000));
+    for (is_metered, expected) in [(true, "400"), (false, "wide")] {
+        let table = crowd(10, &path, |route| route.is_metered = is_metered);
+        assert_eq!(winner(&table, &format!("a/{long}")), expected);
+        assert_eq!(winner(&table, "a/short"), "wide");
+        assert_eq!(winner(&table, &format!("a/a{}b", &long[..90])), "r0");
+    }
+}
+
+#[test]
+fn conditions_count_by_the_bytes_that_they_search() {
+    let table = crowd(100, &prefix("/a"), |route| {
+        route.is_metered = true;
+        route.matches[0].query.push(field("k", "v"));
+    });
+    assert_eq!(winner(&table, "a/a?k=v"), "r0");
+    assert_eq!(winner(&table, "a/a?k=w"), "wide");
+    assert_eq!(
+        winner(&table, &format!("a/a?{}", "x".repeat(60_000))),
+        "400"
+    );
+}
+
+#[test]
+fn template_cannot_multiply_a_request_without_end() {
+    let table = crowd(1, &Path::Pattern("/(.*)".into()), |route| {
+        let change = Some(Change::Template(format!("/{}", "$1".repeat(10_000))));
+        let rewrite = proto::Rewrite {
+            path: Some(proto::PathChange { change }),
+            ..Default::default()
+        };
+        route.is_metered = true;
+        route.filters.get_or_insert_default().rewrite = Some(rewrite);
+    });
+    for (sent, expected) in [(1, 10_001..10_002), (8_000, 0..300_000)] {
+        let rewritten = ask(
+            &table,
+            &format!("a/{}", "x".repeat(sent)),
+            |found, request| {
+                let filters = found.route.filters.as_ref().unwrap();
+                filters.rewrite(found.matched(), &CLIENT, request).unwrap()
+            },
+        );
+        assert!(expected.contains(&rewritten.unwrap().unwrap().len()));
+    }
+}
