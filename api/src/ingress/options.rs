@@ -85,6 +85,11 @@ impl Options {
         }
     }
 
+    /// The annotations that it has.
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
+        self.0.keys().copied()
+    }
+
     /// The annotations that restrict who is served.
     pub fn guards(&self) -> impl Iterator<Item = Key> {
         let keys = self.0.keys().copied();

@@ -34,9 +34,7 @@ impl Path {
     pub fn of(given: &HTTPIngressPath, options: &Options) -> Result<Self, String> {
         let (kind, text) = (given.path_type.as_str(), given.path.as_deref());
         let text = text.filter(|text| !text.is_empty()).unwrap_or("/");
-        let asks_for_pattern = options.is_on(Key::UseRegex)
-            || (options.is_on(Key::RewriteTarget) && text.contains(SPECIAL));
-        if asks_for_pattern && kind != "Exact" && text != "/" {
+        if Self::is_pattern(given, options) {
             check_pattern(text, &at_start(text))?;
             return Ok(Self::Pattern(text.to_owned()));
         }
@@ -53,6 +51,14 @@ impl Path {
             "Prefix" if text != "/" => Self::Prefix(text.trim_end_matches('/').to_owned()),
             _ => Self::text_prefix(text),
         })
+    }
+
+    /// Whether [`of`](Self::of) takes a path for a regular expression. This does not compile it.
+    pub fn is_pattern(given: &HTTPIngressPath, options: &Options) -> bool {
+        let text = given.path.as_deref().unwrap_or_default();
+        let asks_for_pattern = options.is_on(Key::UseRegex)
+            || (options.is_on(Key::RewriteTarget) && text.contains(SPECIAL));
+        asks_for_pattern && given.path_type != "Exact" && !matches!(text, "" | "/")
     }
 
     /// Matches every request.

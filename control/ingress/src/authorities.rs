@@ -1,6 +1,7 @@
 //! The authorities of a `ca.crt`, and the revocation lists beside it.
 
 mod lists;
+mod trust;
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,10 @@ use rustls::{
 };
 use x509_parser::parse_x509_certificate;
 
+pub(crate) use self::trust::Trust;
+
 /// The certificates that a proxy trusts, and the revoked ones.
-#[derive(Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Authorities {
     pub(crate) pem: String,
     /// `None` if no entry has lists.
@@ -37,6 +40,7 @@ impl Authorities {
         object: &str,
         pem: String,
         entries: &BTreeMap<String, ByteString>,
+        is_tenants: bool,
     ) -> Result<Self, Unusable> {
         let has_lists =
             |(key, file): &(&String, &ByteString)| key.ends_with(".crl") || lists::are_in(&file.0);
@@ -72,8 +76,10 @@ impl Authorities {
                 authorities: names.map(Into::into).collect(),
             }),
         };
+        let mut checks_left = is_tenants.then_some(lists::TENANTS_CHECKS_MAX);
         let read = files.iter().map(|(key, file)| {
-            lists::read(&file.0, &anchors).map_err(|why| format!("{object}: {key} {why}"))
+            lists::read(&file.0, &anchors, &mut checks_left)
+                .map_err(|why| format!("{object}: {key} {why}"))
         });
         match read.collect::<Result<Vec<Vec<RevocationList>>, _>>() {
             Ok(lists) => Ok(with(lists.concat())),
@@ -129,7 +135,7 @@ pub(crate) mod tests {
 
     fn read_entry(key: &str, file: &[u8]) -> Result<Option<Revocations>, String> {
         let entries = BTreeMap::from([(key.to_owned(), ByteString(file.to_vec()))]);
-        let read = Authorities::read("Secret a/b", ROOT.to_owned(), &entries);
+        let read = Authorities::read("Secret a/b", ROOT.to_owned(), &entries, false);
         read.map(|found| found.revocations)
             .map_err(|unusable| unusable.why)
     }
@@ -184,10 +190,26 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn tenants_object_has_few_signatures_to_check() {
+        for (authorities, lists, is_tenants, is_usable) in [
+            (1, 16, true, true),
+            (1, 17, true, false),
+            (5, 4, true, false),
+            (1, 17, false, true),
+        ] {
+            let file = ByteString(VERSION_1.repeat(lists).into_bytes());
+            let entries = BTreeMap::from([("ca.crl".to_owned(), file)]);
+            let read =
+                Authorities::read("Secret a/b", ROOT.repeat(authorities), &entries, is_tenants);
+            assert_eq!(read.is_ok(), is_usable, "{authorities} {lists}");
+        }
+    }
+
+    #[test]
     fn signer_is_judged_as_openssl_does() {
         let read = |authority: &str, list: &[u8]| {
             let entries = BTreeMap::from([("ca.crl".to_owned(), ByteString(list.to_vec()))]);
-            let read = Authorities::read("Secret a/b", authority.to_owned(), &entries);
+            let read = Authorities::read("Secret a/b", authority.to_owned(), &entries, false);
             read.err().map(|unusable| unusable.why)
         };
         // Signed by RSA-PSS with the longest salt.

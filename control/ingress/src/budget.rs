@@ -1,4 +1,7 @@
 //! Keeps the proxies' state within what they can take. If all namespaces together ask for more, the largest gives way.
+//!
+//! A cost is told by arithmetic, and an object's items are built only once they fit. Telling it takes work too, such as
+//! compiling patterns. So a tenant's Ingresses and routes first pass a *screen*: a [`Budget`] of its own for that work.
 
 use std::{collections::BTreeMap, mem};
 
@@ -8,10 +11,10 @@ use crate::Source;
 
 /// A whole state must pass as one message of 256 MiB, together with the endpoints.
 const BYTES_MAX: usize = 192 << 20;
-const TENANT_BYTES_MAX: usize = 32 << 20;
+pub(crate) const TENANT_BYTES_MAX: usize = 32 << 20;
 /// What an item costs a proxy beside its encoding.
 pub(crate) const ITEM_BYTES: usize = 512;
-/// What a compiled regular expression costs.
+/// What a usual regular expression costs when it is compiled.
 pub(crate) const PATTERN_BYTES: usize = 4096;
 /// A route and its canary's variants.
 pub(crate) const ROUTES_MAX: usize = 5;
@@ -20,8 +23,8 @@ pub(crate) const ROUTES_MAX: usize = 5;
 pub(crate) const REASON: &str = "OverBudget";
 /// Their message.
 pub(crate) const MESSAGE: &str = "not served, because its namespace takes too much of the proxies' state: a tenant may \
-    take 32 MiB, and all namespaces together 192 MiB; remove rules or hosts in this namespace, or shorten the lists and \
-    Secrets that they repeat";
+    take 32 MiB, and all namespaces together 192 MiB; remove rules, regular expressions, hosts or listeners in this \
+    namespace, or shorten the lists and Secrets that they repeat";
 
 /// What an object adds to the state, in bytes. It must not depend on any [`Cut`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -32,6 +35,8 @@ pub(crate) struct Cost {
     pub(crate) closed: usize,
     /// What serving it adds to that.
     pub(crate) served: usize,
+    /// What a canary's variant of all its routes adds.
+    pub(crate) repeatable: usize,
     /// Whether it is a canary that makes variants of other Ingresses' routes.
     pub(crate) repeats_routes: bool,
 }
@@ -79,14 +84,6 @@ impl Cost {
             ..Self::default()
         }
     }
-
-    fn repeatable(self, source: &Source) -> usize {
-        if source.kind == "Ingress" {
-            self.served
-        } else {
-            0
-        }
-    }
 }
 
 impl Budget {
@@ -98,12 +95,12 @@ impl Budget {
         self.has_changed |= earlier != cost;
         if let Some(cost) = earlier {
             account.bytes -= cost.closed + cost.served;
-            account.repeatable_bytes -= cost.repeatable(source);
+            account.repeatable_bytes -= cost.repeatable;
             account.canaries -= usize::from(cost.repeats_routes);
         }
         if let Some(cost) = cost {
             account.bytes += cost.closed + cost.served;
-            account.repeatable_bytes += cost.repeatable(source);
+            account.repeatable_bytes += cost.repeatable;
             account.canaries += usize::from(cost.repeats_routes);
             account.costs.insert(source.clone(), cost);
         } else if account.costs.is_empty() {
@@ -182,7 +179,7 @@ impl Account {
         });
         let served = costs.iter().map(|&(source, cost)| Step {
             source,
-            bytes: cost.served + cost.repeatable(source) * self.copies(),
+            bytes: cost.served + cost.repeatable * self.copies(),
             without: Cut::Closed,
         });
         closed.chain(served).collect()

@@ -39,14 +39,15 @@ impl Compiler {
         };
         let have_rights_changed = update_rights(changes, &mut self.rights);
         let (rights, draft) = (&self.rights, &mut self.draft);
-        // Ingresses get their routes only after the budget is settled, because those may be large.
+        draft.endpoints.update(changes, rights, have_rights_changed);
+        // Objects get their items only after the budget is settled, because those may be large.
         let outdated = self.ingresses.read_changes(changes, rights, draft);
-        self.gateways.update(changes, rights, draft);
+        let work = self.gateways.read_changes(changes, rights, draft);
         let cut = draft.budget.settle(rights, have_rights_changed);
         let (ingresses, others): (Vec<_>, Vec<_>) =
             cut.into_iter().partition(|one| one.kind == "Ingress");
         self.ingresses.update(changes, outdated, ingresses, draft);
-        self.gateways.apply_cuts(changes, others, draft);
+        self.gateways.update(changes, work, others, draft);
         self.challenges.update(changes, &mut self.draft);
         update_settings(changes, &mut self.settings, &mut self.draft);
         self.before = cache.clone();

@@ -5,7 +5,7 @@ use std::{collections::HashMap, mem, sync::Arc};
 use fairlead_proto_proxy::Item;
 use serde_json::Value;
 
-use crate::{Notice, Plan, Source, Wish, budget::Budget, part::Part};
+use crate::{Notice, Plan, Source, Wish, budget::Budget, endpoints::Endpoints, part::Part};
 
 /// It leaves equal entries untouched, so that the plan keeps sharing them with its earlier copies.
 #[derive(Default)]
@@ -13,6 +13,7 @@ pub(crate) struct Draft {
     /// Only its entrances are changed directly.
     pub(crate) plan: Plan,
     pub(crate) budget: Budget,
+    pub(crate) endpoints: Endpoints,
     /// The number of parts that have each key.
     holders: HashMap<String, usize>,
 }
@@ -34,7 +35,10 @@ impl Draft {
                 };
             }
             *self.holders.entry(key.clone()).or_default() += 1;
-            self.refresh(item);
+            self.refresh(match part.trusts.get(&key) {
+                Some(trust) => Arc::new(trust.complete(&item)),
+                None => item,
+            });
             held.0.push(key);
         }
         for key in earlier {
@@ -52,7 +56,11 @@ impl Draft {
 
     /// Changes the value of an item for all parts that have it.
     pub(crate) fn refresh(&mut self, item: Arc<Item>) {
-        if self.holders.contains_key(&item.key) && self.plan.items.get(&item.key) != Some(&item) {
+        // Many parts share one certificate, which may be large.
+        let is_same = |known: &Arc<Item>| Arc::ptr_eq(known, &item) || *known == item;
+        if self.holders.contains_key(&item.key)
+            && !self.plan.items.get(&item.key).is_some_and(is_same)
+        {
             self.plan.items.insert(item.key.clone(), item);
         }
     }

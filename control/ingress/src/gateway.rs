@@ -1,9 +1,11 @@
 //! Compiles the Gateway API's objects: first Gateways with their ListenerSets, then policies, then routes, and last
 //! the statuses that depend on routes. An object is compiled again only if something that it has read has changed.
+//! It first tells its cost, and gets its items once the budget is settled.
 
 mod backend;
 mod class;
 mod condition;
+mod decoded;
 mod front;
 mod input;
 mod links;
@@ -19,6 +21,7 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     sync::Arc,
 };
 
@@ -27,15 +30,17 @@ use fairlead_objects::{Cache, ObjectName};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use self::{
+    decoded::Decoded,
     front::{Front, Parent},
     input::{Input, Reader},
     links::Links,
     listener::ListenerName,
     policy::Policies,
-    route::Direct,
+    route::{Direct, Known, Room},
 };
 use crate::{
-    EntranceName, Notice, Observed, PortUse, Source, budget,
+    EntranceName, Notice, Observed, PortUse, Source,
+    budget::{self, Budget},
     changes::Changes,
     draft::{Draft, Held},
     part::Part,
@@ -70,12 +75,17 @@ pub(crate) struct Gateways {
     attached: Links<ListenerName>,
     direct: BTreeMap<Source, Direct>,
     rights: Arc<HostRights>,
+    decoded: Decoded,
+    /// Decides which routes of tenants are read.
+    screen: Budget,
 }
 
 /// The remaining work of one compilation.
 #[derive(Default)]
-struct Work {
+pub(crate) struct Work {
     objects: BTreeSet<Source>,
+    /// The Gateways whose items may be out of date.
+    fronts: BTreeSet<ObjectName>,
     /// The Gateways whose statuses and entrances may be out of date.
     gateways: BTreeSet<ObjectName>,
     /// The Services whose policies' statuses may be out of date.
@@ -93,49 +103,30 @@ impl Work {
 }
 
 impl Gateways {
-    pub(crate) fn update(
+    /// Reads the objects that `changes` concern, and tells the budget their costs.
+    pub(crate) fn read_changes(
         &mut self,
         changes: Changes<'_>,
         rights: &Arc<HostRights>,
         draft: &mut Draft,
-    ) {
+    ) -> Work {
+        let cache = changes.now;
         let mut work = Work {
             objects: input::changed_objects(changes),
             ..Work::default()
         };
         if !self.readers.is_empty() {
-            for input in input::changed(changes) {
+            let resized = draft.endpoints.changed.iter().cloned().map(Input::Service);
+            for input in input::changed(changes).into_iter().chain(resized) {
+                self.decoded.forget(&input);
                 self.invalidate(&input, &mut work);
             }
         }
-        if !Arc::ptr_eq(&self.rights, rights) {
+        let have_rights_changed = !Arc::ptr_eq(&self.rights, rights);
+        if have_rights_changed {
             self.rights = Arc::clone(rights);
             self.invalidate(&Input::Rights, &mut work);
         }
-        self.compile(changes, work, draft);
-    }
-
-    /// Compiles the objects again about which the budget has decided anew.
-    pub(crate) fn apply_cuts(&mut self, changes: Changes<'_>, cut: Vec<Source>, draft: &mut Draft) {
-        if cut.is_empty() {
-            return;
-        }
-        for source in &cut {
-            let notice = draft.budget.cut(source).map(|_| Notice {
-                reason: budget::REASON,
-                message: budget::MESSAGE.to_owned(),
-            });
-            draft.set_notices(source.clone(), Vec::from_iter(notice));
-        }
-        let work = Work {
-            objects: cut.into_iter().collect(),
-            ..Work::default()
-        };
-        self.compile(changes, work, draft);
-    }
-
-    fn compile(&mut self, changes: Changes<'_>, mut work: Work, draft: &mut Draft) {
-        let cache = changes.now;
         for source in work.of_kinds(&[CLASS]) {
             let class = cache.gateway_classes.get(&source.name);
             let status = class.and_then(|class| class::status(class));
@@ -143,6 +134,41 @@ impl Gateways {
         }
         self.update_fronts(cache, &mut work, draft);
         self.update_policies(cache, &mut work, draft);
+        if !work.of_kinds(&[GATEWAY, POLICY]).is_empty() {
+            self.decoded.retain(|input| self.readers.count(input) > 0);
+        }
+        self.measure_routes(cache, have_rights_changed, &mut work, draft);
+        work
+    }
+
+    /// Completes what [`read_changes`](Self::read_changes) began. The budget has decided anew about those in `cut`.
+    pub(crate) fn update(
+        &mut self,
+        changes: Changes<'_>,
+        mut work: Work,
+        cut: Vec<Source>,
+        draft: &mut Draft,
+    ) {
+        let cache = changes.now;
+        for source in cut {
+            if ROUTES.contains(&source.kind) {
+                work.objects.insert(source);
+                continue;
+            }
+            match source.kind {
+                GATEWAY => work.fronts.extend([source.name.clone()]),
+                _ => work.fronts.extend(self.sets.keys(&source).iter().cloned()),
+            }
+            let is_cut = draft.budget.cut(&source).is_some();
+            draft.set_notices(source, notices(is_cut));
+        }
+        for name in mem::take(&mut work.fronts) {
+            let front = self.fronts.get_mut(&name);
+            let part = front.map(|front| front.fit(&draft.budget));
+            work.gateways.insert(name.clone());
+            let kind = GATEWAY;
+            self.hold(&Source { kind, name }, part.unwrap_or_default(), draft);
+        }
         self.update_routes(cache, &mut work, draft);
         self.observe(changes, &mut work);
         for gateway in &work.gateways {
@@ -189,11 +215,9 @@ impl Gateways {
         }
         for gateway in gateways {
             let mut reader = Reader::new(cache, &self.rights);
-            let mut part = Part::default();
+            reader.decoded = mem::take(&mut self.decoded);
             let sets = self.sets.sources(&gateway.name);
-            if let Some(front) =
-                Front::compile(&gateway, sets, &mut reader, &draft.budget, &mut part)
-            {
+            if let Some(front) = Front::compile(&gateway, sets, &mut reader) {
                 for (source, parent) in front.parents() {
                     if earlier.get(&source) != Some(&parent) {
                         self.invalidate(&Input::Parent(source.clone()), work);
@@ -208,8 +232,8 @@ impl Gateways {
                 self.fronts.insert(gateway.name.clone(), front);
             }
             self.readers.set(&gateway, reader.inputs);
-            self.hold(&gateway, part, draft);
-            work.gateways.insert(gateway.name);
+            self.decoded = reader.decoded;
+            work.fronts.insert(gateway.name);
         }
         for source in earlier.into_keys() {
             if !self.parents.contains_key(&source) {
@@ -224,23 +248,56 @@ impl Gateways {
     fn update_policies(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
         for source in work.of_kinds(&[POLICY]) {
             let mut reader = Reader::new(cache, &self.rights);
+            reader.decoded = mem::take(&mut self.decoded);
             for service in self.policies.update(&source, &mut reader) {
                 self.invalidate(&Input::Policies(service.clone()), work);
                 work.services.insert(service);
             }
             self.readers.set(&source, reader.inputs);
+            self.decoded = reader.decoded;
             // A policy may be gone, or have no Service left.
             let status = self.policies.status(&source, cache);
             draft.set_status(source, status.map(Arc::new));
         }
     }
 
+    /// Tells the budget the costs of the routes that pass the screen.
+    fn measure_routes(
+        &mut self,
+        cache: &Cache,
+        have_rights_changed: bool,
+        work: &mut Work,
+        draft: &mut Draft,
+    ) {
+        let (parents, policies) = (&self.parents, &self.policies);
+        let known = Known { parents, policies };
+        for source in work.of_kinds(&ROUTES) {
+            let is_tenants = self.rights.is_tenant(&source.name.namespace);
+            let cost = is_tenants.then(|| route::cost_of_reading(&source, cache, known));
+            self.screen.set(&source, cost.flatten());
+        }
+        (work.objects).extend(self.screen.settle(&self.rights, have_rights_changed));
+        for source in work.of_kinds(&ROUTES) {
+            let mut reader = Reader::new(cache, &self.rights);
+            let cost = match self.screen.cut(&source) {
+                Some(_) => None,
+                None => route::cost(&source, &mut reader, known, &draft.endpoints),
+            };
+            draft.budget.set(&source, cost);
+        }
+    }
+
     fn update_routes(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
         for source in work.of_kinds(&ROUTES) {
             let mut reader = Reader::new(cache, &self.rights);
-            let is_cut = draft.budget.cut(&source).is_some();
-            let route = route::compile(&source, &mut reader, &self.parents, &self.policies, is_cut);
-            draft.budget.set(&source, route.cost);
+            let room = match (self.screen.cut(&source), draft.budget.cut(&source)) {
+                (Some(_), _) => Room::Nothing,
+                (None, Some(_)) => Room::Reading,
+                (None, None) => Room::Serving,
+            };
+            let (parents, policies) = (&self.parents, &self.policies);
+            let route = route::compile(&source, &mut reader, Known { parents, policies }, room);
+            draft.set_notices(source.clone(), notices(room != Room::Serving));
             self.readers.set(&source, reader.inputs);
             self.hold(&source, route.part, draft);
             let listeners = self.attached.set(&source, route.listeners);
@@ -309,6 +366,13 @@ impl Gateways {
         }
         draft.plan.entrances.insert(name, entrance);
     }
+}
+
+fn notices(is_cut: bool) -> Vec<Notice> {
+    Vec::from_iter(is_cut.then(|| Notice {
+        reason: budget::REASON,
+        message: budget::MESSAGE.to_owned(),
+    }))
 }
 
 /// Seconds since 1970. Among rivals the oldest wins.

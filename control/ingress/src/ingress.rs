@@ -13,6 +13,7 @@ mod host;
 mod lookup;
 mod reading;
 mod routes;
+mod screen;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,7 @@ use self::{
 };
 use crate::{
     Notice, Source,
+    budget::Budget,
     changes::Changes,
     draft::{Draft, Held},
     part::Part,
@@ -59,6 +61,8 @@ pub(crate) struct Ingresses {
     /// The Ingresses to read again when an object changes.
     readers: HashMap<Need, HashSet<ObjectName>>,
     certificates: Certificates,
+    /// Decides which Ingresses of tenants are read.
+    screen: Budget,
     /// The Secret that ProxySettings names, and its certificate if that is usable.
     default_secret: Option<ObjectName>,
     default_certificate: Option<Arc<Item>>,
@@ -96,7 +100,8 @@ impl Ingresses {
         unread.extend(self.ledger.take_outdated(rights, |name, host| {
             entries.get(name)?.reading.tenure.barred.get(host)
         }));
-        if !Arc::ptr_eq(&self.rights, rights) {
+        let have_rights_changed = !Arc::ptr_eq(&self.rights, rights);
+        if have_rights_changed {
             self.rights = Arc::clone(rights);
             unread.extend(self.entries.keys().cloned());
         }
@@ -106,6 +111,13 @@ impl Ingresses {
             let readers = needs.iter().filter_map(|need| self.readers.get(need));
             unread.extend(readers.flatten().cloned());
         }
+        for name in &unread {
+            let object = ours(changes.now, name).filter(|_| rights.is_tenant(&name.namespace));
+            let cost = object.map(|(object, _)| screen::cost(object, changes.now));
+            self.screen.set(&source(name), cost);
+        }
+        let screened = self.screen.settle(rights, have_rights_changed);
+        unread.extend(screened.into_iter().map(|source| source.name));
         for name in unread {
             self.read(name, changes.now, draft, &mut outdated);
         }
@@ -148,6 +160,7 @@ impl Ingresses {
     ) -> Vec<Need> {
         let Changes { before, now } = changes;
         let mut needs = Vec::from_iter(changes.services().cloned().map(Need::Service));
+        needs.extend(draft.endpoints.changed.iter().cloned().map(Need::Service));
         needs.extend(changes.config_maps().map(Need::ConfigMap));
         for name in secrets {
             needs.push(Need::Secret(name.clone()));
@@ -189,7 +202,10 @@ impl Ingresses {
         let reading = ours(cache, &name).map(|(object, class)| {
             let tenure = self.ledger.tenure(&name, &self.rights);
             let lookup = Lookup::new(cache, &self.rights, &name.namespace, &mut self.certificates);
-            let mut reading = Reading::new(object, class, tenure, lookup);
+            let mut reading = match self.screen.cut(&source(&name)) {
+                Some(_) => Reading::unread(object, class, tenure),
+                None => Reading::new(object, class, tenure, lookup, &draft.endpoints),
+            };
             if let Some(cut) = draft.budget.cut(&source(&name)) {
                 reading.give_way(cut);
             }

@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use fairlead_proto_proxy::{Item, Route, Upstream, item::Value, r#match::Path};
+use fairlead_proto_proxy::{Item, Upstream, item::Value};
 use prost::Message;
 
 use crate::{
     ServicePort,
+    authorities::Trust,
     budget::{ITEM_BYTES, PATTERN_BYTES},
+    expansion::patterns_in,
 };
 
 /// Several parts may have the same key, such as a certificate's. They must then have the same value too.
@@ -15,19 +17,21 @@ use crate::{
 pub(crate) struct Part {
     pub(crate) items: BTreeMap<String, Arc<Item>>,
     pub(crate) upstreams: BTreeMap<String, ServicePort>,
+    /// The authorities that items still lack, by their keys. The draft puts them in.
+    pub(crate) trusts: BTreeMap<String, Trust>,
 }
 
 impl Part {
     /// Roughly what it costs a proxy.
     pub(crate) fn bytes(&self) -> usize {
         let bytes = self.items.values().map(|item| {
-            let patterns = match &item.value {
-                Some(Value::Route(route)) => patterns_in(route),
+            let patterns: usize = match &item.value {
+                Some(Value::Route(route)) => route.matches.iter().map(patterns_in).sum(),
                 _ => 0,
             };
             ITEM_BYTES + item.encoded_len() + patterns * PATTERN_BYTES
         });
-        bytes.sum()
+        bytes.chain(self.trusts.values().map(Trust::bytes)).sum()
     }
 
     /// Adds an item, and returns its key.
@@ -53,13 +57,4 @@ impl Part {
         self.upstreams.insert(key.clone(), port);
         self.add(key, Value::Upstream(upstream))
     }
-}
-
-fn patterns_in(route: &Route) -> usize {
-    let counts = route.matches.iter().map(|one| {
-        let fields = one.headers.iter().chain(&one.query).chain(&one.cookies);
-        let is_pattern = matches!(one.path, Some(Path::Pattern(_)));
-        usize::from(is_pattern) + fields.filter(|field| field.is_pattern).count()
-    });
-    counts.sum()
 }

@@ -74,9 +74,13 @@ pub(crate) fn certificate(cache: &Cache, secret: &ObjectName) -> Result<Arc<Item
 }
 
 /// The authorities of `ca.crt`, with the revocation lists beside it.
-pub(crate) fn authorities(cache: &Cache, secret: &ObjectName) -> Result<Authorities, Unusable> {
+pub(crate) fn authorities(
+    cache: &Cache,
+    secret: &ObjectName,
+    is_tenants: bool,
+) -> Result<Authorities, Unusable> {
     let entries = entries(cache, secret)?;
-    let read = |pem| Authorities::read(&format!("Secret {secret}"), pem, &entries);
+    let read = |pem| Authorities::read(&format!("Secret {secret}"), pem, &entries, is_tenants);
     match text(cache, secret, "ca.crt") {
         Ok(pem) => read(pem),
         Err(why) => {

@@ -19,7 +19,7 @@ use k8s_openapi::api::{core::v1::Namespace, discovery::v1::EndpointSlice};
 use self::nodes::ProxyNode;
 use crate::{Entrance, EntranceName, NodePorts, Plan, PortUse};
 
-const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+pub(crate) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// Follows a plan and a cache. It holds nothing while the plan has no entrance.
 #[derive(Default)]

@@ -18,6 +18,9 @@ use x509_parser::{
 pub(super) const MALFORMED: &str =
     "must be revocation lists in PEM or DER; check it with `openssl crl`, or remove the entry";
 
+/// The signatures in one object of a tenant. A list counts once for each authority that has its issuer's name.
+pub(super) const TENANTS_CHECKS_MAX: usize = 16;
+
 const LABEL: &[u8] = b"X509 CRL-----";
 const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
 const END: &[u8] = b"-----END X509 CRL-----";
@@ -31,10 +34,11 @@ pub(super) fn are_in(file: &[u8]) -> bool {
 pub(super) fn read(
     file: &[u8],
     anchors: &[X509Certificate<'_>],
+    checks_left: &mut Option<usize>,
 ) -> Result<Vec<RevocationList>, String> {
     let all = split(file).filter(|all| !all.is_empty()).ok_or(MALFORMED)?;
     let read = |der: &Vec<u8>| match parse_x509_crl(der) {
-        Ok(([], list)) => check(&list, anchors).map(|()| summary(&list)),
+        Ok(([], list)) => check(&list, anchors, checks_left).map(|()| summary(&list)),
         _ => Err(MALFORMED.to_owned()),
     };
     all.iter().map(read).collect()
@@ -109,6 +113,7 @@ fn points(scope: &IssuingDistributionPoint<'_>) -> Vec<Vec<u8>> {
 fn check(
     list: &CertificateRevocationList<'_>,
     anchors: &[X509Certificate<'_>],
+    checks_left: &mut Option<usize>,
 ) -> Result<(), String> {
     let name = list.issuer();
     let of_entries = (list.iter_revoked_certificates()).flat_map(|one| one.extensions());
@@ -120,6 +125,11 @@ fn check(
     let mut issuers = (anchors.iter())
         .filter(|one| one.subject().as_raw() == name.as_raw())
         .peekable();
+    if let Some(left) = checks_left {
+        *left = left.checked_sub(issuers.clone().count().max(1)).ok_or_else(|| {
+            format!("exceeds a tenant's {TENANTS_CHECKS_MAX} lists for one object; remove lists, or authorities that share a name")
+        })?;
+    }
     let is_wrong = |issuer: &X509Certificate<'_>| {
         list.verify_signature(issuer.public_key()) == Err(X509Error::SignatureVerificationError)
     };

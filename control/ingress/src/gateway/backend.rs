@@ -72,6 +72,7 @@ impl<'a, 'c> Backends<'a, 'c> {
     pub(super) fn upstream(&mut self, backend: &Reference) -> Option<String> {
         let found = self.find(backend, "TCP")?;
         let (mut upstream, mut variant) = (found.upstream(), Vec::new());
+        let mut trust = None;
         let is_http = self.route.kind != TLS_ROUTE;
         if is_http && (found.is_h2c() || found.app_protocol == "grpc") {
             upstream.http2 = true;
@@ -100,7 +101,7 @@ impl<'a, 'c> Backends<'a, 'c> {
                         return self.refuse(message.to_owned());
                     }
                 }
-                upstream.tls = Some(tls);
+                (upstream.tls, trust) = (Some(tls), Some(policy.trust.clone()));
             } else if is_http && needs_tls(&found.app_protocol) {
                 let (name, protocol) = (&upstream.name, &found.app_protocol);
                 let message =
@@ -109,6 +110,7 @@ impl<'a, 'c> Backends<'a, 'c> {
             }
         }
         let key = keys::upstream(&found.port, &variant.join("/"));
+        (self.part.trusts).extend(trust.map(|trust| (key.clone(), trust)));
         Some(self.part.add_upstream(key, upstream, found.port))
     }
 

@@ -4,6 +4,9 @@ use serde_json::{Value, json};
 
 use crate::budget;
 
+/// A message may quote a user's text, and each listener and parent repeats it.
+const MESSAGE_BYTES_MAX: usize = 2048;
+
 /// Why a condition is false.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Problem {
@@ -13,7 +16,11 @@ pub(super) struct Problem {
 
 impl Problem {
     pub(super) fn new(reason: &'static str, message: impl Into<String>) -> Self {
-        let message = message.into();
+        let mut message: String = message.into();
+        if message.len() > MESSAGE_BYTES_MAX {
+            let end = message.floor_char_boundary(MESSAGE_BYTES_MAX);
+            message = format!("{}…", &message[..end]);
+        }
         Self { reason, message }
     }
 

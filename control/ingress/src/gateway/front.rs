@@ -2,7 +2,7 @@
 
 mod wishes;
 
-use std::{iter, net::IpAddr};
+use std::{iter, net::IpAddr, sync::Arc};
 
 use fairlead_api::gateway::{self, Gateway, GatewayClass, ListenerSet};
 use fairlead_objects::{Object, ObjectName};
@@ -19,6 +19,7 @@ use super::{
 use crate::{
     Entrance, Source, Wish,
     budget::{Budget, Cost},
+    expansion,
     part::Part,
 };
 
@@ -51,7 +52,9 @@ pub(super) struct Owner {
     pub(super) refusal: Option<Problem>,
     pub(super) listeners: Vec<Listener>,
     pub(super) wish: Option<Wish>,
-    /// Of its sites and their certificates.
+    /// Its listeners, its sites and their certificates.
+    part: Part,
+    /// Of its part.
     pub(super) cost: Cost,
     /// Whether the budget has no room for those. Its ports stay, and with them the Gateway's address.
     pub(super) is_cut: bool,
@@ -75,13 +78,11 @@ pub(super) enum Identity {
 }
 
 impl Front {
-    /// Adds the Gateway's items to `part`. `None` if it is gone, or not of one of our classes.
+    /// `None` if the Gateway is gone, or not of one of our classes.
     pub(super) fn compile<'s>(
         source: &Source,
         sets: impl Iterator<Item = &'s Source>,
         reader: &mut Reader<'_>,
-        budget: &Budget,
-        part: &mut Part,
     ) -> Option<Self> {
         let cache = reader.cache;
         let gateway: &Gateway = cache.gateways.get(&source.name)?;
@@ -104,6 +105,7 @@ impl Front {
             refusal: refusal(gateway, class).or_else(|| (!is_accepted).then(no_valid_listener)),
             listeners,
             wish: None,
+            part: Part::default(),
             cost: Cost::of(created(&gateway.metadata), 0),
             is_cut: false,
         };
@@ -130,20 +132,17 @@ impl Front {
         mark_overlaps(owners.flat_map(|owner| owner.listeners.iter_mut()));
         if front.gateway.refusal.is_none() {
             wishes::compile(&mut front, gateway, reader);
-            front.open(gateway, budget, part);
+            front.open(gateway);
         } else if refusal(gateway, class).is_none()
             && (front.gateway.listeners.iter()).any(Listener::lacks_authorities)
         {
             // Nothing is served, but a failed download of a revocation list must not cost the address.
-            front.open(gateway, budget, part);
+            front.open(gateway);
         }
         if let Some(secret) = &spec.tls.backend.client_certificate_ref {
             match reference::certificate(reader, source, secret, "InvalidClientCertificateRef") {
                 Ok(item) if front.entrance.is_some() => {
-                    front.identity = Identity::Certificate(item.key.clone());
-                    let mut own = Part::default();
-                    own.add_item(item);
-                    front.gateway.add_within(budget, own, part);
+                    front.identity = Identity::Certificate(front.gateway.part.add_item(item));
                 }
                 Ok(_) => {}
                 Err(problem) => {
@@ -151,7 +150,30 @@ impl Front {
                 }
             }
         }
+        for owner in iter::once(&mut front.gateway).chain(&mut front.sets) {
+            owner.cost.served = owner.part.bytes();
+            if reader.is_tenant(&owner.source.name.namespace) {
+                owner.cost.served += expansion::of_part(&owner.part);
+            }
+        }
         Some(front)
+    }
+
+    /// Notes which owners give way, and returns the items that the budget has room for.
+    pub(super) fn fit(&mut self, budget: &Budget) -> Part {
+        let mut part = Part::default();
+        for owner in iter::once(&mut self.gateway).chain(&mut self.sets) {
+            owner.is_cut = budget.cut(&owner.source).is_some();
+            for item in owner.part.items.values() {
+                if !owner.is_cut || matches!(item.value, Some(Value::Listener(_))) {
+                    part.add_item(Arc::clone(item));
+                }
+            }
+            if !owner.is_cut {
+                part.trusts.extend(owner.part.trusts.clone());
+            }
+        }
+        part
     }
 
     pub(super) fn owners(&self) -> impl Iterator<Item = &Owner> {
@@ -169,7 +191,7 @@ impl Front {
         })
     }
 
-    fn open(&mut self, gateway: &Gateway, budget: &Budget, part: &mut Part) {
+    fn open(&mut self, gateway: &Gateway) {
         let (infrastructure, name) = (&gateway.spec.infrastructure, &self.gateway.source.name.name);
         let mut entrance = Entrance {
             owner_uid: gateway.uid().to_owned(),
@@ -186,29 +208,14 @@ impl Front {
         self.surplus_address = addresses.next();
         let owners = iter::once(&mut self.gateway).chain(&mut self.sets);
         for owner in owners {
-            let mut own = Part::default();
             for listener in &mut owner.listeners {
                 // A ListenerSet is not accepted while all its listeners wait for their certificates.
                 if owner.refusal.is_none() || listener.is_wished || listener.lacks_authorities() {
-                    listener.open(&mut entrance, &mut own);
+                    listener.open(&mut entrance, &mut owner.part);
                 }
             }
-            owner.add_within(budget, own, part);
         }
         self.entrance = Some(entrance);
-    }
-}
-
-impl Owner {
-    /// Counts its `own` items, and adds those to `part` that the budget has room for.
-    fn add_within(&mut self, budget: &Budget, own: Part, part: &mut Part) {
-        self.cost.served += own.bytes();
-        self.is_cut = budget.cut(&self.source).is_some();
-        for item in own.items.into_values() {
-            if !self.is_cut || matches!(item.value, Some(Value::Listener(_))) {
-                part.add_item(item);
-            }
-        }
     }
 }
 
@@ -288,7 +295,10 @@ fn compile_set(
 ) -> Owner {
     let (name, parent_name) = (set.object_name(), &parent.source.name);
     let allowed = &gateway.spec.allowed_listeners.namespaces;
-    let refusal = if !reader.admits(allowed, "None", &parent_name.namespace, &name.namespace) {
+    let field = "the Gateway's allowedListeners.namespaces.selector";
+    let refusal = if let Some(why) = reader.excess(allowed, &parent_name.namespace, field) {
+        Some(Problem::new("NotAllowed", why))
+    } else if !reader.admits(allowed, "None", &parent_name.namespace, &name.namespace) {
         let message =
             format!("the allowedListeners of Gateway {parent_name} do not admit this namespace");
         Some(Problem::new("NotAllowed", message))
@@ -307,6 +317,7 @@ fn compile_set(
         refusal,
         listeners: Vec::new(),
         wish: None,
+        part: Part::default(),
         cost: Cost::of(created(&set.metadata), 0),
         is_cut: false,
     };

@@ -15,8 +15,12 @@ use fairlead_objects::{Cache, ObjectName};
 
 use super::{
     CLASS, GATEWAY, GRPC_ROUTE, HTTP_ROUTE, LISTENER_SET, POLICY, TCP_ROUTE, TLS_ROUTE, UDP_ROUTE,
+    decoded::Decoded,
 };
 use crate::{Source, changes::Changes, wish::OF_CERT_MANAGER};
+
+/// The labels, expressions and values of a tenant's selector of namespaces. Each route evaluates it for each listener.
+const TENANTS_TERMS_MAX: usize = 32;
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Input {
@@ -42,6 +46,8 @@ pub(super) enum Input {
 pub(super) struct Reader<'a> {
     pub(super) cache: &'a Cache,
     pub(super) inputs: BTreeSet<Input>,
+    /// It is lent to the objects that read Secrets and ConfigMaps.
+    pub(super) decoded: Decoded,
     rights: Arc<HostRights>,
 }
 
@@ -50,6 +56,7 @@ impl<'a> Reader<'a> {
         Self {
             cache,
             inputs: BTreeSet::new(),
+            decoded: Decoded::default(),
             rights: Arc::clone(rights),
         }
     }
@@ -70,6 +77,28 @@ impl<'a> Reader<'a> {
             Right::Denied(why) => Some(why),
             Right::Granted | Right::Open => None,
         }
+    }
+
+    pub(super) fn is_tenant(&mut self, namespace: &str) -> bool {
+        self.inputs.insert(Input::Namespace(namespace.to_owned()));
+        self.rights.is_tenant(namespace)
+    }
+
+    /// Why an object of the namespace `own` must not have this selector. `field` has it.
+    pub(super) fn excess(
+        &mut self,
+        allowed: &Namespaces,
+        own: &str,
+        field: &str,
+    ) -> Option<String> {
+        let selector = allowed.selector.as_ref()?;
+        let expressions = selector.match_expressions.iter().flatten();
+        let terms = expressions.map(|one| 1 + one.values.as_ref().map_or(0, Vec::len));
+        let labels = selector.match_labels.as_ref().map_or(0, BTreeMap::len);
+        let terms = labels + terms.take(TENANTS_TERMS_MAX + 1).sum::<usize>();
+        (terms > TENANTS_TERMS_MAX && self.is_tenant(own)).then(|| {
+            format!("{field} exceeds a tenant's {TENANTS_TERMS_MAX} labels, expressions and values; remove some")
+        })
     }
 
     /// The cache, for reading `input`.

@@ -5,6 +5,7 @@ use crate::Source;
 /// A relation between objects and keys that can be read from the keys' side.
 pub(super) struct Links<K> {
     sources: BTreeMap<K, BTreeSet<Source>>,
+    /// Each list is in order.
     keys: BTreeMap<Source, Vec<K>>,
 }
 
@@ -27,6 +28,10 @@ impl<K: Clone + Ord> Links<K> {
         self.sources.get(key).into_iter().flatten()
     }
 
+    pub(super) fn keys(&self, source: &Source) -> &[K] {
+        self.keys.get(source).map_or(&[], Vec::as_slice)
+    }
+
     pub(super) fn count(&self, key: &K) -> usize {
         self.sources.get(key).map_or(0, BTreeSet::len)
     }
@@ -47,7 +52,10 @@ impl<K: Clone + Ord> Links<K> {
                 }
             }
         }
-        for key in keys.iter().filter(|key| !earlier.contains(*key)) {
+        for key in keys
+            .iter()
+            .filter(|key| earlier.binary_search(*key).is_err())
+        {
             let sources = self.sources.entry(key.clone()).or_default();
             sources.insert(source.clone());
         }

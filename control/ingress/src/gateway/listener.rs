@@ -16,7 +16,7 @@ use super::{
     GATEWAY, GRPC_ROUTE, HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE, UDP_ROUTE, condition::Problem,
     input::Reader, reference,
 };
-use crate::{Entrance, EntranceName, PortUse, Source, keys, part::Part};
+use crate::{Entrance, EntranceName, PortUse, Source, authorities::Trust, keys, part::Part};
 
 const INVALID_CERTIFICATE: &str = "InvalidCertificateRef";
 
@@ -67,7 +67,8 @@ pub(super) struct Listener {
     mode: SiteMode,
     /// `None` if it needs none.
     certificates: Option<Vec<Arc<Item>>>,
-    client_authentication: Option<ClientAuthentication>,
+    /// Its demands on clients' certificates, and the authorities that those still lack.
+    clients: Option<(ClientAuthentication, Trust)>,
 }
 
 /// The ports and host names that a Gateway's listeners hold so far.
@@ -127,8 +128,16 @@ impl Listener {
             wire,
             mode,
             certificates: None,
-            client_authentication: None,
+            clients: None,
         };
+        let (allowed, field) = (
+            &spec.allowed_routes.namespaces,
+            "allowedRoutes.namespaces.selector",
+        );
+        if let Some(why) = reader.excess(allowed, &owner.name.namespace, field) {
+            listener.refusal = Some(Problem::new("UnsupportedValue", why));
+            listener.slot.namespaces.selector = None;
+        }
         if matches!(wire, Some(Wire::Http | Wire::Tls)) {
             // As a conflict, so that the listener does not hold the host against its owner.
             let denial = reader.denial(
@@ -199,9 +208,12 @@ impl Listener {
             certificates: certificates
                 .map(|item| part.add_item(Arc::clone(item)))
                 .collect(),
-            client_authentication: self.client_authentication.clone(),
+            client_authentication: self.clients.as_ref().map(|(asked, _)| asked.clone()),
         };
         let key = keys::site(&name, port, &self.slot.hostname);
+        if let Some((_, trust)) = &self.clients {
+            part.trusts.insert(key.clone(), trust.clone());
+        }
         self.slot.site = Some(part.add(key, Value::Site(site)));
     }
 
@@ -218,9 +230,10 @@ impl Listener {
         owner: &Source,
         reader: &mut Reader<'_>,
     ) {
-        let mut certificates = Vec::new();
+        let mut certificates: Vec<Arc<Item>> = Vec::new();
         for secret in &spec.tls.certificate_refs {
             match reference::certificate(reader, owner, secret, INVALID_CERTIFICATE) {
+                Ok(item) if certificates.iter().any(|one| Arc::ptr_eq(one, &item)) => {}
                 Ok(item) => certificates.push(item),
                 Err(problem) => self.note(problem),
             }
@@ -240,27 +253,26 @@ impl Listener {
             name: self.slot.name.gateway.clone(),
         };
         let references = &validation.ca_certificate_refs;
-        let (authorities, problem) =
+        let (trust, problem) =
             reference::authorities(reader, &gateway, references, "InvalidCACertificateKind");
         if let Some(problem) = problem {
             self.note(problem);
         }
-        if authorities.pem.is_empty() {
+        if trust.is_empty() {
             let message = "no authority in the Gateway's tls.frontend is usable for this port";
             self.refusal = Some(Problem::new("NoValidCACertificate", message));
         }
-        self.client_authentication = Some(ClientAuthentication {
-            authorities_pem: authorities.pem,
+        let asked = ClientAuthentication {
             optional: is_insecure(validation),
             accepts_invalid: is_insecure(validation),
-            passes_certificate: false,
-            revocations: authorities.revocations,
-        });
+            ..ClientAuthentication::default()
+        };
+        self.clients = Some((asked, trust));
     }
 
     /// Whether it asks for clients' certificates, and can trust none.
     pub(super) fn lacks_authorities(&self) -> bool {
-        (self.client_authentication.as_ref()).is_some_and(|asked| asked.authorities_pem.is_empty())
+        (self.clients.as_ref()).is_some_and(|(_, trust)| trust.is_empty())
     }
 
     fn note(&mut self, problem: Problem) {

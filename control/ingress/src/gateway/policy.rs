@@ -18,7 +18,7 @@ use super::{
     links::Links,
     reference,
 };
-use crate::{ServicePort, Source};
+use crate::{ServicePort, Source, authorities::Trust};
 
 /// The API's limit on `status.ancestors`.
 const ANCESTORS_MAX: usize = 16;
@@ -26,11 +26,16 @@ const ANCESTORS_MAX: usize = 16;
 /// A Service, and a Gateway that has a route to it.
 pub(super) type Use = (ObjectName, ObjectName);
 
+/// A Service, and the name of a port if only that is meant.
+type Target = (ObjectName, Option<String>);
+
 #[derive(Default)]
 pub(super) struct Policies {
     compiled: BTreeMap<Source, Policy>,
     /// The policies of each Service.
     targets: Links<ObjectName>,
+    /// The policies of each target, with the times of their creation.
+    rivals: BTreeMap<Target, BTreeSet<(i64, Source)>>,
     /// The routes behind each use.
     uses: Links<Use>,
 }
@@ -39,6 +44,8 @@ pub(super) struct Policy {
     pub(super) name: ObjectName,
     /// If the policy is invalid, its targets get no requests.
     pub(super) tls: Result<UpstreamTls, Problem>,
+    /// The authorities that `tls` still lacks.
+    pub(super) trust: Trust,
     unresolved: Option<Problem>,
     object: Arc<BackendTLSPolicy>,
 }
@@ -51,11 +58,26 @@ impl Policies {
         reader: &mut Reader<'_>,
     ) -> BTreeSet<ObjectName> {
         let cache = reader.cache;
+        if let Some(earlier) = self.compiled.remove(source) {
+            let rival = (created(&earlier.object.metadata), source.clone());
+            for (service, section) in earlier.targets() {
+                let target = (service, section.map(str::to_owned));
+                let rivals = self.rivals.entry(target.clone()).or_default();
+                rivals.remove(&rival);
+                if rivals.is_empty() {
+                    self.rivals.remove(&target);
+                }
+            }
+        }
         let Some(object) = cache.backend_tls_policies.get(&source.name) else {
-            self.compiled.remove(source);
             return self.targets.set(source, BTreeSet::new());
         };
         let policy = Policy::compile(source, object, reader);
+        for (service, section) in policy.targets() {
+            let rivals = self.rivals.entry((service, section.map(str::to_owned)));
+            let rival = (created(&object.metadata), source.clone());
+            rivals.or_default().insert(rival);
+        }
         let services = policy.targets().map(|(service, _)| service).collect();
         self.compiled.insert(source.clone(), policy);
         self.targets.set(source, services)
@@ -121,17 +143,9 @@ impl Policies {
 
     /// The oldest policy with exactly this target, and among those the first by name.
     fn winner(&self, service: &ObjectName, section: Option<&str>) -> Option<&Policy> {
-        let policies = self
-            .targets
-            .sources(service)
-            .filter_map(|source| self.compiled.get(source));
-        policies
-            .filter(|policy| {
-                policy
-                    .targets()
-                    .any(|own| own.0 == *service && own.1 == section)
-            })
-            .min_by_key(|policy| created(&policy.object.metadata))
+        let target = (service.clone(), section.map(str::to_owned));
+        let (_, oldest) = self.rivals.get(&target)?.first()?;
+        self.compiled.get(oldest)
     }
 
     fn refusal(
@@ -171,7 +185,7 @@ impl Policies {
 impl Policy {
     fn compile(source: &Source, object: &Arc<BackendTLSPolicy>, reader: &mut Reader<'_>) -> Self {
         let (spec, validation) = (&object.spec, &object.spec.validation);
-        let (authorities, unresolved) = reference::authorities(
+        let (trust, unresolved) = reference::authorities(
             reader,
             source,
             &validation.ca_certificate_refs,
@@ -191,7 +205,7 @@ impl Policy {
                 "Invalid",
                 "wellKnownCACertificates must be System",
             ))
-        } else if well_known.is_none() && authorities.pem.is_empty() {
+        } else if well_known.is_none() && trust.is_empty() {
             Err(Problem::new(
                 "NoValidCACertificate",
                 "no authority in caCertificateRefs is usable",
@@ -204,8 +218,6 @@ impl Policy {
             });
             Ok(UpstreamTls {
                 server_name: validation.hostname.clone(),
-                authorities_pem: authorities.pem,
-                revocations: authorities.revocations,
                 system_authorities: well_known.is_some(),
                 subject_names: names.collect(),
                 ..UpstreamTls::default()
@@ -214,6 +226,7 @@ impl Policy {
         Self {
             name: source.name.clone(),
             tls,
+            trust,
             unresolved,
             object: Arc::clone(object),
         }

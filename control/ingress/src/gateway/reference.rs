@@ -14,11 +14,12 @@ use serde::Deserialize;
 use super::{
     GATEWAY, LISTENER_SET,
     condition::Problem,
+    decoded::Untrusted,
     input::{Input, Reader},
 };
 use crate::{
     Source,
-    authorities::{Authorities, Unusable},
+    authorities::{Authorities, Trust, Unusable},
     reference_grant, secret,
 };
 
@@ -80,7 +81,12 @@ pub(super) fn certificate(
 ) -> Result<Arc<Item>, Problem> {
     let (name, _) = follow(reader, from, reference, &["Secret"], invalid)?;
     let cache = reader.read(Input::Secret(name.clone()));
-    secret::certificate(cache, &name).map_err(|why| Problem::new(invalid, why))
+    let known = reader
+        .decoded
+        .certificates
+        .entry(Input::Secret(name.clone()));
+    let found = known.or_insert_with(|| secret::certificate(cache, &name));
+    found.clone().map_err(|why| Problem::new(invalid, why))
 }
 
 /// All usable authorities, and the problem of the first other one. None is usable beside lists that cannot be applied.
@@ -89,8 +95,8 @@ pub(super) fn authorities(
     from: &Source,
     references: &[Reference],
     wrong_kind: &'static str,
-) -> (Authorities, Option<Problem>) {
-    let (mut all, mut problem) = (Authorities::default(), None);
+) -> (Trust, Option<Problem>) {
+    let (mut all, mut problem) = (Trust::default(), None);
     let mut has_stray_lists = false;
     for reference in references {
         let found = follow(
@@ -101,13 +107,9 @@ pub(super) fn authorities(
             wrong_kind,
         );
         let read = found.and_then(|(name, kind)| {
-            let read = match kind {
-                "Secret" => secret::authorities(reader.read(Input::Secret(name.clone())), &name),
-                _ => in_config_map(reader.read(Input::ConfigMap(name.clone())), &name),
-            };
-            read.map_err(|unusable| {
-                has_stray_lists |= unusable.has_stray_lists;
-                Problem::new("InvalidCACertificateRef", unusable.why)
+            trust_in(reader, &name, kind).map_err(|untrusted| {
+                has_stray_lists |= untrusted.has_stray_lists;
+                untrusted.problem
             })
         });
         match read {
@@ -116,9 +118,30 @@ pub(super) fn authorities(
         }
     }
     if has_stray_lists {
-        all = Authorities::default();
+        all = Trust::default();
     }
     (all, problem)
+}
+
+fn trust_in(reader: &mut Reader<'_>, name: &ObjectName, kind: &str) -> Result<Trust, Untrusted> {
+    let is_tenants = reader.is_tenant(&name.namespace);
+    let object = match kind {
+        "Secret" => Input::Secret(name.clone()),
+        _ => Input::ConfigMap(name.clone()),
+    };
+    let cache = reader.read(object.clone());
+    let decode = || {
+        let read = match kind {
+            "Secret" => secret::authorities(cache, name, is_tenants),
+            _ => in_config_map(cache, name, is_tenants),
+        };
+        read.map(Trust::of).map_err(|unusable| Untrusted {
+            problem: Problem::new("InvalidCACertificateRef", unusable.why),
+            has_stray_lists: unusable.has_stray_lists,
+        })
+    };
+    let known = reader.decoded.authorities.entry((object, is_tenants));
+    known.or_insert_with(decode).clone()
 }
 
 fn target(reference: &Reference, from: &Source) -> ObjectName {
@@ -126,7 +149,11 @@ fn target(reference: &Reference, from: &Source) -> ObjectName {
     ObjectName::new(namespace, &reference.name)
 }
 
-fn in_config_map(cache: &Cache, name: &ObjectName) -> Result<Authorities, Unusable> {
+fn in_config_map(
+    cache: &Cache,
+    name: &ObjectName,
+    is_tenants: bool,
+) -> Result<Authorities, Unusable> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Partial {
@@ -142,5 +169,5 @@ fn in_config_map(cache: &Cache, name: &ObjectName) -> Result<Authorities, Unusab
     let pem = texts.get("ca.crt").cloned().unwrap_or_default();
     let mut entries = partial.binary_data.unwrap_or_default();
     entries.extend((texts.into_iter()).map(|(key, text)| (key, ByteString(text.into_bytes()))));
-    Authorities::read(&object, pem, &entries)
+    Authorities::read(&object, pem, &entries, is_tenants)
 }

@@ -1,9 +1,14 @@
 //! A route of any kind: the listeners that it attaches to, its items and its status.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod cost;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fairlead_api::gateway::{CONTROLLER, GROUP, Reference, Reports, RouteSpec, Rule};
-use fairlead_objects::Cache;
+use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::{Attachment, Match, Origin, Route, item};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
@@ -20,7 +25,7 @@ use super::{
     policy::{Policies, Use},
     reference, rule,
 };
-use crate::{ServicePort, Source, budget::Cost, keys, part::Part};
+use crate::{ServicePort, Source, budget::Cost, endpoints::Endpoints, keys, part::Part};
 
 /// The API's limit on `status.parents`.
 const PARENTS_MAX: usize = 32;
@@ -36,8 +41,23 @@ pub(super) struct Compiled {
     pub(super) listeners: BTreeSet<ListenerName>,
     pub(super) uses: BTreeSet<Use>,
     pub(super) direct: Option<Direct>,
-    /// `None` if it has no items.
-    pub(super) cost: Option<Cost>,
+}
+
+/// The results that a route builds on.
+#[derive(Clone, Copy)]
+pub(super) struct Known<'a> {
+    pub(super) parents: &'a BTreeMap<Source, Parent>,
+    pub(super) policies: &'a Policies,
+}
+
+/// What there is room for.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Room {
+    /// It has not passed the screen.
+    Nothing,
+    /// The budget has no room for its items.
+    Reading,
+    Serving,
 }
 
 /// A TCPRoute or a UDPRoute.
@@ -62,59 +82,222 @@ struct Binding<'a> {
     slots: Result<Vec<&'a Slot>, Problem>,
 }
 
-/// `is_cut` says whether the budget has no room for it.
+/// A route that has been read. Nothing in it is repeated for its listeners yet.
+struct Sketch<'a> {
+    route: Object<'a>,
+    is_tenants: bool,
+    bindings: Vec<Binding<'a>>,
+    refusal: Option<Problem>,
+    unresolved: Option<Problem>,
+    /// Its routes lack their attachments.
+    part: Part,
+    groups: Vec<Group<'a>>,
+    /// The Services to which a policy would apply.
+    services: BTreeSet<ObjectName>,
+    direct: Option<Direct>,
+}
+
+/// The sites that reach backends in one way, and their routes.
+struct Group<'a> {
+    /// Each with its key.
+    sites: Vec<(&'a str, &'a Slot)>,
+    /// The key of each, and the number of its matches.
+    routes: Vec<(String, usize)>,
+}
+
+/// What it takes to read the route. `None` if it is gone, or has no parent of ours.
+pub(super) fn cost_of_reading(source: &Source, cache: &Cache, known: Known<'_>) -> Option<Cost> {
+    let route = Object::find(source, cache)?;
+    let references = route.spec.parent_refs.iter();
+    let mut parents = references.filter_map(|one| reference::parent(one, source));
+    let is_ours = parents.any(|parent| known.parents.contains_key(&parent));
+    is_ours.then(|| Cost::of(created(route.metadata), cost::of_reading(route.spec)))
+}
+
+/// What it takes to serve the route. `None` if that is nothing.
+pub(super) fn cost(
+    source: &Source,
+    reader: &mut Reader<'_>,
+    known: Known<'_>,
+    endpoints: &Endpoints,
+) -> Option<Cost> {
+    let route = Object::find(source, reader.cache)?;
+    let bindings = route.bind(known.parents, reader, Room::Reading);
+    if bindings.is_empty() {
+        return None;
+    }
+    let sketch = Sketch::new(route, bindings, reader, known.policies);
+    let bytes = cost::of(&sketch, endpoints);
+    (bytes > 0).then(|| Cost::of(created(route.metadata), bytes))
+}
+
 pub(super) fn compile(
     source: &Source,
     reader: &mut Reader<'_>,
-    parents: &BTreeMap<Source, Parent>,
-    policies: &Policies,
-    is_cut: bool,
+    known: Known<'_>,
+    room: Room,
 ) -> Compiled {
     let mut compiled = Compiled::default();
     let Some(route) = Object::find(source, reader.cache) else {
         return compiled;
     };
-    let bindings = route.bind(parents, reader);
+    let bindings = route.bind(known.parents, reader, room);
     if bindings.is_empty() {
         compiled.status = (route.reports.own_position).map(|_| route.status(&[], None, None));
         return compiled;
     }
-    let rules = route.spec.rules.iter().enumerate();
-    let matches = Vec::from_iter(rules.map(|(position, rule)| matches_of(position, rule)));
-    let refusal = route.refusal(&matches);
-    let mut backends = Backends::new(source, reader, policies);
-    let mut items = Vec::new();
-    match route.direct_protocol() {
-        Some(protocol) => compiled.direct = Some(route.direct(protocol, &mut backends)),
-        None => items = route.items(&bindings, &matches, refusal.is_some(), &mut backends),
+    if room == Room::Nothing {
+        // It is read again if the namespace ceases to be a tenant's.
+        reader.read(Input::Namespace(source.name.namespace.clone()));
+        compiled.status = Some(route.status(&bindings, None, None));
+        return compiled;
     }
-    let over_budget = is_cut.then(Problem::over_budget);
-    let obstacle = refusal.as_ref().or(over_budget.as_ref());
-    compiled.status = Some(route.status(&bindings, obstacle, backends.unresolved.as_ref()));
-    if refusal.is_none() {
-        for slot in bindings
-            .iter()
-            .flat_map(|binding| binding.slots.iter().flatten())
-        {
-            compiled.listeners.insert(slot.name.clone());
-            let services = backends.services.iter().filter(|_| !slot.passes_through);
-            compiled
-                .uses
-                .extend(services.map(|service| (service.clone(), slot.name.gateway.clone())));
-        }
-        if !items.is_empty() {
-            compiled.part = backends.part;
-        }
-    }
-    for (key, item) in items {
-        compiled.part.add(key, item::Value::Route(item));
-    }
-    let bytes = compiled.part.bytes();
-    compiled.cost = (bytes > 0).then(|| Cost::of(created(route.metadata), bytes));
-    if is_cut {
-        (compiled.part, compiled.listeners, compiled.uses) = Default::default();
+    let sketch = Sketch::new(route, bindings, reader, known.policies);
+    let over_budget = (room != Room::Serving).then(Problem::over_budget);
+    let obstacle = sketch.refusal.as_ref().or(over_budget.as_ref());
+    let resolution = Some(sketch.unresolved.as_ref());
+    compiled.status = Some(route.status(&sketch.bindings, obstacle, resolution));
+    if room == Room::Serving {
+        sketch.build(&mut compiled);
     }
     compiled
+}
+
+impl<'a> Sketch<'a> {
+    fn new(
+        route: Object<'a>,
+        bindings: Vec<Binding<'a>>,
+        reader: &mut Reader<'_>,
+        policies: &Policies,
+    ) -> Self {
+        let rules = route.spec.rules.iter().enumerate();
+        let matches = Vec::from_iter(rules.map(|(position, rule)| matches_of(position, rule)));
+        let mut sketch = Self {
+            route,
+            is_tenants: reader.is_tenant(&route.source.name.namespace),
+            bindings,
+            refusal: route.refusal(&matches),
+            unresolved: None,
+            part: Part::default(),
+            groups: Vec::new(),
+            services: BTreeSet::new(),
+            direct: None,
+        };
+        let mut backends = Backends::new(route.source, reader, policies);
+        match route.direct_protocol() {
+            Some(protocol) => sketch.direct = Some(route.direct(protocol, &mut backends)),
+            None => sketch.add_routes(&matches, &mut backends),
+        }
+        if sketch.refusal.is_none() && !sketch.part.items.is_empty() {
+            sketch.part.items.extend(backends.part.items);
+            sketch.part.upstreams = backends.part.upstreams;
+            sketch.part.trusts = backends.part.trusts;
+        }
+        (sketch.services, sketch.unresolved) = (backends.services, backends.unresolved);
+        sketch
+    }
+
+    /// The listeners that have accepted it. One that several references name comes several times.
+    fn listeners(&self) -> impl Iterator<Item = &'a Slot> {
+        let bindings = self.bindings.iter().filter(|_| self.refusal.is_none());
+        bindings.flat_map(|binding| binding.slots.iter().flatten().copied())
+    }
+
+    /// The Gateways for which policies apply to its backends.
+    fn gateways(&self) -> BTreeSet<&'a ObjectName> {
+        let slots = self.listeners().filter(|slot| !slot.passes_through);
+        slots.map(|slot| &slot.name.gateway).collect()
+    }
+
+    /// The sites to attach to, grouped by how they reach backends.
+    fn sites(&self) -> BTreeMap<Approach, Vec<(&'a str, &'a Slot)>> {
+        let mut groups: BTreeMap<Approach, Vec<_>> = BTreeMap::new();
+        let mut seen = BTreeSet::new();
+        for binding in &self.bindings {
+            for &slot in binding.slots.iter().flatten() {
+                let Some(site) = slot.site.as_deref().filter(|site| seen.insert(*site)) else {
+                    continue;
+                };
+                let approach = Approach {
+                    passes_through: slot.passes_through,
+                    identity: binding.parent.identity.clone(),
+                };
+                groups.entry(approach).or_default().push((site, slot));
+            }
+        }
+        groups
+    }
+
+    /// A refused route has items only for rules with an unknown filter: such a filter may guard its requests, so they get
+    /// 500 instead of falling to a wider rule of another route.
+    fn add_routes(
+        &mut self,
+        matches: &[Result<Vec<Match>, String>],
+        backends: &mut Backends<'_, '_>,
+    ) {
+        let (object, is_refused) = (self.route, self.refusal.is_some());
+        let mut groups = self.sites();
+        if groups.is_empty() {
+            // The status reports the backends of an unattached route too.
+            groups.insert(Approach::default(), Vec::new());
+        }
+        for (group, (approach, sites)) in groups.into_iter().enumerate() {
+            backends.approach = approach;
+            let mut routes = Vec::new();
+            for ((own, matches), position) in object.spec.rules.iter().zip(matches).zip(0_u32..) {
+                let mut action = rule::compile(own, backends);
+                let Ok(matches) = matches else { continue };
+                if sites.is_empty() || (is_refused && rule::unknown_filter(own).is_none()) {
+                    continue;
+                }
+                if is_refused {
+                    action = Route {
+                        status: 500,
+                        ..Route::default()
+                    };
+                }
+                let route = Route {
+                    origin: Some(object.origin(own, position)),
+                    matches: matches.clone(),
+                    created: created(object.metadata),
+                    position,
+                    grpc: object.source.kind == GRPC_ROUTE,
+                    is_metered: self.is_tenants,
+                    ..action
+                };
+                let suffix = match group {
+                    0 => position.to_string(),
+                    _ => format!("{position}.{group}"),
+                };
+                let key = keys::route(object.source, &suffix);
+                routes.push((self.part.add(key, item::Value::Route(route)), matches.len()));
+            }
+            if !routes.is_empty() {
+                self.groups.push(Group { sites, routes });
+            }
+        }
+    }
+
+    fn build(mut self, compiled: &mut Compiled) {
+        compiled.listeners = self.listeners().map(|slot| slot.name.clone()).collect();
+        for gateway in self.gateways() {
+            let services = self.services.iter();
+            (compiled.uses).extend(services.map(|service| (service.clone(), gateway.clone())));
+        }
+        for Group { sites, routes } in &self.groups {
+            let attachments = Vec::from_iter(sites.iter().map(|&(site, slot)| Attachment {
+                site: site.to_owned(),
+                hostnames: self.route.hostnames_on(slot).map(str::to_owned).collect(),
+            }));
+            for (key, _) in routes {
+                let item = self.part.items.get_mut(key).map(Arc::make_mut);
+                if let Some(item::Value::Route(route)) = item.and_then(|item| item.value.as_mut()) {
+                    route.attachments.clone_from(&attachments);
+                }
+            }
+        }
+        (compiled.part, compiled.direct) = (self.part, self.direct);
+    }
 }
 
 impl<'a> Object<'a> {
@@ -153,6 +336,7 @@ impl<'a> Object<'a> {
         self,
         parents: &'a BTreeMap<Source, Parent>,
         reader: &mut Reader<'_>,
+        room: Room,
     ) -> Vec<Binding<'a>> {
         let mut bindings = Vec::new();
         for reference in &self.spec.parent_refs {
@@ -160,7 +344,10 @@ impl<'a> Object<'a> {
                 continue;
             };
             if let Some(parent) = parents.get(&name) {
-                let slots = self.attach(reference, parent, reader);
+                let slots = match room {
+                    Room::Nothing => Err(Problem::over_budget()),
+                    Room::Reading | Room::Serving => self.attach(reference, parent, reader),
+                };
                 bindings.push(Binding {
                     reference,
                     parent,
@@ -220,16 +407,18 @@ impl<'a> Object<'a> {
                 "a TCPRoute or a UDPRoute must be in its Gateway's VPC",
             )?;
         }
-        slots.retain(|slot| self.spec.hostnames.is_empty() || !self.hostnames_on(slot).is_empty());
+        slots.retain(|slot| {
+            self.spec.hostnames.is_empty() || self.hostnames_on(slot).next().is_some()
+        });
         require(
             &slots,
             "NoMatchingListenerHostname",
             "no listener's hostname matches one of spec.hostnames",
         )?;
-        let mut denial = None;
+        let (mut denial, mut verdicts) = (None, BTreeMap::new());
         if self.direct_protocol().is_none() {
             slots.retain(|slot| {
-                let found = self.denial_on(slot, reader);
+                let found = self.denial_on(slot, reader, &mut verdicts);
                 let is_allowed = found.is_none();
                 denial = denial.take().or(found);
                 is_allowed
@@ -239,28 +428,28 @@ impl<'a> Object<'a> {
         Ok(slots)
     }
 
-    /// Why the route must not have one of the hosts that it would get at a listener.
-    fn denial_on(self, slot: &Slot, reader: &mut Reader<'_>) -> Option<String> {
-        let mut names = self.hostnames_on(slot);
-        if names.is_empty() {
-            names.push(String::new());
-        }
-        names.iter().find_map(|name| {
+    /// Why the route must not have one of the hosts that it would get at a listener. `verdicts` has the answers for the
+    /// earlier listeners of the same Gateway.
+    fn denial_on(
+        self,
+        slot: &'a Slot,
+        reader: &mut Reader<'_>,
+        verdicts: &mut BTreeMap<&'a str, Option<String>>,
+    ) -> Option<String> {
+        let any = self.spec.hostnames.is_empty().then_some("");
+        self.hostnames_on(slot).chain(any).find_map(|name| {
             let host = matching::narrower(name, &slot.hostname);
-            reader.denial(&slot.name.gateway, &self.source.name.namespace, host)
+            let ask = || reader.denial(&slot.name.gateway, &self.source.name.namespace, host);
+            verdicts.entry(host).or_insert_with(ask).clone()
         })
     }
 
     /// They are not narrowed to the listener's name, because the route's own names decide its precedence.
-    fn hostnames_on(self, slot: &Slot) -> Vec<String> {
-        let is_served =
-            |name: &&String| slot.hostname.is_empty() || matching::intersect(name, &slot.hostname);
-        self.spec
-            .hostnames
-            .iter()
-            .filter(is_served)
-            .cloned()
-            .collect()
+    fn hostnames_on(self, slot: &'a Slot) -> impl Iterator<Item = &'a str> {
+        let names = self.spec.hostnames.iter().map(String::as_str);
+        names.filter(move |name| {
+            slot.hostname.is_empty() || matching::intersect(name, &slot.hostname)
+        })
     }
 
     /// Why no parent accepts it.
@@ -310,74 +499,6 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// The sites to attach to, each with its host names, grouped by how they reach backends.
-    fn attachments(self, bindings: &[Binding<'_>]) -> BTreeMap<Approach, Vec<Attachment>> {
-        let mut groups: BTreeMap<Approach, Vec<Attachment>> = BTreeMap::new();
-        for binding in bindings {
-            for slot in binding.slots.iter().flatten() {
-                let Some(site) = &slot.site else { continue };
-                let approach = Approach {
-                    passes_through: slot.passes_through,
-                    identity: binding.parent.identity.clone(),
-                };
-                let group = groups.entry(approach).or_default();
-                if group.iter().all(|earlier| earlier.site != *site) {
-                    let (site, hostnames) = (site.clone(), self.hostnames_on(slot));
-                    group.push(Attachment { site, hostnames });
-                }
-            }
-        }
-        groups
-    }
-
-    /// The proxy's routes, by their keys. A refused route has items only for rules with an unknown filter: such a
-    /// filter may guard its requests, so they get 500 instead of falling to a wider rule of another route.
-    fn items(
-        self,
-        bindings: &[Binding<'_>],
-        matches: &[Result<Vec<Match>, String>],
-        is_refused: bool,
-        backends: &mut Backends<'_, '_>,
-    ) -> Vec<(String, Route)> {
-        let mut groups = self.attachments(bindings);
-        if groups.is_empty() {
-            // The status reports the backends of an unattached route too.
-            groups.insert(Approach::default(), Vec::new());
-        }
-        let mut items = Vec::new();
-        for (group, (approach, attachments)) in groups.into_iter().enumerate() {
-            backends.approach = approach;
-            for ((own, matches), position) in self.spec.rules.iter().zip(matches).zip(0_u32..) {
-                let mut action = rule::compile(own, backends);
-                let Ok(matches) = matches else { continue };
-                if attachments.is_empty() || (is_refused && rule::unknown_filter(own).is_none()) {
-                    continue;
-                }
-                if is_refused {
-                    action = Route {
-                        status: 500,
-                        ..Route::default()
-                    };
-                }
-                let route = Route {
-                    origin: Some(self.origin(own, position)),
-                    attachments: attachments.clone(),
-                    matches: matches.clone(),
-                    created: created(self.metadata),
-                    position,
-                    grpc: self.source.kind == GRPC_ROUTE,
-                    ..action
-                };
-                let suffix = match group {
-                    0 => position.to_string(),
-                    _ => format!("{position}.{group}"),
-                };
-                items.push((keys::route(self.source, &suffix), route));
-            }
-        }
-        items
-    }
-
     fn origin(self, rule: &Rule, position: u32) -> Origin {
         Origin {
             kind: self.source.kind.to_owned(),
@@ -390,16 +511,19 @@ impl<'a> Object<'a> {
         }
     }
 
+    /// `resolution` is `None` if the backends were not looked up. Otherwise it has the first unusable one.
     fn status(
         self,
         bindings: &[Binding<'_>],
         refusal: Option<&Problem>,
-        unresolved: Option<&Problem>,
+        resolution: Option<Option<&Problem>>,
     ) -> Value {
         let own = bindings.iter().map(|binding| {
             let mut conditions = Conditions::at(self.metadata.generation);
             conditions.add_unless("Accepted", binding.slots.as_ref().err().or(refusal));
-            conditions.add_unless("ResolvedRefs", unresolved);
+            if let Some(unresolved) = resolution {
+                conditions.add_unless("ResolvedRefs", unresolved);
+            }
             let mut parent = json!(binding.reference);
             parent["group"] = GROUP.into();
             parent["kind"] = binding.reference.kind.as_deref().unwrap_or(GATEWAY).into();

@@ -1,3 +1,5 @@
+mod budget;
+
 use fairlead_api::{
     decode::yaml_value,
     kinds,
@@ -175,6 +177,7 @@ impl World {
             UDP_ROUTE => set(&mut cache.udp_routes, name, object),
             "ReferenceGrant" => set(&mut cache.reference_grants, name, object),
             "Namespace" => set(&mut cache.namespaces, name, object),
+            "EndpointSlice" => set(&mut cache.endpoint_slices, name, object),
             "Node" => set(&mut cache.nodes, name, object),
             "Service" => set(&mut cache.services, name, object),
             _ => {
@@ -967,27 +970,17 @@ fn one_changed_route_compiles_no_other() {
     }
     let (mut gateways, mut draft) = (Gateways::default(), Draft::default());
     let rights = Arc::default();
-    gateways.update(
-        Changes {
-            before: &Cache::default(),
-            now: &world.cache,
-        },
-        &rights,
-        &mut draft,
-    );
+    let mut update = |before: &Cache, now: &Cache, draft: &mut Draft| {
+        let work = gateways.read_changes(Changes { before, now }, &rights, draft);
+        gateways.update(Changes { before, now }, work, Vec::new(), draft);
+    };
+    update(&Cache::default(), &world.cache, &mut draft);
     // A route that is compiled again gets its status back.
     draft.plan.statuses.clear();
     let before = world.cache.clone();
     world.store(HTTP_ROUTE, "r1", route("/new"));
     world.store("Secret", "unrelated", json!({}));
-    gateways.update(
-        Changes {
-            before: &before,
-            now: &world.cache,
-        },
-        &rights,
-        &mut draft,
-    );
+    update(&before, &world.cache, &mut draft);
     let names = Vec::from_iter(
         draft
             .plan

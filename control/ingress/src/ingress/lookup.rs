@@ -64,6 +64,10 @@ impl<'a> Lookup<'a> {
         }
     }
 
+    pub(super) fn is_tenants(&self) -> bool {
+        self.rights.is_tenant(self.namespace)
+    }
+
     /// The full name of a Secret whose data the caller reads.
     pub(super) fn secret(&mut self, name: &str) -> ObjectName {
         let name = ObjectName::new(self.namespace, name);

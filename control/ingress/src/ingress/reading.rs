@@ -17,11 +17,12 @@ use super::{
     claims::Tenure,
     cost,
     lookup::{Lookup, Need},
-    template,
+    screen, template,
 };
 use crate::{
     EntranceName, Notice, Wish,
-    budget::{self, Cost, Cut, ROUTES_MAX},
+    budget::{self, Cost, Cut, ROUTES_MAX, TENANT_BYTES_MAX},
+    endpoints::Endpoints,
     part::Part,
 };
 
@@ -43,6 +44,7 @@ pub(super) struct Reading {
     pub(super) tenure: Tenure,
     pub(super) cost: Cost,
     pub(super) class: String,
+    pub(super) is_tenants: bool,
     pub(super) options: Options,
     /// Whether it is not served. It still has its hosts and paths, so that no other route gets their requests.
     pub(super) is_refused: bool,
@@ -121,12 +123,13 @@ impl Reading {
         class: &str,
         tenure: Tenure,
         mut lookup: Lookup<'_>,
+        endpoints: &Endpoints,
     ) -> Self {
         let name = ObjectName::of(&ingress.metadata);
-        let created = ingress.metadata.creation_timestamp.as_ref();
         let (options, mut findings) = Options::read(&name.namespace, ingress);
         let mut reading = Self {
-            age: (created.map_or(0, |time| time.0.as_second()), name),
+            age: (created(ingress), name),
+            is_tenants: lookup.is_tenants(),
             tenure,
             class: class.to_owned(),
             options,
@@ -150,9 +153,31 @@ impl Reading {
             reading.is_refused |= stops;
             reading.note(if stops { "NotServed" } else { "Ignored" }, message);
         }
-        reading.cost = cost::of(&reading, &lookup);
+        reading.cost = cost::of(&reading, &lookup, endpoints);
+        if reading.is_tenants {
+            let namespace = &reading.name().namespace;
+            (lookup.needs).extend(screen::needs(&reading.options, namespace));
+        }
         reading.needs = lookup.needs;
         reading
+    }
+
+    /// For an Ingress that has not passed the screen. Nobody knows its paths, so it costs more than a tenant has.
+    pub(super) fn unread(ingress: &Ingress, class: &str, tenure: Tenure) -> Self {
+        let name = ObjectName::of(&ingress.metadata);
+        let (options, _) = Options::read(&name.namespace, ingress);
+        Self {
+            needs: screen::needs(&options, &name.namespace).collect(),
+            age: (created(ingress), name),
+            tenure,
+            cost: Cost {
+                closed: TENANT_BYTES_MAX + 1,
+                ..Cost::of(created(ingress), 0)
+            },
+            class: class.to_owned(),
+            is_refused: true,
+            ..Self::default()
+        }
     }
 
     /// Leaves out what the budget has no room for.
@@ -455,6 +480,12 @@ impl Reading {
     }
 }
 
+/// Seconds since 1970.
+pub(super) fn created(ingress: &Ingress) -> i64 {
+    let time = ingress.metadata.creation_timestamp.as_ref();
+    time.map_or(0, |time| time.0.as_second())
+}
+
 fn bytes_of<M: Message>(message: Option<&M>) -> usize {
     message.map_or(0, M::encoded_len)
 }
@@ -468,7 +499,7 @@ fn check_copies(bytes: usize) -> Result<(), Finding> {
 }
 
 /// The wildcard for one label that covers `host`.
-fn wildcard_for(host: &str) -> Option<String> {
+pub(super) fn wildcard_for(host: &str) -> Option<String> {
     host.split_once('.')
         .map(|(_, parent)| format!("*.{parent}"))
 }

@@ -2,7 +2,10 @@
 
 mod canary;
 
-use std::{collections::HashMap, ptr};
+use std::{
+    collections::{BTreeSet, HashMap},
+    ptr,
+};
 
 use fairlead_api::ingress::{self, Key, Path};
 use fairlead_proto_proxy::{
@@ -254,7 +257,11 @@ impl Compilation<'_> {
     /// A canary has no routes of its own. This says where it gets no share.
     fn explain_canary(&mut self) {
         let (reading, request, host) = (self.reading, self.request, self.host);
-        for rule in request.rules.iter().filter(|_| !reading.is_refused) {
+        let mut paths = BTreeSet::new();
+        for rule in &request.rules {
+            if reading.is_refused || !paths.insert(&rule.path) {
+                continue;
+            }
             let winner = host.winner(&self.name.host, &rule.path);
             let winner =
                 winner.filter(|one| one.reading.name().namespace == reading.name().namespace);
@@ -292,6 +299,7 @@ impl Compilation<'_> {
     }
 
     fn add(&mut self, id: &str, mut route: Route) {
+        route.is_metered = self.reading.is_tenants;
         route.guards.take_if(|all| *all == Guards::default());
         let key = keys::route(&source(self.reading.name()), id);
         self.part.add(key, Value::Route(route));

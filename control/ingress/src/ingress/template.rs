@@ -23,6 +23,9 @@ const READ_TIMEOUT_SECONDS: u32 = 60;
 const TRIES: u32 = 3;
 /// For nginx, 0 tries mean no limit.
 const TRIES_MAX: u32 = 10;
+/// A short line takes many times its size when it is decoded.
+const TENANTS_USERS_MAX: usize = 10_000;
+const TENANTS_HEADERS_MAX: usize = 1_000;
 
 /// The parts that all routes of the Ingress share.
 pub(super) fn route(options: &Options, lookup: &mut Lookup<'_>) -> Result<Route, Finding> {
@@ -120,7 +123,7 @@ pub(super) fn clients(
         return (None, None);
     }
     let secret = lookup.secret(&text(options, Key::AuthTlsSecret));
-    let (authorities, why) = match secret::authorities(lookup.cache, &secret) {
+    let (authorities, why) = match secret::authorities(lookup.cache, &secret, lookup.is_tenants()) {
         Ok(authorities) => (Some(authorities), None),
         Err(unusable) => (unusable.closed, Some(unusable.why)),
     };
@@ -161,6 +164,11 @@ fn basic(
     if users.is_empty() {
         return Err(format!("Secret {secret} has no users; use htpasswd -B"));
     }
+    if users.len() > TENANTS_USERS_MAX && lookup.is_tenants() {
+        return Err(format!(
+            "Secret {secret} exceeds a tenant's {TENANTS_USERS_MAX} users; remove some"
+        ));
+    }
     let realm = text(options, Key::AuthRealm);
     Ok(Some(BasicAuthentication { realm, users }))
 }
@@ -180,7 +188,8 @@ fn upstream_tls(
             tls.client_certificate = part.add_item(secret::certificate(cache, &secret)?);
         }
         if options.is_on(Key::ProxySslVerify) {
-            let found = secret::authorities(cache, &secret).map_err(|unusable| unusable.why)?;
+            let found = secret::authorities(cache, &secret, lookup.is_tenants());
+            let found = found.map_err(|unusable| unusable.why)?;
             (tls.authorities_pem, tls.revocations) = (found.pem, found.revocations);
         }
     }
@@ -195,6 +204,11 @@ fn custom_headers(
         return Ok(None);
     };
     let mut headers = lookup.config_map(name)?;
+    if headers.len() > TENANTS_HEADERS_MAX && lookup.is_tenants() {
+        return Err(format!(
+            "ConfigMap {name} exceeds a tenant's {TENANTS_HEADERS_MAX} headers; remove some"
+        ));
+    }
     for (header, value) in &mut headers {
         *value = value.trim().to_owned();
         if !is_token(header) || value.contains(char::is_control) {

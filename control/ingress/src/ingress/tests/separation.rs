@@ -138,3 +138,31 @@ fn tenant_beyond_its_budget_loses_its_youngest_ingress_and_nobody_else_does() {
     world.cache.ingresses.set(named("shop/a"), None);
     assert!(world.reasons("shop/c").is_empty());
 }
+
+#[test]
+fn tenants_ingress_pays_for_what_it_would_multiply() {
+    let of_hosts = |count| {
+        let rules = (0..count).map(|at| rule(&format!("{at}.shop.example"), "Prefix", "/a", "web"));
+        json!({"rules": Value::from_iter(rules)})
+    };
+    let mut with_tls_entries = of_hosts(300);
+    with_tls_entries["tls"] = json!(vec![json!({"secretName": "missing"}); 300]);
+    for (annotations, spec) in [
+        (json!({"use-regex": "true"}), of_hosts(600)),
+        (json!({}), with_tls_entries),
+    ] {
+        let mut world = World::new();
+        make_tenant(&mut world, "shop", "*.shop.example");
+        world.ingress("shop/web", json!({}), root_of("www.shop.example"));
+        assert!(world.route("shop/web").is_metered);
+        world.ingress("shop/large", annotations, spec);
+        world.ingress("bank/web", json!({}), root_of("bank.example"));
+        assert_eq!(world.reasons("shop/large"), ["OverBudget"]);
+        world.expect(&[
+            ("http://0.shop.example/a", "404"),
+            ("http://bank.example/", "bank/web 1 /"),
+        ]);
+        world.cache.ingresses.set(named("shop/large"), None);
+        world.expect(&[("http://www.shop.example/", "shop/web 1 /")]);
+    }
+}
