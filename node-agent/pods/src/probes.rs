@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::balancing::sleep::EAGER_PROBES;
+use fairlead_podspec::roles;
 use fairlead_runtime::Runtime;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod, Probe};
@@ -23,6 +24,9 @@ use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
 
 /// An eager probe pauses for a tenth of its age, but at least this long.
 const EAGER_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// The agent makes the probes, so the CPU limit of a tenant's pod does not bound their rate. This does.
+const TENANTS_PROBES_PER_S: u64 = 10;
 
 /// Sends a warning event about a container, with a reason and a message.
 pub(crate) type Warn = Arc<dyn Fn(&str, &'static str, String) + Send + Sync>;
@@ -40,8 +44,37 @@ pub(crate) struct Probes {
     warn: Warn,
     /// Whether nobody asks any more but whether containers are ready.
     only_readiness: watch::Sender<bool>,
-    /// Whether the pod has [`EAGER_PROBES`].
+    pace: Pace,
+}
+
+/// How often the probes of a pod may run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Pace {
+    /// Whether the pod's [`EAGER_PROBES`] is honoured.
     is_eager: bool,
+    period_min: Duration,
+}
+
+impl Pace {
+    fn of(pod: &Pod, is_of_tenant: bool) -> Self {
+        let annotations = pod.metadata.annotations.as_ref();
+        let value = annotations.and_then(|all| all.get(EAGER_PROBES));
+        // A startup probe runs instead of the others.
+        let at_once = roles(pod).map(|(_, one)| {
+            let later =
+                u64::from(one.liveness_probe.is_some()) + u64::from(one.readiness_probe.is_some());
+            later.max(one.startup_probe.is_some().into())
+        });
+        let counted = if is_of_tenant {
+            at_once.sum::<u64>()
+        } else {
+            0
+        };
+        Self {
+            is_eager: value.is_some_and(|value| value == "true") && counted <= TENANTS_PROBES_PER_S,
+            period_min: Duration::from_secs(counted.div_ceil(TENANTS_PROBES_PER_S)),
+        }
+    }
 }
 
 /// By container id.
@@ -101,15 +134,13 @@ impl Probes {
             tasks: BTreeMap::new(),
             warn,
             only_readiness: watch::Sender::new(false),
-            is_eager: false,
+            pace: Pace::default(),
         }
     }
 
-    /// Follows the pod's annotation [`EAGER_PROBES`].
-    pub(crate) fn paced_for(mut self, pod: &Pod) -> Self {
-        let annotations = pod.metadata.annotations.as_ref();
-        let value = annotations.and_then(|all| all.get(EAGER_PROBES));
-        self.is_eager = value.is_some_and(|value| value == "true");
+    /// Follows the pod's annotation [`EAGER_PROBES`], and the limit for a tenant's pod.
+    pub(crate) fn paced_for(mut self, pod: &Pod, is_of_tenant: bool) -> Self {
+        self.pace = Pace::of(pod, is_of_tenant);
         self
     }
 
@@ -159,9 +190,9 @@ impl Probes {
         let (runtime, results) = (Arc::clone(&self.runtime), Arc::clone(&self.results));
         let warn = Arc::clone(&self.warn);
         let only_readiness = self.only_readiness.subscribe();
-        let is_eager = self.is_eager;
+        let pace = self.pace;
         let task = tokio::spawn(async move {
-            let run = |kind, probe| run(kind, probe, is_eager, &target, &*runtime, &results, &warn);
+            let run = |kind, probe| run(kind, probe, pace, &target, &*runtime, &results, &warn);
             let terminating = || async {
                 // An error is the end of the pod's worker, and with it of this task.
                 let _ = only_readiness.clone().wait_for(|only| *only).await;
@@ -219,7 +250,7 @@ impl Drop for Probes {
 async fn run(
     kind: ProbeKind,
     probe: &Probe,
-    mut is_eager: bool,
+    pace: Pace,
     target: &Target,
     runtime: &dyn Runtime,
     results: &Results,
@@ -239,9 +270,9 @@ async fn run(
         .ok()
         .and_then(|d| d.try_into().ok());
     tokio::time::sleep(until_first.unwrap_or(Duration::ZERO)).await;
-    let mut ticks = tokio::time::interval(seconds(probe.period_seconds, 10));
+    let mut ticks = tokio::time::interval(seconds(probe.period_seconds, 10).max(pace.period_min));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    is_eager &= kind != ProbeKind::Liveness;
+    let mut is_eager = pace.is_eager && kind != ProbeKind::Liveness;
     let began = tokio::time::Instant::now();
     // Its failures count against no threshold, and cause no event.
     let first_success = || async {
@@ -412,4 +443,30 @@ async fn address(
     let mut found = found.map_err(|error| format!("probe host {host:?}: {error}"))?;
     let first = found.next();
     first.ok_or_else(|| format!("probe host {host:?} has no address"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_tenants_pod_with_many_probes_is_slowed() {
+        for (containers, is_of_tenant, is_eager, period_s) in [
+            (5, true, true, 1),
+            (100, true, false, 20),
+            (100, false, true, 0),
+        ] {
+            let one =
+                json!({"name": "a", "livenessProbe": {}, "readinessProbe": {}, "startupProbe": {}});
+            let metadata = json!({"annotations": {EAGER_PROBES: "true"}});
+            let pod = json!({"metadata": metadata, "spec": {"containers": vec![one; containers]}});
+            let pace = Pace::of(&serde_json::from_value(pod).unwrap(), is_of_tenant);
+            assert_eq!(
+                (pace.is_eager, pace.period_min.as_secs()),
+                (is_eager, period_s)
+            );
+        }
+    }
 }

@@ -104,6 +104,7 @@ impl Worker {
         probe_counts: ProbeCounts,
     ) -> bool {
         let pod = Arc::clone(&desired.borrow_and_update().pod);
+        let is_of_tenant = desired.borrow().is_of_tenant();
         let cx = Context::new(shared, runtime, &pod);
         let mut worker = Self {
             desired,
@@ -114,7 +115,7 @@ impl Worker {
                 shortage.or_else(|| cx.shared.unsupported(&pod)),
             ),
             network: Network::default(),
-            volumes: PodVolumes::new(&cx, &pod),
+            volumes: PodVolumes::new(&cx, &pod, is_of_tenant),
             starts: Starts::default(),
             post_starts: PostStarts::default(),
             stops: Stops::default(),
@@ -125,7 +126,7 @@ impl Worker {
                 cx.events.warn_without_waiting(),
                 probe_counts,
             )
-            .paced_for(&pod),
+            .paced_for(&pod, is_of_tenant),
             resizing: Resizing::load(&pod, &cx.data_dir()),
             eviction: Eviction::new(&pod),
             status: StatusReporter::new(&pod, reported),

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{
 
 use super::{VolumeError, Volumes, has_sub_path};
 use crate::atomic_dir::{Content, ProjectedFile, at_or_below};
+use crate::tenants;
 
 /// Mode of projected files unless the volume says otherwise.
 const DEFAULT_MODE: u32 = 0o644;
@@ -146,6 +147,12 @@ impl<'a> Projection<'a> {
         default_mode: u32,
     ) -> Result<(), VolumeError> {
         let volumes = self.volumes;
+        if volumes.is_of_tenant() {
+            tenants::check_tokens(volumes.pod).map_err(|why| VolumeError::Unusable {
+                volume: self.volume.to_owned(),
+                why,
+            })?;
+        }
         let token = volumes.tokens.text(volumes.pod, source);
         let token = token.map_err(|why| VolumeError::Token {
             volume: self.volume.to_owned(),

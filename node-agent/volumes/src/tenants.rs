@@ -4,7 +4,7 @@
 use fairlead_podspec::{Budget, ephemeral, roles};
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::has_sub_path;
+use crate::{has_sub_path, tokens};
 
 const ADVICE: &str = "mount fewer or smaller files; each part of a file's path counts as 4 KiB";
 const IN_MEMORY_BYTES: usize = 4 << 20;
@@ -20,10 +20,22 @@ pub(crate) const ON_DISK: Budget = Budget::new("the pod's configMap volumes", 16
 pub(crate) const TMPFS_BYTES: u64 = 2 * IN_MEMORY_BYTES as u64 + (1 << 20);
 /// Its inodes: for two versions, their links, and the mount points.
 pub(crate) const TMPFS_FILES: u64 = 4096;
+/// Each token costs a request to a member, and the agent's memory.
+pub(crate) const TOKENS_MAX: usize = 16;
 /// With a CRI runtime, each `subPath` takes a place in the node's own table of mounts.
 const SUB_PATHS_MAX: usize = 128;
 /// The node makes each missing directory of a mount's path and of its `subPath`.
 const PATH_PARTS_MAX: usize = 32;
+
+/// Refuses a pod with too many tokens.
+pub(crate) fn check_tokens(pod: &Pod) -> Result<(), String> {
+    if tokens::sources(pod).nth(TOKENS_MAX).is_some() {
+        return Err(format!(
+            "a tenant's pod has at most {TOKENS_MAX} sources of the type serviceAccountToken: mount one volume in several containers"
+        ));
+    }
+    Ok(())
+}
 
 /// Refuses a mount whose expanded paths are too deep, or whose pod has too many `subPath`s.
 pub(crate) fn check_mount(pod: &Pod, target: &str, sub_path: Option<&str>) -> Result<(), String> {

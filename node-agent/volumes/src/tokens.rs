@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fairlead_api::BackOff;
+use fairlead_api::storage::volumes;
 use fairlead_files::{Survives, write_atomically};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
@@ -150,17 +151,19 @@ impl Tokens {
 impl Renewal {
     /// Starts from the record in `dir`. A pod's volumes never change.
     pub fn new(pod: &Pod, dir: &Path) -> Self {
-        let volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
-        let wanted = volumes
-            .filter_map(|volume| volume.projected.as_ref()?.sources.as_ref())
-            .flatten()
-            .filter_map(|source| source.service_account_token.as_ref())
-            .map(|source| TokenRequest::new(pod, source));
+        let wanted = sources(pod).map(|source| TokenRequest::new(pod, source));
         Self {
             wanted: wanted.collect(),
             tokens: watch::Sender::new(Tokens::load(dir)),
             task: None,
         }
+    }
+
+    /// Fetches no more than a tenant's pod may have. The volumes report the others.
+    #[must_use]
+    pub fn for_tenant(mut self) -> Self {
+        self.wanted.truncate(crate::tenants::TOKENS_MAX);
+        self
     }
 
     /// Starts fetching, unless that is under way.
@@ -202,6 +205,12 @@ impl Drop for Renewal {
     fn drop(&mut self) {
         self.end();
     }
+}
+
+/// The tokens that a pod's volumes ask for.
+pub(crate) fn sources(pod: &Pod) -> impl Iterator<Item = &ServiceAccountTokenProjection> {
+    let projected = volumes(pod).filter_map(|volume| volume.projected.as_ref()?.sources.as_ref());
+    (projected.flatten()).filter_map(|source| source.service_account_token.as_ref())
 }
 
 async fn keep(

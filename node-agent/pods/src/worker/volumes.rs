@@ -38,10 +38,15 @@ enum Mounting {
 }
 
 impl PodVolumes {
-    pub(super) fn new(cx: &Context, pod: &Pod) -> Self {
+    pub(super) fn new(cx: &Context, pod: &Pod, is_of_tenant: bool) -> Self {
+        let tokens = Renewal::new(pod, &place_of_secrets(cx));
         Self {
             mounting: Mounting::Idle,
-            tokens: Renewal::new(pod, &place_of_secrets(cx)),
+            tokens: if is_of_tenant {
+                tokens.for_tenant()
+            } else {
+                tokens
+            },
             has_failed: false,
         }
     }

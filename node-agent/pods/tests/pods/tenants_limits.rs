@@ -44,7 +44,15 @@ fn pod_over_a_limit_gets_an_event_that_names_it_and_its_neighbour_runs() {
         let part =
             |index: u32| json!({"name": "v", "mountPath": format!("/{index}"), "subPath": "p"});
         let deep = json!({"name": "v", "mountPath": "/v", "subPath": "d/".repeat(33)});
+        let token = |path: u32| json!({"serviceAccountToken": {"path": path.to_string(), "expirationSeconds": 600}});
+        let tokens =
+            json!({"name": "v", "projected": {"sources": Vec::from_iter((0..17).map(token))}});
         let cases = [
+            (
+                with_mounts(tokens, whole()),
+                "FailedMount",
+                "at most 16 sources",
+            ),
             (
                 with_env(doubling),
                 "Failed",
@@ -130,7 +138,8 @@ fn commands_count_towards_the_pod_and_open_logs_towards_the_tenant() {
                 own.filter_map(|group| fs::read_to_string(group.join("steps/cgroup.procs")).ok());
             Vec::from_iter(lists.filter_map(|list| list.lines().next()?.parse::<i32>().ok()))
         };
-        let found = deadline().until_seen("a step in the pod's groups", steps, |found| {
+        let deadline = deadline();
+        let found = deadline.until_seen("a step in the pod's groups", steps, |found| {
             !found.is_empty()
         });
         let step = found.await.unwrap()[0];
