@@ -223,6 +223,12 @@ impl Worker {
         let logs = &self.cx.shared.logs;
         logs.note(&self.cx.log_dir(), &desired.pod, &state.containers);
         if self.status.is_over(&desired.pod) && !state.alive {
+            let mounted = self.cx.shared.storage.of_pod(&self.cx.uid);
+            if mounted.values().any(|volume| volume.is_block) {
+                // The runtime may only be silent, and a container could then open the next device with that number.
+                let stopped = self.cx.runtime.stop_sandbox(&self.cx.uid).await;
+                stopped.map_err(|error| error_chain(&error))?;
+            }
             // Another pod or another node may need them.
             let freed = self.cx.shared.devices.release(&self.cx.uid);
             freed.map_err(|error| format!("cannot free the devices: {error}"))?;

@@ -7,6 +7,7 @@ mod csi;
 mod filesystem;
 mod image;
 mod iscsi;
+mod loop_holder;
 mod operations;
 mod ownership;
 mod pod_disk;
@@ -163,6 +164,7 @@ impl Storage {
             Source::Path { path, .. } if wanted.is_block => {
                 record.path.clone_from(path);
                 self.records.put(&record).await?;
+                self.hold(&record).await?;
             }
             Source::Path {
                 path,
@@ -213,6 +215,7 @@ impl Storage {
                 driver
                     .publish(&self.root, &wanted, volume, &record.path)
                     .await?;
+                self.hold(&record).await?;
                 group = group.filter(|_| !driver.sets_group());
             }
         }
@@ -221,6 +224,35 @@ impl Storage {
         };
         let given = blocking(move || ownership::apply(&record.path, group)).await;
         given.map_err(|why| format!("cannot apply fsGroup: {why}"))
+    }
+
+    /// Gives the device of a block volume a [holder](loop_holder), if it is a loop device.
+    async fn hold(&self, record: &Record) -> Result<(), String> {
+        let device = match &record.backing {
+            _ if !record.is_block => None,
+            // The record's path may be from before a reboot.
+            Backing::Image(handle) => Image::at(&self.root, handle)?.device().await?,
+            _ => loop_holder::loop_device(&record.path).await?,
+        };
+        match device {
+            Some(device) => loop_holder::hold(&device).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Does that for the pods that an agent of version 0.2 has started.
+    async fn hold_all(&self) {
+        for record in self.records.matching(|record| record.is_block) {
+            let _guard = self.locks.take(record.backing.clone()).await;
+            let is_released = self.records.matching(|other| *other == record).is_empty();
+            if !is_released && let Err(error) = self.hold(&record).await {
+                tracing::warn!(
+                    pod = record.pod,
+                    error,
+                    "cannot hold a volume's loop device"
+                );
+            }
+        }
     }
 
     /// Unmounts a pod's volumes. With `by_force`, CSI drivers are not asked.
@@ -244,6 +276,9 @@ impl Storage {
             .matching(|other| other.backing == record.backing)
             .len()
             <= 1;
+        if record.is_block && is_last {
+            release_foreign_device(record).await?;
+        }
         match &record.backing {
             Backing::Image(handle) if record.is_block && is_last => {
                 Image::at(&self.root, handle)?.detach().await?
@@ -300,6 +335,23 @@ impl Storage {
         let taken = tokio::time::timeout(LOCK_WAIT_MAX, self.locks.take(backing)).await;
         taken.map_err(|_| "another operation on the volume has not ended yet".to_owned())
     }
+}
+
+/// Detaches the holder of a loop device that an administrator or a CSI driver has attached.
+async fn release_foreign_device(record: &Record) -> Result<(), String> {
+    if matches!(record.backing, Backing::Image(_)) {
+        return Ok(());
+    }
+    let Some(device) = loop_holder::loop_device(&record.path).await? else {
+        return Ok(());
+    };
+    // If the pod has detached it, the volume's next pod would get whichever file has the number then.
+    if matches!(record.backing, Backing::Path(_))
+        && loop_holder::is_detach_deferred(&device).await?
+    {
+        return Ok(());
+    }
+    loop_holder::release(&device).await
 }
 
 /// Runs what may hang with a volume on a thread of its own.

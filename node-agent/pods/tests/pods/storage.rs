@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::{Value, json};
 
-use crate::node::{Node, on_node, pod};
+use crate::node::{Node, deadline, on_node, pod};
 
 /// Sets members of objects, at any depth.
 pub(crate) fn merged(mut base: Value, patch: &Value) -> Value {
@@ -257,6 +257,51 @@ fn block_volume_is_a_device_for_one_pod_at_a_time() {
                 .count(),
             0
         );
+    });
+}
+
+#[test]
+fn pod_cannot_free_the_number_of_its_loop_device() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let block = json!({"spec": {"volumeMode": "Block"}});
+        wait_for_size(&mut node, &local(0, &block), SIZE).await;
+        let ready = local(SIZE, &block);
+        let granted = json!({"volumeDevices": [{"name": "v", "devicePath": "/dev/disk"}]});
+        let user = json!({"securityContext": {"runAsUser": 7}, "terminationGracePeriodSeconds": 0});
+        let file = image(&node);
+        let attached =
+            |to: &Path| losetup(&["--noheadings", "--output", "NAME", "--associated"], to);
+        let wait_until = async |to: &Path, is_attached: bool| {
+            let (waiting, look) = (deadline(), async || attached(to));
+            let seen = waiting.until_seen("a loop device", look, |it| it.is_empty() != is_attached);
+            PathBuf::from(seen.await.unwrap())
+        };
+
+        // An agent of version 0.2 has left the device without a holder.
+        let old = shell("old", "exec sleep 600", &claim("data"), &granted, &user);
+        node.assign_with(&[&old], objects(&ready)).await;
+        node.wait_until_ready(&old).await;
+        let device = wait_until(&file, true).await;
+        losetup(&["--detach"], &wait_until(&device, true).await);
+        wait_until(&device, false).await;
+        node.restart_agent().await;
+        wait_until(&device, true).await;
+        node.assign_with(&[&old], objects(&ready)).await;
+        node.wait_until_ready(&old).await;
+        node.assign_with(&[], objects(&ready)).await;
+        node.wait_until_gone(&old).await;
+        wait_until(&file, false).await;
+
+        let script = "echo own > /dev/disk; /usr/sbin/losetup -d /dev/disk; head -c 4 /dev/disk; exec sleep 600";
+        let pod = shell("detacher", script, &claim("data"), &granted, &user);
+        node.assign_with(&[&pod], objects(&ready)).await;
+        node.wait_until_ready(&pod).await;
+        node.wait_for_log(&pod, "own\n").await;
+        assert_ne!(attached(&file), "");
+        node.assign_with(&[], objects(&ready)).await;
+        node.wait_until_gone(&pod).await;
+        wait_until(&file, false).await;
     });
 }
 

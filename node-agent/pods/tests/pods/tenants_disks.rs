@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::num::NonZero;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -100,6 +101,23 @@ fn pod_beyond_its_limit_is_evicted_and_an_ended_one_keeps_only_its_message() {
         let status = node.wait_until_ended(&done).await;
         let end = container(&status).state.clone().unwrap().terminated;
         assert_eq!(end.unwrap().message.as_deref(), Some("bye"));
+    });
+}
+
+#[test]
+fn descriptor_that_outlives_its_pod_keeps_no_space() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let pod = limited("p", "Always", "write /v/file:x print written sleep");
+        assign_as_tenants(&node, &[&pod]).await;
+        node.wait_until_ready(&pod).await;
+        node.wait_for_log(&pod, "written\n").await;
+        // Through the container's own mount, like a descriptor that it has sent to another pod.
+        let _passed = File::open(format!("/proc/{}/root/v/file", node.pid(&pod, "a-0"))).unwrap();
+        let disk = File::open(data_dir(&node, &pod).join("disk.img")).unwrap();
+        node.assign(&[]).await;
+        node.wait_until_gone(&pod).await;
+        assert_eq!(disk.metadata().unwrap().blocks(), 0);
     });
 }
 

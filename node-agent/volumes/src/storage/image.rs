@@ -10,7 +10,7 @@ use fairlead_files::remove_file_if_any;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::fstatvfs;
 
-use super::{blocking, tool};
+use super::{blocking, loop_holder, tool};
 
 pub(super) const FILESYSTEM: &str = "ext4";
 /// The least that has room for a journal.
@@ -169,33 +169,59 @@ impl Image {
     }
 
     pub(super) async fn delete(&self) -> Result<(), String> {
+        // A descriptor that a pod has passed to another pod keeps the device, and would keep the file's blocks.
+        if let Ok(Some(device)) = self.device().await {
+            self.truncate().await?;
+            // This ends the writes. It fails if the device has just gone by itself.
+            let _gone = tool::run("losetup", &["--set-capacity"], &[device.as_os_str()]).await;
+            self.truncate().await?;
+        }
         let paths = [self.temporary(), self.path.clone()];
         let removed =
             blocking(move || paths.iter().try_for_each(|path| remove_file_if_any(path))).await;
         removed.map_err(|why| self.failed("delete", why))
     }
 
-    /// Returns the image's loop device. Two devices for one image would each have their own cache.
+    async fn truncate(&self) -> Result<(), String> {
+        let path = self.path.clone();
+        let truncated = blocking(move || File::create(path).map(drop)).await;
+        truncated.map_err(|why| self.failed("truncate", why))
+    }
+
+    /// Returns the image's loop device, with a [holder](loop_holder). Two devices for one image would each have their
+    /// own cache.
     pub(super) async fn attach(&self) -> Result<PathBuf, String> {
-        let device = tool::run(
-            "losetup",
-            &["--find", "--show", "--nooverlap"],
-            &[self.path.as_os_str()],
-        )
-        .await;
-        device.map(PathBuf::from)
+        let device = if let Some(device) = self.device().await? {
+            device
+        } else {
+            let options = ["--find", "--show", "--nooverlap"];
+            tool::run("losetup", &options, &[self.path.as_os_str()])
+                .await?
+                .into()
+        };
+        // While it is open, a deferred detach cannot complete, so the answer below stays true.
+        let _open = File::open(&device).map_err(|error| self.failed("attach", error))?;
+        if self.device().await?.as_ref() != Some(&device) {
+            return Err(self.failed("attach", "its loop device was just being detached"));
+        }
+        loop_holder::hold(&device).await?;
+        Ok(device)
     }
 
     pub(super) async fn detach(&self) -> Result<(), String> {
-        match self.device().await? {
-            Some(device) => tool::run("losetup", &["--detach"], &[device.as_os_str()])
-                .await
-                .map(drop),
-            None => Ok(()),
+        let Some(device) = self.device().await? else {
+            return Ok(());
+        };
+        // While it is open, its number cannot pass to another volume, whose holder must stay.
+        let _open = File::open(&device).map_err(|error| self.failed("detach", error))?;
+        if self.device().await?.as_ref() != Some(&device) {
+            return Ok(());
         }
+        tool::run("losetup", &["--detach"], &[device.as_os_str()]).await?;
+        loop_holder::release(&device).await
     }
 
-    async fn device(&self) -> Result<Option<PathBuf>, String> {
+    pub(super) async fn device(&self) -> Result<Option<PathBuf>, String> {
         let options = ["--list", "--noheadings", "--output", "NAME", "--associated"];
         let listed = tool::run("losetup", &options, &[self.path.as_os_str()]).await?;
         Ok(listed.lines().next().map(PathBuf::from))

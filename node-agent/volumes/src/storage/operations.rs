@@ -89,6 +89,7 @@ impl Storage {
         reports: mpsc::Sender<impl From<StorageReport>>,
     ) {
         tokio::join!(
+            self.hold_all(),
             self.follow_drivers(&reports),
             Arc::clone(&self).follow_volumes(objects, &reports)
         );
