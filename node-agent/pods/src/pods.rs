@@ -587,7 +587,9 @@ fn create_private(path: &Path) -> io::Result<()> {
 }
 
 fn open_storage(config: &Config) -> Result<Storage, Error> {
-    Storage::open(&config.data_dir, config.node_name.as_str()).map_err(unusable(&config.data_dir))
+    let percent = config.settings.eviction.disk_percent;
+    Storage::open(&config.data_dir, config.node_name.as_str(), percent)
+        .map_err(unusable(&config.data_dir))
 }
 
 fn open_images(config: &Arc<Config>) -> Result<Arc<Images>, Error> {

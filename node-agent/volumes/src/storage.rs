@@ -17,6 +17,7 @@ mod tool;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -28,7 +29,7 @@ use tokio::sync::OwnedMutexGuard;
 
 pub use self::csi::DriverInfo;
 use self::csi::Drivers;
-use self::image::Image;
+use self::image::{Image, Threshold};
 pub use self::operations::StorageReport;
 pub use self::pod_disk::PodDisk;
 pub use self::record::Record;
@@ -50,18 +51,23 @@ pub struct Storage {
     node: String,
     records: Records,
     drivers: Drivers,
+    threshold: Threshold,
     /// One operation at a time for each volume.
     locks: KeyedLocks<Backing>,
 }
 
 impl Storage {
-    /// Reads what earlier agents have mounted.
-    pub fn open(root: &Path, node: &str) -> io::Result<Self> {
+    /// Reads what earlier agents have mounted. The node evicts pods if less than `eviction_percent` of the disk at `root` is free.
+    pub fn open(root: &Path, node: &str, eviction_percent: u8) -> io::Result<Self> {
         Ok(Self {
             root: root.to_owned(),
             node: node.to_owned(),
             records: Records::open(root.join("mounts"))?,
             drivers: Drivers::open(root)?,
+            threshold: Threshold {
+                device: root.metadata()?.dev(),
+                percent: eviction_percent,
+            },
             locks: KeyedLocks::default(),
         })
     }
@@ -142,7 +148,7 @@ impl Storage {
                 image.require()?;
                 // The kernel may refuse to grow a file system that is mounted.
                 if let Some(bytes) = grow_to_bytes
-                    && let Err(error) = image.grow(*bytes, wanted.is_block).await
+                    && let Err(error) = image.grow(*bytes, wanted.is_block, self.threshold).await
                 {
                     tracing::warn!(handle, error, "cannot grow a volume before it is mounted");
                 }

@@ -90,7 +90,7 @@ impl Node {
             })
             .unwrap();
         let cgroup_prefix = format!("fairlead-test/{unique}");
-        let config = Config {
+        let mut config = Config {
             node_name: NodeName::new("node-1"),
             node_ips: vec![IpAddr::from([127, 0, 0, 1])],
             data_dir: dir.path().join("data"),
@@ -115,6 +115,8 @@ impl Node {
                 SHIM_ARGUMENT.into(),
             ],
         };
+        // The machine's disk may be nearly full.
+        config.settings.eviction.disk_percent = 0;
         let network = Arc::new(Network::default());
         let (sender, reports) = mpsc::channel(1024);
         let issuer = Arc::new(Issuer::default());

@@ -214,6 +214,18 @@ fn lost_or_oversized_volume_is_reported_and_not_made() {
 }
 
 #[test]
+fn volume_that_would_make_the_node_evict_pods_is_not_made() {
+    on_node(|mut node| async move {
+        node.config.settings.eviction.disk_percent = 95;
+        node.restart_agent().await;
+        node.assign_with(&[], objects(&local(0, &json!({})))).await;
+        let is_refusal = |report: &Report| matches!(report, Report::Volume { outcome: Err(why), .. } if why.contains("must stay free"));
+        node.wait_for_storage("a refusal", is_refusal).await;
+        assert!(!image(&node).exists());
+    });
+}
+
+#[test]
 fn block_volume_is_a_device_for_one_pod_at_a_time() {
     on_node(|mut node| async move {
         node.add_image();

@@ -2,21 +2,24 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use fairlead_api::names;
 use fairlead_files::remove_file_if_any;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::fstatvfs;
 
-use super::{blocking, loop_holder, tool};
+use super::{blocking, locked, loop_holder, tool};
 
 pub(super) const FILESYSTEM: &str = "ext4";
 /// The least that has room for a journal.
 const BYTES_MIN: u64 = 16 << 20;
 /// What volumes leave free for the logs and writable layers on the same disk.
 const FREE_BYTES_MIN: u64 = 1 << 30;
+/// What they leave above the threshold of evictions, in percent of the disk.
+const HEADROOM_PERCENT: u64 = 5;
 /// The layout of a large file system, because a small one may grow. A discard would undo the reservation.
 const MKFS: [&str; 11] = [
     "-q",
@@ -44,6 +47,15 @@ const MKFS_SPARSE: [&str; 10] = [
     "-E",
     "lazy_itable_init=1,lazy_journal_init=1,num_backup_sb=0",
 ];
+
+/// The free space below which the node evicts pods. No eviction frees a volume, so volumes must stay clear of it.
+#[derive(Clone, Copy)]
+pub(super) struct Threshold {
+    /// The file system that the node watches. Volumes may be on another.
+    pub(super) device: u64,
+    /// 0 if the node evicts no pods for space.
+    pub(super) percent: u8,
+}
 
 pub(super) struct Image {
     pub(super) path: PathBuf,
@@ -79,9 +91,15 @@ impl Image {
     }
 
     /// Creates the image unless it exists.
-    pub(super) async fn create(&self, bytes: i64, is_block: bool) -> Result<(), String> {
+    pub(super) async fn create(
+        &self,
+        bytes: i64,
+        is_block: bool,
+        threshold: Threshold,
+    ) -> Result<(), String> {
         let mkfs = (!is_block).then_some(MKFS.as_slice());
-        self.make(mkfs, move |file| reserve(file, bytes)).await
+        self.make(mkfs, move |file| reserve(file, bytes, threshold))
+            .await
     }
 
     /// The same, but the image takes space only as it is written. It is no larger than the disk that holds it.
@@ -139,11 +157,17 @@ impl Image {
     }
 
     /// Grows the image and its file system, mounted or not. It never shrinks them.
-    pub(super) async fn grow(&self, bytes: i64, is_block: bool) -> Result<(), String> {
+    pub(super) async fn grow(
+        &self,
+        bytes: i64,
+        is_block: bool,
+        threshold: Threshold,
+    ) -> Result<(), String> {
         self.require()?;
         let path = self.path.clone();
         let reserved =
-            blocking(move || reserve(&File::options().write(true).open(path)?, bytes)).await;
+            blocking(move || reserve(&File::options().write(true).open(path)?, bytes, threshold))
+                .await;
         reserved.map_err(|why| self.failed("grow", why))?;
         let device = self.device().await?;
         if let Some(device) = &device {
@@ -236,24 +260,32 @@ impl Image {
     }
 }
 
-fn reserve(file: &File, bytes: i64) -> io::Result<()> {
+fn reserve(file: &File, bytes: i64, threshold: Threshold) -> io::Result<()> {
+    // Two volumes must not count on the same free space.
+    static TURN: Mutex<()> = Mutex::new(());
+    let turn = locked(&TURN);
     let bytes = bytes
         .unsigned_abs()
         .max(BYTES_MIN)
         .next_multiple_of(1 << 20);
-    let (present, disk) = (file.metadata()?.len(), fstatvfs(file)?);
+    let (found, disk) = (file.metadata()?, fstatvfs(file)?);
+    let (present, mut kept_bytes) = (found.len(), FREE_BYTES_MIN);
     let bytes = bytes.max(present);
-    let free_bytes =
-        (disk.blocks_available() * disk.fragment_size()).saturating_sub(FREE_BYTES_MIN);
+    if threshold.percent > 0 && found.dev() == threshold.device {
+        let percent = u64::from(threshold.percent) + HEADROOM_PERCENT;
+        kept_bytes = kept_bytes.max(disk.blocks() * disk.fragment_size() / 100 * percent);
+    }
+    let free_bytes = (disk.blocks_available() * disk.fragment_size()).saturating_sub(kept_bytes);
     if bytes - present > free_bytes {
-        let needed = (bytes - present) >> 20;
+        let (needed, kept) = ((bytes - present) >> 20, kept_bytes >> 20);
         return Err(io::Error::other(format!(
-            "{needed} MiB are needed, but the disk has not that much to spare"
+            "{needed} MiB are needed, but the disk has not that much to spare, because {kept} MiB must stay free"
         )));
     }
     let length = i64::try_from(bytes).map_err(io::Error::other)?;
     // The size changes only if all of the space is there.
     fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, length)?;
+    drop(turn);
     file.set_len(bytes)?;
     file.sync_all()
 }

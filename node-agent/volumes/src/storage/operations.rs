@@ -196,13 +196,13 @@ impl Storage {
         let done = match (&wanted.source, operation) {
             (Source::Image { handle, .. }, Operation::Create(bytes)) => {
                 Image::at(&self.root, handle)?
-                    .create(bytes, wanted.is_block)
+                    .create(bytes, wanted.is_block, self.threshold)
                     .await
                     .map(|()| bytes)
             }
             (Source::Image { handle, .. }, Operation::Grow(bytes)) => {
                 Image::at(&self.root, handle)?
-                    .grow(bytes, wanted.is_block)
+                    .grow(bytes, wanted.is_block, self.threshold)
                     .await
                     .map(|()| bytes)
             }
