@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use self::{
     graph::{Graph, Node},
-    owner::Owner,
+    owner::{Owner, Stored},
 };
 use crate::controller::{Context, Controller, Outcome};
 
@@ -94,10 +94,11 @@ fn plan(
             let namespaces = node.name.namespace().zip(other.name.namespace());
             namespaces.is_some_and(|(own, other)| own != other)
         };
+        let waiting = graph.waiting_for(uid);
         let is_blocked = graph
             .dependents_of(uid)
             .filter(|(_, owned)| !is_foreign(owned))
-            .any(|(dependent, owned)| owned.blocks(uid) && !graph.waits_for(dependent, uid));
+            .any(|(dependent, owned)| owned.blocks(uid) && !waiting.contains(dependent.as_str()));
         if is_blocked {
             return Vec::new();
         }
@@ -171,6 +172,7 @@ fn is_no_news(graph: &Graph, previous: &ObjectMeta, current: &ObjectMeta) -> boo
 #[derive(Default)]
 pub(crate) struct GarbageCollector {
     graph: Mutex<Graph>,
+    stored: Stored,
 }
 
 impl Controller for GarbageCollector {
@@ -251,7 +253,14 @@ impl Controller for GarbageCollector {
             let graph = self.graph();
             let snapshot = context.writer.store().snapshot();
             let actions = plan(&graph, &name.name, &|reference, dependent| {
-                Owner::look_up(reference, dependent, &graph, &catalog, &snapshot)
+                Owner::look_up(
+                    reference,
+                    dependent,
+                    &graph,
+                    &catalog,
+                    &snapshot,
+                    &self.stored,
+                )
             });
             let step = |action: Action| Some((graph.nodes.get(action.uid())?.clone(), action));
             actions.into_iter().filter_map(step).collect()

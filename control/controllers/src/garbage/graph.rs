@@ -7,6 +7,9 @@ use fairlead_objects::ObjectName;
 use fairlead_registry::FOREGROUND;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
+/// How far a search for a circle of owners goes. It holds a lock that the informer needs.
+const REFERENCES_MAX: usize = 2_000;
+
 /// The ownership data of an object.
 #[derive(Clone)]
 pub(super) struct Node {
@@ -90,24 +93,27 @@ impl Graph {
         uids.filter_map(|uid| self.nodes.get_key_value(uid))
     }
 
-    /// Whether `uid` is deleted only after `other`. Two objects that wait for each other would wait for ever.
-    pub(super) fn waits_for(&self, uid: &str, other: &str) -> bool {
-        let mut seen = HashSet::new();
+    /// The objects that are deleted only after `uid`. Two objects that wait for each other would wait for ever.
+    ///
+    /// It leaves out those that lie beyond [`REFERENCES_MAX`].
+    pub(super) fn waiting_for<'a>(&'a self, uid: &'a str) -> HashSet<&'a str> {
+        let (mut found, mut references) = (HashSet::new(), 0);
         let mut left = vec![uid];
-        while let Some(next) = left.pop() {
-            let waits = self.nodes.get(next).is_some_and(Node::waits_for_dependents);
-            if !waits || !seen.insert(next) {
-                continue;
-            }
-            for (dependent, owned) in self.dependents_of(next) {
-                if owned.blocks(next) {
-                    if dependent == other {
-                        return true;
-                    }
-                    left.push(dependent);
+        while references < REFERENCES_MAX
+            && let Some(next) = left.pop()
+        {
+            let node = self.nodes.get(next);
+            for owner in node.into_iter().flat_map(|node| &node.owners) {
+                references += 1;
+                let uid = owner.uid.as_str();
+                if owner.block_owner_deletion == Some(true)
+                    && self.nodes.get(uid).is_some_and(Node::waits_for_dependents)
+                    && found.insert(uid)
+                {
+                    left.push(uid);
                 }
             }
         }
-        false
+        found
     }
 }

@@ -1,13 +1,32 @@
 //! What has become of the owner that a reference names.
 
-use fairlead_api::{catalog::Catalog, metadata};
+use std::{
+    collections::HashMap,
+    sync::{Mutex, PoisonError},
+};
+
+use fairlead_api::{Revision, catalog::Catalog, metadata};
 use fairlead_objects::ObjectName;
 use fairlead_registry::FOREGROUND;
-use fairlead_store::Snapshot;
+use fairlead_store::{Key, Snapshot};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::Value;
 
 use super::graph::{Graph, Node};
+
+/// How many stored objects are remembered.
+const STORED_MAX: usize = 16_384;
+
+/// The owners that were read from the store. Any number of references can name one large object.
+#[derive(Default)]
+pub(super) struct Stored(Mutex<HashMap<Key, Reading>>);
+
+struct Reading {
+    revision: Revision,
+    uid: String,
+    /// For a reference with this uid.
+    state: Owner,
+}
 
 /// The state of an owner, as one dependent sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +51,7 @@ impl Owner {
         graph: &Graph,
         catalog: &Catalog,
         snapshot: &Snapshot,
+        stored: &Stored,
     ) -> Self {
         let (uid, version) = (&reference.uid, &reference.api_version);
         let (group, version) = version.split_once('/').unwrap_or(("", version));
@@ -55,17 +75,31 @@ impl Owner {
         let Some(entry) = snapshot.get(&key) else {
             return Self::Gone;
         };
-        let Ok(owner) = serde_json::from_slice::<Value>(&entry.value) else {
-            return Self::Unknown;
-        };
-        if metadata::text(&owner, "uid") != Some(uid) {
-            Self::Gone
-        } else if metadata::is_terminating(&owner)
-            && metadata::finalizers(&owner).contains(&FOREGROUND)
-        {
-            Self::Waiting
-        } else {
-            Self::Alive
+        stored.state(key, entry.revision, &entry.value, uid)
+    }
+}
+
+impl Stored {
+    /// The state of the owner with this `uid`, if its `key` holds `json` at `revision`.
+    pub(super) fn state(&self, key: Key, revision: Revision, json: &[u8], uid: &str) -> Owner {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.get(&key).is_none_or(|known| known.revision != revision) {
+            let Ok(owner) = serde_json::from_slice::<Value>(json) else {
+                return Owner::Unknown;
+            };
+            let waits = metadata::is_terminating(&owner)
+                && metadata::finalizers(&owner).contains(&FOREGROUND);
+            let reading = Reading {
+                revision,
+                uid: metadata::text(&owner, "uid").unwrap_or_default().to_owned(),
+                state: if waits { Owner::Waiting } else { Owner::Alive },
+            };
+            if all.len() >= STORED_MAX {
+                all.clear();
+            }
+            all.insert(key.clone(), reading);
         }
+        let known = all.get(&key).filter(|known| known.uid == uid);
+        known.map_or(Owner::Gone, |known| known.state)
     }
 }

@@ -159,6 +159,29 @@ fn objects_that_own_each_other_do_not_wait_for_each_other() {
 }
 
 #[test]
+fn search_for_a_circle_is_short_however_many_objects_wait() {
+    let names = Vec::from_iter((0..20_000).map(|number| number.to_string()));
+    let next = names.iter().cycle().skip(1);
+    let owners = Vec::from_iter(next.take(names.len()).map(|next| [next.as_str(), "0"]));
+    let nodes = (names.iter().zip(&owners))
+        .map(|(name, owners)| (name.as_str(), &owners[..], Some(FOREGROUND)));
+    let tangle = graph(&Vec::from_iter(nodes));
+    assert_eq!(check(&tangle, "0"), []);
+}
+
+#[test]
+fn stored_owner_is_decoded_once_for_each_revision() {
+    let stored = Stored::default();
+    let state = |revision: u64, json: &str, uid: &str| {
+        let key = ObjectName::new("shop", "a").key(&fairlead_api::kinds::SECRET);
+        stored.state(key, fairlead_api::Revision(revision), json.as_bytes(), uid)
+    };
+    assert_eq!(state(1, r#"{"metadata": {"uid": "a"}}"#, "a"), Owner::Alive);
+    assert_eq!(state(1, "not decoded", "b"), Owner::Gone);
+    assert_eq!(state(2, r#"{"metadata": {"uid": "b"}}"#, "b"), Owner::Alive);
+}
+
+#[test]
 fn reference_that_cannot_be_resolved_keeps_the_object() {
     let graph = graph(&[
         ("a", &["gone", "unserved"], None),
