@@ -15,9 +15,8 @@ use crate::{Object, ObjectName, WriteError, Writer};
 
 /// How many recent events are remembered for counting.
 const RECENT_MAX: usize = 4096;
-/// A node records events in the namespaces of all Services, so it must not fill their share of the store. Its texts
-/// are cut here.
-const HOST_CHARS_MAX: usize = 4096;
+/// Texts are cut here. They come from a node or quote a user's object, and the leader remembers [`RECENT_MAX`] of them.
+const TEXT_CHARS_MAX: usize = 4096;
 /// A node's budget for new events refills by one KiB in this time.
 const TIME_PER_KIB: Duration = Duration::from_millis(125);
 /// The most that a node's budget holds.
@@ -105,7 +104,7 @@ impl Recorder {
     }
 
     /// The same recorder, with the same recent events, reporting as another component. The events of a `host` have
-    /// a limit on their length and rate.
+    /// a limit on their rate.
     pub fn speaking_as(&self, component: &str, host: Option<&str>) -> Self {
         Self {
             component: component.to_owned(),
@@ -146,8 +145,8 @@ impl Recorder {
             about: about.clone(),
             field_path: self.field_path.clone(),
             kind: event_type.as_str(),
-            reason: self.cut(reason.to_owned()),
-            message: self.cut(message.into()),
+            reason: cut(reason.to_owned()),
+            message: cut(message.into()),
             component: self.component.clone(),
         };
         if let Err(cause) = self.write(&key, Time(time)).await {
@@ -190,13 +189,6 @@ impl Recorder {
         }
         recent.insert(key.clone(), (written.object.object_name(), Instant::now()));
         Ok(())
-    }
-
-    fn cut(&self, text: String) -> String {
-        if self.host.is_none() || text.len() <= HOST_CHARS_MAX {
-            return text;
-        }
-        text.chars().take(HOST_CHARS_MAX).collect()
     }
 
     /// Charges an event to its host's budget. Returns whether that had room.
@@ -254,6 +246,13 @@ impl Recorder {
     }
 }
 
+fn cut(text: String) -> String {
+    if text.len() <= TEXT_CHARS_MAX {
+        return text;
+    }
+    text.chars().take(TEXT_CHARS_MAX).collect()
+}
+
 /// Takes `kib` from a budget that is full at `full_at`, if it has that much.
 fn spend(full_at: &mut Instant, kib: u32, now: Instant) -> bool {
     let debt = full_at.saturating_duration_since(now) + TIME_PER_KIB * kib;
@@ -267,6 +266,13 @@ fn spend(full_at: &mut Instant, kib: u32, now: Instant) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_text_is_cut_and_keeps_none_of_its_memory() {
+        assert_eq!(cut("short".to_owned()), "short");
+        let text = cut("é".repeat(1 << 20));
+        assert!(text.chars().count() == TEXT_CHARS_MAX && text.capacity() <= 32 << 10);
+    }
 
     #[test]
     fn flood_of_events_ends_at_the_budget_which_then_refills() {
