@@ -30,6 +30,11 @@ const GRACE: Duration = Duration::from_secs(2);
 /// How soon a namespace is checked again while its objects, such as pods, terminate.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
+/// A pass asks to delete each remaining object again, so the wait grows by [`LOOK_AGAIN`] for this many.
+const OBJECTS_PER_WAIT: usize = 1_000;
+/// How many resources or finalizers a condition names. The namespace's users choose the finalizers.
+const NAMED_MAX: usize = 50;
+
 /// The controller of namespaces.
 #[derive(Default)]
 pub(crate) struct NamespaceController {
@@ -78,7 +83,8 @@ impl Controller for NamespaceController {
             if let Some(refusal) = left.refusals.pop() {
                 return Err(refusal.into());
             }
-            outcome.again_after(LOOK_AGAIN);
+            let waits = 1 + left.objects.values().sum::<usize>() / OBJECTS_PER_WAIT;
+            outcome.again_after(LOOK_AGAIN * u32::try_from(waits).unwrap_or(u32::MAX));
             return Ok(outcome);
         }
         let finalize = |namespace: &mut Namespace| {
@@ -216,10 +222,13 @@ fn conditions(left: &Remaining) -> [NamespaceCondition; 5] {
     };
     let fine = |kind: &str, reason: &str, message: &str| condition(kind, "False", reason, message);
     let list = |counts: &BTreeMap<String, usize>, verb: &str| -> String {
-        let counts = counts.iter();
-        let told: Vec<String> = counts
+        let named = counts.iter().take(NAMED_MAX);
+        let mut told: Vec<String> = named
             .map(|(what, count)| format!("{what} {verb} {count} resource instances"))
             .collect();
+        if counts.len() > NAMED_MAX {
+            told.push(format!("and {} more", counts.len() - NAMED_MAX));
+        }
         told.join(", ")
     };
     let remaining = format!(
@@ -351,6 +360,13 @@ mod tests {
             )
         );
         assert_eq!(told(Remaining::default()).1, "False");
+        let many = Remaining {
+            finalizers: (0..1_000)
+                .map(|at| (format!("a.example/{at}"), 1))
+                .collect(),
+            ..Remaining::default()
+        };
+        assert!(told(many).2.ends_with("instances, and 950 more"));
     }
 
     #[tokio::test(start_paused = true)]
