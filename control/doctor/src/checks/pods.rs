@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fairlead_api::{balancing::IN_LOAD_BALANCER, doctor::Check};
 use fairlead_objects::{Cache, Object, ObjectName, pod_state};
-use fairlead_views::doctor::Subject;
+use fairlead_views::doctor::{OTHERS, Subject};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     api::core::v1::{ContainerStatus, Pod},
@@ -24,6 +24,8 @@ const STEADY_RUN: SignedDuration = SignedDuration::from_mins(10);
 const RECOVERY: SignedDuration = SignedDuration::from_mins(1);
 /// A pod that has waited less is not even mentioned.
 const WAIT_MIN: SignedDuration = SignedDuration::from_secs(30);
+/// The longest name of a workload.
+const NAME_BYTES_MAX: usize = 253;
 /// The messages of other reasons can quote a hook's command or output.
 const QUOTABLE: [&str; 5] = [
     "ErrImagePull",
@@ -247,7 +249,37 @@ fn workload(pod: &Pod, objects: &Cache) -> Subject {
     Subject::new(&owner.kind, namespace, &owner.name)
 }
 
+/// A user can write any text into a reference, and a subject goes into the store, to terminals and to Notifiers.
 fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
+    let is_name = |text: &str| {
+        text.len() <= NAME_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
+    };
     let mut owners = metadata.owner_references.iter().flatten();
-    owners.find(|owner| owner.controller == Some(true))
+    let owner = owners.find(|owner| owner.controller == Some(true))?;
+    (is_name(&owner.kind) && is_name(&owner.name) && owner.kind != OTHERS).then_some(owner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn owner_that_no_object_could_be_is_not_a_subject() {
+        let long = "a".repeat(1 << 20);
+        for (kind, name, expected) in [
+            ("StatefulSet", "db", "StatefulSet"),
+            ("StatefulSet", long.as_str(), "Pod"),
+            ("\u{1b}[2J", "db", "Pod"),
+            (OTHERS, "db", "Pod"),
+        ] {
+            let mut pod = Pod::default();
+            pod.metadata.owner_references = Some(vec![OwnerReference {
+                kind: kind.to_owned(),
+                name: name.to_owned(),
+                controller: Some(true),
+                ..OwnerReference::default()
+            }]);
+            assert_eq!(workload(&pod, &Cache::default()).kind, expected);
+        }
+    }
 }
