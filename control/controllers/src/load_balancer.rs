@@ -90,16 +90,17 @@ impl Controller for LoadBalancerController {
             .into_iter()
             .partition(|action| matches!(action, Action::Assign { .. }));
         for action in others {
-            apply(context, &cache, action, &mut outcome).await?;
+            unless_gone(apply(context, &cache, action, &mut outcome).await)?;
         }
         // A deleted Service goes after its addresses are free, and before another Service gets them.
         services.retain(|service| finalizer::is_left_over(service));
         for service in services {
             let (name, uid) = (service.object_name(), Some(service.uid()));
-            outcome.wrote(context.writer.update(&name, uid, finalizer::remove).await?);
+            let written = context.writer.update(&name, uid, finalizer::remove).await;
+            unless_gone(written.map(|revision| outcome.wrote(revision)))?;
         }
         for action in assignments {
-            apply(context, &cache, action, &mut outcome).await?;
+            unless_gone(apply(context, &cache, action, &mut outcome).await)?;
         }
         if cache.address_pools.count() > 0 {
             let mut blocked = reserved;
@@ -107,6 +108,14 @@ impl Controller for LoadBalancerController {
             pool_status::write(context, &pools, &held(context), &blocked, &mut outcome).await?;
         }
         Ok(outcome)
+    }
+}
+
+/// A Service that has gone meanwhile must not end the pass for the others.
+fn unless_gone(written: Result<(), WriteError>) -> Result<(), WriteError> {
+    match written {
+        Err(WriteError::Missing(_)) => Ok(()),
+        other => other,
     }
 }
 

@@ -13,6 +13,8 @@ use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::Con
 
 /// The condition that says whether a Service has its address.
 pub(super) const CONDITION: &str = "net.fairlead.io/AddressAllocated";
+/// A message may quote a user's text. If that made the Service too large to store, no other would get an address.
+const MESSAGE_BYTES_MAX: usize = 512;
 
 /// Why a Service lacks an address that it wants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +24,11 @@ pub(super) struct Shortfall {
 }
 
 impl Shortfall {
-    pub(super) fn new(reason: &'static str, message: String) -> Self {
+    pub(super) fn new(reason: &'static str, mut message: String) -> Self {
+        if message.len() > MESSAGE_BYTES_MAX {
+            message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+            message.push('…');
+        }
         Self { reason, message }
     }
 }

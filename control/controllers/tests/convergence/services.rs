@@ -65,6 +65,24 @@ async fn service_with_the_class_of_a_replaced_product_is_told_what_to_do() {
 }
 
 #[tokio::test]
+async fn service_with_an_endless_address_keeps_no_other_from_getting_one() {
+    let cluster = Cluster::start().await;
+    for (name, address) in [("endless", "\u{1}".repeat(750_000)), ("web", String::new())] {
+        let metadata = json!({"name": name, "namespace": "default"});
+        let spec =
+            json!({"type": "LoadBalancer", "loadBalancerIP": address, "ports": [{"port": 80}]});
+        cluster
+            .create::<Service>(json!({"metadata": metadata, "spec": spec}))
+            .await;
+    }
+    let has_address = || {
+        let status = cluster.writer.get::<Service>(&web()).unwrap()?.status?;
+        status.load_balancer?.ingress?.pop()
+    };
+    cluster.until("an address", has_address).await;
+}
+
+#[tokio::test]
 async fn pool_serves_a_waiting_service_and_outlasts_it() {
     let cluster = Cluster::start().await;
     let annotations = json!({"metallb.io/address-pool": "public"});
