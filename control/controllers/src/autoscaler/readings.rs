@@ -18,6 +18,7 @@ use fairlead_api::{
 use fairlead_objects::{Cache, Object, ObjectName, pod_state};
 use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, ask_nodes};
 use fairlead_views::usage::{ROUTE_RATES, Rates, RouteRate, TRAFFIC, Traffic, USAGE, Usage};
+use futures::{StreamExt, stream};
 use http::{HeaderMap, HeaderValue};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{
@@ -27,7 +28,7 @@ use k8s_openapi::api::{
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::{sync::OnceCell, time::Instant};
 
 use super::{
     AutoscalerController,
@@ -41,6 +42,7 @@ use crate::{
 const CUSTOM: (&str, &[&str]) = ("custom.metrics.k8s.io", &["v1beta2", "v1beta1"]);
 const EXTERNAL: (&str, &[&str]) = ("external.metrics.k8s.io", &["v1beta1"]);
 const ADAPTER_WAIT: Duration = Duration::from_secs(10);
+const NODES_AT_ONCE: usize = 64;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// One of a Service's rates.
@@ -69,8 +71,9 @@ pub(super) struct Readers {
 #[derive(Default)]
 struct Answers<T>(Mutex<HashMap<String, Answer<T>>>);
 
-/// A node's reply, with the time of the request. `None` if the node did not answer.
-type Answer<T> = (Instant, Option<Arc<T>>);
+/// A node's reply, with the time of the request. `None` if the node did not answer. All metrics that need it wait for
+/// the same request.
+type Answer<T> = (Instant, Arc<OnceCell<Option<Arc<T>>>>);
 
 impl<T: DeserializeOwned> Answers<T> {
     /// Asks those of `nodes` whose answers are older than a third of the autoscalers' period.
@@ -80,30 +83,32 @@ impl<T: DeserializeOwned> Answers<T> {
         nodes: &BTreeSet<&str>,
         kind: &str,
     ) -> BTreeMap<String, Arc<T>> {
-        let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut answers, mut due) = (BTreeMap::new(), Vec::new());
+        let Some(connected) = context.outbound.nodes() else {
+            return BTreeMap::new();
+        };
+        let mut asks = Vec::new();
         {
-            let mut known = known();
-            known.retain(|_, (asked, _)| asked.elapsed() < context.config.autoscaler_period / 3);
+            let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let age_max = context.config.autoscaler_period / 3;
+            known.retain(|_, (asked, answer)| !answer.initialized() || asked.elapsed() < age_max);
             for &node in nodes {
-                match known.get(node) {
-                    Some((_, answer)) => {
-                        answers.extend(answer.clone().map(|answer| (node.to_owned(), answer)))
-                    }
-                    None => due.push(node.to_owned()),
-                }
+                let (node, new) = (node.to_owned(), || (Instant::now(), Arc::default()));
+                let answer = Arc::clone(&known.entry(node.clone()).or_insert_with(new).1);
+                asks.push(async move {
+                    let ask = || async {
+                        let mut fresh = ask_nodes::<T>(connected, vec![node.clone()], kind).await;
+                        fresh.remove(&node).map(Arc::new)
+                    };
+                    let answer = answer.get_or_init(ask).await.clone()?;
+                    Some((node, answer))
+                });
             }
         }
-        let Some(connected) = context.outbound.nodes() else {
-            return answers;
-        };
-        let mut fresh = ask_nodes::<T>(connected, due.clone(), kind).await;
-        for node in due {
-            let answer = fresh.remove(&node).map(Arc::new);
-            known().insert(node.clone(), (Instant::now(), answer.clone()));
-            answers.extend(answer.map(|answer| (node, answer)));
-        }
-        answers
+        let answers: Vec<_> = stream::iter(asks)
+            .buffer_unordered(NODES_AT_ONCE)
+            .collect()
+            .await;
+        answers.into_iter().flatten().collect()
     }
 }
 
