@@ -20,6 +20,9 @@ use k8s_openapi::api::{
 
 use crate::node_info::NodeInfo;
 
+/// For each claim. Its author can write any number of names into the annotation.
+const AVOIDED_MAX: usize = 256;
+
 const AFFINITY: &str = "node(s) didn't match PersistentVolume's node affinity";
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
 const NO_SPACE: &str = "node(s) did not have enough free storage";
@@ -109,8 +112,8 @@ impl Needs {
                 .ok_or("pod has unbound immediate PersistentVolumeClaims")?
                 .clone();
             let failed = annotation(claim.as_ref(), local::FAILED_NODES).into_iter();
-            self.avoided
-                .extend(failed.flat_map(|nodes| nodes.split(',')).map(str::to_owned));
+            let failed = failed.flat_map(|nodes| nodes.split(',')).take(AVOIDED_MAX);
+            self.avoided.extend(failed.map(str::to_owned));
             let reserved =
                 volume_matching::reserved(claim, cache).filter(|volume| !local::is_pending(volume));
             let volumes = reserved.map_or_else(
