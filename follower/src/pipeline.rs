@@ -1,6 +1,7 @@
 //! One pipeline: it looks at its sources, fills a batch, sends it, and saves its places after the answer.
 
 mod handle;
+mod seats;
 mod sender;
 mod sources;
 

@@ -14,6 +14,7 @@ use fairlead_privileges::{self as privileges, Calls, Capability, Identity, Reach
 use fairlead_proto_follower::{Configuration, Reply, Request};
 use fairlead_supervisor::Listener;
 use futures::future::{join_all, ready};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use prost::Message as _;
 
 use crate::{
@@ -30,6 +31,8 @@ const PIPELINE: &str = "pipeline.";
 const KEY_BYTES_MAX: usize = 200;
 /// The supervisor waits for 10 s.
 const STOP_WAIT: Duration = Duration::from_secs(5);
+/// The follower has the agent's OOM score. Beyond this it ends and starts again, instead of having pods killed.
+const DATA_BYTES_MAX: u64 = 2 << 30;
 /// To read pods' files, which have any owner and mode.
 const CAPABILITIES: [Capability; 1] = [Capability::CAP_DAC_READ_SEARCH];
 
@@ -70,6 +73,8 @@ pub fn run(options: &Options) -> Result<()> {
     builder.enable_all().build()?.block_on(async {
         let user = privileges::user_to_become(options.user);
         privileges::raise_file_limit()?;
+        let data_bytes = getrlimit(Resource::RLIMIT_DATA)?.0.min(DATA_BYTES_MAX);
+        setrlimit(Resource::RLIMIT_DATA, data_bytes, data_bytes)?;
         for folder in [&options.state, &claims::folder(&options.state)] {
             make_private(folder, user.map(|user| user.as_raw()))
                 .with_context(|| format!("cannot use the folder {}", folder.display()))?;

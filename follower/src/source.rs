@@ -29,6 +29,10 @@ use crate::{
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// A file that was renamed out of its pattern is followed for so long, because its writer may still use it.
 const UNLISTED_MAX: Duration = Duration::from_secs(60);
+/// For each volume.
+const FILES_MAX: usize = 128;
+/// About the memory of a followed file, without labels.
+const FILE_BYTES: usize = 4096;
 
 pub(crate) struct Source {
     spec: follower::Source,
@@ -48,6 +52,8 @@ pub(crate) struct Source {
     scan_at: Option<Instant>,
     read_at: Option<Instant>,
     is_unsaved: bool,
+    /// Of a volume, only so many files are followed, the newest.
+    files_max: usize,
 }
 
 impl Source {
@@ -66,6 +72,7 @@ impl Source {
             unmatched: Unmatched::default(),
             scan_at: None,
             read_at: None,
+            files_max: FILES_MAX,
         }
     }
 
@@ -95,6 +102,13 @@ impl Source {
             (self.need, self.is_drained) = (Need::Scan, false);
             self.forget_origins();
         }
+    }
+
+    /// Follows only as many files of a volume as take about `bytes` of memory. Each has copies of the pod's labels.
+    pub(crate) fn set_share(&mut self, bytes: usize) {
+        let labels = self.spec.labels.iter();
+        let labels: usize = labels.map(|(key, value)| key.len() + value.len()).sum();
+        self.files_max = (bytes / (FILE_BYTES + 2 * labels)).clamp(1, FILES_MAX);
     }
 
     pub(crate) fn forget_origins(&mut self) {
@@ -130,7 +144,7 @@ impl Source {
         if is_written && self.measure().unwrap_or(false) {
             return Ok(false);
         }
-        let mut scan = Scan::new(watches, losses, self.spec.ended, now);
+        let mut scan = Scan::new(watches, losses, self.spec.ended, now, self.files_max);
         let scanned = self.scan(&mut scan);
         let poll = (scanned.is_err().then_some(POLL_PERIOD)).or(scan.repeat_after);
         self.scan_at = poll.map(|pause| now + pause);

@@ -15,10 +15,14 @@ use fairlead_proto_follower::PipelineStatus;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::{Order, Report, note, run};
+use super::{
+    Order, Report, note, run,
+    seats::{Seat, namespace_of},
+};
 use crate::claims::Claims;
 
 const RESTART_PAUSE: Duration = Duration::from_secs(5);
+const SEAT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Dropping it ends the pipeline.
 pub(crate) struct Handle {
@@ -68,7 +72,19 @@ fn keep_running(
     mut orders: watch::Receiver<Arc<Order>>,
     reports: &watch::Sender<Report>,
 ) {
+    let namespace = namespace_of(&orders.borrow().spec).map(str::to_owned);
+    if namespace.is_some() {
+        fairlead_privileges::lower_thread_priority();
+    }
     while orders.has_changed().is_ok() {
+        let _seat = match namespace.as_deref().map(Seat::take).transpose() {
+            Ok(seat) => seat,
+            Err(error) => {
+                report_failure(reports, error);
+                thread::sleep(SEAT_PAUSE);
+                continue;
+            }
+        };
         let ran = catch_unwind(AssertUnwindSafe(|| {
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build()?;
@@ -82,8 +98,12 @@ fn keep_running(
             Ok(Err(error)) => format!("cannot start in {}: {error}", folder.display()),
             Err(_panic_is_logged) => "the follower has a bug; report it with the node's log".into(),
         };
-        note(reports, error);
-        reports.send_modify(|report| (report.is_made, report.status.failing) = (true, true));
+        report_failure(reports, error);
         thread::sleep(RESTART_PAUSE);
     }
+}
+
+fn report_failure(reports: &watch::Sender<Report>, error: String) {
+    note(reports, error);
+    reports.send_modify(|report| (report.is_made, report.status.failing) = (true, true));
 }

@@ -2,8 +2,9 @@
 
 use std::{collections::HashMap, io, mem, time::Instant};
 
-use fairlead_proto_follower as follower;
+use fairlead_proto_follower::{self as follower, source::Files};
 
+use super::seats::namespace_of;
 use crate::{
     batch::Batch,
     claims::Claims,
@@ -15,6 +16,8 @@ use crate::{
 
 const HELD_BYTES_DEFAULT: u64 = 256 << 20;
 const HELD_FILES_MAX: usize = 1024;
+/// The memory for the files of a LogPipeline's volumes. That is at most 8,192 files, each with a descriptor.
+const VOLUMES_BYTES: usize = 32 << 20;
 /// Lines that a filter drops fill no batch, and the pipeline has other things to do.
 const TURNS_MAX: usize = 256;
 
@@ -49,6 +52,9 @@ impl Sources {
         });
         let earlier = mem::take(&mut self.all).into_iter();
         let mut earlier: HashMap<_, _> = earlier.map(|one| (one.key().to_owned(), one)).collect();
+        let is_volume =
+            |spec: &&follower::Source| matches!(spec.files, Some(Files::VolumeFiles(_)));
+        let volumes = pipeline.sources.iter().filter(is_volume).count();
         for spec in &pipeline.sources {
             let mut source = earlier.remove(&spec.key).unwrap_or_else(|| {
                 let logs = saved.remove(&spec.key).or_else(|| {
@@ -59,6 +65,9 @@ impl Sources {
                 Source::new(spec.clone(), logs.unwrap_or_default())
             });
             source.update(spec);
+            if namespace_of(pipeline).is_some() {
+                source.set_share(VOLUMES_BYTES / volumes.max(1));
+            }
             self.all.push(source);
         }
         for mut log in earlier.into_values().flat_map(|left_out| left_out.logs) {

@@ -21,8 +21,8 @@ use crate::log::head;
 
 const FOLDERS_MAX: usize = 64;
 const ENTRIES_MAX: usize = 10_000;
-/// The newest are followed.
-const FILES_MAX: usize = 128;
+/// A file keeps its path in the volume several times.
+const FOLDER_PATH_BYTES_MAX: usize = 1024;
 const COMPRESSED: [&str; 6] = [".gz", ".zst", ".xz", ".bz2", ".zip", ".lz4"];
 
 /// A regular file that is not empty.
@@ -81,11 +81,12 @@ pub(super) fn list(
     let Walk {
         scan, mut matches, ..
     } = walk;
-    if matches.len() > FILES_MAX {
+    let files_max = scan.files_max;
+    if matches.len() > files_max {
         let advice = "only the newest are followed; remove old ones, or narrow the patterns";
-        scan.warning = Some(format!("more than {FILES_MAX} files match, and {advice}"));
+        scan.warning = Some(format!("more than {files_max} files match, and {advice}"));
         matches.sort_by_key(|found| Reverse(found.modified));
-        matches.truncate(FILES_MAX);
+        matches.truncate(files_max);
     }
     matches.sort_by_key(|found| !found.is_rotated);
     let mut files = Vec::new();
@@ -105,6 +106,12 @@ impl Walk<'_, '_> {
         if self.folders > FOLDERS_MAX {
             let text =
                 format!("the patterns lead into more than {FOLDERS_MAX} folders; narrow them");
+            self.scan.warning = Some(text);
+            return Ok(());
+        }
+        if prefix.len() > FOLDER_PATH_BYTES_MAX {
+            let text =
+                format!("a folder's path has more than {FOLDER_PATH_BYTES_MAX} bytes; shorten it");
             self.scan.warning = Some(text);
             return Ok(());
         }

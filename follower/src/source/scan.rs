@@ -19,6 +19,8 @@ pub(super) struct Scan<'a> {
     pub(super) losses: &'a mut Losses,
     pub(super) is_ended: bool,
     pub(super) now: Instant,
+    /// Of a volume, the newest files are followed.
+    pub(super) files_max: usize,
     pub(super) watched: Vec<Watch>,
     pub(super) has_empty_files: bool,
     /// The patterns that were tried, each with whether a file matches it.
@@ -37,12 +39,14 @@ impl<'a> Scan<'a> {
         losses: &'a mut Losses,
         is_ended: bool,
         now: Instant,
+        files_max: usize,
     ) -> Self {
         Self {
             watches,
             losses,
             is_ended,
             now,
+            files_max,
             watched: Vec::new(),
             has_empty_files: false,
             patterns: Vec::new(),

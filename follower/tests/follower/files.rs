@@ -267,3 +267,27 @@ async fn hint_about_a_path_waits_while_the_output_fails() {
         .until(|status| status.last_error.contains("*.lgo"))
         .await;
 }
+
+#[tokio::test]
+async fn volumes_of_a_namespaces_pipeline_share_a_number_of_files() {
+    let mut setup = Setup::new().await;
+    setup.pipeline.name = "LogPipeline shop/main".into();
+    let (full, empty) = (setup.logs().join("full"), setup.logs().join("empty"));
+    for folder in [&full, &empty] {
+        fs::create_dir(folder).unwrap();
+    }
+    for name in 0..100 {
+        fs::write(full.join(format!("{name}.log")), "line\n").unwrap();
+    }
+    let sources = (0..128).map(|index| Source {
+        key: index.to_string(),
+        ..volume(if index == 0 { &full } else { &empty }, "*.log")
+    });
+    setup.follow(sources).await;
+    let status = setup.settled(64).await;
+    assert_eq!(status.sent_records, 64);
+    assert!(
+        status.last_error.contains("more than 64 files"),
+        "{status:?}"
+    );
+}

@@ -22,7 +22,7 @@ pub use caps::Capability;
 pub use identity::{Identity, give_up, raise_file_limit, user_or_root, user_to_become};
 pub use paths::{is_open_to_all, is_reached_by_all};
 pub use reach::Reach;
-pub use sys::{in_child, install_filter};
+pub use sys::{in_child, install_filter, lower_thread_priority};
 
 /// The users of our processes, among 65520 to 65529. Pods share `nobody`, images use 65532 and 65533, and neither
 /// distributions nor systemd hand these numbers out.

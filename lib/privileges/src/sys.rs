@@ -153,3 +153,9 @@ fn checked(result: libc::c_long) -> io::Result<libc::c_long> {
     }
     Ok(result)
 }
+
+/// Gives the calling thread about a tenth of the CPU weight that the agent's threads have.
+pub fn lower_thread_priority() {
+    // SAFETY: the call reads no memory. It fails only for a thread whose priority is lower already.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 5) };
+}

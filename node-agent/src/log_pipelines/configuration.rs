@@ -19,6 +19,9 @@ use super::{
     record::{FollowedPod, Reading, Record, Sources, VolumeKind, container_key, volume_key},
 };
 
+/// For the sources of one LogPipeline. Those of all 64 then fit into one message to the follower.
+const SOURCES_MIB_MAX: usize = 3;
+
 /// Finds a volume by its pod's uid and its name.
 type VolumeFolder<'a> = dyn Fn(&str, &str, VolumeKind) -> io::Result<PathBuf> + 'a;
 
@@ -133,9 +136,18 @@ fn sources_of(
     node: &Surroundings<'_>,
     problem: &mut Option<String>,
 ) -> Vec<Source> {
-    let mut all = Vec::new();
-    for (uid, pod) in &sources.pods {
-        all.extend(sources_of_pod(uid, pod, node, problem));
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    let pods = sources.pods.iter();
+    let of_pods = pods.flat_map(|(uid, pod)| sources_of_pod(uid, pod, node, problem));
+    let fits = |source: &Source| {
+        bytes += memory_of(source);
+        sources.namespace.is_empty() || bytes <= SOURCES_MIB_MAX << 20
+    };
+    all.extend(of_pods.take_while(fits));
+    if !sources.namespace.is_empty() && bytes > SOURCES_MIB_MAX << 20 {
+        *problem = Some(format!(
+            "its containers and volumes on the node, each with its pod's labels, take more than {SOURCES_MIB_MAX} MiB, so some are not read: select fewer"
+        ));
     }
     for (name, path, namespaces) in [
         ("access", node.access_log, &sources.access_logs),
@@ -156,6 +168,17 @@ fn sources_of(
         }));
     }
     all
+}
+
+/// About the bytes that a source takes in the agent, and again in the follower.
+fn memory_of(source: &Source) -> usize {
+    let labels = source.labels.iter();
+    let labels = labels.map(|(key, value)| key.len() + value.len() + 64);
+    let patterns: usize = match &source.files {
+        Some(Files::VolumeFiles(files)) => files.patterns.iter().map(String::len).sum(),
+        _ => 0,
+    };
+    512 + source.pod.len() + labels.sum::<usize>() + patterns
 }
 
 fn sources_of_pod(

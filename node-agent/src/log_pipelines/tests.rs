@@ -342,3 +342,19 @@ fn claims_are_reported_at_once_and_figures_rarely() {
         .map(|one| (one.claim.is_some(), one.sent_lines, one.missed_lines));
     assert_eq!(BTreeSet::from_iter(rows), [(false, 7, 1)].into());
 }
+
+#[test]
+fn sources_of_a_namespaces_pipeline_have_a_limit() {
+    let mut record = Record::default();
+    let listed = advance(&mut record, &sent(&["1", "2"], json!({})), &["1", "2"]);
+    let (whole, _) = planned(&record, &listed, true);
+    let mut pods = record
+        .pipelines
+        .values_mut()
+        .flat_map(|it| it.pods.values_mut());
+    let last = pods.next_back().unwrap();
+    last.labels.insert("large".into(), "x".repeat(3 << 20));
+    let (cut, problem) = planned(&record, &listed, true);
+    assert_eq!(2 * cut.sources.len(), whole.sources.len());
+    assert!(problem.contains("more than 3 MiB"), "{problem}");
+}
