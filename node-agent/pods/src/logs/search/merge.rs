@@ -16,6 +16,8 @@ use crate::logs::record::{PodLogs, RunLog};
 /// One call of [`Merge::advance`] ends after this time, or when it has found this many bytes.
 const STEP_TIME: Duration = Duration::from_millis(20);
 const STEP_BYTES: usize = 256 << 10;
+/// For the open logs of one search. Each may hold two unfinished lines and a whole one.
+const BUFFERS_MIB_MAX: usize = 16;
 
 /// The logs that are being read.
 pub(super) struct Merge {
@@ -25,6 +27,8 @@ pub(super) struct Merge {
     /// The logs that are read to their present end, and may grow.
     parked: Vec<(u64, Box<Cursor>)>,
     added: u64,
+    /// The sum of the cursors' [`Cursor::buffer_bytes`].
+    buffer_bytes: usize,
 }
 
 struct Cursor {
@@ -45,6 +49,7 @@ impl Merge {
             queue: BTreeMap::new(),
             parked: Vec::new(),
             added: 0,
+            buffer_bytes: 0,
         }
     }
 
@@ -52,6 +57,7 @@ impl Merge {
     pub(super) fn clear(&mut self) {
         self.queue.clear();
         self.parked.clear();
+        self.buffer_bytes = 0;
     }
 
     /// Adds a run's lines from `since` on. If the log `grows`, it is read again after each [`wake`](Self::wake).
@@ -94,9 +100,24 @@ impl Merge {
                 bytes += line.bytes();
                 emit(Item::Line(line));
             }
-            match cursor.read(due) {
-                Ok(Some(time)) => drop(self.queue.insert((time, number), cursor)),
-                Ok(None) if cursor.grows => self.parked.push((number, cursor)),
+            self.buffer_bytes -= cursor.buffer_bytes();
+            let read = cursor.read(due);
+            let with_it = self.buffer_bytes + cursor.buffer_bytes();
+            match read {
+                Ok(next) if with_it > BUFFERS_MIB_MAX << 20 && (next.is_some() || cursor.grows) => {
+                    emit(Item::warning(format!(
+                        "the rest of the log of {}/{} is left out, because a search may hold {BUFFERS_MIB_MAX} MiB on a node: select fewer pods",
+                        cursor.pod.name, cursor.run.container
+                    )));
+                }
+                Ok(Some(time)) => {
+                    self.buffer_bytes = with_it;
+                    self.queue.insert((time, number), cursor);
+                }
+                Ok(None) if cursor.grows => {
+                    self.buffer_bytes = with_it;
+                    self.parked.push((number, cursor));
+                }
                 Ok(None) => {}
                 Err(error) => emit(Item::warning(format!(
                     "cannot read the log of {}/{}: {error}",
@@ -112,6 +133,10 @@ impl Merge {
 }
 
 impl Cursor {
+    fn buffer_bytes(&self) -> usize {
+        self.reader.as_ref().map_or(0, Reader::buffer_bytes)
+    }
+
     fn take_line(&mut self, pattern: Option<&LogPattern>) -> Option<Line> {
         let has_line = std::mem::take(&mut self.has_line);
         let reader = self.reader.as_ref().filter(|_| has_line)?;

@@ -72,6 +72,12 @@ impl Reader {
         }))
     }
 
+    /// The memory that it holds.
+    pub(super) fn buffer_bytes(&self) -> usize {
+        let lines = self.parts.iter().chain([&self.raw, &self.text]);
+        BUFFER_BYTES + lines.map(Vec::capacity).sum::<usize>()
+    }
+
     /// Reads the next line. Returns false at the log's present end. Unless the log `grows`, an unfinished line counts.
     pub(super) fn advance(&mut self, grows: bool) -> io::Result<bool> {
         loop {

@@ -184,3 +184,21 @@ fn busy_namespace_holds_up_no_other() {
     running.pop();
     limits.admit("a").unwrap();
 }
+
+#[test]
+fn search_leaves_out_the_logs_that_exceed_its_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, store) = (dir.path(), Arc::new(open(dir.path())));
+    let long = format!("2 stdout F {}", "x".repeat(TEXT_BYTES_MAX - 1));
+    for pod in (0..80).map(|number| format!("p{number}")) {
+        write(&log(dir, &pod, 0), ["1 stdout F first", long.as_str()]);
+        note(&store, dir, &pod, &[0]);
+    }
+    let mut progress = Progress::new(store, search(), at(NOW_S)).unwrap();
+    while progress.step(at(NOW_S)) == Next::Now {}
+    let mut others = progress
+        .ready
+        .iter()
+        .filter(|item| !matches!(item, Item::Line(_)));
+    assert!(others.any(|item| format!("{item:?}").contains("may hold 16 MiB")));
+}
