@@ -14,6 +14,7 @@ use fairlead_views::history::Filter;
 use fairlead_views::query;
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use self::probe::is_probe;
@@ -21,6 +22,9 @@ use crate::config::{Config, Layout};
 
 /// The time between two drains. It divides a minute, so all nodes' minutes end together.
 const PERIOD_MS: i64 = 10_000;
+
+/// A query waits here, and not on a thread of the pool that all pods need. So it also ends if its client leaves.
+static QUERIES: Semaphore = Semaphore::const_new(1);
 
 /// A node's flow history.
 pub(crate) struct FlowHistory {
@@ -84,7 +88,9 @@ impl FlowHistory {
             );
         }
         let (filter, history) = (Filter::parse(&query)?, Arc::clone(self));
+        let turn = QUERIES.acquire().await;
         let reply = spawn_blocking(move || {
+            let _turn = turn;
             let mut recorder = history.recorder();
             let drained = history.drain(&mut recorder);
             let mut reply = recorder.query(&filter);

@@ -8,11 +8,15 @@ use fairlead_images::Images;
 use fairlead_views::{Query, View, query, status::AgentStatus};
 use fairlead_vrrp::Metrics;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use crate::bgp::Bgp;
 use crate::flow_history::FlowHistory;
 use crate::paths::PathsView;
 use crate::proxy_view::ProxyView;
+
+/// A view of the dataplane may read a whole map, and goes on if its client leaves. Tenants can ask for some of them.
+static TURNS: Semaphore = Semaphore::const_new(4);
 
 /// The parts of the agent that answer queries.
 #[derive(Clone)]
@@ -87,7 +91,13 @@ impl Views {
         }
         let is_status = name == View::Status.name();
         let dataplane = Arc::clone(&self.dataplane);
+        let turn = if is_status {
+            None
+        } else {
+            Some(TURNS.acquire().await)
+        };
         let made = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
             dataplane
                 .view(&name, &parameters)
                 .map_err(|error| fairlead_api::error_chain(&error))

@@ -264,7 +264,7 @@ impl Repository {
     async fn refusal(&self, call: &Call, response: Response<Incoming>) -> Error {
         let status = response.status();
         let body = self.transport.document(&call.url, response).await;
-        let body: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
+        let body = small_json(&body.unwrap_or_default());
         let mut message = format!("{} {}: {status}", call.method, shown(&call.url));
         if let Some(reason) = body["errors"][0]["message"].as_str() {
             message.push_str(": ");
@@ -272,6 +272,14 @@ impl Repository {
         }
         Error::Refused { status, message }
     }
+}
+
+/// An error's or a token's document, or null. Parsed, a large one could take thirty times its size.
+fn small_json(body: &[u8]) -> Value {
+    const BYTES_MAX: usize = 256 << 10;
+    let small = Some(body).filter(|body| body.len() <= BYTES_MAX);
+    let parsed = small.and_then(|body| serde_json::from_slice(body).ok());
+    parsed.unwrap_or_default()
 }
 
 /// The server and the path of the repository `name` at `host`. Docker Hub's differ from its images' names.

@@ -5,12 +5,11 @@ use std::sync::MutexGuard;
 
 use http::Method;
 use http::header::AUTHORIZATION;
-use serde_json::Value;
 use url::{Url, form_urlencoded};
 
 use super::challenge::Challenge;
 use super::transport::{Call, shown};
-use super::{Payload, REDIRECTS_MAX, Repository};
+use super::{Payload, REDIRECTS_MAX, Repository, small_json};
 use crate::Error;
 use crate::credentials::Credential;
 
@@ -116,7 +115,7 @@ impl Repository {
                 return Err(self.refusal(&call, response).await);
             }
             let answer = self.transport.document(&call.url, response).await?;
-            let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
+            let answer = small_json(&answer);
             let tokens = ["token", "access_token"].map(|key| answer[key].as_str());
             match tokens.into_iter().flatten().find(|token| !token.is_empty()) {
                 Some(token) => return Ok(token.to_owned()),
