@@ -154,14 +154,9 @@ fn wireguard(interface: &Interface, netns: &str) -> Plan {
         "[Interface]\nPrivateKey={}\nListenPort={listens}\n[Peer]\nPublicKey={}\nAllowedIPs=0.0.0.0/0,::/0",
         hubs.0, own.1
     );
-    // Pods keep their IPv6 addresses towards machines outside the cluster. Between nodes they are in a tunnel.
-    let pods = if host == Host::Neighbour {
-        ",2001:db8:a::/48"
-    } else {
-        ""
-    };
+    // Pods keep their IPv6 addresses towards all but other pods and the nodes' own addresses.
     let of_host = format!(
-        "[Interface]\nPrivateKey={}\n[Peer]\nPublicKey={}\nAllowedIPs=198.18.0.0/24,2001:db8::/64{pods}\n\
+        "[Interface]\nPrivateKey={}\n[Peer]\nPublicKey={}\nAllowedIPs=198.18.0.0/24,2001:db8::/64,2001:db8:a::/48\n\
          Endpoint={hub}:{listens}\nPersistentKeepalive=1",
         own.0, hubs.1
     );
