@@ -5,7 +5,7 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
     Address, CONFIG_TRANSLATED, DropReason, EndpointKey, FRONTEND_TRANSLATED, FlowKey,
-    VPC_MASQUERADE,
+    ROUTE_NODE_HOST, VPC_MASQUERADE,
 };
 
 use crate::frame::Frame;
@@ -13,7 +13,7 @@ use crate::maps::{FLOATING, VPCS};
 use crate::packed::{Pack, Packed};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
-use crate::{config, kernel, lookup, node_port, parse, receiver, scratch, snat};
+use crate::{config, decap, kernel, lookup, node_port, parse, receiver, scratch, snat};
 
 /// Chooses the stage for a pod's packet whose destination is outside its VPC. Reads the saved flow.
 #[inline(never)]
@@ -39,10 +39,11 @@ fn try_leave_vpc(ctx: &TcContext) -> Result<Next, DropReason> {
             Stage::ToHost.into()
         });
     }
-    // Tenants cannot reach the default VPC's pods. They reach its nodes like external hosts.
+    // Tenants cannot reach the default VPC's pods. They reach its nodes like external hosts, except at VXLAN's port:
+    // a masqueraded datagram has this node's address, so the receiver would deliver its payload into any VPC.
     if is_tenant
         && let Some(route) = lookup::route(0, flow.destination)
-        && route.is_inside()
+        && (route.is_inside() || route.kind == ROUTE_NODE_HOST && decap::is_vxlan(config, flow))
     {
         return Err(DropReason::NoRoute);
     }

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use fairlead_dataplane_common::{
-    Address, DropReason, FlowEntry, FlowKey, NatEntry, PortPlan, protocol,
+    Address, DropReason, FlowEntry, FlowKey, NatEntry, PortPlan, VPC_MASQUERADE, protocol,
 };
 use fairlead_plan::local::source_ports::{LocalPorts, SourcePorts};
 use packet_tests::frame::{ACK, FIN, RST, SYN, ends, tcp, udp};
-use packet_tests::{NODE_1, POD_1, Verdict, World};
+use packet_tests::{NODE_1, NODE_2, POD_1, Verdict, World};
 
 const OUT: &str = "tc_uplink_out";
 const IN: &str = "tc_uplink_in";
@@ -300,4 +300,28 @@ fn datagrams_leave_from_ports_that_nobody_can_tell_before() {
         .collect();
     let neighbours = ports.windows(2).filter(|two| (two[1] - two[0]).abs() < 3);
     assert!(neighbours.count() < 5, "{ports:?}");
+}
+
+/// The other node would take the datagram for this node's own, and deliver its payload into any VPC.
+#[test]
+fn pod_of_a_vpc_does_not_reach_another_nodes_tunnel() {
+    const VETH: u32 = 1;
+    let Some(mut world) = world() else {
+        return;
+    };
+    let mut entry = world.tables.pods.get(&VETH, 0).unwrap();
+    entry.vpc = 7;
+    world.tables.pods.insert(VETH, entry, 0).unwrap();
+    world.tables.vpcs.insert(7, VPC_MASQUERADE, 0).unwrap();
+    for (to, verdict) in [
+        ((NODE_2, 53), Verdict::Redirect),
+        ((OUTSIDE, protocol::VXLAN_PORT), Verdict::Redirect),
+        (
+            (NODE_2, protocol::VXLAN_PORT),
+            Verdict::Drop(DropReason::NoRoute),
+        ),
+    ] {
+        let outcome = world.run("tc_from_pod", &udp((POD_1, 5000), to, b"?"));
+        assert_eq!(outcome.verdict, verdict, "{to:?}");
+    }
 }
