@@ -9,6 +9,7 @@ use std::{
 use hickory_proto::{
     op::{Message, Query, ResponseCode},
     rr::{LowerName, Name, RData, Record, RecordType},
+    serialize::binary::{BinEncodable, BinEncoder},
 };
 
 use crate::{answer::Reply, shares::Asker};
@@ -17,6 +18,8 @@ use crate::{answer::Reply, shares::Asker};
 pub(crate) const ANSWERS_MAX: usize = 10_000;
 /// A larger answer is not kept: the cache is bounded in bytes as well.
 const RECORDS_MAX: usize = 64;
+/// The same on the wire. One record can have 64 KiB there, and many times that in memory.
+const BYTES_MAX: usize = 2048;
 /// Nothing is kept for longer than an hour, whatever it says.
 pub(crate) const TTL_MAX: u32 = 3_600;
 /// Nor that something does not exist, for longer than this: what is about to be made is asked for.
@@ -105,8 +108,7 @@ impl Cache {
 
     /// Keeps an answer, if it says for how long.
     pub(crate) fn insert(&mut self, owner: &Asker, key: Key, reply: &Reply, now: Instant) {
-        let records = reply.answers.len() + reply.authorities.len() + reply.additionals.len();
-        let seconds = lifetime(reply).filter(|seconds| *seconds > 0 && records <= RECORDS_MAX);
+        let seconds = lifetime(reply).filter(|seconds| *seconds > 0 && is_small(reply));
         let Some(seconds) = seconds else {
             return;
         };
@@ -157,6 +159,16 @@ impl Cache {
             }
         }
     }
+}
+
+fn is_small(reply: &Reply) -> bool {
+    let sections = [&reply.answers, &reply.authorities, &reply.additionals];
+    let records = || sections.into_iter().flatten();
+    let mut bytes = Vec::new();
+    let mut encoder = BinEncoder::new(&mut bytes);
+    records().count() <= RECORDS_MAX
+        && records().all(|record| record.emit(&mut encoder).is_ok())
+        && bytes.len() <= BYTES_MAX
 }
 
 /// That nobody could answer, or not in full, is kept for as short as may be (RFC 9520 §3.2).

@@ -2,7 +2,7 @@ use std::net::Ipv4Addr;
 
 use hickory_proto::rr::{
     Name, Record,
-    rdata::{CNAME, SOA},
+    rdata::{CNAME, SOA, TXT},
 };
 
 use super::*;
@@ -159,4 +159,15 @@ fn namespace_with_the_most_answers_gives_way_unless_one_has_expired() {
     let kept = Vec::from_iter(kept.iter().map(|(name, ..)| name.to_ascii()));
     assert_eq!(kept, ["kept.example."]);
     assert_eq!(cache.len(), ANSWERS_MAX);
+}
+
+#[test]
+fn answer_with_one_huge_record_is_not_kept() {
+    for (texts, is_kept) in [(1_000, true), (60_000, false)] {
+        let (mut cache, now) = (Cache::default(), Instant::now());
+        let huge = record(30, RData::TXT(TXT::new(vec![String::new(); texts])));
+        let given = reply(ResponseCode::NoError, vec![huge], vec![]);
+        cache.insert(&Asker::Agent, key("www.example."), &given, now);
+        assert_eq!(cache.get(&key("www.example."), now).is_some(), is_kept);
+    }
 }
