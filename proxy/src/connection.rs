@@ -8,12 +8,14 @@ mod http1;
 mod http2;
 mod request;
 mod session;
+mod sessions;
 mod wire;
 
 use std::{
     cell::{Cell, RefCell},
     future::poll_fn,
     net::{IpAddr, SocketAddr, TcpStream},
+    pin::{Pin, pin},
     rc::Rc,
     task::Poll,
 };
@@ -27,6 +29,7 @@ use tokio::{
 };
 
 use self::session::{Session, Watch};
+pub(crate) use self::sessions::Sessions;
 use crate::{
     client::{Client, Tls},
     forward::{self, Forward},
@@ -99,10 +102,24 @@ pub(crate) async fn serve(
         },
         protocol => matches!(protocol, Protocol::Http2),
     };
+    worker.sessions.add(&session);
     match is_http2 {
-        true => Box::pin(http2::serve(&session, &mut watch, stream)).await,
-        false => http1::serve(&session, &mut watch, stream).await,
+        true => {
+            let mut serving = Box::pin(http2::serve(&session, &mut watch, stream));
+            unless_shed(&session, serving.as_mut()).await;
+        }
+        false => unless_shed(&session, pin!(http1::serve(&session, &mut watch, stream))).await,
     }
+}
+
+fn unless_shed(
+    session: &Session,
+    mut serving: Pin<&mut impl Future<Output = ()>>,
+) -> impl Future<Output = ()> {
+    poll_fn(move |cx| match session.is_shed.get() {
+        true => Poll::Ready(()),
+        false => serving.as_mut().poll(cx),
+    })
 }
 
 async fn open(

@@ -31,6 +31,7 @@ mod process;
 mod proxy_protocol;
 mod request_body;
 mod serve;
+mod shedding;
 mod sockets;
 mod spawn;
 mod state;

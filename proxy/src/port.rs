@@ -89,7 +89,7 @@ impl Port {
         Place(self, at)
     }
 
-    fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         (self.tasks.borrow().iter().flatten()).for_each(Waker::wake_by_ref);
     }
 }

@@ -30,6 +30,7 @@ use crate::{
     allowances::Allowances,
     dial::Dialer,
     handover::{self, Predecessors},
+    shedding::MemoryLimit,
     sockets::Sockets,
     state::Compiler,
     store::{Saver, Store},
@@ -72,6 +73,9 @@ pub struct Options {
     /// How long connections run on after their listener or this process was told to end.
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     drain_seconds: u32,
+    /// The memory beyond which the largest clients lose connections [default: a quarter of the machine's, or more on a small one].
+    #[arg(long, value_name = "MIB")]
+    memory_mib: Option<u32>,
 }
 
 /// The state that the agent's requests act on.
@@ -127,6 +131,9 @@ fn start(
     let access_log = (options.access_log.as_deref().map(AccessLog::open))
         .transpose()
         .context("cannot open the access log")?;
+    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
+    let count = (options.threads).map_or(cpus.min(THREADS_DEFAULT_MAX), NonZero::get);
+    let memory_kib = options.memory_mib.map(|mib| u64::from(mib) << 10);
     let common = Arc::new(Common {
         access_log: access_log.map(Arc::new),
         allowances: Allowances::default(),
@@ -134,9 +141,11 @@ fn start(
         dialer: Dialer::open(options.legs.as_deref()).context("cannot open the legs' folder")?,
         drain_max: Duration::from_secs(options.drain_seconds.into()),
         admission: Admission::default(),
+        memory: MemoryLimit {
+            kib: memory_kib.unwrap_or_else(MemoryLimit::default_kib),
+            workers: count as u64,
+        },
     });
-    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
-    let count = (options.threads).map_or(cpus.min(THREADS_DEFAULT_MAX), NonZero::get);
     let socket = std::path::absolute(&options.socket)?;
     let (predecessors, inherited) = Predecessors::ask(&socket);
     let cannot_bind = || format!("cannot listen at {}", socket.display());

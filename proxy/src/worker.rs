@@ -11,8 +11,10 @@ use crate::{
     access_log::{AccessLog, Lines},
     admission::Admission,
     allowances::Allowances,
+    connection::Sessions,
     dial::Dialer,
     port::Port,
+    shedding::MemoryLimit,
     state::State,
     stream::Outbox,
     upstream::Pool,
@@ -27,6 +29,7 @@ pub(crate) struct Common {
     pub(crate) dialer: Dialer,
     pub(crate) drain_max: Duration,
     pub(crate) admission: Admission,
+    pub(crate) memory: MemoryLimit,
 }
 
 /// The state that the tasks of one thread share.
@@ -37,6 +40,7 @@ pub(crate) struct Worker {
     pub(crate) outbox: Outbox,
     /// The number of its clients' connections.
     pub(crate) connections: Cell<usize>,
+    pub(crate) sessions: Sessions,
     state: RefCell<Rc<State>>,
 }
 
@@ -48,6 +52,7 @@ impl Worker {
             pool: Rc::default(),
             outbox: Outbox::default(),
             connections: Cell::new(0),
+            sessions: Sessions::default(),
             state: RefCell::new(Rc::new(state)),
         }
     }

@@ -126,6 +126,9 @@ async fn tick(worker: Rc<Worker>) {
     loop {
         ticks.tick().await;
         worker.pool.sweep();
+        if worker.connections.get() > 0 {
+            worker.sessions.shed(&worker.common.memory);
+        }
         worker.hand_over_lines();
     }
 }

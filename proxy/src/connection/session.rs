@@ -46,6 +46,8 @@ pub(super) struct Session {
     pub(super) is_unframed: Cell<bool>,
     /// Whether the client needs another handshake.
     pub(super) is_outdated: Cell<bool>,
+    /// Whether the connection must end at once, because the proxy is short of memory.
+    pub(super) is_shed: Cell<bool>,
     /// The `State::serial` by which that was last checked.
     pub(super) checked_serial: Cell<Option<u64>>,
     head_began: Cell<Option<Instant>>,
@@ -77,6 +79,7 @@ impl Session {
             is_broken: Cell::new(false),
             is_unframed: Cell::new(false),
             is_outdated: Cell::new(false),
+            is_shed: Cell::new(false),
             checked_serial: Cell::new(None),
             head_began: Cell::new(None),
             cancels: Cell::new(None),

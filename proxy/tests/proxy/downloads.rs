@@ -249,3 +249,36 @@ async fn more_downloads_than_pipes_arrive_whole() {
         assert_eq!(read_until(&mut client, "\r\n").await, "HTTP/1.1 200 OK\r\n");
     }
 }
+
+#[tokio::test]
+async fn client_that_holds_the_most_gives_way_when_memory_runs_short() {
+    let pod = Pod::raw("a", async |mut stream| {
+        while read_until(&mut stream, "\r\n\r\n").await.contains("/small") {
+            write(&mut stream, "HTTP/1.1 204 No Content\r\n\r\n").await;
+        }
+        std::future::pending().await
+    })
+    .await;
+    let mut proxy = Proxy::start(&["--memory-mib", "4"]).await;
+    proxy.put(plain_door()).await;
+    let items = [item("web", route("pods")), item("pods", upstream(&[&pod]))];
+    proxy.put(items).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+    let mut modest = socket.connect(proxy.at(HTTP)).await.unwrap();
+    let mut ask = async || {
+        write(&mut modest, GET.replace(" / ", " /small ")).await;
+        read_until(&mut modest, "204 No Content").await;
+        read_until(&mut modest, "\r\n\r\n").await;
+    };
+    ask().await;
+    let mut greedy = Vec::new();
+    for _ in 0..60 {
+        let mut client = proxy.connect(HTTP).await;
+        write(&mut client, GET).await;
+        greedy.push(Box::pin(async move { client.read(&mut [0]).await }));
+    }
+    let (end, ..) = in_time(futures::future::select_all(greedy)).await;
+    assert_eq!(end.unwrap_or(0), 0);
+    ask().await;
+}
