@@ -29,7 +29,8 @@
       {#snippet children({ command })}<Command {command} />{/snippet}
     </Await>
     <p class="muted">
-      The token in the command lets any machine join for an hour, so keep it secret.
+      The command works for one machine, within an hour. Keep it secret until that machine has
+      joined, and open this dialog again for the next one.
     </p>
   </Dialog>
 {/if}
