@@ -60,6 +60,11 @@ impl Room {
         }
     }
 
+    /// The most entries that [`take`](Self::take) can still grant.
+    pub(super) fn left(&self) -> usize {
+        self.finally
+    }
+
     /// Takes space for `count` entries, of which `new` are not in the map. Returns whether they may be
     /// written now. If only old entries are in their way, the space is kept for the next plan: a larger
     /// subject then yields it.

@@ -1,6 +1,7 @@
 //! Compiles the ordered rules of a tiered subject into the entries of `policy_tiers`.
 
 use std::cmp::Reverse;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 use fairlead_dataplane_common::tiers::{
@@ -24,6 +25,24 @@ pub(super) struct Table {
     pub(super) entries: BTreeMap<TierPrefix, Value>,
 }
 
+/// The steps that compiling may still take. A small table can take many, because nested blocks multiply the rules and
+/// the rules their ports.
+pub(super) struct Effort(usize);
+
+impl Default for Effort {
+    /// About a second.
+    fn default() -> Self {
+        Self(30_000_000)
+    }
+}
+
+impl Effort {
+    fn spend(&mut self, steps: usize) -> Option<()> {
+        self.0 = self.0.checked_sub(steps)?;
+        Some(())
+    }
+}
+
 /// The inputs of a table.
 #[derive(Clone, Copy)]
 pub(super) struct Inputs<'a> {
@@ -35,7 +54,8 @@ pub(super) struct Inputs<'a> {
 
 impl Table {
     /// Compiles version 0 of a table. Gives up beyond `count_max` entries, because one policy can name billions.
-    pub(super) fn of(inputs: Inputs<'_>, count_max: usize) -> Option<Self> {
+    /// It also gives up at the end of its `effort`.
+    pub(super) fn of(inputs: Inputs<'_>, count_max: usize, effort: &mut Effort) -> Option<Self> {
         let mut table = Self {
             flags: SUBJECT_TIERED | inputs.audited.map_or(0, |_| SUBJECT_AUDITED),
             entries: BTreeMap::new(),
@@ -43,7 +63,7 @@ impl Table {
         let audited = inputs.audited.map(|subject| (VIEW_AUDITED, subject));
         for (mode, subject) in [(0, inputs.enforced)].into_iter().chain(audited) {
             for view in [mode, mode | VIEW_EGRESS] {
-                table.add_view(inputs, subject, view, count_max)?;
+                table.add_view(inputs, subject, view, count_max, effort)?;
             }
         }
         Some(table)
@@ -68,6 +88,7 @@ impl Table {
         subject: &Subject,
         view: u32,
         count_max: usize,
+        effort: &mut Effort,
     ) -> Option<()> {
         let is_egress = view & VIEW_EGRESS != 0;
         let rules = Vec::from_iter(subject.rules_in_force(is_egress));
@@ -87,7 +108,7 @@ impl Table {
             self.flags |= SUBJECT_CHECKS_OUTSIDERS;
         }
         let mut classes = HashMap::from([(Vec::new(), 0)]);
-        for ((Reverse(bits), address), matching) in ranges(&rules) {
+        for ((Reverse(bits), address), matching) in ranges(&rules, effort)? {
             let next = classes.len() as u32;
             let class = *classes.entry(matching).or_insert(next);
             let prefix = (
@@ -102,10 +123,13 @@ impl Table {
         let (mut compiled, mut count) = (HashMap::new(), self.entries.len());
         let is_unknown = |peer: &(Kind, u64)| *peer == (Kind::Identity, UNKNOWN_POD);
         for (peer, matching) in &peers {
-            let ports = compiled.entry((matching, is_unknown(peer)));
-            count += ports
-                .or_insert_with(|| by_port(&rules, matching, is_unknown(peer)))
-                .len();
+            let ports = match compiled.entry((matching, is_unknown(peer))) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(free) => {
+                    free.insert(by_port(&rules, matching, is_unknown(peer), effort)?)
+                }
+            };
+            count += ports.len();
             if count > count_max {
                 return None;
             }
@@ -184,18 +208,29 @@ fn peers(rules: &[&Rule], seed: &[u64; 2], view: u32) -> BTreeMap<(Kind, u64), V
 }
 
 /// The positions of the rules that match the addresses whose longest prefix is the key.
-fn ranges(rules: &[&Rule]) -> BTreeMap<BlockPrefix, Vec<usize>> {
-    let mut starts = BTreeMap::<BlockPrefix, Vec<(usize, &Block)>>::new();
+fn ranges(rules: &[&Rule], effort: &mut Effort) -> Option<BTreeMap<BlockPrefix, Vec<usize>>> {
+    /// Indexes into the list of all blocks.
+    #[derive(Default)]
+    struct At {
+        starting: Vec<usize>,
+        excepted: Vec<usize>,
+    }
+    let (mut all, mut starts) = (
+        Vec::<(usize, &Block)>::new(),
+        BTreeMap::<BlockPrefix, At>::new(),
+    );
     for (position, rule) in rules.iter().enumerate() {
         let Peers::Some { blocks, .. } = &rule.peers else {
             continue;
         };
         for block in blocks {
             let start = starts.entry(blocks::key(block.range)).or_default();
-            start.push((position, block));
+            start.starting.push(all.len());
             for part in &block.except {
-                starts.entry(blocks::key(*part)).or_default();
+                let start = starts.entry(blocks::key(*part)).or_default();
+                start.excepted.push(all.len());
             }
+            all.push((position, block));
         }
     }
     if !starts.is_empty() {
@@ -204,32 +239,37 @@ fn ranges(rules: &[&Rule]) -> BTreeMap<BlockPrefix, Vec<usize>> {
             .entry(blocks::key(blocks::everything()[0]))
             .or_default();
     }
-    let matching = |&(Reverse(bits), address): &BlockPrefix| {
+    let mut found = BTreeMap::new();
+    for prefix in starts.keys() {
+        let (Reverse(bits), address) = *prefix;
         let at = |bits| (Reverse(bits), address.masked(&Address::mask(bits)));
-        let covers = |range| {
-            let prefix @ (Reverse(length), _) = blocks::key(range);
-            length <= bits && at(length) == prefix
-        };
-        let around = (0..=bits)
-            .filter_map(|bits| starts.get(&at(bits)))
-            .flatten();
-        let around = around.filter(|(_, block)| {
-            block.range.is_ipv4() == address.is_v4() && !block.except.iter().copied().any(covers)
+        let (mut around, mut excepted) = (Vec::<usize>::new(), Vec::<usize>::new());
+        for outer in (0..=bits).filter_map(|bits| starts.get(&at(bits))) {
+            effort.spend(outer.starting.len() + outer.excepted.len())?;
+            around.extend(&outer.starting);
+            excepted.extend(&outer.excepted);
+        }
+        excepted.sort_unstable();
+        around.retain(|index| {
+            all[*index].1.range.is_ipv4() == address.is_v4()
+                && excepted.binary_search(index).is_err()
         });
-        let mut positions = Vec::from_iter(around.map(|(position, _)| *position));
+        let mut positions = Vec::from_iter(around.into_iter().map(|index| all[index].0));
         positions.sort_unstable();
         positions.dedup();
-        positions
-    };
-    starts
-        .keys()
-        .map(|prefix| (*prefix, matching(prefix)))
-        .collect()
+        found.insert(*prefix, positions);
+    }
+    Some(found)
 }
 
 /// The first matches at each port among the rules at `positions`. The trie yields only the longest prefix, so each
 /// includes the matches of the shorter ones. If `denies`, every rule counts as a denial.
-fn by_port(rules: &[&Rule], positions: &[usize], denies: bool) -> Vec<(PortPrefix, Value)> {
+fn by_port(
+    rules: &[&Rule],
+    positions: &[usize],
+    denies: bool,
+    effort: &mut Effort,
+) -> Option<Vec<(PortPrefix, Value)>> {
     let first = |one: Value, other: Value| Value {
         admin: one.admin.min(other.admin),
         lower: one.lower.min(other.lower),
@@ -249,7 +289,9 @@ fn by_port(rules: &[&Rule], positions: &[usize], denies: bool) -> Vec<(PortPrefi
             Tier::Namespace | Tier::Baseline => &mut value.lower,
         };
         *of_tier = Match::new(position as u32, action, identity_words(rule.id));
-        for (protocol, port, bits) in rules::ports(rule) {
+        let ports = rules::ports(rule);
+        effort.spend(1 + ports.len())?;
+        for (protocol, port, bits) in ports {
             let best = own.entry((protocol, port, bits - PolicyKey::PEER_BITS));
             best.and_modify(|best| *best = first(*best, value))
                 .or_insert(value);
@@ -270,10 +312,45 @@ fn by_port(rules: &[&Rule], positions: &[usize], denies: bool) -> Vec<(PortPrefi
             all.push((prefix, value));
         }
     }
-    all
+    Some(all)
 }
 
 fn contains(outer: PortPrefix, inner: PortPrefix) -> bool {
     let number = |(protocol, port, _): PortPrefix| u32::from(protocol) << 16 | u32::from(port);
     outer.2 <= inner.2 && (number(outer) ^ number(inner)) >> (24 - outer.2) == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rule(range: &str, except: &[String]) -> Rule {
+        let block = Block {
+            range: range.parse().unwrap(),
+            except: except.iter().map(|part| part.parse().unwrap()).collect(),
+        };
+        Rule {
+            id: 1 << 32,
+            policy: String::new(),
+            tier: Tier::Namespace,
+            action: RuleAction::Accept,
+            is_egress: true,
+            peers: Peers::Some {
+                identities: Vec::new(),
+                blocks: vec![block],
+                names: Vec::new(),
+            },
+            ports: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn exceptions_take_little_effort_and_nested_blocks_end_with_it() {
+        let hosts = Vec::from_iter((0..250).map(|host| format!("10.0.0.{host}/32")));
+        let (wide, holed) = (rule("10.0.0.0/8", &[]), rule("10.0.0.0/8", &hosts));
+        let found = ranges(&[&holed], &mut Effort(1_000)).unwrap();
+        assert_eq!(found.values().filter(|rules| !rules.is_empty()).count(), 1);
+        assert!(ranges(&[&holed, &wide, &wide, &wide], &mut Effort(1_000)).is_none());
+        assert!(by_port(&[&wide], &[0; 600], false, &mut Effort(1_000)).is_none());
+    }
 }

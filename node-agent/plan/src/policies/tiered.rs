@@ -13,7 +13,7 @@ use fairlead_dataplane_common::tiers::{
 use fairlead_dataplane_common::{Address, identity_of, identity_words};
 
 use super::room::Room;
-use super::table::{self, Inputs, Table};
+use super::table::{self, Effort, Inputs, Table};
 use super::{Action, Held, Source, Steps, TierPrefix};
 use crate::desired::{Desired, Subject};
 
@@ -40,6 +40,8 @@ impl Steps {
             (*identity, table::weight(subject))
         });
         let mut spare = spare_for_audit(desired, held, &subjects, capacity);
+        // By namespace, and apart for attempts with audited rules, which must cut off no pod.
+        let mut efforts = BTreeMap::<(Option<String>, bool), Effort>::new();
         for &(identity, subject) in &subjects {
             let before = held.tiers.get(&identity).unwrap_or(NONE);
             let whole = written(desired, held, identity, subject)
@@ -52,6 +54,7 @@ impl Steps {
                 self.flags.insert(identity, source.flags);
                 continue;
             }
+            let owner = self.owners.of_subject(identity).map(str::to_owned);
             let mut fit = |audited: Option<&Subject>| {
                 let inputs = Inputs {
                     identity,
@@ -59,7 +62,8 @@ impl Steps {
                     audited,
                     seed: &desired.seed,
                 };
-                let table = Table::of(inputs, capacity)?;
+                let effort = efforts.entry((owner.clone(), audited.is_some()));
+                let table = Table::of(inputs, room.left(), effort.or_default())?;
                 let rest = spare.checked_sub(table::audited_count(table.flags, &table.entries))?;
                 let table = versioned(table, identity, held)?;
                 let new = table.entries.keys().filter(|one| !before.contains_key(one));
@@ -186,6 +190,7 @@ fn spare_for_audit(
     if subjects.iter().all(|(_, one)| one.audited.is_none()) {
         return 0;
     }
+    let mut effort = Effort::default();
     let take = |spare: usize, &(identity, subject): &(u64, &Arc<Subject>)| {
         let count = match written(desired, held, identity, subject) {
             Some(source) => {
@@ -199,7 +204,7 @@ fn spare_for_audit(
                     audited: None,
                     seed: &desired.seed,
                 };
-                Table::of(inputs, spare)?.entries.len()
+                Table::of(inputs, spare, &mut effort)?.entries.len()
             }
         };
         spare.checked_sub(count)
