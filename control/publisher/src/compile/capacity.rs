@@ -103,6 +103,33 @@ impl Demand {
     }
 }
 
+/// The Services that take a tenant beyond its slots. All its tables can change at once, and must then leave a node room
+/// for the others' new tables. `services` are in the order of their names.
+pub(super) fn beyond_tenants_share<'a>(
+    services: impl Iterator<Item = (&'a ObjectName, &'a Demand)>,
+    is_tenant: impl Fn(&str) -> bool,
+) -> BTreeMap<ObjectName, Problem> {
+    const SLOTS_MAX: usize = 1 << 20;
+    let (mut beyond, mut namespace, mut taken) = (BTreeMap::new(), "", 0);
+    for (name, demand) in services {
+        if name.namespace != namespace {
+            (namespace, taken) = (name.namespace.as_str(), 0);
+        }
+        if taken + demand.slots <= SLOTS_MAX || !is_tenant(namespace) {
+            taken += demand.slots;
+            continue;
+        }
+        let message = format!(
+            "the Service is not served, because it needs {} table slots and a tenant has {SLOTS_MAX} for all its \
+             Services together: give fewer ports, or weights that differ less",
+            demand.slots
+        );
+        let reason = "TooLarge";
+        beyond.insert(name.clone(), Problem { reason, message });
+    }
+    beyond
+}
+
 /// The Services that must go so that the rest fits beside `nodes` nodes.
 pub(super) fn oversized<'a>(
     services: impl Iterator<Item = (&'a ObjectName, &'a Demand)>,
@@ -191,5 +218,22 @@ fn greatest_common_divisor(one: usize, other: usize) -> usize {
     match other {
         0 => one,
         _ => greatest_common_divisor(other, one % other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_tenant_has_a_limit_on_its_slots() {
+        let names = [("a", "x"), ("a", "y"), ("b", "x"), ("b", "y"), ("c", "x")];
+        let names = names.map(|(namespace, name)| ObjectName::new(namespace, name));
+        let demand = Demand {
+            slots: 600_000,
+            ..Demand::default()
+        };
+        let beyond = beyond_tenants_share(names.iter().map(|name| (name, &demand)), |it| it != "a");
+        assert_eq!(Vec::from_iter(beyond.keys()), [&names[3]]);
     }
 }

@@ -133,7 +133,14 @@ impl Services {
         }
         if !changed.is_empty() {
             let demands = self.compiled.iter().map(|(name, one)| (name, &one.demand));
-            let oversized = capacity::oversized(demands, input.cache.nodes.count());
+            let is_tenant = |namespace: &str| {
+                let namespace = input.cache.namespaces.get(&ObjectName::cluster(namespace));
+                namespace.is_some_and(|namespace| super::workload::is_tenant(namespace))
+            };
+            let mut oversized = capacity::beyond_tenants_share(demands.clone(), is_tenant);
+            let rest = demands.filter(|(name, _)| !oversized.contains_key(*name));
+            let too_many = capacity::oversized(rest, input.cache.nodes.count());
+            oversized.extend(too_many);
             let before = std::mem::replace(&mut self.oversized, oversized);
             affected.extend(before.into_keys().chain(self.oversized.keys().cloned()));
         }

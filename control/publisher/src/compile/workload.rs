@@ -112,7 +112,7 @@ pub(super) fn compile_node(
     }
 }
 
-fn is_tenant(namespace: &Namespace) -> bool {
+pub(super) fn is_tenant(namespace: &Namespace) -> bool {
     let labels = namespace.metadata.labels.as_ref();
     let label = labels.and_then(|all| all.get(tenancy::TENANT));
     tenancy::is_tenant(label.map(String::as_str))
