@@ -222,7 +222,8 @@ impl Worker {
         let state = self.observe(&desired).await;
         let logs = &self.cx.shared.logs;
         logs.note(&self.cx.log_dir(), &desired.pod, &state.containers);
-        if self.status.is_over(&desired.pod) && !state.alive {
+        let was_over = self.status.is_over(&desired.pod);
+        if was_over && !state.alive {
             let mounted = self.cx.shared.storage.of_pod(&self.cx.uid);
             if mounted.values().any(|volume| volume.is_block) {
                 // The runtime may only be silent, and a container could then open the next device with that number.
@@ -276,7 +277,9 @@ impl Worker {
         }
         self.status.report_failure(cx, &desired.pod, failure).await;
         self.status.report_back_offs(cx, &plan.backing_off).await;
-        let mut again = false;
+        // The disk of a pod that has just ended goes at once, or the node would evict another pod for its space.
+        let mut again =
+            !was_over && self.status.is_over(&desired.pod) && cx.disk().file().is_some();
         for action in plan.actions {
             match self.perform(action, &desired).await? {
                 Step::Gone => return Ok(Step::Gone),

@@ -204,7 +204,10 @@ impl Pods {
             if desired.termination.is_some() {
                 let state = entry.state.borrow();
                 let mut runs = state.containers.iter();
-                if runs.any(|run| matches!(run.phase, Phase::Running { .. })) {
+                let disk = PodDisk::of_pod(&self.shared.config.pod_data_dir(&uid));
+                let holds_disk =
+                    shortage.of == EvictionSignal::Disk && state.alive && disk.file().is_some();
+                if holds_disk || runs.any(|run| matches!(run.phase, Phase::Running { .. })) {
                     // The last victim has not yet given back what it holds.
                     return;
                 }
