@@ -9,6 +9,7 @@ mod bgp;
 mod cleanup;
 mod config;
 mod cut_off;
+mod decoded;
 mod desired;
 mod egress_names;
 mod encryption;

@@ -16,7 +16,7 @@ use std::{
 use fairlead_api::error_chain;
 use fairlead_dataplane::Dataplane;
 use fairlead_dns::{Changes as NameChanges, DnsHandle};
-use fairlead_pods::{Objects, Pods, StorageObjects};
+use fairlead_pods::Pods;
 use fairlead_proto_node::{Acknowledgement, Event, NodeStatus, StaticPods};
 use fairlead_proxy_handle::{ProxyHandle, Ticket};
 use fairlead_views::usage::{Page, PageRequest};
@@ -28,6 +28,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::{
     bgp::{Bgp, Wanted},
     config::Config,
+    decoded::Decoded,
     desired::{Desired, Update, Workload},
     firewall::Closed,
     flow_history::FlowHistory,
@@ -140,6 +141,7 @@ impl Node {
         mut files: watch::Receiver<Vec<Value>>,
     ) {
         let mut desired = Desired::default();
+        let mut decoded = Decoded::default();
         let mut assigned: Option<Arc<Workload>> = None;
         files.mark_changed();
         let mut look = tokio::time::interval(LOOK_PERIOD);
@@ -197,7 +199,7 @@ impl Node {
                 desired.names = NameChanges::default();
             }
             if let Some((workload, mirrors)) = news {
-                self.assign(&workload, &mirrors).await;
+                self.assign(&workload, &mirrors, &mut decoded).await;
                 self.mirror(&static_pods, mirrors);
                 assigned = Some(Arc::clone(&desired.workload));
             }
@@ -327,33 +329,17 @@ impl Node {
         }
     }
 
-    async fn assign(&self, workload: &Workload, mirrors: &BTreeMap<String, String>) {
+    async fn assign(
+        &self,
+        workload: &Workload,
+        mirrors: &BTreeMap<String, String>,
+        decoded: &mut Decoded,
+    ) {
         let pods: Vec<v1::Pod> = workload
             .pods()
             .filter_map(|json| read("Pod", json))
             .collect();
-        let mut config_maps = Vec::new();
-        let mut secrets = Vec::new();
-        let mut storage = StorageObjects::default();
-        for object in workload.objects() {
-            match object.kind.as_str() {
-                "ConfigMap" => config_maps.extend(read("ConfigMap", &object.json)),
-                "Secret" => secrets.extend(read("Secret", &object.json)),
-                kind => {
-                    if let Err(error) = storage.add(kind, &object.json) {
-                        tracing::error!(
-                            kind,
-                            name = object.name,
-                            error,
-                            "an object cannot be read"
-                        );
-                    }
-                }
-            }
-        }
-        let objects = Objects::new(config_maps, secrets)
-            .with_storage(storage)
-            .with_tenants(workload.tenants());
+        let objects = decoded.objects_of(workload);
         let names = pods.iter().filter_map(|pod| {
             let metadata = &pod.metadata;
             let name = (metadata.namespace.clone()?, metadata.name.clone()?);

@@ -1,6 +1,7 @@
 //! The ConfigMaps and Secrets that pods of this node refer to.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use k8s_openapi::{
     ByteString, Metadata,
@@ -13,12 +14,23 @@ use crate::StorageObjects;
 /// All of them, by namespace and name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
-    config_maps: BTreeMap<(String, String), ConfigMap>,
-    secrets: BTreeMap<(String, String), Secret>,
+    config_maps: BTreeMap<(String, String), Shared<ConfigMap>>,
+    secrets: BTreeMap<(String, String), Shared<Secret>>,
     /// The objects behind persistent volumes.
     pub storage: StorageObjects,
     /// The namespaces that are tenants'.
     tenants: BTreeSet<String>,
+}
+
+/// An object that several versions of [`Objects`] may hold.
+#[derive(Clone, Debug)]
+struct Shared<K>(Arc<K>);
+
+/// `Arc` itself would compare the contents even of one and the same object, because `K` is not `Eq`.
+impl<K: PartialEq> PartialEq for Shared<K> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
 }
 
 /// A reference that leads nowhere: `CreateContainerConfigError` or a volume that waits.
@@ -96,13 +108,13 @@ type Maps<'a> = (
 );
 
 fn by_name<K: Metadata<Ty = ObjectMeta>>(
-    objects: impl IntoIterator<Item = K>,
-) -> BTreeMap<(String, String), K> {
+    objects: impl IntoIterator<Item = Arc<K>>,
+) -> BTreeMap<(String, String), Shared<K>> {
     let named = objects.into_iter().filter_map(|object| {
         let metadata = object.metadata();
         Some((
             (metadata.namespace.clone()?, metadata.name.clone()?),
-            object,
+            Shared(object),
         ))
     });
     named.collect()
@@ -130,6 +142,17 @@ impl Objects {
     pub fn new(
         config_maps: impl IntoIterator<Item = ConfigMap>,
         secrets: impl IntoIterator<Item = Secret>,
+    ) -> Self {
+        Self::sharing(
+            config_maps.into_iter().map(Arc::new),
+            secrets.into_iter().map(Arc::new),
+        )
+    }
+
+    /// Like [`Objects::new`], for objects that other versions hold too.
+    pub fn sharing(
+        config_maps: impl IntoIterator<Item = Arc<ConfigMap>>,
+        secrets: impl IntoIterator<Item = Arc<Secret>>,
     ) -> Self {
         Self {
             config_maps: by_name(config_maps),
@@ -167,9 +190,9 @@ impl Objects {
         let key = (namespace.to_owned(), name.to_owned());
         let maps = match source {
             Source::ConfigMap => (self.config_maps.get(&key))
-                .map(|object| (object.data.as_ref(), object.binary_data.as_ref())),
+                .map(|Shared(object)| (object.data.as_ref(), object.binary_data.as_ref())),
             Source::Secret => (self.secrets.get(&key))
-                .map(|object| (object.string_data.as_ref(), object.data.as_ref())),
+                .map(|Shared(object)| (object.string_data.as_ref(), object.data.as_ref())),
         };
         maps.ok_or_else(|| source.not_found(name))
     }
@@ -209,7 +232,7 @@ impl Objects {
     /// The uid of a Secret, if the node has it.
     pub fn secret_uid(&self, namespace: &str, name: &str) -> Option<String> {
         let secret = self.secrets.get(&(namespace.to_owned(), name.to_owned()))?;
-        secret.metadata.uid.clone()
+        secret.0.metadata.uid.clone()
     }
 
     /// One entry, as text.
