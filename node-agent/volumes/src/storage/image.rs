@@ -98,13 +98,13 @@ impl Image {
         threshold: Threshold,
     ) -> Result<(), String> {
         let mkfs = (!is_block).then_some(MKFS.as_slice());
-        self.make(mkfs, move |file| reserve(file, bytes, threshold))
+        self.make(mkfs, move |file, dir| reserve(file, dir, bytes, threshold))
             .await
     }
 
     /// The same, but the image takes space only as it is written. It is no larger than the disk that holds it.
     pub(super) async fn create_sparse(&self, bytes: u64) -> Result<(), String> {
-        let set_size = move |file: &File| {
+        let set_size = move |file: &File, _: &Path| {
             let disk = fstatvfs(file)?;
             file.set_len(bytes.min(disk.blocks() * disk.fragment_size()))
         };
@@ -115,7 +115,7 @@ impl Image {
     async fn make(
         &self,
         mkfs: Option<&[&str]>,
-        set_size: impl Fn(&File) -> io::Result<()> + Copy + Send + Sync + 'static,
+        set_size: impl Fn(&File, &Path) -> io::Result<()> + Copy + Send + Sync + 'static,
     ) -> Result<(), String> {
         if self
             .path
@@ -131,10 +131,10 @@ impl Image {
                 fs::DirBuilder::new()
                     .recursive(true)
                     .mode(0o700)
-                    .create(dir)?;
+                    .create(&dir)?;
                 // The tool of an agent that was killed may still write to the old file.
                 remove_file_if_any(&path)?;
-                set_size(&File::create(path)?)
+                set_size(&File::create(path)?, &dir)
             });
             sized.await?;
             if let Some(options) = mkfs {
@@ -143,7 +143,7 @@ impl Image {
             let (dir, from, to) = (self.dir.clone(), temporary.clone(), self.path.clone());
             blocking(move || {
                 // `mkfs` may have zeroed blocks by punching holes.
-                set_size(&File::options().write(true).open(&from)?)?;
+                set_size(&File::options().write(true).open(&from)?, &dir)?;
                 fs::rename(from, to)?;
                 File::open(dir)?.sync_all()
             })
@@ -164,10 +164,12 @@ impl Image {
         threshold: Threshold,
     ) -> Result<(), String> {
         self.require()?;
-        let path = self.path.clone();
-        let reserved =
-            blocking(move || reserve(&File::options().write(true).open(path)?, bytes, threshold))
-                .await;
+        let (dir, path) = (self.dir.clone(), self.path.clone());
+        let reserved = blocking(move || {
+            let file = File::options().write(true).open(path)?;
+            reserve(&file, &dir, bytes, threshold)
+        })
+        .await;
         reserved.map_err(|why| self.failed("grow", why))?;
         let device = self.device().await?;
         if let Some(device) = &device {
@@ -260,7 +262,20 @@ impl Image {
     }
 }
 
-fn reserve(file: &File, bytes: i64, threshold: Threshold) -> io::Result<()> {
+/// The space that the volumes in `dir` have given back by discards. They may write to it again at any time.
+fn discarded_bytes(dir: &Path) -> io::Result<u64> {
+    let mut sum = 0_u64;
+    for entry in fs::read_dir(dir)? {
+        // A volume may just have been deleted.
+        if let Ok(found) = entry?.metadata() {
+            sum = sum.saturating_add(found.len().saturating_sub(found.blocks() * 512));
+        }
+    }
+    Ok(sum)
+}
+
+/// `dir` holds all volumes.
+fn reserve(file: &File, dir: &Path, bytes: i64, threshold: Threshold) -> io::Result<()> {
     // Two volumes must not count on the same free space.
     static TURN: Mutex<()> = Mutex::new(());
     let turn = locked(&TURN);
@@ -275,6 +290,7 @@ fn reserve(file: &File, bytes: i64, threshold: Threshold) -> io::Result<()> {
         let percent = u64::from(threshold.percent) + HEADROOM_PERCENT;
         kept_bytes = kept_bytes.max(disk.blocks() * disk.fragment_size() / 100 * percent);
     }
+    kept_bytes = kept_bytes.saturating_add(discarded_bytes(dir)?);
     let free_bytes = (disk.blocks_available() * disk.fragment_size()).saturating_sub(kept_bytes);
     if bytes - present > free_bytes {
         let (needed, kept) = ((bytes - present) >> 20, kept_bytes >> 20);
@@ -288,4 +304,25 @@ fn reserve(file: &File, bytes: i64, threshold: Threshold) -> io::Result<()> {
     drop(turn);
     file.set_len(bytes)?;
     file.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn space_that_a_volume_has_discarded_goes_to_no_other_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        let discarded = File::create(dir.path().join("old.img")).unwrap();
+        let disk = fstatvfs(&discarded).unwrap();
+        let all_bytes = disk.blocks() * disk.fragment_size();
+        discarded.set_len(all_bytes).unwrap();
+        let file = File::create(dir.path().join("next.new")).unwrap();
+        let threshold = Threshold {
+            device: 0,
+            percent: 0,
+        };
+        let refusal = reserve(&file, dir.path(), 1, threshold).unwrap_err();
+        assert!(refusal.to_string().contains("must stay free"), "{refusal}");
+    }
 }
