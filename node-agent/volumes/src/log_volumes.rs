@@ -15,6 +15,8 @@ use nix::sys::stat::Mode;
 
 /// Begins the name of a mount of a claim, or of another volume whose disk or server the node must let go.
 const STORAGE: &str = "storage_";
+/// Begins the name of a mount from a pod's own disk. That disk is deleted even if the shipper has its files open.
+const OWN_DISK: &str = "disk_";
 
 /// Those of one node. None of their functions asks a volume's file system, which may hang.
 pub struct LogVolumes {
@@ -50,7 +52,7 @@ impl LogVolumes {
         path: &Path,
         has_own_disk: bool,
     ) -> io::Result<PathBuf> {
-        let kind = if has_own_disk { STORAGE } else { "" };
+        let kind = if has_own_disk { OWN_DISK } else { "" };
         self.bind(&format!("{kind}{uid}_{name}"), path, false)
     }
 
@@ -117,13 +119,13 @@ impl LogVolumes {
         self.remove(|path| !kept.contains(path))
     }
 
-    /// Removes the mounts of a pod's claims and the like.
+    /// Removes the mounts of a pod's claims and the like, and those from its own disk.
     ///
     /// # Errors
-    /// One of them stays, as while the shipper has one of its files open.
+    /// One of them stays, as while the shipper has a claim's file open.
     pub fn release(&self, uid: &str) -> Result<(), String> {
-        let prefix = format!("{STORAGE}{uid}_");
-        let removed = self.remove(|path| name_starts_with(path, &prefix));
+        let prefixes = [STORAGE, OWN_DISK].map(|kind| format!("{kind}{uid}_"));
+        let removed = self.remove(|path| prefixes.iter().any(|one| name_starts_with(path, one)));
         removed.map_err(|error| format!("cannot take a volume from the log shipper: {error}"))
     }
 

@@ -140,9 +140,10 @@ impl PodVolumes {
         cx.shared.finish_reading(&cx.uid).await;
         sub_paths(cx).release(&cx.shared.lookups).await?;
         secret_dir(cx).release()?;
-        LogVolumes::of_node(&cx.shared.config.run_dir).release(&cx.uid)?;
-        // Neither waits for the other's success.
+        let taken_back = LogVolumes::of_node(&cx.shared.config.run_dir).release(&cx.uid);
+        // The disk waits neither for the shipper nor for the other volumes, and they do not wait for the disk.
         let removed = disk::release(cx).await;
+        taken_back?;
         cx.shared.storage.release(&cx.uid, false).await.and(removed)
     }
 

@@ -122,6 +122,24 @@ fn descriptor_that_outlives_its_pod_keeps_no_space() {
 }
 
 #[test]
+fn file_that_the_log_shipper_has_open_keeps_no_space() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let pod = limited("p", "Always", "write /v/file:x print written sleep");
+        assign_as_tenants(&node, &[&pod]).await;
+        node.wait_until_ready(&pod).await;
+        node.wait_for_log(&pod, "written\n").await;
+        let uid = pod.metadata.uid.as_ref().unwrap();
+        let shown = node.pods.as_ref().unwrap().volume_folder(uid, "v", false);
+        let _followed = File::open(shown.unwrap().join("file")).unwrap();
+        let disk = File::open(data_dir(&node, &pod).join("disk.img")).unwrap();
+        node.assign(&[]).await;
+        node.wait_until_gone(&pod).await;
+        assert_eq!(disk.metadata().unwrap().blocks(), 0);
+    });
+}
+
+#[test]
 fn empty_dir_survives_a_reboot_with_a_disk_and_in_a_pod_that_began_without() {
     for has_disk in [true, false] {
         on_node(|mut node| async move {
