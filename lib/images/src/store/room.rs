@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::Images;
 use crate::{Error, Progress, Settings};
 
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
@@ -36,9 +37,37 @@ impl Supply {
 
     /// Whether more than `granted` has gone since `before`, and the rest is within 1 % of the eviction's threshold.
     fn runs_out(self, before: Self, granted: u64, threshold_percent: u8) -> bool {
-        threshold_percent > 0
-            && before.free.saturating_sub(self.free) > granted
-            && self.free < self.total / 100 * (u64::from(threshold_percent) + 1)
+        before.free.saturating_sub(self.free) > granted && self.is_short(threshold_percent)
+    }
+
+    fn is_short(self, threshold_percent: u8) -> bool {
+        threshold_percent > 0 && self.free < self.total / 100 * (u64::from(threshold_percent) + 1)
+    }
+}
+
+impl Images {
+    /// Call it before a tenant's pull. Every pull may use a little of a nearly full disk, so many would fill it.
+    ///
+    /// # Errors
+    /// The free space or the free inodes are within 1 % of the eviction's threshold, or below it.
+    pub fn require_room_for_tenant(&self) -> Result<(), Error> {
+        let Some([bytes, inodes]) = Supply::at(&self.dir) else {
+            return Ok(());
+        };
+        let settings = &self.access.settings;
+        for (what, supply, percent) in [
+            ("space", bytes, settings.eviction_disk_percent),
+            ("inodes", inodes, settings.eviction_inodes_percent),
+        ] {
+            if supply.is_short(percent) {
+                return Err(Error::Other(format!(
+                    "a tenant pulls no image while less than {} % of the disk's {what} is free: \
+                     use another node, or make room on this one",
+                    u16::from(percent) + 1
+                )));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -23,6 +23,12 @@ pub(super) async fn mount(cx: &Context, desired: &Desired) -> Result<(), String>
     if disk.is_mounted() || (disk.file().is_none() && (!is_due || has_run_without())) {
         return Ok(());
     }
+    if disk.file().is_none() && cx.shared.availability.borrow().pressure.disk {
+        return Err(
+            "A tenant's pod gets no disk while the node has the condition DiskPressure: wait, or use another node"
+                .to_owned(),
+        );
+    }
     disk.mount(limit_bytes.unsigned_abs()).await.map_err(|why| {
         format!(
             "Unable to mount the disk of a tenant's pod, for which the node needs loop devices and the packages \

@@ -298,13 +298,20 @@ impl Pulls {
         let turns = request
             .is_of_tenant
             .then(|| cx.shared.pull_turns.of(&cx.namespace));
+        let images = Arc::clone(&cx.shared.images);
         let task = tokio::spawn(async move {
             let _turn = match turns {
                 Some(turns) => take_turn(turns, &request.name, &events).await,
                 None => None,
             };
             let running = counts.begin();
-            let pulled = pull(&*store, &request, &events).await;
+            let room = request
+                .is_of_tenant
+                .then(|| images.require_room_for_tenant());
+            let pulled = match room {
+                Some(Err(lack)) => Err(lack.to_string()),
+                _ => pull(&*store, &request, &events).await,
+            };
             running.end(pulled.is_ok());
             // Nobody receives it if the pod has gone.
             let _ = sender.send(pulled);

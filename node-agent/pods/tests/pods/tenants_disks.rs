@@ -177,3 +177,30 @@ fn empty_dir_survives_a_reboot_with_a_disk_and_in_a_pod_that_began_without() {
         });
     }
 }
+
+#[test]
+fn tenant_gets_neither_an_image_nor_a_disk_on_a_nearly_full_node() {
+    on_node(|mut node| async move {
+        node.config.settings.eviction.disk_percent = 100;
+        node.restart_agent().await;
+        let containers = json!([{"name": "a", "image": "127.0.0.1:1/absent:1"}]);
+        let puller = pod("puller", json!({"containers": containers}));
+        assign_as_tenants(&node, &[&puller]).await;
+        node.wait_for_event("Failed", "a tenant pulls no image")
+            .await;
+        node.assign(&[]).await;
+        node.wait_until_gone(&puller).await;
+
+        let pods = node.pods.as_ref().unwrap();
+        let mut availability = pods.availability();
+        let pressed = async { availability.wait_for(|it| it.pressure.disk).await.is_ok() };
+        tokio::select! {
+            is_pressed = pressed => assert!(is_pressed),
+            () = pods.monitor() => unreachable!(),
+        }
+        let writer = limited("writer", "Always", "sleep");
+        assign_as_tenants(&node, &[&writer]).await;
+        node.wait_for_event("FailedMount", "DiskPressure").await;
+        assert!(!data_dir(&node, &writer).join("disk.img").exists());
+    });
+}
