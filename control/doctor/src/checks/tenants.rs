@@ -1,5 +1,7 @@
 //! The safeguards that a tenant's namespace lacks, and those that a cluster with tenants lacks.
 
+use std::collections::BTreeSet;
+
 use fairlead_access::node::{NODE_RANGES, has_restricted_announcers, is_restricted_label};
 use fairlead_api::{
     doctor::Check,
@@ -8,7 +10,7 @@ use fairlead_api::{
     tenant::{OBJECT_NAME, policy_name},
 };
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_views::doctor::Subject;
+use fairlead_views::{doctor::Subject, vitals::Reading};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 
 use crate::{
@@ -164,7 +166,32 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
             "Give each member `--encryption-key-file`.",
         );
     }
+    if let Some(name) = member_on_tenants_disk(facts) {
+        lack(
+            &format!("A tenant has a pod on the machine of member {name}, and can fill its disk."),
+            "Move each member's data directory to a file system of its own, or run no agent on its machine.",
+        );
+    }
     lacks
+}
+
+/// The installer gives a machine's member and node one name. Only their sizes tell two file systems apart.
+fn member_on_tenants_disk(facts: &Facts) -> Option<&str> {
+    let (objects, mut used) = (&facts.objects, BTreeSet::new());
+    for namespace in objects.namespaces.iter().filter(|one| is_tenant(one)) {
+        let name = namespace.object_name().name;
+        for pod in objects.pods.in_namespace(&name) {
+            used.extend(pod.spec.as_ref().and_then(|spec| spec.node_name.clone()));
+        }
+    }
+    let size = |reading: &Reading| reading.vitals.disk.as_ref().map(|disk| disk.capacity_bytes);
+    let exposed = facts.members.iter().find(|member| {
+        let of_node = facts.nodes.readings.get(&member.name);
+        let of_node = of_node.and_then(|reading| size(reading.as_ref()));
+        let sizes = member.reading.as_ref().and_then(size).zip(of_node);
+        used.contains(&member.name) && sizes.is_some_and(|(own, other)| own == other)
+    });
+    exposed.map(|member| member.name.as_str())
 }
 
 /// In the earlier phases, nodes accept plain packets, and one node can make such a phase last.

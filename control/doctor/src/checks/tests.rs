@@ -713,6 +713,25 @@ fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
 }
 
 #[test]
+fn member_that_shares_its_disk_with_a_tenants_pod_is_found() {
+    let found = "warning ClusterUnhardened Cluster: It has tenants. A tenant has a pod on the machine of member n1,";
+    for (namespace, size_gib, expected) in [
+        ("bank", 100_u64, vec![found]),
+        ("bank", 80, vec![]),
+        ("shop", 100, vec![]),
+    ] {
+        let share = |facts: &mut Facts| {
+            let disk = json!({"disk": {"capacityBytes": size_gib << 30}});
+            "n1".clone_into(&mut facts.members[0].name);
+            facts.members[0].reading = Some(reading(disk));
+            let place = json!({"metadata": {"namespace": namespace}});
+            put(&mut facts.objects.pods, pod("writer", &[place]));
+        };
+        with_tenant(share, &expected);
+    }
+}
+
+#[test]
 fn encryption_is_no_safeguard_while_nodes_accept_plain_packets() {
     let found = "warning ClusterUnhardened Cluster: It has tenants. Its nodes do not encrypt their traffic.";
     for (rotating, expected) in [(false, vec![found]), (true, vec![])] {
