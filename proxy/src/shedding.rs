@@ -21,7 +21,7 @@ pub(crate) struct MemoryLimit {
     pub(crate) workers: u64,
 }
 
-/// What one connection has under way.
+/// The requests that one connection has under way.
 pub(crate) struct Load {
     pub(crate) peer: IpAddr,
     pub(crate) requests: u32,

@@ -83,11 +83,11 @@ pub enum ReferenceError {
     /// A [`Budget`](crate::Budget) is used up.
     #[error("{what} exceed the limit of {kib} KiB: {advice}")]
     Limit {
-        /// What has been charged.
+        /// The kind of content that was charged.
         what: &'static str,
         /// The limit.
         kib: usize,
-        /// What the pod's owner can do.
+        /// The remedy for the pod's owner.
         advice: &'static str,
     },
 }

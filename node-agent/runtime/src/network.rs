@@ -39,8 +39,8 @@ pub trait PodNetwork: Send + Sync {
         Ok(())
     }
 
-    /// Where this machine's own processes, probes among them, reach the pod that is connected and has
-    /// `address`. That is there, unless the address means something in the pod's own network only. `None` if the pod
+    /// The address at which this machine's own processes, such as probes, reach the pod that has `address`.
+    /// The two differ only if `address` has no meaning outside the pod's own network. `None` if the pod
     /// is not connected, because its address may then be another's.
     fn reached_at(&self, uid: &str, address: IpAddr) -> Option<IpAddr> {
         let _ = uid;

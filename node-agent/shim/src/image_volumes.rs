@@ -67,7 +67,7 @@ pub(super) fn add(spec: &mut Value, root: &Root, dir: &Path) -> Result<(), Strin
     Ok(())
 }
 
-/// What is left to do in the directory that is being copied.
+/// A remaining step in the directory that is being copied.
 enum Task {
     /// Copy this entry.
     Copy(OsString),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 const BYTES_PER_S: u64 = 2 << 20;
 /// A pod that has been quiet may write the bytes of this long at once.
 const BURST: Duration = Duration::from_secs(8);
-/// What the log adds to each line.
+/// The bytes that the log adds to each line.
 const PREFIX_BYTES: usize = 40;
 /// The cost of a reading beside its bytes.
 const READING_BYTES: usize = 256;

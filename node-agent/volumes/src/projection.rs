@@ -20,7 +20,7 @@ const DEFAULT_MODE: u32 = 0o644;
 const PART_BYTES: usize = 4096;
 
 impl Volumes<'_> {
-    /// What a volume made of objects holds. If it fits into `budget`, it is charged to that.
+    /// The content of a volume made of objects. If it fits into `budget`, it is charged to that.
     pub(super) fn projection<'a>(
         &'a self,
         volume: &'a Volume,

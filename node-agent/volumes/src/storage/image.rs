@@ -16,9 +16,9 @@ use super::{blocking, locked, loop_holder, tool};
 pub(super) const FILESYSTEM: &str = "ext4";
 /// The least that has room for a journal.
 const BYTES_MIN: u64 = 16 << 20;
-/// What volumes leave free for the logs and writable layers on the same disk.
+/// The space that volumes leave free for the logs and writable layers on the same disk.
 const FREE_BYTES_MIN: u64 = 1 << 30;
-/// What they leave above the threshold of evictions, in percent of the disk.
+/// The space that they leave above the threshold of evictions, in percent of the disk.
 const HEADROOM_PERCENT: u64 = 5;
 /// The layout of a large file system, because a small one may grow. A discard would undo the reservation.
 const MKFS: [&str; 11] = [
