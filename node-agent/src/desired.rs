@@ -354,6 +354,27 @@ mod tests {
     }
 
     #[test]
+    fn object_that_stays_does_not_keep_its_message() {
+        use fairlead_proto_node::control_message::Message;
+
+        let buffer = bytes::Bytes::from(vec![7; 64]);
+        let delta = |json| {
+            Message::Delta(Delta {
+                objects: vec![Object {
+                    json,
+                    ..Object::default()
+                }],
+                ..Delta::default()
+            })
+        };
+        let mut received = delta(buffer.slice(..2));
+        assert!(!buffer.is_unique());
+        received.detach().unwrap();
+        assert!(buffer.is_unique());
+        assert_eq!(received, delta(vec![7_u8; 2].into()));
+    }
+
+    #[test]
     fn unusable_name_is_set_aside_until_it_is_mended() {
         let alias = |name: &str, target: &str| DnsName {
             namespace: "shop".into(),

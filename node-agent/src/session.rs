@@ -295,6 +295,7 @@ impl Session {
     ) -> anyhow::Result<()> {
         shared.extend_from_slice(&message.shared);
         if let Some(state @ (Message::Snapshot(_) | Message::Delta(_))) = &mut message.message {
+            state.detach().context("a delta cannot be copied")?;
             let merged = state.merge_shared(&std::mem::take(shared));
             merged.context("the pieces of a state cannot be read")?;
         }

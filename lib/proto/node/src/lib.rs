@@ -21,6 +21,19 @@ pub fn uid_hash(uid: &str) -> u64 {
 }
 
 impl control_message::Message {
+    /// Gives each field of a Delta its own memory. A received field is a slice of the whole message's buffer, so one
+    /// small object that stays would keep all that came with it.
+    ///
+    /// # Errors
+    /// The copy cannot be decoded.
+    pub fn detach(&mut self) -> Result<(), DecodeError> {
+        if let Self::Delta(delta) = self {
+            let encoded = std::mem::take(delta).encode_to_vec();
+            delta.merge(encoded.as_slice())?;
+        }
+        Ok(())
+    }
+
     /// Completes a Snapshot or a Delta with the joined pieces of [`ControlMessage::shared`].
     ///
     /// # Errors
