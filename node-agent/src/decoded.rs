@@ -1,12 +1,11 @@
 //! Decodes the objects that the node's pods refer to.
 //!
-//! A pod's worker keeps its version of them for a whole step. So the versions share each ConfigMap and Secret whose
-//! JSON is the same, and it is decoded only once.
+//! The versions share each ConfigMap and Secret whose JSON is the same, so it is decoded only once.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use fairlead_pods::{Objects, StorageObjects};
+use fairlead_pods::{ObjectContent, Objects, StorageObjects};
 use fairlead_proto_node::Object;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde::de::DeserializeOwned;
@@ -16,12 +15,12 @@ use crate::{desired::Workload, sent_object::read};
 /// The ConfigMaps and Secrets of the latest version.
 #[derive(Default)]
 pub(crate) struct Decoded {
-    config_maps: Known<ConfigMap>,
-    secrets: Known<Secret>,
+    config_maps: Known,
+    secrets: Known,
 }
 
 /// The objects of one kind with their JSON, by namespace and name.
-type Known<K> = BTreeMap<(String, String), (Bytes, Arc<K>)>;
+type Known = BTreeMap<(String, String), (Bytes, Arc<ObjectContent>)>;
 
 impl Decoded {
     /// Makes the next version, and forgets the objects that it lacks.
@@ -44,8 +43,8 @@ impl Decoded {
                 }
             }
         }
-        let config_maps = renew(&mut self.config_maps, &config_maps);
-        let secrets = renew(&mut self.secrets, &secrets);
+        let config_maps = renew::<ConfigMap>(&mut self.config_maps, &config_maps);
+        let secrets = renew::<Secret>(&mut self.secrets, &secrets);
         Objects::sharing(config_maps, secrets)
             .with_storage(storage)
             .with_tenants(workload.tenants())
@@ -53,20 +52,26 @@ impl Decoded {
 }
 
 /// Replaces what is known by what was sent, and returns that. Decodes only what is new.
-fn renew<K: DeserializeOwned>(known: &mut Known<K>, sent: &[&Object]) -> Vec<Arc<K>> {
+fn renew<K: DeserializeOwned + Into<ObjectContent>>(
+    known: &mut Known,
+    sent: &[&Object],
+) -> BTreeMap<(String, String), Arc<ObjectContent>> {
     let mut before = std::mem::take(known);
     for object in sent {
         let key = (object.namespace.clone(), object.name.clone());
         let decoded = match before.remove(&key) {
             Some((json, decoded)) if is_same(&json, &object.json) => Some(decoded),
-            _ => read::<K>(&object.kind, &object.json).map(Arc::new),
+            _ => read::<K>(&object.kind, &object.json)
+                .map(|read| Arc::<ObjectContent>::new(read.into())),
         };
         if let Some(decoded) = decoded {
             // Always the new bytes, because the old ones would keep their whole message in memory.
             known.insert(key, (object.json.clone(), decoded));
         }
     }
-    let all = known.values().map(|(_, decoded)| Arc::clone(decoded));
+    let all = known
+        .iter()
+        .map(|(key, (_, decoded))| (key.clone(), Arc::clone(decoded)));
     all.collect()
 }
 
@@ -93,16 +98,18 @@ mod tests {
 
     #[test]
     fn versions_share_the_objects_that_have_not_changed() {
-        let mut known: Known<ConfigMap> = BTreeMap::new();
+        let mut known = Known::new();
+        let mut version =
+            |sent: &[&Object]| Vec::from_iter(renew::<ConfigMap>(&mut known, sent).into_values());
         let (kept, old) = (config_map("a", "1"), config_map("b", "1"));
-        let first = renew(&mut known, &[&kept, &old]);
-        let second = renew(&mut known, &[&kept, &config_map("b", "2")]);
+        let first = version(&[&kept, &old]);
+        let second = version(&[&kept, &config_map("b", "2")]);
         assert!(Arc::ptr_eq(&first[0], &second[0]));
-        assert_eq!(first[1].data.as_ref().unwrap()["key"], "1");
-        assert_eq!(second[1].data.as_ref().unwrap()["key"], "2");
+        assert_eq!(first[1].get("key"), Some(&b"1"[..]));
+        assert_eq!(second[1].get("key"), Some(&b"2"[..]));
 
         // A snapshot brings the same JSON again.
-        let third = renew(&mut known, &[&config_map("a", "1")]);
+        let third = version(&[&config_map("a", "1")]);
         assert_eq!(third.len(), 1);
         assert!(Arc::ptr_eq(&first[0], &third[0]));
         assert_eq!(Arc::strong_count(&second[1]), 1, "b is forgotten");

@@ -125,6 +125,7 @@ impl Roster {
         for (_, entry) in self.workers.iter().filter(|(uid, _)| !named.contains(*uid)) {
             entry.desired.send_if_modified(|desired| {
                 let is_new = !desired.removed;
+                desired.objects.forget();
                 (desired.terminating, desired.removed) = (true, true);
                 is_new
             });
@@ -172,8 +173,10 @@ impl Entry {
     /// The work of the pod's namespace, if that is a tenant's.
     fn tenants_work(&self, shared: &Shared) -> Option<Arc<NamespaceWork>> {
         let desired = self.desired.borrow();
-        let tenant = desired.objects.tenant_of(&desired.pod)?;
-        Some(shared.namespaces.of(tenant))
+        let namespace = desired.pod.metadata.namespace.as_deref()?;
+        desired
+            .is_of_tenant()
+            .then(|| shared.namespaces.of(namespace))
     }
 
     /// The pod with its latest status, which the control plane may not have yet.
@@ -402,12 +405,14 @@ impl Pods {
                 // A terminating pod cannot come back.
                 entry.desired.send_if_modified(|present| {
                     let terminating = present.terminating || desired.terminating;
+                    let has_other_objects = present.objects.follow(&desired.objects);
                     let next = Desired {
+                        objects: present.objects.clone(),
                         terminating,
                         termination: present.termination.clone(),
                         ..desired
                     };
-                    let differs = next != *present;
+                    let differs = has_other_objects || next != *present;
                     *present = next;
                     differs
                 });

@@ -7,11 +7,13 @@
 
 mod budget;
 mod containers;
+mod content;
 mod context;
 mod env_files;
 mod environment;
 pub mod ephemeral;
 pub mod fields;
+mod latest_objects;
 mod links;
 mod mounts;
 mod objects;
@@ -20,9 +22,11 @@ mod storage_objects;
 
 pub use budget::Budget;
 pub use containers::{Role, container, roles};
+pub use content::ObjectContent;
 pub use context::{ClusterService, ClusterServicePort, PodContext};
 pub use env_files::EnvFiles;
 pub use environment::Environment;
+pub use latest_objects::LatestObjects;
 pub use mounts::{BindMount, Device};
 pub use objects::{Objects, ReferenceError, Source};
 pub use priority::{CRITICAL_PRIORITY, is_critical, is_static, priority};

@@ -4,34 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::{
-    ByteString, Metadata,
+    Metadata,
     api::core::v1::{ConfigMap, Pod, Secret},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-use crate::StorageObjects;
+use crate::{ObjectContent, StorageObjects};
 
 /// All of them, by namespace and name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
-    config_maps: BTreeMap<(String, String), Shared<ConfigMap>>,
-    secrets: BTreeMap<(String, String), Shared<Secret>>,
+    config_maps: Contents,
+    secrets: Contents,
     /// The objects behind persistent volumes.
     pub storage: StorageObjects,
     /// The namespaces that are tenants'.
     tenants: BTreeSet<String>,
 }
 
-/// An object that several versions of [`Objects`] may hold.
-#[derive(Clone, Debug)]
-struct Shared<K>(Arc<K>);
-
-/// `Arc` itself would compare the contents even of one and the same object, because `K` is not `Eq`.
-impl<K: PartialEq> PartialEq for Shared<K> {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
-    }
-}
+/// By namespace and name. Several versions of [`Objects`] may hold the same content.
+type Contents = BTreeMap<(String, String), Arc<ObjectContent>>;
 
 /// A reference that leads nowhere: `CreateContainerConfigError` or a volume that waits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,6 +72,9 @@ pub enum ReferenceError {
     /// The variables for Services are not known yet.
     #[error("this node has not been told the cluster's Services yet")]
     Services,
+    /// The node no longer has the pod's objects.
+    #[error("the pod has been removed from this node")]
+    Removed,
     /// A [`Budget`](crate::Budget) is used up.
     #[error("{what} exceed the limit of {kib} KiB: {advice}")]
     Limit {
@@ -101,21 +96,14 @@ pub enum Source {
     Secret,
 }
 
-/// The two maps of a ConfigMap or a Secret.
-type Maps<'a> = (
-    Option<&'a BTreeMap<String, String>>,
-    Option<&'a BTreeMap<String, ByteString>>,
-);
-
-fn by_name<K: Metadata<Ty = ObjectMeta>>(
-    objects: impl IntoIterator<Item = Arc<K>>,
-) -> BTreeMap<(String, String), Shared<K>> {
+fn by_name<K: Metadata<Ty = ObjectMeta> + Into<ObjectContent>>(
+    objects: impl IntoIterator<Item = K>,
+) -> Contents {
     let named = objects.into_iter().filter_map(|object| {
         let metadata = object.metadata();
-        Some((
-            (metadata.namespace.clone()?, metadata.name.clone()?),
-            Shared(object),
-        ))
+        let key = (metadata.namespace.clone()?, metadata.name.clone()?);
+        let content: ObjectContent = object.into();
+        Some((key, Arc::new(content)))
     });
     named.collect()
 }
@@ -143,20 +131,14 @@ impl Objects {
         config_maps: impl IntoIterator<Item = ConfigMap>,
         secrets: impl IntoIterator<Item = Secret>,
     ) -> Self {
-        Self::sharing(
-            config_maps.into_iter().map(Arc::new),
-            secrets.into_iter().map(Arc::new),
-        )
+        Self::sharing(by_name(config_maps), by_name(secrets))
     }
 
-    /// Like [`Objects::new`], for objects that other versions hold too.
-    pub fn sharing(
-        config_maps: impl IntoIterator<Item = Arc<ConfigMap>>,
-        secrets: impl IntoIterator<Item = Arc<Secret>>,
-    ) -> Self {
+    /// Like [`Objects::new`], for contents that other versions hold too. The keys are namespace and name.
+    pub fn sharing(config_maps: Contents, secrets: Contents) -> Self {
         Self {
-            config_maps: by_name(config_maps),
-            secrets: by_name(secrets),
+            config_maps,
+            secrets,
             ..Self::default()
         }
     }
@@ -180,21 +162,18 @@ impl Objects {
         self.tenants.get(namespace).map(String::as_str)
     }
 
-    /// The API server lets no key be in both maps.
-    fn maps(
+    fn content(
         &self,
         source: Source,
         namespace: &str,
         name: &str,
-    ) -> Result<Maps<'_>, ReferenceError> {
-        let key = (namespace.to_owned(), name.to_owned());
-        let maps = match source {
-            Source::ConfigMap => (self.config_maps.get(&key))
-                .map(|Shared(object)| (object.data.as_ref(), object.binary_data.as_ref())),
-            Source::Secret => (self.secrets.get(&key))
-                .map(|Shared(object)| (object.string_data.as_ref(), object.data.as_ref())),
+    ) -> Result<&ObjectContent, ReferenceError> {
+        let all = match source {
+            Source::ConfigMap => &self.config_maps,
+            Source::Secret => &self.secrets,
         };
-        maps.ok_or_else(|| source.not_found(name))
+        let found = all.get(&(namespace.to_owned(), name.to_owned()));
+        found.map(Arc::as_ref).ok_or_else(|| source.not_found(name))
     }
 
     /// Everything an object holds.
@@ -204,11 +183,7 @@ impl Objects {
         namespace: &str,
         name: &str,
     ) -> Result<BTreeMap<&str, &[u8]>, ReferenceError> {
-        let (text, binary) = self.maps(source, namespace, name)?;
-        let (text, binary) = (text.into_iter().flatten(), binary.into_iter().flatten());
-        let text = text.map(|(key, value)| (key.as_str(), value.as_bytes()));
-        let binary = binary.map(|(key, value)| (key.as_str(), value.0.as_slice()));
-        Ok(binary.chain(text).collect())
+        Ok(self.content(source, namespace, name)?.entries())
     }
 
     /// One entry.
@@ -219,9 +194,7 @@ impl Objects {
         name: &str,
         key: &str,
     ) -> Result<&[u8], ReferenceError> {
-        let (text, binary) = self.maps(source, namespace, name)?;
-        let text = text.and_then(|all| all.get(key)).map(String::as_bytes);
-        let found = text.or_else(|| Some(binary?.get(key)?.0.as_slice()));
+        let found = self.content(source, namespace, name)?.get(key);
         found.ok_or_else(|| ReferenceError::NoKey {
             kind: source.kind(),
             name: name.to_owned(),
@@ -232,7 +205,7 @@ impl Objects {
     /// The uid of a Secret, if the node has it.
     pub fn secret_uid(&self, namespace: &str, name: &str) -> Option<String> {
         let secret = self.secrets.get(&(namespace.to_owned(), name.to_owned()))?;
-        secret.0.metadata.uid.clone()
+        secret.uid.clone()
     }
 
     /// One entry, as text.

@@ -28,7 +28,7 @@ use fairlead_api::quantity::Quantity;
 use fairlead_api::storage::{is_used, volumes};
 use fairlead_files::Tmpfs;
 use fairlead_podspec::{
-    BindMount, Budget, Device, Environment, Objects, PodContext, ReferenceError, roles,
+    BindMount, Budget, Device, Environment, LatestObjects, PodContext, ReferenceError, roles,
 };
 use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume, VolumeMount,
@@ -128,7 +128,9 @@ pub struct Volumes<'a> {
     /// With the resources that the node has allocated.
     pub pod: &'a Pod,
     /// The source of projected files.
-    pub objects: &'a Objects,
+    pub objects: &'a LatestObjects,
+    /// Whether the pod's namespace is a tenant's.
+    pub is_of_tenant: bool,
     /// The pod's newest tokens.
     pub tokens: Tokens,
     /// For the downward API.
@@ -148,7 +150,7 @@ impl Volumes<'_> {
     /// The first volume that fails and that a container uses. The others are prepared all the same, or a deleted
     /// ConfigMap would let the pod's token expire.
     pub fn prepare(&self) -> Result<(), VolumeError> {
-        let (mut in_memory, mut on_disk) = if self.is_of_tenant() {
+        let (mut in_memory, mut on_disk) = if self.is_of_tenant {
             (tenants::IN_MEMORY, tenants::ON_DISK)
         } else {
             (Budget::UNLIMITED, Budget::UNLIMITED)
@@ -168,10 +170,6 @@ impl Volumes<'_> {
         outcome
     }
 
-    fn is_of_tenant(&self) -> bool {
-        self.objects.tenant_of(self.pod).is_some()
-    }
-
     fn prepare_one(&self, volume: &Volume, budget: &mut Budget) -> Result<(), VolumeError> {
         if is_managed(volume) || volume.host_path.is_some() {
             return Ok(());
@@ -184,7 +182,14 @@ impl Volumes<'_> {
         let made = if let Some(empty_dir) = &volume.empty_dir {
             self.make_empty_dir(&path, empty_dir)
         } else {
-            let content = self.projection(volume, budget)?;
+            let objects = self
+                .objects
+                .get()
+                .map_err(|source| VolumeError::Reference {
+                    volume: volume.name.clone(),
+                    source,
+                })?;
+            let content = self.projection(volume, &objects, budget)?;
             // If an agent of version 0.1 has run the pod in between, containers may have mounted its copy.
             let copy = volume_path(&self.dir, &volume.name);
             let has_copy = copy != path && copy.exists();
@@ -315,7 +320,7 @@ impl Volumes<'_> {
                 look_up_host_path(lookups, &volume.name, host.clone()).await?;
             }
             let (target, sub_path) = paths_of(mount, environment, &mut budget)?;
-            if self.is_of_tenant() {
+            if self.is_of_tenant {
                 let checked = tenants::check_mount(self.pod, &target, sub_path.as_deref());
                 checked.map_err(|why| VolumeError::Unusable {
                     volume: volume.name.clone(),
@@ -492,6 +497,8 @@ fn mode(bits: u32) -> fs::Permissions {
 
 #[cfg(test)]
 mod tests {
+    use fairlead_podspec::Objects;
+
     use super::*;
 
     fn pod(volume: serde_json::Value) -> Pod {
@@ -511,7 +518,8 @@ mod tests {
     fn prepare(pod: &Pod, objects: &Objects, dir: &Path) -> Result<(), VolumeError> {
         Volumes {
             pod,
-            objects,
+            objects: &LatestObjects::new(objects.clone().into()),
+            is_of_tenant: objects.tenant_of(pod).is_some(),
             tokens: Tokens::default(),
             pod_context: &PodContext::default(),
             dir: dir.into(),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use fairlead_podspec::{Budget, ReferenceError, Source, fields, roles};
+use fairlead_podspec::{Budget, Objects, ReferenceError, Source, fields, roles};
 use k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ServiceAccountTokenProjection, Volume, VolumeMount,
     VolumeProjection,
@@ -24,10 +24,12 @@ impl Volumes<'_> {
     pub(super) fn projection<'a>(
         &'a self,
         volume: &'a Volume,
+        objects: &'a Objects,
         budget: &mut Budget,
     ) -> Result<Content<'a>, VolumeError> {
         let mut files = Projection {
             volumes: self,
+            objects,
             volume: &volume.name,
             files: BTreeMap::new(),
             budget: *budget,
@@ -109,6 +111,7 @@ impl Volumes<'_> {
 /// A projected volume being put together.
 struct Projection<'a> {
     volumes: &'a Volumes<'a>,
+    objects: &'a Objects,
     volume: &'a str,
     files: BTreeMap<PathBuf, ProjectedFile<'a>>,
     budget: Budget,
@@ -147,7 +150,7 @@ impl<'a> Projection<'a> {
         default_mode: u32,
     ) -> Result<(), VolumeError> {
         let volumes = self.volumes;
-        if volumes.is_of_tenant() {
+        if volumes.is_of_tenant {
             tenants::check_tokens(volumes.pod).map_err(|why| VolumeError::Unusable {
                 volume: self.volume.to_owned(),
                 why,
@@ -176,7 +179,7 @@ impl<'a> Projection<'a> {
         optional: Option<bool>,
         default_mode: u32,
     ) -> Result<(), VolumeError> {
-        let (pod, objects) = (self.volumes.pod, self.volumes.objects);
+        let (pod, objects) = (self.volumes.pod, self.objects);
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let Some(items) = items.filter(|items| !items.is_empty()) else {
             return match objects.entries(source, namespace, name) {

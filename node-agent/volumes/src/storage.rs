@@ -23,7 +23,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::storage;
-use fairlead_podspec::Objects;
+use fairlead_podspec::LatestObjects;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::OwnedMutexGuard;
 
@@ -94,7 +94,7 @@ impl Storage {
     ///
     /// # Errors
     /// The message of the event `FailedMount`.
-    pub async fn mount(&self, pod: &Pod, objects: &Objects) -> Result<(), String> {
+    pub async fn mount(&self, pod: &Pod, objects: &LatestObjects) -> Result<(), String> {
         let volumes: Vec<_> = storage::volumes(pod)
             .filter(|volume| is_managed(volume))
             .collect();
@@ -105,7 +105,11 @@ impl Storage {
                     volume.name
                 )
             };
-            let mounted = match resolve::volume(pod, volume, objects, &self.node) {
+            let resolved = match objects.get() {
+                Ok(latest) => resolve::volume(pod, volume, &latest, &self.node),
+                Err(error) => Err(error.to_string()),
+            };
+            let mounted = match resolved {
                 Ok(wanted) => self.mount_one(pod, &volume.name, wanted).await,
                 Err(why) => Err(why),
             };

@@ -112,12 +112,13 @@ impl Creation<'_> {
             .await
             .map_err(unusable)?;
         let environment = cx.in_turn(desired, || {
+            let objects = desired.objects.get()?;
             Environment::of(
                 container,
                 &desired.pod,
                 &inherited,
                 &names.kernel,
-                &desired.objects,
+                &objects,
                 &files,
                 &pod_context,
             )

@@ -2,37 +2,21 @@
 
 use std::sync::Arc;
 
-use fairlead_podspec::Objects;
+use fairlead_podspec::{LatestObjects, Objects};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
 use crate::pod::Failure;
 
 /// What the control plane and the node want of a pod.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Desired {
     pub(crate) pod: Arc<Pod>,
     pub(crate) terminating: bool,
     /// The control plane names the pod no more.
     pub(crate) removed: bool,
     pub(crate) termination: Option<Termination>,
-    pub(crate) objects: Arc<Objects>,
-}
-
-/// The node makes new [`Objects`] only if they differ. To compare them again for each pod would take long.
-impl PartialEq for Desired {
-    fn eq(&self, other: &Self) -> bool {
-        let Self {
-            pod,
-            terminating,
-            removed,
-            termination,
-            objects,
-        } = self;
-        Arc::ptr_eq(objects, &other.objects)
-            && (*terminating, *removed) == (other.terminating, other.removed)
-            && *termination == other.termination
-            && *pod == other.pod
-    }
+    pub(crate) objects: LatestObjects,
+    pub(crate) is_of_tenant: bool,
 }
 
 /// The node's decision that a pod must fail.
@@ -49,14 +33,15 @@ impl Desired {
             terminating: pod.metadata.deletion_timestamp.is_some(),
             removed: false,
             termination: None,
+            is_of_tenant: objects.tenant_of(&pod).is_some(),
             pod: Arc::new(pod),
-            objects,
+            objects: LatestObjects::new(objects),
         }
     }
 
     /// Whether the pod's namespace is a tenant's.
     pub(crate) fn is_of_tenant(&self) -> bool {
-        self.objects.tenant_of(&self.pod).is_some()
+        self.is_of_tenant
     }
 
     /// Whether the pod's spec sets a flag.

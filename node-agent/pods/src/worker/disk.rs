@@ -16,7 +16,7 @@ use crate::written;
 pub(super) async fn mount(cx: &Context, desired: &Desired) -> Result<(), String> {
     let limits = footprint::total_desired(&desired.pod, Side::Limits);
     let limit_bytes = footprint::of(&limits, "ephemeral-storage").value();
-    let is_due = desired.objects.tenant_of(&desired.pod).is_some() && limit_bytes > 0;
+    let is_due = desired.is_of_tenant() && limit_bytes > 0;
     // A pod that has run without a disk keeps its `emptyDir`s where they are.
     let has_run_without = || cx.data_dir().join("hosts").exists();
     let disk = cx.disk();

@@ -171,7 +171,7 @@ impl Pulls {
         container: &str,
         (name, policy): (Option<&str>, Option<&str>),
     ) -> Option<Arc<Image>> {
-        let (secrets, unusable) = pull_secrets(desired);
+        let (secrets, unusable) = pull_secrets(desired)?;
         let request = Request {
             name: name.unwrap_or_default().to_owned(),
             policy: match policy {
@@ -180,7 +180,7 @@ impl Pulls {
                 _ => Policy::IfNotPresent,
             },
             secrets,
-            is_of_tenant: desired.objects.tenant_of(&desired.pod).is_some(),
+            is_of_tenant: desired.is_of_tenant(),
         };
         let earlier = self.attempts.remove(container);
         let earlier = earlier.filter(|attempt| attempt.request == request);
@@ -369,9 +369,9 @@ async fn take_turn(
     turns.acquire_owned().await.ok()
 }
 
-/// The pod's `imagePullSecrets`, and the names of those that are missing or malformed.
-fn pull_secrets(desired: &Desired) -> (Vec<PullSecret>, Vec<String>) {
-    let (pod, objects) = (&desired.pod, &desired.objects);
+/// The pod's `imagePullSecrets`, and the names of those that are missing or malformed. `None` for a removed pod.
+fn pull_secrets(desired: &Desired) -> Option<(Vec<PullSecret>, Vec<String>)> {
+    let (pod, objects) = (&desired.pod, desired.objects.get().ok()?);
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let named = pod
         .spec
@@ -399,5 +399,5 @@ fn pull_secrets(desired: &Desired) -> (Vec<PullSecret>, Vec<String>) {
             None => unusable.push(name.clone()),
         }
     }
-    (secrets, unusable)
+    Some((secrets, unusable))
 }

@@ -157,6 +157,7 @@ impl PodVolumes {
         Volumes {
             pod: &desired.pod,
             objects: &desired.objects,
+            is_of_tenant: desired.is_of_tenant(),
             tokens: self.tokens.current(),
             pod_context,
             dir: cx.files_dir(),

@@ -147,17 +147,16 @@ impl Storage {
                     .is_none_or(|(due, _)| *due <= Instant::now())
                     && busy.insert(task.0.clone())
                 {
-                    let (storage, objects, name, volume) = (
-                        Arc::clone(&self),
-                        Arc::clone(&now),
-                        name.clone(),
-                        volume.clone(),
-                    );
+                    // The task must not keep this version of the objects, because it can take long.
+                    let secret = storage::csi(volume)
+                        .and_then(|source| source.node_expand_secret_ref.as_ref());
+                    let secrets = resolve::secrets(&now, secret);
+                    let (storage, name, volume) = (Arc::clone(&self), name.clone(), volume.clone());
                     running.spawn(async move {
                         (
                             name,
                             task,
-                            storage.perform(operation, &volume, &objects).await,
+                            storage.perform(operation, &volume, secrets).await,
                         )
                     });
                 }
@@ -184,7 +183,7 @@ impl Storage {
         &self,
         operation: Operation,
         volume: &PersistentVolume,
-        objects: &Objects,
+        expand_secrets: Result<BTreeMap<String, String>, String>,
     ) -> Result<Option<i64>, String> {
         let wanted = resolve::persistent(volume, None)?;
         let backing = wanted.source.backing();
@@ -214,12 +213,7 @@ impl Storage {
             }
             (Source::Csi(csi), Operation::Expand(bytes)) => {
                 let Some(user) = user else { return Ok(None) };
-                let secret =
-                    storage::csi(volume).and_then(|source| source.node_expand_secret_ref.as_ref());
-                let (driver, secrets) = (
-                    self.drivers.get(&csi.driver)?,
-                    resolve::secrets(objects, secret)?,
-                );
+                let (driver, secrets) = (self.drivers.get(&csi.driver)?, expand_secrets?);
                 driver
                     .expand(&self.root, (&wanted, csi), &user.path, bytes, secrets)
                     .await
