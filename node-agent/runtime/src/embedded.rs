@@ -16,15 +16,15 @@ use fairlead_podspec::Budget;
 use fairlead_shim::protocol::{
     CONFINEMENT_FILE, CONTAINERS_DIR, ContainerRecord, ContainerState, EXIT_FILE, Executed, Exit,
     IDENTITY_FILE, Phase, READY, RECORD_FILE, Request, Response, SANDBOX_FILE, SPEC_FILE,
-    STEPS_CONFINEMENT, STEPS_STREAMS, STEPS_SYSCTLS, Sandbox,
+    STEPS_CONFINEMENT, STEPS_OWN_PROCESSES, STEPS_STREAMS, STEPS_SYSCTLS, Sandbox,
 };
-use fairlead_shim::{Confinement, Identity, Sealed, Users, image_volumes, seccomp};
+use fairlead_shim::{
+    Confinement, Identity, Sealed, Users, image_volumes, open_pid_namespace, seccomp,
+};
 use fairlead_stream::Stream;
 use fairlead_stream::pod::StdioOptions;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
@@ -159,8 +159,12 @@ impl EmbeddedRuntime {
     }
 
     fn living_shim(&self, uid: &str) -> Option<i32> {
-        let text = fs::read_to_string(self.dir(uid).join(IDENTITY_FILE)).ok()?;
-        Identity::living(&text)
+        Identity::living(&self.shim_identity(uid))
+    }
+
+    /// Empty if the pod has had no shim.
+    fn shim_identity(&self, uid: &str) -> String {
+        fs::read_to_string(self.dir(uid).join(IDENTITY_FILE)).unwrap_or_default()
     }
 
     async fn wait_for_shim_to_end(&self, uid: &str) -> bool {
@@ -314,6 +318,13 @@ impl Runtime for EmbeddedRuntime {
         let fail = |error: &dyn std::fmt::Display| RuntimeError::new(&operation, error);
         let sandbox = read_sandbox(&self.dir(uid)).map_err(|error| fail(&error))?;
         let (mut spec, user) = spec::build(from)?;
+        if sandbox.steps < STEPS_OWN_PROCESSES
+            && let Some(path) = from.namespaces.processes.path()
+            && open_pid_namespace(&self.dir(uid), &path).is_none()
+        {
+            let why = "the processes that it should see have ended: recreate the pod";
+            return Err(fail(&why).into());
+        }
         if sandbox.steps < STEPS_SYSCTLS {
             for_libcontainers_builder(&mut spec, &crate::sysctls(from.pod), &user.home);
         }
@@ -444,7 +455,7 @@ impl Runtime for EmbeddedRuntime {
                     pid,
                     "the pod's shim did not end when asked: killing it"
                 );
-                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+                Identity::kill(&self.shim_identity(uid));
                 if !self.wait_for_shim_to_end(uid).await {
                     return Err(fail(&"the pod's shim cannot be killed"));
                 }

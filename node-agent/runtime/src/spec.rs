@@ -162,19 +162,28 @@ pub enum Processes {
     Nodes,
 }
 
+impl Processes {
+    /// The pod's namespace to join. The path leads through a process' number, so open it only by
+    /// [`fairlead_shim::open_pid_namespace`].
+    pub(crate) fn path(&self) -> Option<PathBuf> {
+        match self {
+            Self::Pods(path) => Some(path.clone()),
+            Self::Targets { pid, .. } => Some(format!("/proc/{pid}/ns/pid").into()),
+            Self::Own | Self::Nodes => None,
+        }
+    }
+}
+
 impl Namespaces {
     fn to_list(&self, has_own_cgroups: bool) -> Vec<Value> {
         let mut namespaces = vec![json!({"type": "mount"})];
         if has_own_cgroups {
             namespaces.push(json!({"type": "cgroup"}));
         }
-        match &self.processes {
-            Processes::Own => namespaces.push(json!({"type": "pid"})),
-            Processes::Pods(path) => namespaces.push(json!({"type": "pid", "path": path})),
-            Processes::Targets { pid, .. } => {
-                namespaces.push(json!({"type": "pid", "path": format!("/proc/{pid}/ns/pid")}));
-            }
-            Processes::Nodes => {}
+        if let Some(path) = self.processes.path() {
+            namespaces.push(json!({"type": "pid", "path": path}));
+        } else if self.processes == Processes::Own {
+            namespaces.push(json!({"type": "pid"}));
         }
         if !self.host_ipc {
             // The shim's, which its children are in already. An older shim refuses its sysctls unless it is named.

@@ -12,12 +12,14 @@ use libcgroups::common::{
 use libcontainer::container::Container;
 use libcontainer::namespaces::Namespaces;
 use libcontainer::oci_spec::runtime::{Linux, LinuxNamespaceType, Spec};
+use nix::sched::{CloneFlags, setns};
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::direct_mounts::Trees;
 use super::identity::Identity;
 use super::process::Waiting;
+use super::processes::open_pid_namespace;
 use super::program::Program;
 use super::protocol::{ContainerRecord, RECORD_FILE, SANDBOX_FILE, SPEC_FILE, Sandbox};
 use super::root::Root;
@@ -83,9 +85,10 @@ fn create(container_dir: &Path) -> Result<(), String> {
     // Only a process's children enter a pid namespace. Other containers may share it, and must not find the node's
     // network in the new process's /proc/PID/net.
     let is_early = |kind| matches!(kind, LinuxNamespaceType::Pid | LinuxNamespaceType::Network);
-    enter_namespaces(linux, is_early)?;
+    let pod_dir = pod_dir_of(container_dir)?;
+    enter_namespaces(pod_dir, linux, is_early)?;
     let process = Waiting::fork(&program, || {
-        enter_namespaces(linux, |kind| !is_early(kind))?;
+        enter_namespaces(pod_dir, linux, |kind| !is_early(kind))?;
         mounts::enter(&open_root()?, &spec, &mut direct)?;
         streams.connect(program.uid())?;
         direct.cover_dev()
@@ -109,12 +112,19 @@ fn create(container_dir: &Path) -> Result<(), String> {
 }
 
 fn enter_namespaces(
+    pod_dir: &Path,
     linux: &Linux,
     is_due: impl Fn(LinuxNamespaceType) -> bool,
 ) -> Result<(), String> {
     let list = linux.namespaces().as_ref();
     let namespaces = Namespaces::try_from(list).cannot("understand the namespaces")?;
     for one in list.into_iter().flatten().filter(|one| is_due(one.typ())) {
+        if let (LinuxNamespaceType::Pid, Some(path)) = (one.typ(), one.path()) {
+            let namespace = open_pid_namespace(pod_dir, path)
+                .ok_or("the processes that the container should see have ended")?;
+            setns(namespace, CloneFlags::CLONE_NEWPID).cannot("enter the pid namespace")?;
+            continue;
+        }
         let entered = namespaces.unshare_or_setns(one);
         match one.path() {
             Some(path) => entered.cannot(format_args!("enter the namespace {}", path.display())),
@@ -174,14 +184,17 @@ fn is_out_of_memory(error: &(dyn Error + 'static)) -> bool {
 
 /// Reads what the agent and the shim wrote about a container and its pod.
 pub(super) fn load(container_dir: &Path) -> Result<(Sandbox, ContainerRecord), String> {
-    let pod_dir = container_dir
-        .parent()
-        .and_then(Path::parent)
-        .ok_or_else(|| format!("{} is not in a pod's directory", container_dir.display()))?;
     Ok((
-        read(&pod_dir.join(SANDBOX_FILE))?,
+        read(&pod_dir_of(container_dir)?.join(SANDBOX_FILE))?,
         read(&container_dir.join(RECORD_FILE))?,
     ))
+}
+
+fn pod_dir_of(container_dir: &Path) -> Result<&Path, String> {
+    container_dir
+        .parent()
+        .and_then(Path::parent)
+        .ok_or_else(|| format!("{} is not in a pod's directory", container_dir.display()))
 }
 
 #[cfg(test)]

@@ -13,10 +13,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::failure::Cannot;
+use crate::identity::Identity;
 use crate::sys;
 
 /// The annotation of an OCI spec with the agent's process id and the mounts, as JSON.
 const ANNOTATION: &str = "net.fairlead.io/grafts";
+/// The annotation with the agent's [`Identity`]. An older agent does not write it.
+const AGENT_ANNOTATION: &str = "net.fairlead.io/grafts-agent";
 
 /// A directory of the node, and its place in the container.
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,6 +40,8 @@ pub fn annotate(spec: &mut Value, direct_mounts: Vec<DirectMount>) {
         spec["annotations"][ANNOTATION] = json!([std::process::id(), direct_mounts])
             .to_string()
             .into();
+        let agent = Identity::of(std::process::id() as i32);
+        spec["annotations"][AGENT_ANNOTATION] = agent.map(|it| it.0).unwrap_or_default().into();
     }
 }
 
@@ -53,8 +58,13 @@ impl Trees {
         let (agent_pid, direct_mounts): (i32, Vec<DirectMount>) =
             serde_json::from_str(annotation).cannot("read the direct mounts")?;
         let own = File::open("/proc/self/ns/mnt").cannot("open the pod's mount namespace")?;
-        File::open(format!("/proc/{agent_pid}/ns/mnt"))
-            .and_then(|node| Ok(setns(node, CloneFlags::CLONE_NEWNS)?))
+        let node = File::open(format!("/proc/{agent_pid}/ns/mnt"));
+        // If the agent still lives, no other process can have had its pid in between.
+        let agent = spec["annotations"][AGENT_ANNOTATION].as_str();
+        if agent.is_some_and(|agent| Identity::living(agent).is_none()) {
+            return Err("the agent ended while the container was starting".to_owned());
+        }
+        node.and_then(|node| Ok(setns(node, CloneFlags::CLONE_NEWNS)?))
             .cannot("enter the agent's mount namespace")?;
         let trees = direct_mounts.into_iter().map(|direct| {
             let (source, target) = (direct.source.display(), direct.target.display());
@@ -91,4 +101,17 @@ fn copy(direct: &DirectMount) -> io::Result<OwnedFd> {
         sys::restrict_mount(tree.as_fd(), libc::MOUNT_ATTR_RDONLY, false)?;
     }
     Ok(tree)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_process_with_the_agents_number_gives_no_mounts() {
+        let pid = std::process::id();
+        let spec = json!({"annotations": {ANNOTATION: format!("[{pid}, []]"), AGENT_ANNOTATION: format!("{pid} 0")}});
+        let refusal = Trees::open(&spec).err().unwrap();
+        assert!(refusal.contains("the agent ended"), "{refusal}");
+    }
 }

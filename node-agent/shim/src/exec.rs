@@ -111,10 +111,7 @@ pub(super) fn start(
 
 /// The container's first process, if it runs.
 fn first_process(container_dir: &Path) -> Option<(i32, OwnedFd)> {
-    let identity = fs::read_to_string(container_dir.join(STARTED_FILE)).ok()?;
-    let pidfd = sys::pidfd_open(Identity::living(&identity)?).ok()?;
-    // If it still lives, no other process can have had its pid in between.
-    Some((Identity::living(&identity)?, pidfd))
+    Identity::open(&fs::read_to_string(container_dir.join(STARTED_FILE)).ok()?)
 }
 
 /// Describes the command as the container's own process but for what it runs: its user, its rights, its environment

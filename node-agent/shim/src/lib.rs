@@ -55,6 +55,7 @@ pub use cgroup::{Mounts, PodCgroups};
 pub use confinement::Confinement;
 pub use identity::Identity;
 pub use priority::protect_agent;
+pub use processes::open_pid_namespace;
 pub use program::ACCOUNT_FILE_BYTES_MAX;
 pub use root::Root;
 pub use sealed::Sealed;

@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -17,13 +17,41 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Gid, Uid, chdir, pivot_root, setgid, setgroups, setuid};
 
-use super::protocol::{PROCESSES, READY, SANDBOX_FILE, Sandbox};
+use super::identity::{Identity, parent_of};
+use super::protocol::{IDENTITY_FILE, PROCESSES, READY, SANDBOX_FILE, Sandbox};
+use super::root::path_of;
 
 /// Who owns nothing: `nobody`.
 const NOBODY: u32 = 65_534;
 
-/// Has the namespace made, by a step of its own: whoever makes one starts all further processes in it.
-pub(super) fn start(sandbox: &Sandbox, pod_dir: &Path) -> Result<(), String> {
+/// Opens a pid namespace of the pod in `pod_dir`. `path` is `/proc/PID/ns/pid`, or the pod's link to such a path.
+///
+/// `None` if that process has ended, because a process of any other pod or of the node may have its number by now.
+pub fn open_pid_namespace(pod_dir: &Path, path: &Path) -> Option<fs::File> {
+    let path = if path.ends_with(PROCESSES) {
+        fs::read_link(path).ok()?
+    } else {
+        path.to_owned()
+    };
+    // An open directory of /proc stays with its process, so both readings below are of the same one.
+    let held = fs::File::open(path.parent()?.parent()?).ok()?;
+    let process = path_of(&held);
+    let namespace = fs::File::open(process.join("ns/pid")).ok()?;
+    let parent = parent_of(&process)?;
+    let shim = Identity::living(&fs::read_to_string(pod_dir.join(IDENTITY_FILE)).ok()?)?;
+    // The shim's steps are its children too, but they are in the node's namespace.
+    let of_node = fs::metadata("/proc/self/ns/pid").ok()?;
+    let is_of_node = namespace.metadata().ok()?.ino() == of_node.ino();
+    (parent == shim && !is_of_node).then_some(namespace)
+}
+
+/// Has the namespace made if the pod shares one and lacks it. Whoever makes one starts all further processes in it, so a
+/// step does that. A pod can end the first process, for example by using up its memory.
+pub(super) fn ensure(sandbox: &Sandbox, pod_dir: &Path) -> Result<(), String> {
+    if !sandbox.shares_processes || open_pid_namespace(pod_dir, &pod_dir.join(PROCESSES)).is_some()
+    {
+        return Ok(());
+    }
     let fail = |why: &dyn std::fmt::Display| format!("cannot share the pod's processes: {why}");
     let step = Command::new("/proc/self/exe")
         .args(&sandbox.step_args)

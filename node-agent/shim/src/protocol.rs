@@ -34,13 +34,15 @@ pub const EXIT_FILE: &str = "exit.json";
 pub const READY: &str = "ready";
 
 /// The version of the shim and its steps. A shim keeps its version when the agent is upgraded.
-pub const STEPS: u32 = STEPS_SYSCTLS;
+pub const STEPS: u32 = STEPS_OWN_PROCESSES;
 /// The first version with a [`Confinement`](super::confinement::Confinement).
 pub const STEPS_CONFINEMENT: u32 = 1;
 /// The first version with terminals, [`Request::Spawn`] and [`Request::Attach`].
 pub const STEPS_STREAMS: u32 = 2;
 /// The first version that sets [`Sandbox::sysctls`], finds `HOME` safely, and makes an image's volumes.
 pub const STEPS_SYSCTLS: u32 = 3;
+/// The first version that checks whether a pid namespace is the pod's own, and makes a shared one again after its end.
+pub const STEPS_OWN_PROCESSES: u32 = 4;
 
 /// What the containers of a pod share.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -52,9 +52,7 @@ pub(super) fn run(pod_dir: &Path) -> Result<(), String> {
     isolate(&sandbox).map_err(|error| fail("make the pod's namespaces", &error))?;
     sysctls::apply(&sandbox)?;
     sandbox.tmpfs.iter().try_for_each(mount_tmpfs)?;
-    if sandbox.shares_processes {
-        processes::start(&sandbox, pod_dir)?;
-    }
+    processes::ensure(&sandbox, pod_dir)?;
     let containers = ended_containers(pod_dir).map_err(|error| fail("read past exits", &error))?;
     let listener = listen(pod_dir).map_err(|error| fail("listen", &error))?;
     let identity = Identity::of(std::process::id() as i32)
@@ -377,6 +375,7 @@ impl Shim {
         {
             return Ok(());
         }
+        processes::ensure(&self.sandbox, &self.pod_dir)?;
         self.containers
             .push(Container::create(&self.sandbox, &self.pod_dir, record));
         Ok(())

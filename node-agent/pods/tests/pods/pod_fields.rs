@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::{Value, json};
 
-use crate::node::{Node, container, on_node, pod};
+use crate::node::{IMAGE, Node, container, on_node, pod};
 
 /// A namespace of a process, as the kernel names it.
 fn namespace(pid: i32, kind: &str) -> PathBuf {
@@ -105,7 +105,7 @@ fn containers_share_the_namespaces_they_ask_for() {
     on_node(|mut node| async move {
         let two = json!([{"name": "a", "args": ["sleep"]}, {"name": "b", "args": ["sleep"]}]);
         let spec = json!({"shareProcessNamespace": true, "containers": two});
-        let shared = run(&mut node, "shared", spec).await;
+        let mut shared = run(&mut node, "shared", spec).await;
         let (a, b) = (node.pid(&shared, "a-0"), node.pid(&shared, "b-0"));
         let own = std::process::id() as i32;
         assert_eq!(namespace(a, "pid"), namespace(b, "pid"));
@@ -125,6 +125,21 @@ fn containers_share_the_namespaces_they_ask_for() {
         assert_eq!(namespace(first, "net"), namespace(a, "net"));
         let root = fs::read_dir(format!("/proc/{first}/root")).unwrap();
         assert_eq!(root.count(), 0);
+        // As if the first process had ended, and a process outside the pod had got its number.
+        let link = node.run_dir(&shared).join("processes");
+        fs::remove_file(&link).unwrap();
+        std::os::unix::fs::symlink(format!("/proc/{own}/ns/pid"), &link).unwrap();
+        let later = json!([{"name": "e", "image": IMAGE, "args": ["sleep"]}]);
+        shared.spec.as_mut().unwrap().ephemeral_containers = serde_json::from_value(later).unwrap();
+        node.assign(&[&shared]).await;
+        node.wait_for(&shared, "the later container runs", |status| {
+            json!(status.ephemeral_container_statuses)[0]["state"]["running"].is_object()
+        })
+        .await;
+        assert_ne!(
+            namespace(node.pid(&shared, "e-0"), "pid"),
+            namespace(own, "pid")
+        );
         node.assign(&[]).await;
         node.wait_until_gone(&shared).await;
         node.assert_nothing_left();
