@@ -92,6 +92,12 @@ impl Ledger {
         Ok(())
     }
 
+    /// The thousandths of a processor that a pod holds.
+    pub(crate) fn cpu_millis(&self, uid: &str) -> i64 {
+        let [_, cpu, ..] = lock(&self.held).get(uid).copied().unwrap_or_default();
+        cpu
+    }
+
     pub(crate) fn release(&self, uid: &str) {
         if lock(&self.held).remove(uid).is_some() {
             self.freed.send_replace(());

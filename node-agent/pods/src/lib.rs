@@ -21,10 +21,10 @@ mod pod;
 mod pods;
 mod pressure;
 mod probes;
-mod process_shares;
 mod pull_counts;
 mod pull_turns;
 mod report;
+mod tenant_shares;
 mod worker;
 mod written;
 

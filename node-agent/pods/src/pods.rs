@@ -40,9 +40,9 @@ use crate::logs::{self, LogRequest};
 use crate::namespace_work::{NamespaceWork, Namespaces, aside};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
-use crate::process_shares::Tenants;
 use crate::pull_turns::PullTurns;
 use crate::report::Report;
+use crate::tenant_shares::Tenants;
 use crate::worker::{Desired, Shared, Termination, Worker, has_ended};
 
 /// Why the node's pods could not be taken up or removed.

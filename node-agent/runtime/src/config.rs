@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use fairlead_api::NodeName;
 use fairlead_api::quantity::Quantity;
 use fairlead_api::runtime_class::EMBEDDED_HANDLERS;
+use fairlead_shim::protocol::SANDBOX_FILE;
 use fairlead_shim::{Mounts, PodCgroups, SHIM_ARGUMENT};
 
 use crate::{RuntimeSettings, Settings, sysctls};
@@ -76,11 +78,56 @@ impl Config {
 
     /// The same, for a caller that has the machine's hierarchies already.
     pub fn groups_among(&self, mounts: &Mounts, uid: &str) -> PodCgroups {
+        let parent = fs::read_link(self.pod_parent_link(uid)).unwrap_or_default();
         if self.pod_slice_mark(uid).exists() {
-            PodCgroups::of_slice(mounts, &self.cgroup_prefix, uid)
+            PodCgroups::of_slice(mounts, &self.prefix_with(&parent), uid)
         } else {
-            PodCgroups::of_pod(mounts, &self.cgroup_prefix, &self.cgroup_v2, uid)
+            self.plain_groups(mounts, &parent, uid)
         }
+    }
+
+    /// Places a tenant's pod below the cgroup of that tenant. A pod that has a sandbox or cgroups already stays where it is.
+    ///
+    /// # Errors
+    /// The pod's data directory is missing or cannot be written.
+    pub fn place_below_tenant(
+        &self,
+        mounts: &Mounts,
+        uid: &str,
+        namespace: &str,
+    ) -> io::Result<()> {
+        if self.is_below_tenant(uid)
+            || self.pod_run_dir(uid).join(SANDBOX_FILE).exists()
+            || self.groups_among(mounts, uid).exist()
+        {
+            return Ok(());
+        }
+        symlink(tenants_group(namespace), self.pod_parent_link(uid))
+    }
+
+    /// Whether the parents of the pod's cgroups are its tenant's.
+    pub fn is_below_tenant(&self, uid: &str) -> bool {
+        self.pod_parent_link(uid).is_symlink()
+    }
+
+    /// Removes the cgroups of a tenant whose last pod has gone. A slice is left to systemd.
+    pub fn remove_tenants_groups(&self, mounts: &Mounts, namespace: &str) {
+        let of_any_pod = self.plain_groups(mounts, &tenants_group(namespace), "");
+        of_any_pod.parents().remove_empty();
+    }
+
+    fn plain_groups(&self, mounts: &Mounts, parent: &Path, uid: &str) -> PodCgroups {
+        let (prefix, unified) = (self.prefix_with(parent), self.cgroup_v2.join(parent));
+        PodCgroups::of_pod(mounts, &prefix, &unified, uid)
+    }
+
+    fn prefix_with(&self, parent: &Path) -> String {
+        format!("{}/{}", self.cgroup_prefix, parent.display())
+    }
+
+    /// The link whose target names the cgroup above a tenant's pod. Unlike a file, it can be read without a free descriptor.
+    fn pod_parent_link(&self, uid: &str) -> PathBuf {
+        self.pod_data_dir(uid).join("cgroup-parent")
     }
 
     /// The file that exists if the pod's runtime leaves its cgroups to systemd.
@@ -170,4 +217,9 @@ impl Config {
         }
         Ok(())
     }
+}
+
+/// It begins as a pod's name does, so [`Mounts::remove_node`] finds both.
+fn tenants_group(namespace: &str) -> PathBuf {
+    format!("pods-of-{namespace}").into()
 }

@@ -67,7 +67,7 @@ impl Limits {
         let quota_us = milli(limits).saturating_mul(CPU_PERIOD_US) / 1000;
         let memory_bytes = footprint::of(limits, "memory").value();
         Self {
-            shares: (milli(requests).saturating_mul(1024) / 1000).clamp(SHARES_MIN, SHARES_MAX),
+            shares: shares_of(milli(requests)),
             quota_us: (quota_us > 0).then_some(quota_us.max(QUOTA_US_MIN)),
             memory_bytes: (memory_bytes > 0).then_some(memory_bytes),
         }
@@ -163,6 +163,30 @@ pub fn limit_huge_pages(groups: &PodCgroups, limits: &Amounts) -> io::Result<()>
         }
     }
     Ok(())
+}
+
+/// Gives a tenant's group, if it exists, the CPU weight of one pod that requests `cpu_millis`.
+///
+/// # Errors
+/// The weight cannot be written.
+pub fn weigh_tenant(groups: &PodCgroups, cpu_millis: i64) -> io::Result<()> {
+    let Some(group) = groups.of_controller("cpu") else {
+        return Ok(());
+    };
+    let shares = shares_of(cpu_millis);
+    let written = if groups.is_unified() {
+        write_file(&group, "cpu.weight", &weight(shares).to_string())
+    } else {
+        write_file(&group, "cpu.shares", &shares.to_string())
+    };
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+fn shares_of(cpu_millis: i64) -> i64 {
+    (cpu_millis.saturating_mul(1024) / 1000).clamp(SHARES_MIN, SHARES_MAX)
 }
 
 /// A limit without a request is also the request.

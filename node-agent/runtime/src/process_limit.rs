@@ -43,28 +43,38 @@ pub fn limit_processes(groups: &PodCgroups, settings: &Settings) -> io::Result<(
     fs::write(file, most)
 }
 
-/// Sets the limits of one tenant's pods so that they add up to its share at most. Pods have no common group that could
-/// have that limit, so call this again at intervals, and before one of them starts. Blocks.
+/// Divides one tenant's share among its groups, `parents`, and those of its `pods` that are below none of them. Usually one
+/// group gets all of it. The share depends on the rest of the machine, so call this again at intervals, and before a pod
+/// starts. Blocks.
 ///
 /// # Errors
 /// A limit cannot be written.
-pub fn share_processes(pods: &[PodCgroups], settings: &Settings) -> io::Result<()> {
+pub fn share_processes(
+    parents: &[PodCgroups],
+    pods: &[PodCgroups],
+    settings: &Settings,
+) -> io::Result<()> {
     let machine = MachineSample::take();
     let of_pod = pod_limit(settings, &machine);
-    if of_pod == 0 {
-        return Ok(());
-    }
-    let groups = pods.iter().filter_map(|pod| {
-        let group = pod.of_controller(CONTROLLER)?;
+    // A tenant's group outlives its pods, so a limit that was turned off must be lifted there.
+    let (pods, configured) = match of_pod {
+        0 => (&pods[..0], Some(0)),
+        _ => (pods, settings.tenant_processes),
+    };
+    let parents = parents.iter().map(|parent| (parent, LIMIT_MAX));
+    let all = parents.chain(pods.iter().map(|pod| (pod, of_pod)));
+    let groups = all.filter_map(|(one, ceiling)| {
+        let group = one.of_controller(CONTROLLER)?;
         let used = fs::read_to_string(group.join("pids.current")).ok()?;
-        Some((group.join("pids.max"), used.trim().parse::<u64>().ok()?))
+        let used = used.trim().parse::<u64>().ok()?;
+        Some((group.join("pids.max"), used, u64::from(ceiling)))
     });
     let groups = Vec::from_iter(groups);
-    let used = groups.iter().map(|(_, used)| used).sum();
+    let used = groups.iter().map(|(_, used, _)| used).sum();
     let free = machine.tasks_max.saturating_sub(machine.tasks);
-    let room = room_of_each(settings.tenant_processes, free, used, groups.len());
-    for (file, used) in groups {
-        let most = used.saturating_add(room).min(of_pod.into()).to_string();
+    let room = room_of_each(configured, free, used, groups.len());
+    for (file, used, ceiling) in groups {
+        let most = used.saturating_add(room).min(ceiling).to_string();
         // Otherwise the pod has just gone.
         if fs::read_to_string(&file).is_ok_and(|text| text.trim() != most)
             && let Err(error) = fs::write(&file, most)
@@ -76,15 +86,15 @@ pub fn share_processes(pods: &[PodCgroups], settings: &Settings) -> io::Result<(
     Ok(())
 }
 
-/// How many processes each of a tenant's `pods` may add. By default, a tenant thus never has more than are `free`, and
+/// How many processes each of a tenant's `groups` may add. By default, a tenant thus never has more than are `free`, and
 /// every further tenant finds room.
-fn room_of_each(configured: Option<u32>, free: u64, used: u64, pods: usize) -> u64 {
+fn room_of_each(configured: Option<u32>, free: u64, used: u64, groups: usize) -> u64 {
     let share = match configured {
         Some(0) => u64::MAX,
         Some(most) => most.into(),
         None => free.midpoint(used),
     };
-    share.saturating_sub(used) / pods.max(1) as u64
+    share.saturating_sub(used) / groups.max(1) as u64
 }
 
 /// 0 means none.
@@ -133,6 +143,32 @@ mod tests {
         ] {
             let room = room_of_each(configured, free, used, pods);
             assert_eq!(room, expected, "{configured:?} {free} {used} {pods}");
+        }
+    }
+
+    #[test]
+    fn pod_outside_its_tenants_group_counts_towards_the_share() {
+        let node = tempfile::tempdir().unwrap();
+        let dirs = ["tenant", "podold"].map(|name| node.path().join(name));
+        for (dir, used) in dirs.iter().zip(["200", "20"]) {
+            fs::create_dir(dir).unwrap();
+            fs::write(dir.join("pids.current"), used).unwrap();
+            fs::write(dir.join("pids.max"), "max").unwrap();
+        }
+        let mounts = Mounts::parse("");
+        let parent = PodCgroups::of_pod(&mounts, "", &dirs[0], "new").parents();
+        let old = PodCgroups::of_pod(&mounts, "", node.path(), "old");
+        let (parents, pods) = ([parent], [old]);
+        for (of_pod, expected) in [(100, ["240", "60"]), (0, ["4194304", "60"])] {
+            let settings = Settings {
+                processes: Some(of_pod),
+                tenant_processes: Some(300),
+                ..Settings::default()
+            };
+            share_processes(&parents, &pods, &settings).unwrap();
+            let files = dirs.each_ref().map(|dir| dir.join("pids.max"));
+            let limits = files.map(|file| fs::read_to_string(file).unwrap());
+            assert_eq!(limits, expected);
         }
     }
 

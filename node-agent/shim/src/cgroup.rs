@@ -22,8 +22,8 @@ const SLICE_SUFFIX: &str = ".slice";
 /// The v1 controllers from which language runtimes learn their limits.
 const VISIBLE_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
 
-/// The groups of one pod.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The groups of one pod, or their [parents](Self::parents).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodCgroups {
     /// Mount points of the v1 hierarchies; empty where there are none.
     legacy_mounts: Vec<PathBuf>,
@@ -64,6 +64,25 @@ impl PodCgroups {
             unified: mounts.unified.join(&path),
             legacy: path,
             unified_mount: mounts.unified.clone(),
+        }
+    }
+
+    /// The groups directly above the pod's.
+    pub fn parents(mut self) -> Self {
+        self.legacy.pop();
+        self.unified.pop();
+        self
+    }
+
+    /// Whether the pod has a group in any hierarchy.
+    pub fn exist(&self) -> bool {
+        self.groups().any(|group| group.exists())
+    }
+
+    /// Removes those of the groups that hold neither a process nor another group.
+    pub fn remove_empty(&self) {
+        for group in self.groups() {
+            let _missing_or_in_use = fs::remove_dir(group);
         }
     }
 

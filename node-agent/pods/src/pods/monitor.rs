@@ -28,7 +28,7 @@ use crate::written;
 
 /// After its grace, a pod needs this long to be killed and reported.
 const END_WAIT: Duration = Duration::from_secs(3);
-/// How often the pods of a tenant get new parts of its share of processes.
+/// How often a tenant's shares of processes and CPU are set anew.
 const SHARING_PERIOD: Duration = Duration::from_secs(1);
 
 impl Pods {
@@ -37,7 +37,7 @@ impl Pods {
         tokio::join!(
             self.record_usage(),
             self.relieve_pressure(),
-            self.share_processes(),
+            self.renew_shares(),
             self.watch_volumes()
         );
     }
@@ -134,14 +134,14 @@ impl Pods {
         }
     }
 
-    async fn share_processes(&self) {
+    async fn renew_shares(&self) {
         let mut ticks = interval(SHARING_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
             if !self.shared.tenants.is_empty() {
                 let shared = Arc::clone(&self.shared);
-                let _panicked = spawn_blocking(move || shared.share_processes()).await;
+                let _panicked = spawn_blocking(move || shared.renew_shares()).await;
             }
         }
     }

@@ -12,7 +12,7 @@ use super::admission::HOST_PORT_TAKEN;
 use super::network::Network;
 use super::runs::Runs;
 use super::volumes::PodVolumes;
-use super::{Context, Desired, disk};
+use super::{Context, Desired, Shared, disk};
 use crate::names::Names;
 use crate::network_files::{hosts_file, resolv_conf};
 use crate::pod::Failure;
@@ -122,6 +122,13 @@ async fn start(
     let pod = &desired.pod;
     for dir in [cx.run_dir(), cx.data_dir()] {
         fs::create_dir_all(dir).map_err(failed)?;
+    }
+    if desired.is_of_tenant() {
+        let Shared {
+            config, cgroups, ..
+        } = &*cx.shared;
+        let placed = config.place_below_tenant(cgroups, &cx.uid, &cx.namespace);
+        placed.map_err(failed)?;
     }
     disk::mount(cx, desired).await.map_err(failed_mount)?;
     volumes.mount(cx, desired).await.map_err(failed_mount)?;

@@ -15,10 +15,10 @@ use crate::devices::Devices;
 use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
 use crate::namespace_work::Namespaces;
-use crate::process_shares::Tenants;
 use crate::pull_counts::PullCounts;
 use crate::pull_turns::PullTurns;
 use crate::report::Report;
+use crate::tenant_shares::Tenants;
 
 type VolumeReader = Box<dyn Fn(&str) -> BoxFuture<'static, ()> + Send + Sync>;
 

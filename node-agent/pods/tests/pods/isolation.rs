@@ -75,23 +75,39 @@ fn only_a_privileged_container_opens_a_device_of_the_node() {
 }
 
 #[test]
-fn limits_of_a_tenants_pods_add_up_to_its_share_of_processes() {
+fn tenants_pods_share_one_limit_on_processes_and_one_weight() {
     on_node(|mut node| async move {
         let settings = &mut node.config.settings;
         (settings.processes, settings.tenant_processes) = (Some(200), Some(300));
         node.restart_agent().await;
         node.add_image();
-        let spec = json!({"containers": [{"name": "a", "args": ["sleep"]}]});
+        let resources = json!({"requests": {"cpu": "100m"}});
+        let spec =
+            json!({"containers": [{"name": "a", "args": ["sleep"], "resources": resources}]});
         let mut pods = ["a", "b", "other"].map(|name| pod(name, spec.clone()));
         pods[2].metadata.namespace = Some("other".to_owned());
         let objects = Objects::default().with_tenants(["default".to_owned()]);
+        // No monitor runs here, so only a later pod's start weighs the group that the first one has made.
+        node.assign_with(&[&pods[0]], objects.clone()).await;
+        node.wait_until_ready(&pods[0]).await;
         node.assign_with(&pods.each_ref(), objects).await;
         for pod in &pods {
             node.wait_until_ready(pod).await;
         }
-        let [a, b, other] = ["a", "b", "other"].map(|name| process_limit(&node, name).unwrap());
-        assert!((299..=300).contains(&(a + b)), "{a} and {b}");
-        assert_eq!(other, 200);
+        let limits = ["a", "b", "other"].map(|name| process_limit(&node, name));
+        assert_eq!(limits, [Some(200); 3]);
+        let of_tenant = |file: &str| {
+            let groups = node.pod_cgroups().into_iter();
+            let mut own = groups.filter(|group| group.ends_with("pods-of-default/podb-uid"));
+            own.find_map(|group| fs::read_to_string(group.with_file_name(file)).ok())
+        };
+        assert_eq!(of_tenant("pids.max").as_deref(), Some("300\n"));
+        // That of 200m, in v1 and in v2.
+        let weight = of_tenant("cpu.shares").or_else(|| of_tenant("cpu.weight"));
+        assert!(
+            matches!(weight.as_deref(), Some("204\n" | "29\n")),
+            "{weight:?}"
+        );
     });
 }
 

@@ -379,22 +379,29 @@ impl Node {
 
     /// The groups of all pods, in each hierarchy.
     pub(crate) fn pod_cgroups(&self) -> Vec<PathBuf> {
+        let children = |dir: PathBuf| {
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+            Vec::from_iter(entries.map(|entry| entry.path()))
+        };
+        let is_named = |path: &Path, start: &str| {
+            let name = path.file_name().unwrap();
+            name.to_string_lossy().starts_with(start)
+        };
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
         mounts
             .lines()
             .filter_map(|line| line.split(' ').nth(1))
             .filter(|target| target.starts_with("/sys/fs/cgroup"))
             .map(|target| Path::new(target).join(&self.config.cgroup_prefix))
-            .filter_map(|node| fs::read_dir(node).ok())
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path())
-            .filter(|path| {
-                path.file_name()
-                    .unwrap()
-                    .to_string_lossy()
-                    .starts_with("pod")
+            .flat_map(children)
+            .flat_map(|path| {
+                if is_named(&path, "pods-of-") {
+                    children(path)
+                } else {
+                    vec![path]
+                }
             })
+            .filter(|path| is_named(path, "pod"))
             .collect()
     }
 }

@@ -1,11 +1,12 @@
-//! Keeps the pods of each tenant within its share of the machine's processes.
+//! Keeps the pods of each tenant within its share of the machine's processes and CPU, through their common cgroup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_podspec::Objects;
-use fairlead_runtime::{limit_processes, share_processes};
+use fairlead_runtime::{limit_processes, share_processes, weigh_tenant};
+use fairlead_shim::PodCgroups;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::worker::Shared;
@@ -33,8 +34,15 @@ impl Shared {
         });
         let mut named = BTreeMap::from_iter(named);
         let mut known = self.tenants.lock();
+        let before = BTreeSet::from_iter(known.values().cloned());
         known.retain(|uid, _| named.contains_key(uid) || self.config.pod_data_dir(uid).exists());
         known.append(&mut named);
+        // Only here, because no pod of such a tenant can be making its groups now.
+        for namespace in &before {
+            if !known.values().any(|own| own == namespace) {
+                self.config.remove_tenants_groups(&self.cgroups, namespace);
+            }
+        }
     }
 
     /// Gives a pod its limit before its first container starts. Blocks.
@@ -45,19 +53,37 @@ impl Shared {
         own.map_or(Ok(()), |namespace| self.divide(&tenants, namespace))
     }
 
-    /// Divides each tenant's share anew, by what its pods use now. Blocks.
-    pub(crate) fn share_processes(&self) {
+    /// Sets each tenant's shares anew, by what the machine leaves and by what its pods request. Blocks.
+    pub(crate) fn renew_shares(&self) {
         let tenants = self.tenants.lock();
         for namespace in BTreeSet::from_iter(tenants.values()) {
             if let Err(error) = self.divide(&tenants, namespace) {
-                tracing::warn!(namespace, %error, "cannot limit a tenant's processes");
+                tracing::warn!(namespace, %error, "cannot limit a tenant's processes or CPU weight");
             }
         }
     }
 
     fn divide(&self, tenants: &BTreeMap<String, String>, namespace: &str) -> io::Result<()> {
-        let pods = tenants.iter().filter(|(_, own)| *own == namespace);
-        let groups = Vec::from_iter(pods.map(|(uid, _)| self.groups_of(uid)));
-        share_processes(&groups, &self.config.settings)
+        let (mut below, mut outside) = (Vec::new(), Vec::new());
+        for (uid, _) in tenants.iter().filter(|(_, own)| *own == namespace) {
+            let groups = self.groups_of(uid);
+            if self.config.is_below_tenant(uid) {
+                below.push((groups.parents(), self.ledger.cpu_millis(uid)));
+            } else {
+                outside.push(groups);
+            }
+        }
+        // A tenant has two if only some of its pods are in systemd's slices.
+        let mut parents = Vec::<PodCgroups>::new();
+        for (parent, _) in &below {
+            if !parents.contains(parent) {
+                parents.push(parent.clone());
+            }
+        }
+        share_processes(&parents, &outside, &self.config.settings)?;
+        parents.iter().try_for_each(|parent| {
+            let own = below.iter().filter(|(other, _)| other == parent);
+            weigh_tenant(parent, own.map(|(_, cpu_millis)| cpu_millis).sum())
+        })
     }
 }
