@@ -339,6 +339,9 @@ impl Node {
             .pods()
             .filter_map(|json| read("Pod", json))
             .collect();
+        let wanted = BTreeSet::from_iter(pods.iter().filter_map(|pod| pod.metadata.uid.clone()));
+        // First, because the dataplane would connect a pod without a name or a subnet to the default VPC, unrestricted.
+        self.pods.remove_all_but(&wanted).await;
         let objects = decoded.objects_of(workload);
         let names = pods.iter().filter_map(|pod| {
             let metadata = &pod.metadata;
@@ -366,15 +369,11 @@ impl Node {
         if let Some(sent) = &workload.log_pipelines {
             self.log_pipelines.follow(sent, &pods, &objects, mirrors);
         }
-        let wanted: Vec<_> = pods
-            .iter()
-            .filter_map(|pod| pod.metadata.uid.clone())
-            .collect();
         self.dataplane.set_pod_subnets(workload.subnets());
         self.pods
             .log_store()
             .set_namespace_uids(workload.namespace_uids());
-        self.tell(|outbox| outbox.retain_pods(|uid| wanted.iter().any(|wanted| wanted == uid)));
+        self.tell(|outbox| outbox.retain_pods(|uid| wanted.contains(uid)));
         self.pods.assign(pods, objects).await;
     }
 

@@ -334,6 +334,12 @@ impl Pods {
         Arc::clone(&self.shared.logs)
     }
 
+    /// Stops and removes all pods but those with these uids. Call it before the network forgets the others, or one of
+    /// them could still be connected and started as a pod that no policy applies to.
+    pub async fn remove_all_but(&self, uids: &BTreeSet<String>) {
+        self.roster.lock().await.keep(uids);
+    }
+
     /// Says which pods the node has: all of them, each time, with all objects they refer to. Pods
     /// that are here and not named are stopped and removed.
     pub fn assign(&self, pods: Vec<Pod>, objects: Objects) -> BoxFuture<'_, ()> {

@@ -1,5 +1,6 @@
 //! A command that fails or loses its step leaves no zombie, which would keep its container from ending.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use futures::future::join_all;
@@ -24,7 +25,9 @@ fn pod_is_removed_after_exec_of_a_missing_program() {
                 "{error}"
             );
         }
-        node.assign(&[]).await;
+        // The agent removes a pod before it assigns the others.
+        let (pods, none) = (node.pods.as_ref().unwrap(), BTreeSet::new());
+        pods.remove_all_but(&none).await;
         node.wait_until_gone(&pod).await;
         node.assert_nothing_left();
     });
