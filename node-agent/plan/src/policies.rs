@@ -249,6 +249,15 @@ impl Extent {
         }
         Self::Pods(pods)
     }
+
+    /// The extent of connecting, naming or disconnecting pods of this node.
+    pub fn of_pods(desired: &Desired, pods: &[PodEntries]) -> Self {
+        if desired.peered == 0 {
+            Self::Pods(pods.iter().flat_map(PodEntries::places).collect())
+        } else {
+            Self::Everything
+        }
+    }
 }
 
 /// The number of consecutive revisions that one call of [`plan`] uses. The caller passes the first.

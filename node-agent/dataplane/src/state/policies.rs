@@ -45,7 +45,7 @@ impl State {
         };
         self.observed.policies.pods.insert(interface, pod);
         self.set_has_redirects(self.local.has_redirects || entries.redirects)?;
-        self.follow_policies()?;
+        self.follow_policies(&[entries])?;
         self.follow_host_ports()
     }
 
@@ -86,7 +86,7 @@ impl State {
         self.limits.forget(pod.host.index);
         self.observed.policies.pods.remove(&pod.host.index);
         self.follow_redirects(|_| false)?;
-        self.follow_policies()?;
+        self.follow_policies(&[PodEntries::from(pod)])?;
         self.follow_host_ports()
     }
 
@@ -95,19 +95,19 @@ impl State {
         &mut self,
         names: HashMap<String, (String, String)>,
     ) -> Result<(), Error> {
-        let mut is_same = true;
+        let mut renamed = Vec::new();
         for pod in self.observed.policies.pods.values_mut() {
             let name = names.get(&pod.uid);
             if name.is_some() && pod.name.as_ref() != name {
                 pod.name = name.cloned();
-                is_same = false;
+                renamed.push(pod.entries);
             }
         }
         self.pod_names = names;
-        if is_same && self.cut_off.borrow().is_empty() {
+        if renamed.is_empty() && self.cut_off.borrow().is_empty() {
             return Ok(());
         }
-        self.follow_policies()
+        self.follow_policies(&renamed)
     }
 
     /// The namespaces of the pods that have names, by uid.
@@ -141,10 +141,17 @@ impl State {
         resolved.collect()
     }
 
-    fn follow_policies(&mut self) -> Result<(), Error> {
+    /// Plans after the `changed` pods have come, gone or got a name.
+    fn follow_policies(&mut self, changed: &[PodEntries]) -> Result<(), Error> {
         // Leave the maps unchanged until the control plane sends a state.
         if let Some(desired) = self.desired.clone() {
-            self.enter_policies(&desired, &Extent::Everything)?;
+            // Rules that did not fit would be compiled again for each pod, while all other pods wait for their turn.
+            let extent = if self.is_unsure || self.policies_left_out.is_empty() {
+                Extent::Everything
+            } else {
+                Extent::of_pods(&desired, changed)
+            };
+            self.enter_policies(&desired, &extent)?;
         }
         Ok(())
     }

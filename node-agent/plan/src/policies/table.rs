@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use fairlead_dataplane_common::tiers::{
     self, HAS_ANYONE, HAS_BLOCKS, HAS_IDENTITIES, HAS_NAMES, Key, Kind, Match, OUTSIDER,
@@ -37,6 +37,9 @@ impl Default for Effort {
 }
 
 impl Effort {
+    /// The steps for making one entry of a table.
+    const OF_ENTRY: usize = 8;
+
     fn spend(&mut self, steps: usize) -> Option<()> {
         self.0 = self.0.checked_sub(steps)?;
         Some(())
@@ -134,6 +137,7 @@ impl Table {
                 return None;
             }
         }
+        effort.spend(Effort::OF_ENTRY * (count - self.entries.len()))?;
         for (both @ (kind, peer), matching) in &peers {
             let has = match kind {
                 Kind::Anyone => HAS_ANYONE,
@@ -239,12 +243,17 @@ fn ranges(rules: &[&Rule], effort: &mut Effort) -> Option<BTreeMap<BlockPrefix, 
             .entry(blocks::key(blocks::everything()[0]))
             .or_default();
     }
+    let lengths = BTreeSet::from_iter(starts.keys().map(|(bits, _)| bits.0));
+    effort.spend(starts.len() * (lengths.len() + Effort::OF_ENTRY))?;
     let mut found = BTreeMap::new();
     for prefix in starts.keys() {
         let (Reverse(bits), address) = *prefix;
         let at = |bits| (Reverse(bits), address.masked(&Address::mask(bits)));
         let (mut around, mut excepted) = (Vec::<usize>::new(), Vec::<usize>::new());
-        for outer in (0..=bits).filter_map(|bits| starts.get(&at(bits))) {
+        for outer in lengths
+            .range(..=bits)
+            .filter_map(|bits| starts.get(&at(*bits)))
+        {
             effort.spend(outer.starting.len() + outer.excepted.len())?;
             around.extend(&outer.starting);
             excepted.extend(&outer.excepted);
@@ -348,9 +357,38 @@ mod tests {
     fn exceptions_take_little_effort_and_nested_blocks_end_with_it() {
         let hosts = Vec::from_iter((0..250).map(|host| format!("10.0.0.{host}/32")));
         let (wide, holed) = (rule("10.0.0.0/8", &[]), rule("10.0.0.0/8", &hosts));
-        let found = ranges(&[&holed], &mut Effort(1_000)).unwrap();
+        let found = ranges(&[&holed], &mut Effort(3_500)).unwrap();
         assert_eq!(found.values().filter(|rules| !rules.is_empty()).count(), 1);
-        assert!(ranges(&[&holed, &wide, &wide, &wide], &mut Effort(1_000)).is_none());
+        assert!(ranges(&[&holed, &wide, &wide, &wide], &mut Effort(3_500)).is_none());
         assert!(by_port(&[&wide], &[0; 600], false, &mut Effort(1_000)).is_none());
+    }
+
+    #[test]
+    fn every_entry_takes_effort() {
+        let hosts = Vec::from_iter((0..250).map(|host| format!("10.0.0.{host}/32")));
+        let of_pods = Rule {
+            peers: Peers::Some {
+                identities: Vec::from_iter(10..260),
+                blocks: Vec::new(),
+                names: Vec::new(),
+            },
+            ..rule("10.0.0.0/8", &[])
+        };
+        for large in [of_pods, rule("10.0.0.0/8", &hosts)] {
+            let subject = Subject {
+                isolates_ingress: false,
+                isolates_egress: true,
+                rules: vec![large],
+                audited: None,
+            };
+            let inputs = Inputs {
+                identity: 7,
+                enforced: &subject,
+                audited: None,
+                seed: &[0; 2],
+            };
+            assert!(Table::of(inputs, 1_000, &mut Effort(1_000)).is_none());
+            assert!(Table::of(inputs, 1_000, &mut Effort(10_000)).is_some());
+        }
     }
 }

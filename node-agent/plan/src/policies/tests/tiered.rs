@@ -54,6 +54,20 @@ fn new_identity_in_a_rule_changes_only_its_entries() {
 }
 
 #[test]
+fn connected_pod_gets_its_table_without_a_whole_plan() {
+    let desired = with(admin(vec![deny(&[CLIENT], &[])]));
+    let mut held = Held::default();
+    apply(&mut held, &desired, 7, |_| {});
+    // The control plane does not know this address yet.
+    held.pods.insert(VETH, pod(Some("web"), "10.244.1.9"));
+    let extent = Extent::of_pods(&desired, &[held.pods[&VETH].entries]);
+    assert_ne!(extent, Extent::Everything);
+    let whole = plan(&desired, &held, &Extent::Everything, 9);
+    assert!(whole.cut_off.is_empty() && !whole.actions.is_empty());
+    assert_eq!(plan(&desired, &held, &extent, 9), whole);
+}
+
+#[test]
 fn restarted_agent_keeps_the_tables() {
     let mut held = held();
     for port in [22, 23] {
