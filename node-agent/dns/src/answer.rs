@@ -251,12 +251,20 @@ impl View<'_> {
                 found.extend(ports.filter_map(|port| Some((port.number, target.clone()?))));
             }
             Some(Service::Headless(groups)) => {
+                // Ports times endpoints can be far more than an answer holds. An endpoint of both families counts twice.
+                let endpoints: usize = groups.iter().map(|group| group.endpoints.len()).sum();
+                let ports_max = (2 * ANSWERS_MAX).div_ceil(endpoints.max(1));
                 for group in groups {
+                    let ports = group.ports.iter().filter(|port| asked(port));
+                    let ports = Vec::from_iter(ports.take(ports_max));
                     for endpoint in &group.endpoints {
                         let labels = [endpoint.label.as_str(), name, namespace, "svc"];
                         let target = record::below(domain, labels);
-                        let ports = group.ports.iter().filter(|port| asked(port));
-                        found.extend(ports.filter_map(|port| Some((port.number, target.clone()?))));
+                        found.extend(
+                            ports
+                                .iter()
+                                .filter_map(|port| Some((port.number, target.clone()?))),
+                        );
                     }
                 }
             }

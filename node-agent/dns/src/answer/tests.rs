@@ -1,12 +1,12 @@
 use std::str::FromStr;
 
-use fairlead_proto_node::DnsNamespace;
+use fairlead_proto_node::{DnsNamespace, Protocol};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
 use crate::{
     Changes,
-    examples::{headless, names, zones},
+    examples::{headless, names, port, zones},
 };
 
 /// An answer in short: the code, `name type data` of each answer; the owner of the authority.
@@ -224,6 +224,22 @@ fn named_ports_have_srv_records_with_targets() {
         ],
         None,
     );
+}
+
+#[test]
+fn many_ports_do_not_multiply_the_work_for_an_answer() {
+    let addresses = Vec::from_iter((1..=50).map(|host| format!("10.244.0.{host}")));
+    let endpoints = Vec::from_iter(addresses.iter().map(|address| (address.as_str(), "")));
+    let mut wide = headless("db", &[endpoints.as_slice()]);
+    let ports = (1..=100).map(|number| port(&format!("p{number}"), Protocol::Tcp, number));
+    wide.endpoints[0].ports = ports.collect();
+    let (mut zones, mut changes) = (zones(), Changes::default());
+    changes.put_names(vec![wide]);
+    zones.apply(&changes).unwrap();
+    // The first line is the response's code.
+    assert_eq!(asked(&zones, DB, "SRV").0.len(), 1 + 2 * ANSWERS_MAX);
+    let last = format!("_p100._tcp.{DB}");
+    assert_eq!(asked(&zones, &last, "SRV").0.len(), 1 + 50);
 }
 
 #[test]
