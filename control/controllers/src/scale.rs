@@ -44,7 +44,7 @@ pub(crate) fn split(api_version: &str) -> (&str, &str) {
 
 impl Scaled {
     /// # Errors
-    /// The kind is unknown or has no scale, or the object is missing.
+    /// The kind is unknown, is cluster-scoped or has no scale, or the object is missing.
     pub(crate) fn find(
         context: &Context,
         api_version: &str,
@@ -55,6 +55,13 @@ impl Scaled {
         let resource = catalog.by_kind(group, version, kind);
         let resource = resource
             .ok_or_else(|| format!("no matches for kind {kind:?} in version {api_version:?}"))?;
+        // Such an object's key has no namespace, so every namespace's autoscalers would reach it.
+        if !resource.is_namespaced() {
+            return Err(format!(
+                "{} are in no namespace: name an object of this namespace",
+                resource.qualified_plural()
+            ));
+        }
         let Some(Subresource::Scale(paths)) = resource.subresource("scale") else {
             return Err(format!(
                 "{} have no subresource \"scale\"",

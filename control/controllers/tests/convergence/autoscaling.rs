@@ -124,4 +124,13 @@ async fn deployment_follows_the_metrics_of_an_adapter() {
     cluster
         .until("the value of one pod", || says("9900m"))
         .await;
+
+    let node = json!({"apiVersion": "v1", "kind": "Node", "name": "n1"});
+    let patch = json!({"spec": {"scaleTargetRef": node}});
+    cluster
+        .patch::<HorizontalPodAutoscaler>(&web(), patch)
+        .await;
+    cluster
+        .until("a refusal", || says("are in no namespace"))
+        .await;
 }
