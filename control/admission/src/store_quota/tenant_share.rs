@@ -17,7 +17,10 @@ use fairlead_registry::{Context, Decision, step_aside};
 use fairlead_store::{Entry, Key, Snapshot, Store, Transaction};
 use serde_json::Value;
 
-use super::{Allowance, RESERVE_DIVISOR, classify};
+use super::{Allowance, RESERVE_DIVISOR, added_bytes, classify, deletes};
+
+/// Up to this size, an object takes the control plane's changes whatever its tenant holds.
+const MODEST_BYTES_MAX: u64 = 64 << 10;
 
 /// The decoded bytes of one namespace's objects, each with the revision that was measured.
 type Sizes = HashMap<Key, (Revision, u64)>;
@@ -41,9 +44,20 @@ pub(super) fn check(
     let Some(home) = home.filter(|home| is_tenant(home.index.labels.get(TENANT))) else {
         return Ok(());
     };
-    let (allowance, growth_bytes) = classify(context, decision, transaction);
+    let (mut allowance, growth_bytes) = classify(context, decision, transaction);
     let resource = context.subject.resource.stored();
     let kind: (&str, &str) = (&resource.group, &resource.plural);
+    // Controllers copy a tenant's text, such as a Deployment's annotations into its ReplicaSets. Nodes' reports and
+    // endpoints must stay current, and have bounds of their own.
+    if allowance == Allowance::Unlimited
+        && !matches!(kind.0, "" | "discovery.k8s.io")
+        && transaction.ops.iter().map(added_bytes).sum::<u64>() > MODEST_BYTES_MAX
+        && let Some(stored) = context.snapshot.get(&context.subject.key())
+        && !deletes(decision, stored)
+        && (!matches!(kind.0, "apps" | "batch") || enlarges_annotations(decision, stored))
+    {
+        allowance = Allowance::Reserve;
+    }
     // A namespace that is already too large when it becomes a tenant's must still get its safeguards.
     if allowance == Allowance::Unlimited || matches!(kind, ("", "resourcequotas" | "limitranges")) {
         return Ok(());
@@ -84,6 +98,12 @@ pub(super) fn check(
     });
     let after = decoded::bytes(&decision.object) as u64;
     fit(DECODED_BYTES, held, after.saturating_sub(before))
+}
+
+/// A controller's other changes of a workload must pass, so that it can scale down and release its pods.
+fn enlarges_annotations(decision: &Decision, stored: &Entry) -> bool {
+    let bytes = |object: &Value| object["metadata"]["annotations"].to_string().len();
+    step_aside(|| bytes(&decision.object) > bytes(&decode(stored)))
 }
 
 /// An annotation from before its validation must not lift the limits.

@@ -3,6 +3,7 @@
 use fairlead_api::{
     cluster_network_policy::ClusterNetworkPolicy,
     k8s_openapi::api::{
+        apps::v1::Deployment,
         core::v1::{LimitRange, Namespace, ResourceQuota},
         rbac::v1::ClusterRole,
     },
@@ -12,7 +13,7 @@ use fairlead_api::{
 use fairlead_objects::{Grace, Object, ObjectName};
 use serde_json::{Value, json};
 
-use crate::{Cluster, controllers};
+use crate::{Cluster, controllers, deployment};
 
 /// Without the label, the store is like that of an older version.
 #[tokio::test]
@@ -60,7 +61,8 @@ async fn safeguards_come_with_the_label_return_if_deleted_and_go_with_it() {
     let restored: ClusterNetworkPolicy = cluster.exists(&outside).await;
     assert_eq!(restored.spec, policy.spec);
 
-    let raised = json!({"metadata": {"annotations": {QUOTA: "pods=70"}}});
+    let raised =
+        json!({"metadata": {"annotations": {QUOTA: "pods=70,fairlead.io/stored-bytes=128Ki"}}});
     cluster.patch::<Namespace>(&shop, raised).await;
     let pods = || -> Value {
         let quota = writer.get::<ResourceQuota>(&inside).unwrap();
@@ -68,6 +70,23 @@ async fn safeguards_come_with_the_label_return_if_deleted_and_go_with_it() {
     };
     let is_raised = || (pods() == "70").then_some(());
     cluster.until("the quota is raised", is_raised).await;
+
+    // A controller's update cannot take the tenant far beyond its limit.
+    let mut web = deployment(0, "web");
+    web["metadata"]["namespace"] = "shop".into();
+    let web = cluster.create::<Deployment>(web).await.object_name();
+    let grow = |stored: &mut Deployment| {
+        let annotations = stored.metadata.annotations.get_or_insert_default();
+        annotations.insert("copied".to_owned(), "x".repeat(200_000));
+    };
+    let refusal = writer.update(&web, None, grow).await.unwrap_err();
+    assert!(refusal.to_string().contains("stored-bytes"), "{refusal}");
+    // Its other changes of a workload pass, as they must for a scale-down.
+    let change = |stored: &mut Deployment| {
+        let pod = stored.spec.template.spec.as_mut().unwrap();
+        pod.containers[0].args = Some(vec!["x".repeat(200_000)]);
+    };
+    writer.update(&web, None, change).await.unwrap();
 
     let unlabelled = json!({"metadata": {"labels": {TENANT: null}}});
     cluster.patch::<Namespace>(&shop, unlabelled).await;
