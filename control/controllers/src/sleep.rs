@@ -10,6 +10,7 @@
 //! nodes have found no traffic at a time when none could begin.
 
 mod group;
+mod links;
 mod pass;
 mod plan;
 #[cfg(test)]
@@ -17,7 +18,7 @@ mod tests;
 mod workload;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -27,6 +28,7 @@ use k8s_openapi::api::core::v1::Service;
 
 use self::{
     group::{Group, selects, sleepers},
+    links::Links,
     pass::{Memory, Pass},
     workload::{Labels, Workload},
 };
@@ -111,9 +113,8 @@ impl Controller for SleepController {
             ),
             _ => return Vec::new(),
         };
-        let first = |name| Some(Group::of(cache, name)?.services[0].object_name());
-        let firsts = Vec::from_iter(names.iter().filter_map(first));
-        names.extend(firsts);
+        let acting = firsts(cache, namespace, &names);
+        names.extend(acting);
         names
     }
 
@@ -141,6 +142,25 @@ impl Controller for SleepController {
         self.memories().insert(first, memory);
         outcome
     }
+}
+
+/// The first Service of each group that one of `names` belongs to. The informer waits for this, so each group is
+/// walked once.
+fn firsts(cache: &Cache, namespace: &str, names: &[ObjectName]) -> Vec<ObjectName> {
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let links = Links::of(cache, namespace);
+    let (mut found, mut seen) = (Vec::new(), HashSet::<ObjectName>::new());
+    for name in names {
+        if !seen.contains(name) {
+            let (services, _) = links.around(&name.name);
+            let members = Vec::from_iter(services.into_iter().map(Object::object_name));
+            found.extend(members.iter().min().cloned());
+            seen.extend(members);
+        }
+    }
+    found
 }
 
 impl SleepController {

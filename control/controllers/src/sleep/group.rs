@@ -6,7 +6,10 @@ use fairlead_api::balancing::{PROXY_NAME_LABEL, sleep};
 use fairlead_objects::{Cache, Object, ObjectName, pod_addresses, pod_state};
 use k8s_openapi::api::core::v1::{Pod, Service};
 
-use super::workload::{Labels, Workload};
+use super::{
+    links::Links,
+    workload::{Labels, Workload},
+};
 use crate::endpoints::SERVICE_LABEL;
 
 /// The reason and the message of a condition that says why a Service stays as it is.
@@ -58,22 +61,11 @@ pub(super) fn sleepers<'a>(
 impl<'a> Group<'a> {
     /// The group of a Service, if that is a sleeper.
     pub(super) fn of(cache: &'a Cache, name: &'a ObjectName) -> Option<Self> {
-        let first = cache
+        cache
             .services
             .get(name)
             .filter(|it| sleep::is_sleeper(it))?;
-        let mut others: Vec<&Service> = sleepers(cache, &name.namespace).collect();
-        others.retain(|other| other.metadata.name != first.metadata.name);
-        let mut unused = Workload::all(cache, &name.namespace);
-        let (mut services, mut workloads) = (vec![&**first], Vec::new());
-        let mut visited = 0;
-        while let Some(&service) = services.get(visited) {
-            visited += 1;
-            for workload in unused.extract_if(.., |it| selects(service, it.labels())) {
-                services.extend(others.extract_if(.., |other| selects(other, workload.labels())));
-                workloads.push(workload);
-            }
-        }
+        let (mut services, workloads) = Links::of(cache, &name.namespace).around(&name.name);
         services.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
         Some(Self {
             cache,

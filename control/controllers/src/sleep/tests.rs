@@ -124,6 +124,20 @@ fn new_leader_acts_on_a_wake_up_of_any_service_in_a_group() {
 }
 
 #[test]
+fn change_of_a_service_walks_a_large_group_once() {
+    let mut cache = shop();
+    for number in 0..50 {
+        let own = format!("web-{number}");
+        add_service(&mut cache, &own, &json!({"app": "web"}), "5m", "10.96.0.2");
+    }
+    // A selector that matches only in part links nothing.
+    let partial = json!({"app": "web", "tier": "back"});
+    add_service(&mut cache, "back", &partial, "5m", "10.96.0.3");
+    let all = Vec::from_iter(sleepers(&cache, "shop").map(|it| it.object_name()));
+    assert_eq!(firsts(&cache, "shop", &all), [name("back"), name("web")]);
+}
+
+#[test]
 fn workload_stays_up_if_a_client_could_not_wake_it() {
     type Change = fn(&mut Cache);
     let cases: [(Change, Option<&str>); 6] = [
