@@ -11,6 +11,9 @@ use crate::{
     pod_queue::Causes,
 };
 
+/// A message names this many of the resources that one node lacks. A pod can request thousands.
+const LACKING_MAX: usize = 16;
+
 /// A pod that tolerates this may go to a cordoned node.
 static CORDON: LazyLock<Taint> = LazyLock::new(|| Taint {
     key: "node.kubernetes.io/unschedulable".to_owned(),
@@ -47,7 +50,7 @@ impl Refusal<'_> {
             Self::Resources => {
                 let full = is_full(info).then(|| "Too many pods".to_owned());
                 let lacking = lacking(wanted, info).map(|name| format!("Insufficient {name}"));
-                full.into_iter().chain(lacking).collect()
+                full.into_iter().chain(lacking.take(LACKING_MAX)).collect()
             }
         }
     }

@@ -61,6 +61,10 @@ impl Amounts {
             other => self.others.entry(other.to_owned()).or_default(),
         };
         *sum = sum.saturating_add(step);
+        // Pods can name any resources, and a node's sums outlive them.
+        if *sum == 0 {
+            self.others.remove(name);
+        }
     }
 }
 
@@ -136,5 +140,16 @@ mod tests {
                 [("cpu", 2010), ("memory", 7000)]
             );
         }
+    }
+
+    #[test]
+    fn sum_forgets_the_resources_of_a_pod_that_has_left() {
+        let listed =
+            BTreeMap::from([("a.example/b".to_owned(), resource::Quantity("1".to_owned()))]);
+        let (mut sum, of_one) = (Amounts::default(), amounts(Some(&listed)));
+        sum.add(&of_one);
+        assert_eq!(sum.get("a.example/b"), 1000);
+        sum.subtract(&of_one);
+        assert_eq!(sum, Amounts::default());
     }
 }

@@ -96,6 +96,15 @@ fn placed_pod_counts_at_once_and_until_it_is_removed() {
 }
 
 #[test]
+fn refusal_names_only_some_of_many_lacking_resources() {
+    let requests = Value::from_iter((0..100).map(|number| (format!("a.example/{number}"), "1")));
+    let containers = json!([{"name": "c", "resources": {"requests": requests}}]);
+    let greedy = pod("a", "1", json!({"containers": containers}));
+    let message = three().try_place(&greedy).unwrap_err();
+    assert_eq!(message.matches("Insufficient").count(), 16, "{message}");
+}
+
+#[test]
 fn shrinking_pod_holds_its_room_until_its_node_follows() {
     let state = state(&[node("n1", json!({}))]);
     let bound = |allocated: &str| {
