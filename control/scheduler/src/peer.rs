@@ -102,7 +102,8 @@ pub(crate) fn with_label_keys(
 ) -> v1::LabelSelector {
     let mut selector = selector.clone();
     let labels = pod.metadata.labels.as_ref();
-    for key in keys.unwrap_or_default() {
+    // A repeated key would cost a comparison with every other pod.
+    for key in BTreeSet::from_iter(keys.unwrap_or_default()) {
         if let Some(value) = labels.and_then(|labels| labels.get(key)) {
             let requirement = v1::LabelSelectorRequirement {
                 key: key.clone(),
@@ -183,5 +184,19 @@ impl Rules {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.near.is_empty() && self.apart.is_empty() && self.preferred.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_label_key_adds_one_requirement() {
+        let mut pod = Pod::default();
+        pod.metadata.labels = Some([("app".to_owned(), "web".to_owned())].into());
+        let keys = ["app", "app"].map(str::to_owned);
+        let selector = with_label_keys(&v1::LabelSelector::default(), &pod, Some(&keys[..]), "In");
+        assert_eq!(selector.match_expressions.unwrap().len(), 1);
     }
 }

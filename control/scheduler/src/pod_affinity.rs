@@ -67,9 +67,12 @@ impl<'a> PodAffinity<'a> {
         let (rules, mut found) = (&pod.rules, Self::default());
         // Only a pod that all terms are about counts, for any of them.
         let meets_all = |peer: &Peer| rules.near.iter().all(|term| term.selects(peer, namespaces));
+        let first = rules.near.iter().take(1);
+        let candidates = first.flat_map(|term| selected(term, peers, namespaces));
+        let near = Vec::from_iter(candidates.filter(|group| meets_all(&group.peer)));
         for term in &rules.near {
             let tally = found.near.of(nodes, term);
-            for group in selected(term, peers, namespaces).filter(|group| meets_all(&group.peer)) {
+            for group in &near {
                 tally.add(group.nodes.iter(), 1);
             }
         }
