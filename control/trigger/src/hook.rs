@@ -145,7 +145,9 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 fn passes(webhook: &Webhook, values: &Values) -> bool {
     let matches = |patterns: &[String], name: &str| {
-        !name.is_empty() && patterns.iter().any(|it| glob(it, name))
+        // Matching a long name could take minutes, and `values::check` refuses it anyway.
+        let is_too_long = name.len() > values::NAME_BYTES_MAX;
+        is_too_long || (!name.is_empty() && patterns.iter().any(|it| glob(it, name)))
     };
     (webhook.branches.is_empty() && webhook.tags.is_empty())
         || matches(&webhook.branches, &values.branch)

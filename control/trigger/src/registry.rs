@@ -84,7 +84,9 @@ impl Registry {
             let tags = in_time(self.0.tags()).await?;
             let none =
                 || Error::Other(format!("none of the {} tags matches spec.poll", tags.len()));
-            poll::choose(poll, &tags).ok_or_else(none)?.to_owned()
+            // Matching many long tags takes seconds.
+            let chosen = fairlead_registry::step_aside(|| poll::choose(poll, &tags));
+            chosen.ok_or_else(none)?.to_owned()
         } else if image.tag.is_empty() {
             "latest".to_owned()
         } else {

@@ -4,6 +4,9 @@
 use fairlead_api::trigger::Values;
 use fairlead_oci::Digest;
 
+/// The longest branch or tag.
+pub(crate) const NAME_BYTES_MAX: usize = 255;
+
 /// An error names the value, and does not quote it.
 pub(crate) fn check(values: &Values) -> Result<(), String> {
     let Values {
@@ -19,13 +22,13 @@ pub(crate) fn check(values: &Values) -> Result<(), String> {
     }
     for (field, name) in [("branch", branch), ("tag", tag)] {
         let is_allowed = |c: char| c.is_alphanumeric() || "._/+@-".contains(c);
-        if name.len() > 255
+        if name.len() > NAME_BYTES_MAX
             || name.starts_with('-')
             || name.contains("..")
             || !name.chars().all(is_allowed)
         {
             return Err(format!(
-                "{field}: must be at most 255 letters, digits and ._/+@-, without .. or a leading -"
+                "{field}: must be at most {NAME_BYTES_MAX} letters, digits and ._/+@-, without .. or a leading -"
             ));
         }
     }

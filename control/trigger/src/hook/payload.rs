@@ -11,6 +11,9 @@ use serde_json::Value;
 use super::{Refusal, passes};
 use crate::values;
 
+/// Only this many of a notice's last tags count, because each is matched against all patterns.
+const PUSHES_MAX: usize = 64;
+
 /// A delivery's id, if it has one, and its values.
 type Content = (Option<String>, Values);
 
@@ -99,7 +102,7 @@ pub(super) fn image_push(
         let resources = list(harbor, "/resources").iter();
         pushes.extend(resources.map(|it| (notice["id"].as_str(), it)));
     }
-    let mut contents = pushes.into_iter().map(|(id, pushed)| {
+    let contents = pushes.into_iter().map(|(id, pushed)| {
         let values = Values {
             tag: text(pushed, "/tag").to_owned(),
             digest: text(pushed, "/digest").to_owned(),
@@ -107,8 +110,12 @@ pub(super) fn image_push(
         };
         (id.map(str::to_owned), values)
     });
-    let last =
-        contents.rfind(|(_, values)| values::names_image(&values.tag) && passes(webhook, values));
+    let tagged = contents
+        .rev()
+        .filter(|(_, values)| values::names_image(&values.tag));
+    let last = tagged
+        .take(PUSHES_MAX)
+        .find(|(_, values)| passes(webhook, values));
     last.ok_or_else(|| {
         Refusal::Ignored("it is no push of a matching tag to spec.image.repository".to_owned())
     })

@@ -151,3 +151,21 @@ fn untagged_push_or_signature_starts_no_run() {
         assert!(matches!(found, Err(Refusal::Ignored(_))), "{found:?}");
     }
 }
+
+#[test]
+fn delivery_is_matched_only_within_limits() {
+    let long = json!({"id": "1", "branch": "a".repeat(256)});
+    assert!(matches!(
+        deliver("Plain", &long),
+        Err(Refusal::Malformed(_))
+    ));
+
+    let push =
+        |tag: &str| json!({"action": "push", "target": {"repository": "a/shop", "tag": tag}});
+    for (later, is_taken) in [(63, true), (64, false)] {
+        let mut events = vec![push("v1")];
+        events.resize(1 + later, push("other"));
+        let delivery = deliver("Registry", &json!({"events": events}));
+        assert_eq!(delivery.is_ok(), is_taken, "{later}");
+    }
+}
