@@ -12,7 +12,7 @@ use fairlead_api::{
 use fairlead_images::Error as RegistryError;
 use fairlead_objects::{Object, ObjectName, Recorder, WriteError, Writer};
 use fairlead_outbound::Outbound;
-use fairlead_registry::Propagation;
+use fairlead_registry::{Propagation, step_aside};
 use fairlead_store::{Key, Snapshot};
 use serde_json::Value;
 
@@ -21,6 +21,7 @@ use crate::{
     plan::{Effect, Observed},
     readiness,
     registry::Registry,
+    summary::summary,
     turns::Turns,
     workload,
 };
@@ -228,11 +229,14 @@ fn resource(kind: &str) -> &'static Resource {
     }
 }
 
-/// The objects below `prefix` whose name begins with `start`, and which have this owner.
+/// The summaries of the objects below `prefix` whose name begins with `start`, and which have this owner.
 fn owned(snapshot: &Snapshot, prefix: &str, start: &str, owner_uid: &str) -> Vec<Value> {
     let entries = snapshot
         .range(prefix, None)
         .filter(|it| it.key.name().starts_with(start));
-    let objects = entries.filter_map(|it| serde_json::from_slice::<Value>(&it.value).ok());
-    objects.filter(|it| job::is_owned(it, owner_uid)).collect()
+    step_aside(|| {
+        entries
+            .filter_map(|it| summary(&it.value, owner_uid))
+            .collect()
+    })
 }

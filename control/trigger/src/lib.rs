@@ -15,6 +15,7 @@ mod poll;
 mod queue;
 mod readiness;
 mod registry;
+mod summary;
 mod term;
 mod turns;
 mod values;
