@@ -12,6 +12,9 @@ use crate::{
     resources::{LastAmounts, Resources},
 };
 
+/// The most requests of one pod, and the most limits. Each series repeats the names of the pod and of its node.
+const AMOUNTS_MAX: usize = 256;
+
 /// Upstream's values of the label `reason`. It calls any other reason of a status `Other`.
 const REASONS: [&str; 8] = [
     "Evicted",
@@ -178,8 +181,13 @@ fn resources<'a>(
 ) {
     let Some(spec) = &pod.spec else { return };
     last.resize_with(last.len().max(spec.containers.len()), LastAmounts::default);
+    let mut room = AMOUNTS_MAX;
     for (container, last) in spec.containers.iter().zip(last) {
         for (resource, unit, amount) in last.of(container.resources.as_ref().and_then(read)) {
+            if room == 0 {
+                return;
+            }
+            room -= 1;
             let labels = [
                 ("container", container.name.as_str()),
                 ("node", text(&spec.node_name)),

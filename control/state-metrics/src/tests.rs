@@ -172,6 +172,19 @@ fn hostile_object_has_bounded_and_distinct_series() {
 }
 
 #[test]
+fn pod_has_a_limit_on_the_series_of_its_resources() {
+    let limits = Value::from_iter((0..10).map(|number| (format!("a.io/{number}"), "1")));
+    let container =
+        |number: u32| json!({"name": format!("c{number}"), "resources": {"limits": limits}});
+    let containers = Vec::from_iter((0..30).map(container));
+    let samples = of_pod(&[json!({"spec": {"containers": containers}})]);
+    let own = samples
+        .iter()
+        .filter(|it| it.starts_with("pod_container_resource_limits"));
+    assert_eq!(own.count(), 256);
+}
+
+#[test]
 fn objects_of_the_cluster_have_no_other_namespace() {
     let mut cache = Cache::default();
     let node = json!({
