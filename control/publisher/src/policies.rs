@@ -292,6 +292,10 @@ impl Memory {
                 of_node.remove(identity);
                 churn.nodes.insert(node.clone());
             }
+            // A pod can name any node.
+            if of_node.is_empty() {
+                self.on_nodes.remove(node);
+            }
         }
         Some(known)
     }

@@ -617,3 +617,16 @@ fn tenants_rules_are_built_only_as_far_as_its_share_goes() {
         assert_eq!((cut_off, memory.recipes.len()), (expected, 3 - expected));
     }
 }
+
+#[test]
+fn name_of_a_node_is_forgotten_with_its_last_pod() {
+    let (mut cache, mut memory) = (cluster(&[]), Memory::default());
+    let stray = pod("x", "d", json!({"nodeName": "invented"}));
+    let name = stray.object_name();
+    cache.pods.set(name.clone(), Some(Arc::new(stray)));
+    compiled(&cache, &mut memory);
+    assert!(memory.on_nodes.contains_key("invented"));
+    cache.pods.set(name, None);
+    compiled(&cache, &mut memory);
+    assert!(!memory.on_nodes.contains_key("invented"));
+}
