@@ -18,6 +18,8 @@ use super::listed::Listed;
 const VERSION: u32 = 1;
 /// After its logs have been removed, a pod stays for this many answers of the follower, which counts its lines as missed.
 const LOOKS_WITHOUT_LOGS_MAX: u32 = 60;
+/// The memory for the ended pods of one LogPipeline. No quota counts them, and a slow receiver keeps them for ever.
+const ENDED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -186,6 +188,7 @@ impl Record {
                 !pod.is_assigned && departures.get(uid).is_none_or(|has_left| *has_left);
         }
         self.pipelines.retain(|_, one| {
+            one.limit_ended_pods();
             !(one.pods.is_empty() && one.access_logs.is_empty() && one.flows.is_empty())
         });
     }
@@ -284,6 +287,23 @@ impl Sources {
         pods.filter(|pod| !self.namespace.is_empty() && !pod.uses_host_network)
             .map(|pod| &pod.labels)
     }
+
+    /// The largest go first, with their unsent lines.
+    fn limit_ended_pods(&mut self) {
+        if self.namespace.is_empty() {
+            return;
+        }
+        let ended = self.pods.iter().filter(|(_, pod)| pod.has_ended);
+        let mut ended = Vec::from_iter(ended.map(|(uid, pod)| (pod.bytes(), uid.clone())));
+        ended.sort();
+        let mut total = 0;
+        for (bytes, uid) in ended {
+            total += bytes;
+            if total > ENDED_BYTES_MAX {
+                self.pods.remove(&uid);
+            }
+        }
+    }
 }
 
 impl FollowedPod {
@@ -291,6 +311,14 @@ impl FollowedPod {
     pub(super) fn volumes(&self) -> impl Iterator<Item = (&String, &Volume)> {
         let all = self.volumes.iter();
         all.filter(|(_, volume)| self.reading != Reading::Over || volume.kind == VolumeKind::Disk)
+    }
+
+    /// About its memory.
+    fn bytes(&self) -> usize {
+        let labels = self.labels.iter().flat_map(|(key, value)| [key, value]);
+        let patterns = self.volumes.values().flat_map(|volume| &volume.patterns);
+        let texts: usize = labels.chain(patterns).map(|text| text.len() + 32).sum();
+        texts + 512 * (1 + self.containers.len() + self.volumes.len())
     }
 
     fn new(assigned: &Assigned<'_>, pipeline: &LogPipelineSpec) -> Option<Self> {

@@ -8,13 +8,22 @@ use std::{
 use fairlead_proto::octets;
 use fairlead_proto_follower::NO_LOG_OUTPUT;
 use fairlead_proto_node::{LogClaim, LogPipelineStatus, LogReport, PodLabels};
+use fairlead_types::shares::sort_in_turns;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::{State, legs::Leg, record::Sources};
+use super::{
+    State,
+    legs::Leg,
+    record::{Record, Sources},
+};
 
 /// New figures alone are reported only this often.
 const FIGURES_PERIOD: Duration = Duration::from_secs(5);
+/// For the labels in all claims. A report above 4 MiB would end each session of the node.
+const CLAIMED_BYTES_MAX: usize = 1 << 20;
+/// An error may quote a receiver's certificate.
+const ERROR_CHARS_MAX: usize = 512;
 
 #[derive(Default)]
 pub(super) struct Reporter {
@@ -52,6 +61,7 @@ impl Reporter {
         );
         let mut pipelines =
             Vec::from_iter(uids.into_iter().map(|uid| self.status(uid, state, legs)));
+        fit_claims(&mut pipelines, &state.record);
         let is_due = match &self.last {
             None => !pipelines.is_empty(),
             Some((last, time)) => {
@@ -105,7 +115,7 @@ impl Reporter {
                 })
             {
                 (status.failing, status.last_error_unix_ms) = (own.failing, own.last_error_unix_ms);
-                status.last_error.clone_from(&own.last_error);
+                status.last_error = own.last_error.chars().take(ERROR_CHARS_MAX).collect();
             }
         }
         if let Some((text, since)) = self.problems.get(uid) {
@@ -131,6 +141,35 @@ fn claim(sources: &Sources, leg: Option<&Leg>) -> LogClaim {
                 labels: labels.clone().into_iter().collect(),
             })
             .collect(),
+    }
+}
+
+/// The namespace with the most labels gives way. A deleted pod that is left out never escapes its policies, because
+/// [`Record::unguarded`] then stops its pipeline.
+fn fit_claims(pipelines: &mut [LogPipelineStatus], record: &Record) {
+    fn size(pod: &PodLabels) -> usize {
+        let labels = pod.labels.iter();
+        labels.fold(8, |sum, (key, value)| sum + key.len() + value.len() + 16)
+    }
+    let mut all: Vec<(&str, usize, PodLabels)> = Vec::new();
+    for (index, status) in pipelines.iter_mut().enumerate() {
+        if let Some(sources) = record.pipelines.get(&status.uid)
+            && let Some(claim) = &mut status.claim
+        {
+            let pods = std::mem::take(&mut claim.pods).into_iter();
+            all.extend(pods.map(|pod| (sources.namespace.as_str(), index, pod)));
+        }
+    }
+    sort_in_turns(&mut all, |(namespace, _, pod)| (*namespace, size(pod)));
+    let mut bytes = 0;
+    for (_, index, pod) in all {
+        bytes += size(&pod);
+        if bytes > CLAIMED_BYTES_MAX {
+            break;
+        }
+        if let Some(claim) = &mut pipelines[index].claim {
+            claim.pods.push(pod);
+        }
     }
 }
 

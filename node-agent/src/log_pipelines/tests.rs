@@ -358,3 +358,42 @@ fn sources_of_a_namespaces_pipeline_have_a_limit() {
     assert_eq!(2 * cut.sources.len(), whole.sources.len());
     assert!(problem.contains("more than 3 MiB"), "{problem}");
 }
+
+/// The pipeline `p` follows 100 pods with 50 kB of labels each. `q`, of another namespace, follows one without labels.
+fn record_with_large_labels() -> Record {
+    let uids = Vec::from_iter((0..100).map(|number| format!("{number:03}")));
+    let uids = Vec::from_iter(uids.iter().map(String::as_str));
+    let (mut both, mut other) = (sent(&uids, json!({})), sent(&["000"], json!({})));
+    other.pipelines[0].uid = "q".into();
+    other.pipelines[0].namespace = "bank".into();
+    both.pipelines.extend(other.pipelines);
+    let mut record = Record::default();
+    advance(&mut record, &both, &uids);
+    for (uid, pod) in &mut record.pipelines.get_mut("p").unwrap().pods {
+        pod.labels.insert(uid.clone(), "x".repeat(50_000));
+    }
+    record
+}
+
+#[test]
+fn large_labels_cannot_make_a_report_undeliverable() {
+    let mut state = State {
+        record: record_with_large_labels(),
+        ..State::default()
+    };
+    let report = Reporter::default().next(&mut state, &BTreeMap::new(), Instant::now());
+    let statuses = report.unwrap().pipelines.into_iter();
+    let claimed = Vec::from_iter(statuses.map(|status| status.claim.unwrap().pods.len()));
+    assert_eq!(claimed, [20, 1]);
+}
+
+#[test]
+fn deleted_pods_with_unsent_lines_have_a_limit() {
+    let mut record = record_with_large_labels();
+    record.settle(&Departures::new());
+    assert_eq!(record.pipelines["p"].pods.len(), 100);
+    advance(&mut record, &sent(&[], json!({})), &[]);
+    record.settle(&Departures::new());
+    let kept = ["p", "q"].map(|uid| record.pipelines[uid].pods.len());
+    assert_eq!(kept, [81, 1]);
+}
