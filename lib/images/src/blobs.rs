@@ -21,6 +21,8 @@ use crate::{Error, blocking, cannot};
 
 /// How often a download checks whether another one of the same blob has ended.
 const LOCK_POLL: Duration = Duration::from_millis(20);
+/// A download looks at the disk after each such part.
+const PART_BYTES: u64 = 1 << 20;
 
 /// What is known about a blob.
 #[derive(Clone, Copy)]
@@ -38,6 +40,8 @@ pub(crate) struct Blobs {
     pub(crate) dir: PathBuf,
     /// The bytes that this process has received.
     pub(crate) downloaded: AtomicU64,
+    /// A download fails if the disk gets fuller. It is 100 for pulls, which watch the disk themselves.
+    pub(crate) full_percent: u8,
 }
 
 /// How far a pull has come.
@@ -56,7 +60,7 @@ struct Download<'a> {
     /// Locked, and open for appending.
     file: &'a File,
     progress: &'a Progress,
-    downloaded: &'a AtomicU64,
+    blobs: &'a Blobs,
 }
 
 impl Progress {
@@ -74,6 +78,7 @@ impl Blobs {
         Ok(Self {
             dir,
             downloaded: AtomicU64::new(0),
+            full_percent: 100,
         })
     }
 
@@ -148,7 +153,7 @@ impl Blobs {
                 Ok(()) => return Ok(self.path(digest)),
                 // A full disk is the same for every source.
                 Err(error @ Error::Io(..)) => return Err(error),
-                Err(error) => failures.push(error),
+                Err(error) => failures.push(error.shortened()),
             }
         }
         Err(sources.failure(failures))
@@ -187,7 +192,7 @@ impl Blobs {
             path: &path,
             file: &file,
             progress,
-            downloaded: &self.downloaded,
+            blobs: self,
         };
         download.run().await?;
         // First, because whoever waits for the lock must not write to the renamed file.
@@ -240,6 +245,7 @@ impl Download<'_> {
         // The clone shares the lock, which therefore lasts until a write in flight has ended.
         let mut file = tokio::fs::File::from_std(self.file.try_clone().map_err(&unwritable)?);
         while let Some(chunk) = self.repository.chunk(&mut body).await? {
+            let part = length / PART_BYTES;
             length += chunk.len() as u64;
             if let Some(size) = self.size.filter(|size| length > *size) {
                 self.clear()?;
@@ -248,13 +254,28 @@ impl Download<'_> {
                     "{server} sent more than the {size} bytes of {digest}"
                 )));
             }
+            if length / PART_BYTES > part && self.is_disk_full() {
+                self.clear()?;
+                return Err(Error::Other(format!(
+                    "the peer fetches no layer while its disk is more than {} % full",
+                    self.blobs.full_percent
+                )));
+            }
             file.write_all(&chunk).await.map_err(&unwritable)?;
             file.flush().await.map_err(&unwritable)?;
-            for counter in [&self.progress.received, self.downloaded] {
+            for counter in [&self.progress.received, &self.blobs.downloaded] {
                 counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);
             }
         }
         Ok(())
+    }
+
+    /// By the file, because the node's registry cannot reach the directory.
+    fn is_disk_full(&self) -> bool {
+        rustix::fs::fstatvfs(self.file).is_ok_and(|disk| {
+            let used = u128::from(disk.f_blocks.saturating_sub(disk.f_bavail));
+            used * 100 > u128::from(disk.f_blocks) * u128::from(self.blobs.full_percent)
+        })
     }
 
     fn length(&self) -> Result<u64, Error> {

@@ -98,6 +98,10 @@ impl Keyring {
         Self(entries)
     }
 
+    pub(crate) fn all(&self) -> Vec<Credential> {
+        self.0.iter().map(|(_, one)| one.clone()).collect()
+    }
+
     /// The credentials for `HOST[:PORT]/REPOSITORY`, the most specific first.
     pub(crate) fn lookup(&self, location: &str) -> Vec<Credential> {
         let location = pattern_of(location);

@@ -94,6 +94,20 @@ pub enum Error {
     Other(String),
 }
 
+impl Error {
+    /// Leaves out the middle of a long message. It may quote megabytes of a registry's document or layer.
+    fn shortened(self) -> Self {
+        const END_BYTES: usize = 2048;
+        let text = self.to_string();
+        if text.len() <= 2 * END_BYTES {
+            return self;
+        }
+        let [head, tail] =
+            [END_BYTES, text.len() - END_BYTES].map(|at| text.floor_char_boundary(at));
+        Self::Other(format!("{}...{}", &text[..head], &text[tail..]))
+    }
+}
+
 /// Describes a failure to `verb` the file at `path`.
 fn cannot(verb: &str, path: &Path) -> impl Fn(io::Error) -> Error + use<> {
     let operation = format!("{verb} {}", path.display());

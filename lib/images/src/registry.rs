@@ -16,7 +16,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_oci::{Digest, MANIFEST_TYPES};
+use fairlead_oci::{DOCUMENT_BYTES_MAX, Digest, MANIFEST_TYPES};
 use http::header::{ACCEPT, AUTHORIZATION, LOCATION, RANGE, WWW_AUTHENTICATE};
 use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
@@ -130,7 +130,9 @@ impl Repository {
     pub(crate) async fn manifest(&self, target: &str) -> Result<Bytes, Error> {
         let call = self.manifest_call(Method::GET, target);
         let response = self.send(&call).await?;
-        self.transport.document(&call.url, response).await
+        self.transport
+            .document(&call.url, response, DOCUMENT_BYTES_MAX)
+            .await
     }
 
     /// Requests a blob from `offset` on. A server may ignore the offset, and then answers 200 instead of 206.
@@ -263,8 +265,10 @@ impl Repository {
     /// what other servers tell the node.
     async fn refusal(&self, call: &Call, response: Response<Incoming>) -> Error {
         let status = response.status();
-        let body = self.transport.document(&call.url, response).await;
-        let body = small_json(&body.unwrap_or_default());
+        let body = self
+            .small_json(&call.url, response)
+            .await
+            .unwrap_or_default();
         let mut message = format!("{} {}: {status}", call.method, shown(&call.url));
         if let Some(reason) = body["errors"][0]["message"].as_str() {
             message.push_str(": ");
@@ -272,14 +276,13 @@ impl Repository {
         }
         Error::Refused { status, message }
     }
-}
 
-/// An error's or a token's document, or null. Parsed, a large one could take thirty times its size.
-fn small_json(body: &[u8]) -> Value {
-    const BYTES_MAX: usize = 256 << 10;
-    let small = Some(body).filter(|body| body.len() <= BYTES_MAX);
-    let parsed = small.and_then(|body| serde_json::from_slice(body).ok());
-    parsed.unwrap_or_default()
+    /// An error's or a token's document, or null. Parsed, a large one could take thirty times its size.
+    async fn small_json(&self, url: &Url, response: Response<Incoming>) -> Result<Value, Error> {
+        const BYTES_MAX: u64 = 256 << 10;
+        let body = self.transport.document(url, response, BYTES_MAX).await?;
+        Ok(serde_json::from_slice(&body).unwrap_or_default())
+    }
 }
 
 /// The server and the path of the repository `name` at `host`. Docker Hub's differ from its images' names.

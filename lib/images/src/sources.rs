@@ -15,6 +15,8 @@ use crate::{Error, Keyring, PullSecret, Settings, pattern};
 
 /// The node's credentials, in its data directory. It is read for each pull.
 const CREDENTIALS_FILE: &str = "config.json";
+/// Each of a pod's matching credentials makes a source, with its own tokens and TLS settings.
+const PODS_LOGINS_MAX: usize = 100;
 
 /// Indexes and manifests by their digests.
 pub(crate) type Documents = BTreeMap<Digest, Bytes>;
@@ -148,6 +150,12 @@ impl Access {
                 logins.push((secret.proofs(&credential), Some(credential)));
             }
         }
+        if logins.len() > PODS_LOGINS_MAX {
+            logins.truncate(PODS_LOGINS_MAX);
+            problems.push(format!(
+                "only the first {PODS_LOGINS_MAX} of the pod's matching credentials are tried: name fewer"
+            ));
+        }
         let mut own = vec![Keyring::load(&self.credentials_file).map(|all| all.lookup(location))];
         for provider in &self.providers {
             own.push(provider.lookup(location).await);
@@ -203,7 +211,7 @@ impl Sources {
                 Ok(resolved) => return Ok(resolved),
                 Err(error) => {
                     self.record(source, &error);
-                    failures.push(error);
+                    failures.push(error.shortened());
                 }
             }
         }

@@ -85,8 +85,8 @@ pub struct Request {
     pub policy: Policy,
     /// The pod's credentials.
     pub secrets: Vec<PullSecret>,
-    /// Whether the pod is a tenant's.
-    pub is_of_tenant: bool,
+    /// The pod's namespace, if that is a tenant's.
+    pub tenant: Option<String>,
 }
 
 /// One name in the store.

@@ -9,6 +9,8 @@ use crate::{Digest, Error};
 
 /// The size limit of an index, a manifest or a config.
 pub const DOCUMENT_BYTES_MAX: u64 = 8 * 1024 * 1024;
+/// The same for its values. One of two bytes can take hundreds once it is parsed.
+pub(crate) const VALUES_MAX: usize = 100_000;
 /// How deeply indexes may be nested.
 pub const INDEX_DEPTH_MAX: usize = 4;
 pub(crate) const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
@@ -148,6 +150,17 @@ impl Descriptor {
     }
 }
 
+impl ImageConfig {
+    /// About the bytes that it takes in memory.
+    pub fn bytes(&self) -> usize {
+        let lists = [&self.entrypoint, &self.cmd, &self.env].into_iter();
+        let single = [&self.working_dir, &self.user, &self.stop_signal].into_iter();
+        let texts = lists.flatten().flatten().chain(single.flatten());
+        let paths = self.volumes.iter().flat_map(BTreeMap::keys);
+        texts.chain(paths).map(|text| text.len() + 64).sum()
+    }
+}
+
 impl ConfigFile {
     /// Reads the config of a manifest that has `layer_count` layers.
     ///
@@ -171,7 +184,10 @@ impl ConfigFile {
         if diff_ids.len() != layer_count {
             return Err(Error::LayerCount(layer_count, diff_ids.len()));
         }
-        let config = given.config.unwrap_or_default();
+        let mut config = given.config.unwrap_or_default();
+        for value in config.volumes.iter_mut().flat_map(BTreeMap::values_mut) {
+            *value = serde_json::json!({});
+        }
         Ok(Self { config, diff_ids })
     }
 }
@@ -205,7 +221,25 @@ fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, Error> {
+    if count_values(bytes) > VALUES_MAX {
+        return Err(Error::ManyValues(name.to_owned()));
+    }
     serde_json::from_slice(bytes).map_err(|error| Error::Document(name.to_owned(), error))
+}
+
+/// At least the number of items and members in `json`.
+fn count_values(json: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 #[cfg(test)]
@@ -241,6 +275,19 @@ mod tests {
                 "{platforms}"
             );
         }
+    }
+
+    #[test]
+    fn config_cannot_grow_much_when_it_is_parsed() {
+        let read = |value: &str| {
+            let text = r#"{"rootfs": {}, "config": {"Volumes": {"/a": VALUE}}}"#;
+            ConfigFile::parse(text.replace("VALUE", value).as_bytes(), 0)
+        };
+        let zeros = "0,".repeat(VALUES_MAX);
+        let error = read(&format!("[{zeros}0]")).unwrap_err().to_string();
+        assert!(error.contains("more than 100000 JSON values"), "{error}");
+        let kept = read(&format!(r#""\"{zeros}""#)).unwrap().config;
+        assert_eq!(json!(kept), json!({"Volumes": {"/a": {}}}));
     }
 
     /// Layers are stored under names made from these ids.

@@ -30,6 +30,12 @@ pub enum Error {
         "{0:?} is not an image name: write [REGISTRY/]repository[:TAG][@sha256:HEX], with the repository in lower case"
     )]
     Name(String),
+    /// The text has this many bytes, which is too many for an image's name.
+    #[error("the image's name has {0} bytes, and may have {max}", max = reference::NAME_BYTES_MAX)]
+    LongName(usize),
+    /// The named document would take too much memory.
+    #[error("{0} has more than {max} JSON values: make it smaller", max = document::VALUES_MAX)]
+    ManyValues(String),
     /// A file operation failed: its description, and the cause.
     #[error("cannot {0}: {1}")]
     Io(String, io::Error),

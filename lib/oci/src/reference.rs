@@ -5,6 +5,9 @@ use std::str::FromStr;
 
 use crate::Error;
 
+/// Other runtimes allow 255 for the registry and the repository, and 128 for the tag.
+pub(crate) const NAME_BYTES_MAX: usize = 1024;
+
 /// A complete image name. `Display` prints it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
@@ -53,6 +56,9 @@ impl FromStr for Reference {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self, Error> {
+        if name.len() > NAME_BYTES_MAX {
+            return Err(Error::LongName(name.len()));
+        }
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:@+[]".contains(&byte);
         let (path, digest) = match name.split_once('@') {
             Some((path, digest)) => (path, Some(digest)),
@@ -115,7 +121,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_a_name_is_refused() {
-        for name in ["", "a b", "Upper/Case", "a:", "a\n"] {
+        let long = "a".repeat(NAME_BYTES_MAX + 1);
+        for name in ["", "a b", "Upper/Case", "a:", "a\n", long.as_str()] {
             assert!(name.parse::<Reference>().is_err(), "{name:?}");
         }
     }

@@ -194,10 +194,7 @@ impl Runtime for EmbeddedRuntime {
         request: &fairlead_images::Request,
         progress: &Progress,
     ) -> Result<Arc<Image>, String> {
-        let pulled = self
-            .images
-            .pull(&request.name, &request.secrets, progress)
-            .await;
+        let pulled = self.images.pull_for(request, progress).await;
         pulled.map_err(|error| error.to_string())
     }
 

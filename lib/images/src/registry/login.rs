@@ -9,9 +9,12 @@ use url::{Url, form_urlencoded};
 
 use super::challenge::Challenge;
 use super::transport::{Call, shown};
-use super::{Payload, REDIRECTS_MAX, Repository, small_json};
+use super::{Payload, REDIRECTS_MAX, Repository};
 use crate::Error;
 use crate::credentials::Credential;
+
+/// A registry can redirect to ever new servers, each with a large token.
+const ANSWERS_BYTES_MAX: usize = 256 << 10;
 
 /// What a repository knows about its servers, by their origin.
 #[derive(Default)]
@@ -21,6 +24,17 @@ pub(super) struct Logins {
     /// The servers that the registry has redirected to for manifests. They stand in for it, and may ask for its
     /// credential. A server that only stores blobs may not.
     delegates: BTreeSet<String>,
+}
+
+impl Logins {
+    /// A server whose answer was dropped challenges again.
+    fn keep(&mut self, server: String, answer: String) {
+        let kept = self.answers.iter().map(|(own, its)| own.len() + its.len());
+        if kept.sum::<usize>() > ANSWERS_BYTES_MAX {
+            self.answers.clear();
+        }
+        self.answers.insert(server, answer);
+    }
 }
 
 impl Repository {
@@ -60,7 +74,7 @@ impl Repository {
                 format!("Bearer {}", self.token(call).await?)
             }
         };
-        self.logins().answers.insert(server, answer);
+        self.logins().keep(server, answer);
         Ok(true)
     }
 
@@ -114,8 +128,7 @@ impl Repository {
             if !response.status().is_success() {
                 return Err(self.refusal(&call, response).await);
             }
-            let answer = self.transport.document(&call.url, response).await?;
-            let answer = small_json(&answer);
+            let answer = self.small_json(&call.url, response).await?;
             let tokens = ["token", "access_token"].map(|key| answer[key].as_str());
             match tokens.into_iter().flatten().find(|token| !token.is_empty()) {
                 Some(token) => return Ok(token.to_owned()),
@@ -132,4 +145,18 @@ impl Repository {
 
 fn origin(url: &Url) -> String {
     url.origin().ascii_serialization()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_of_many_servers_do_not_add_up() {
+        let mut logins = Logins::default();
+        for port in 0..100 {
+            logins.keep(format!("https://a.example:{port}"), "t".repeat(100 << 10));
+            assert!((1..=3).contains(&logins.answers.len()));
+        }
+    }
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use fairlead_oci::{Digest, Reference};
+use fairlead_oci::{DOCUMENT_BYTES_MAX, Digest, Reference};
 use http::Method;
 use http::header::LINK;
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use super::transport::{Call, Dial, Transport};
 use super::{Proxies, Repository, tls};
@@ -16,8 +17,17 @@ const STALL: Duration = Duration::from_secs(20);
 const TAGS_PER_PAGE: usize = 1000;
 const PAGES_MAX: usize = 200;
 const TAGS_MAX: usize = 100_000;
+/// A registry may also send all tags at once.
+const TAGS_IN_PAGE_MAX: usize = 400_000;
 /// The OCI distribution-spec, "Pulling manifests".
 const TAG_BYTES_MAX: usize = 128;
+
+/// It borrows, because a registry can make a parsed page a hundred times larger than its text.
+#[derive(Deserialize)]
+struct Page<'a> {
+    #[serde(borrow)]
+    tags: Option<Vec<&'a RawValue>>,
+}
 
 /// A repository in a registry.
 pub struct Remote {
@@ -89,20 +99,21 @@ impl Remote {
                 .iter()
                 .find_map(|it| next_page(it.to_str().ok()?))
                 .map(str::to_owned);
-            let page = repository.transport.document(&url, response).await?;
-            let page: Value = serde_json::from_slice(&page).map_err(|_| {
+            let page = repository
+                .transport
+                .document(&url, response, DOCUMENT_BYTES_MAX)
+                .await?;
+            let page: Page<'_> = serde_json::from_slice(&page).map_err(|_| {
                 Error::Other(format!("{} sent no list of tags", repository.server()))
             })?;
-            let listed = page["tags"]
-                .as_array()
+            let listed = page.tags.unwrap_or_default();
+            if listed.len() > TAGS_IN_PAGE_MAX {
+                break;
+            }
+            let listed = listed
                 .into_iter()
-                .flatten()
-                .filter_map(Value::as_str);
-            tags.extend(
-                listed
-                    .filter(|tag| tag.len() <= TAG_BYTES_MAX)
-                    .map(str::to_owned),
-            );
+                .filter_map(|tag| serde_json::from_str::<String>(tag.get()).ok());
+            tags.extend(listed.filter(|tag| tag.len() <= TAG_BYTES_MAX));
             match next {
                 None => return Ok(tags),
                 Some(_) if tags.len() > TAGS_MAX => break,

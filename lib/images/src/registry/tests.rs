@@ -493,3 +493,58 @@ async fn first_layer_cannot_pose_as_the_upper_layer_of_a_public_image() {
     let error = images.pull(&name, &[], &progress).await.unwrap_err();
     assert!(error.to_string().contains("404"), "{error}");
 }
+
+#[tokio::test]
+async fn blob_without_a_size_ends_at_a_full_disk_and_leaves_nothing() {
+    let server = Server::start(|_| answer("200 OK", &"x".repeat(2 << 20)));
+    let node = Node::new(&[&server.host]);
+    let (mut blobs, sources) = (Blobs::open(node.dir.path()).unwrap(), node.sources().await);
+    blobs.full_percent = 0;
+    let (digest, progress) = (Digest::of(BLOB), Progress::default());
+    let fetched = blobs.fetch(&sources, &digest, None, &progress).await;
+    let error = fetched.unwrap_err().to_string();
+    assert!(error.contains("more than 0 % full"), "{error}");
+    for entry in std::fs::read_dir(&blobs.dir).unwrap() {
+        assert_eq!(entry.unwrap().metadata().unwrap().len(), 0);
+    }
+}
+
+#[tokio::test]
+async fn tenants_image_with_huge_settings_is_refused() {
+    let settings = json!({"Env": ["x".repeat(300 << 10)]});
+    let config = json!({"rootfs": {}, "config": settings}).to_string();
+    let descriptor = json!({"digest": Digest::of(&config), "size": config.len()});
+    let manifest = json!({"config": descriptor}).to_string();
+    let malformed = json!({"config": {"digest": "x".repeat(50_000)}}).to_string();
+    let server = Server::start(move |request| match request {
+        _ if request.contains("/manifests/1 ") => answer("200 OK", &manifest),
+        _ if request.contains("/manifests/") => answer("200 OK", &malformed),
+        _ => answer("200 OK", &config),
+    });
+    let (node, unused) = (Node::new(&[&server.host]), Arc::new(|| Ok([].into())));
+    let images = Images::open(node.dir.path(), node.settings.clone(), vec![], unused).unwrap();
+    let mut request = crate::Request {
+        name: node.name.to_string(),
+        policy: crate::Policy::Always,
+        secrets: Vec::new(),
+        tenant: Some("shop".to_owned()),
+    };
+    let progress = Progress::default();
+    let error = images.pull_for(&request, &progress).await.unwrap_err();
+    assert!(error.to_string().contains("256 KiB"), "{error}");
+    request.tenant = None;
+    images.pull_for(&request, &progress).await.unwrap();
+    // An error that quotes a document stays short.
+    request.name.push('0');
+    let error = images.pull_for(&request, &progress).await.unwrap_err();
+    assert!(error.to_string().len() < 5000);
+}
+
+#[tokio::test]
+async fn pull_tries_a_limited_number_of_credentials() {
+    let mut node = Node::new(&["127.0.0.1:1"]);
+    for _ in 0..101 {
+        node = node.with_secret(json!({"auth": "a"}));
+    }
+    assert_eq!(node.sources().await.usable().len(), 100);
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairlead_oci::{DOCUMENT_BYTES_MAX, Extent};
+use fairlead_oci::Extent;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, USER_AGENT};
@@ -143,14 +143,15 @@ impl Transport {
         &self,
         url: &Url,
         response: Response<Incoming>,
+        bytes_max: u64,
     ) -> Result<Bytes, Error> {
         let (mut body, mut bytes) = (response.into_body(), Vec::new());
         while let Some(chunk) = self.chunk(url, &mut body).await? {
             bytes.extend_from_slice(&chunk);
-            if bytes.len() as u64 > DOCUMENT_BYTES_MAX {
+            if bytes.len() as u64 > bytes_max {
                 let url = shown(url);
                 return Err(Error::Other(format!(
-                    "{url} is larger than {DOCUMENT_BYTES_MAX} bytes"
+                    "{url} is larger than {bytes_max} bytes"
                 )));
             }
         }

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::cell::LazyCell;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::io;
@@ -21,6 +23,8 @@ use crate::{Error, Image, PullSecret, cannot};
 pub(crate) const FILE: &str = "index.json";
 /// Bounds an entry if credentials rotate. A pod whose proof was dropped only has to ask the registry again.
 const PROOFS_MAX: usize = 200;
+/// The memory for the entries of one tenant. Names cost a registry nothing, and take almost no space on the disk.
+const TENANTS_BYTES_MAX: usize = 4 << 20;
 
 /// The file `index.json`. Agents that could not pull read and wrote it without `pulled`.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,18 +74,34 @@ struct Pulled {
     /// What a pod must present to use the image without a pull, oldest first. Empty if any pod may.
     proofs: Vec<String>,
     used_at: Timestamp,
+    /// The first tenant that has pulled it, unless anybody but a tenant has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
 }
 
 impl Pulled {
-    /// `location` is the image's `REGISTRY/REPOSITORY`.
-    fn is_open_to(&self, secrets: &[PullSecret], location: &str) -> bool {
-        let proves = |secret: &PullSecret| {
-            let credentials = secret.keyring.lookup(location);
-            let mut shown = credentials.iter().flat_map(|one| secret.proofs(one));
-            shown.any(|proof| self.proofs.contains(&proof))
-        };
-        self.proofs.is_empty() || secrets.iter().any(proves)
+    fn is_open_to(&self, shown: &BTreeSet<String>) -> bool {
+        self.proofs.is_empty() || self.proofs.iter().any(|proof| shown.contains(proof))
     }
+
+    /// About its memory, with its names.
+    fn bytes(&self) -> usize {
+        let digests = self.image.layers.len() + self.image.blobs.len() + self.proofs.len();
+        4096 + 100 * digests + self.image.config.bytes()
+    }
+}
+
+/// What a pod with these secrets can present for the `REGISTRY/REPOSITORY` `location`, or else for any.
+pub(super) fn proofs_of(secrets: &[PullSecret], location: Option<&str>) -> BTreeSet<String> {
+    let mut shown = BTreeSet::new();
+    for secret in secrets {
+        let credentials = match location {
+            Some(location) => secret.keyring.lookup(location),
+            None => secret.keyring.all(),
+        };
+        shown.extend(credentials.iter().flat_map(|one| secret.proofs(one)));
+    }
+    shown
 }
 
 impl Index {
@@ -135,26 +155,21 @@ impl Index {
             return None;
         }
         let (complete, location) = (name.to_string(), name.location());
+        let shown = LazyCell::new(|| proofs_of(&request.secrets, Some(location.as_str())));
         let (_, found) = self.pulled.iter_mut().find(|(key, pulled)| {
             let is_named =
                 **key == complete || pulled.image.repo_digest.as_ref() == Some(&complete);
-            is_named && pulled.is_open_to(&request.secrets, &location)
+            is_named && pulled.is_open_to(&shown)
         })?;
         found.used_at = now;
         Some(found.image.clone())
     }
 
-    /// The layers of all images that a pod with these secrets may use without a pull, each with its position.
+    /// The layers of all images that a pod with these proofs may use without a pull, each with its position.
     /// The name alone is not enough, because a config can state any name for its first layer.
-    pub(super) fn layers_open_to(&self, secrets: &[PullSecret]) -> BTreeSet<(usize, String)> {
-        let pulled = self.pulled.iter().filter(|(name, pulled)| {
-            let name = name.parse::<Reference>();
-            name.is_ok_and(|name| pulled.is_open_to(secrets, &name.location()))
-        });
-        let images = self
-            .images
-            .values()
-            .chain(pulled.map(|(_, one)| &one.image));
+    pub(super) fn layers_open_to(&self, shown: &BTreeSet<String>) -> BTreeSet<(usize, String)> {
+        let pulled = self.pulled.values().filter(|one| one.is_open_to(shown));
+        let images = self.images.values().chain(pulled.map(|one| &one.image));
         let layers = images.flat_map(|image| image.layers.iter().cloned().enumerate());
         layers.collect()
     }
@@ -165,9 +180,14 @@ impl Index {
         name: &Reference,
         image: Image,
         mut proofs: Vec<String>,
+        tenant: Option<&str>,
         now: Timestamp,
     ) {
         let old = self.pulled.remove(&name.to_string());
+        let tenant = match &old {
+            Some(old) => tenant.and(old.tenant.clone()),
+            None => tenant.map(str::to_owned),
+        };
         if let Some(mut old) = old.filter(|old| old.image.id == image.id) {
             if old.proofs.is_empty() || proofs.is_empty() {
                 proofs.clear();
@@ -181,8 +201,27 @@ impl Index {
             image,
             proofs,
             used_at: now,
+            tenant: tenant.clone(),
         };
         self.pulled.insert(name.to_string(), pulled);
+        if let Some(tenant) = tenant {
+            self.limit_entries_of(&tenant);
+        }
+    }
+
+    /// Forgets the least recently used ones. Containers keep their layers.
+    fn limit_entries_of(&mut self, tenant: &str) {
+        let all = self.pulled.iter();
+        let own = all.filter(|(_, one)| one.tenant.as_deref() == Some(tenant));
+        let own = own.map(|(name, one)| (Reverse(one.used_at), one.bytes(), name.clone()));
+        let (mut own, mut total) = (Vec::from_iter(own), 0);
+        own.sort();
+        for (_, bytes, name) in own {
+            total += bytes;
+            if total > TENANTS_BYTES_MAX {
+                self.pulled.remove(&name);
+            }
+        }
     }
 
     /// Removes a name. Returns its image, and the archives that now provide no name.

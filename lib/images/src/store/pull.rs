@@ -11,7 +11,8 @@ use jiff::Timestamp;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::collect::Spare;
-use super::{Images, room};
+use super::index::proofs_of;
+use super::{Images, Request, room};
 use crate::blobs::Note;
 use crate::sources::Sources;
 use crate::unpack::{Tally, layer_names};
@@ -19,6 +20,8 @@ use crate::{Error, Image, Progress, PullSecret, cannot};
 
 /// How long a killed step takes to end. Until then, a sweep spares its files.
 const STEP_END: Duration = Duration::from_secs(1);
+/// For the settings in a tenant's image, which stay in the agent's memory and in the index.
+const TENANTS_CONFIG_KIB_MAX: usize = 256;
 
 /// A lock for each name.
 #[derive(Default)]
@@ -32,6 +35,33 @@ impl Images {
     /// No source delivers the image intact, or it cannot be stored.
     pub async fn pull(
         &self,
+        name: &str,
+        secrets: &[PullSecret],
+        progress: &Progress,
+    ) -> Result<Arc<Image>, Error> {
+        let pulled = self.pull_as(None, name, secrets, progress).await;
+        pulled.map_err(Error::shortened)
+    }
+
+    /// As [`pull`](Self::pull), within the limits of the request's tenant.
+    ///
+    /// # Errors
+    /// As there, or the image exceeds a limit.
+    pub async fn pull_for(
+        &self,
+        request: &Request,
+        progress: &Progress,
+    ) -> Result<Arc<Image>, Error> {
+        let tenant = request.tenant.as_deref();
+        let pulled = self
+            .pull_as(tenant, &request.name, &request.secrets, progress)
+            .await;
+        pulled.map_err(Error::shortened)
+    }
+
+    async fn pull_as(
+        &self,
+        tenant: Option<&str>,
         name: &str,
         secrets: &[PullSecret],
         progress: &Progress,
@@ -68,10 +98,16 @@ impl Images {
             }
         }
         let config = self.config(&sources, config, layers.len()).await?;
+        if tenant.is_some() && config.config.bytes() > TENANTS_CONFIG_KIB_MAX << 10 {
+            return Err(Error::Other(format!(
+                "the command, variables and volumes of a tenant's image may have {TENANTS_CONFIG_KIB_MAX} KiB: move some into files"
+            )));
+        }
         image.layers = layer_names(&config.diff_ids);
         image.config = config.config;
         let leased = self.reserve(image.clone()).await;
-        let open = self.state().index.layers_open_to(secrets);
+        let shown = proofs_of(secrets, None);
+        let open = self.state().index.layers_open_to(&shown);
         let fetched = tokio::select! {
             biased;
             fetched = self.fetch_layers(&sources, layers, &config.diff_ids, &open, progress) => Ok(fetched),
@@ -87,7 +123,9 @@ impl Images {
                 return Err(lack);
             }
         }
-        self.change(|index| index.add_pulled(&name, image, resolved.proofs, Timestamp::now()));
+        self.change(|index| {
+            index.add_pulled(&name, image, resolved.proofs, tenant, Timestamp::now())
+        });
         self.announce();
         Ok(leased)
     }

@@ -180,7 +180,7 @@ impl Pulls {
                 _ => Policy::IfNotPresent,
             },
             secrets,
-            is_of_tenant: desired.is_of_tenant(),
+            tenant: desired.is_of_tenant().then(|| cx.namespace.clone()),
         };
         let earlier = self.attempts.remove(container);
         let earlier = earlier.filter(|attempt| attempt.request == request);
@@ -296,8 +296,9 @@ impl Pulls {
         let (sender, outcome) = oneshot::channel();
         let counts = Arc::clone(&cx.shared.pull_counts);
         let turns = request
-            .is_of_tenant
-            .then(|| cx.shared.pull_turns.of(&cx.namespace));
+            .tenant
+            .as_deref()
+            .map(|tenant| cx.shared.pull_turns.of(tenant));
         let images = Arc::clone(&cx.shared.images);
         let task = tokio::spawn(async move {
             let _turn = match turns {
@@ -306,7 +307,8 @@ impl Pulls {
             };
             let running = counts.begin();
             let room = request
-                .is_of_tenant
+                .tenant
+                .is_some()
                 .then(|| images.require_room_for_tenant());
             let pulled = match room {
                 Some(Err(lack)) => Err(lack.to_string()),

@@ -70,7 +70,7 @@ impl CriRuntime {
         }
         // If the runtime does not answer, the pull says so.
         let image = self.describe_image(&name.to_string()).await.ok().flatten();
-        Ok(image.filter(|image| !request.is_of_tenant || self.proofs().allow(request, image)))
+        Ok(image.filter(|image| request.tenant.is_none() || self.proofs().allow(request, image)))
     }
 
     pub(super) async fn pull_image(&self, request: &Request) -> Result<Arc<Image>, String> {

@@ -29,7 +29,7 @@ fn secret(uid: &str, password: &str) -> PullSecret {
 fn pull(index: &mut Index, name: &str, id: &str, secret: Option<PullSecret>, second: i64) {
     let proofs = secret.map(|secret| secret.proofs(&secret.keyring.lookup("a.example/app")[0]));
     let proofs = proofs.unwrap_or_default();
-    index.add_pulled(&name.parse().unwrap(), image(id), proofs, at(second));
+    index.add_pulled(&name.parse().unwrap(), image(id), proofs, None, at(second));
 }
 
 fn finds(index: &mut Index, name: &str, policy: Policy, secrets: &[PullSecret]) -> bool {
@@ -37,7 +37,7 @@ fn finds(index: &mut Index, name: &str, policy: Policy, secrets: &[PullSecret]) 
         name: name.to_owned(),
         policy,
         secrets: secrets.to_vec(),
-        is_of_tenant: false,
+        tenant: None,
     };
     index
         .find(&name.parse().unwrap(), &request, at(0))
@@ -115,4 +115,24 @@ fn oldest_unused_image_is_collected_first() {
         order.push(index.remove_pulled(&name).unwrap().id);
     }
     assert_eq!(order, ["older", "old"]);
+}
+
+#[test]
+fn tenant_with_many_names_loses_only_its_own_oldest() {
+    let mut index = Index::default();
+    let name = |second: i64| format!("a.example/app:{second}");
+    for second in 0..40 {
+        let tenant = match second {
+            0 => None,
+            1 => Some("bank"),
+            _ => Some("shop"),
+        };
+        let mut large = image("1");
+        large.config.env = Some(vec!["x".repeat(200 << 10)]);
+        let name = name(second).parse().unwrap();
+        index.add_pulled(&name, large, Vec::new(), tenant, at(second));
+    }
+    let kept =
+        [0, 1, 2, 19, 20, 39].map(|second| finds(&mut index, &name(second), Policy::Never, &[]));
+    assert_eq!(kept, [true, true, false, false, true, true]);
 }
