@@ -24,7 +24,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use url::form_urlencoded;
 
-use crate::blobs::Blobs;
+use crate::blobs::{Blobs, Note};
 use crate::registry::{Body, Payload};
 use crate::sources::Access;
 use crate::store::{ARCHIVES_DIR, INDEX_FILE, Index, STORE_DIR, archives_in, is_archive};
@@ -35,6 +35,12 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 const HANDSHAKES_MAX: usize = 1024;
 /// Each may also hold a file open.
 const CONNECTIONS_MAX: usize = 4096;
+/// Downloads for other nodes. They outlast their requests, and a pod's owner chooses the registry.
+const FETCHES_MAX: usize = 256;
+/// The next request resumes the download.
+const FETCH_MAX: Duration = Duration::from_secs(30 * 60);
+/// Even if collection starts later, the node must stay short of evictions.
+const FULL_PERCENT_MAX: u8 = 88;
 /// The pause after a failed accept, which usually means that descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -54,6 +60,8 @@ pub struct NodeRegistry {
     blobs: Blobs,
     handshakes: Places<IpAddr>,
     connections: Places<IpAddr>,
+    /// By `REGISTRY/REPOSITORY`.
+    fetches: Places<String>,
 }
 
 impl NodeRegistry {
@@ -72,14 +80,17 @@ impl NodeRegistry {
         certificate.server()?;
         // Peers that asked each other for a missing blob would do so in a circle.
         settings.peers.clear();
+        let mut blobs = Blobs::open(&data_dir.join(STORE_DIR))?;
+        blobs.full_percent = settings.gc_high_percent.min(FULL_PERCENT_MAX);
         Ok(Self {
             data_dir: data_dir.to_owned(),
             certificate,
             referee,
             access: Access::new(data_dir, settings)?,
-            blobs: Blobs::open(&data_dir.join(STORE_DIR))?,
+            blobs,
             handshakes: Places::new(HANDSHAKES_MAX),
             connections: Places::new(CONNECTIONS_MAX),
+            fetches: Places::new(FETCHES_MAX),
         })
     }
 
@@ -207,23 +218,20 @@ impl NodeRegistry {
         is_needed: bool,
     ) -> Result<(PathBuf, Extent), Error> {
         let path = self.blobs.path(&digest);
-        if !self.blobs.has_for(&digest, &name.location()) {
+        let may_have = is_needed || self.blobs.has_note(&digest, Note::Public);
+        if !(may_have && self.blobs.has_for(&digest, &name.location())) {
             let (registry, wanted) = (Arc::clone(&self), digest.clone());
             if let Some(found) = blocking(move || registry.in_archives(&wanted)).await? {
                 return Ok(found);
             }
             if !is_needed {
                 return Err(Error::Other(format!(
-                    "the peer lacks this layer, and fetches it only for a node whose pods name {}",
+                    "the peer serves this layer only to a node whose pods name {}",
                     name.location()
                 )));
             }
             // In a task, so that the next node benefits even if this one stops waiting.
-            let fetch = tokio::spawn(async move {
-                let sources = self.access.sources(&name, &[]).await?;
-                let progress = Progress::default();
-                self.blobs.fetch(&sources, &digest, None, &progress).await
-            });
+            let fetch = tokio::spawn(async move { self.fetch(&name, &digest).await });
             let fetched = fetch.await;
             fetched.map_err(|error| Error::Other(error.to_string()))??;
         }
@@ -231,6 +239,22 @@ impl NodeRegistry {
             .map_err(cannot("read", &path))?
             .len();
         Ok((path, Extent { offset: 0, bytes }))
+    }
+
+    async fn fetch(&self, name: &Reference, digest: &Digest) -> Result<PathBuf, Error> {
+        let busy = || Error::Other(format!("the peer fetches {FETCHES_MAX} layers at a time"));
+        let slow = |_| {
+            let seconds = FETCH_MAX.as_secs();
+            Error::Other(format!("the peer has not got the layer in {seconds} s"))
+        };
+        let place = self.fetches.take(name.location()).ok_or_else(busy)?;
+        let fetch = async {
+            let sources = self.access.sources(name, &[]).await?;
+            let progress = Progress::default();
+            self.blobs.fetch(&sources, digest, None, &progress).await
+        };
+        let fetched = place.hold(tokio::time::timeout(FETCH_MAX, fetch)).await;
+        fetched.ok_or_else(busy)?.map_err(slow)?
     }
 
     fn in_archives(&self, digest: &Digest) -> Result<Option<(PathBuf, Extent)>, Error> {

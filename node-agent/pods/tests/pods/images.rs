@@ -455,6 +455,9 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         fs::remove_dir_all(links).unwrap();
         write(&dir.join("c"), "config.json", &login);
         assert_eq!(pull("c", "system:nodes", DATA).await, Ok(1));
+        // A node without such a pod gets no private layer, even if it knows the digest.
+        fs::remove_dir_all(dir.join("idle/store")).unwrap();
+        assert!(pull("idle", "system:nodes", DATA).await.is_err());
 
         // It does not give those layers to a manifest of another repository.
         let copy = "127.0.0.1:5000/team/copy:1";
