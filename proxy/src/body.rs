@@ -20,6 +20,8 @@ pub(crate) enum BodyError {
     Endpoint(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("the body timed out")]
     TimedOut,
+    #[error("the proxy was short of memory")]
+    Shed,
 }
 
 /// The bytes of its data. Trailers have none.

@@ -32,6 +32,7 @@ mod proxy_protocol;
 mod request_body;
 mod serve;
 mod shedding;
+mod small_frames;
 mod sockets;
 mod spawn;
 mod state;
@@ -41,6 +42,7 @@ mod sys;
 mod tls;
 mod tunnel;
 mod upstream;
+mod weak_list;
 mod worker;
 mod workers;
 

@@ -11,7 +11,10 @@ use bytes::Bytes;
 use hyper::body::{Incoming, SizeHint};
 
 pub(crate) use self::lingering::{Arrival, Lingering};
-use crate::body::{BodyError, Polled};
+use crate::{
+    body::{BodyError, Polled},
+    small_frames::Received,
+};
 
 /// A body from any source. The usual ones need no allocation.
 #[derive(Default)]
@@ -48,7 +51,7 @@ impl hyper::body::Body for RequestBody {
         match self {
             Self::Empty => true,
             Self::Http1(body) => body.is_end_stream(),
-            Self::Http2(body) => body.rest().is_none_or(Incoming::is_end_stream),
+            Self::Http2(body) => body.rest().is_none_or(Received::is_end_stream),
             Self::Boxed(body) => body.is_end_stream(),
         }
     }
@@ -57,7 +60,7 @@ impl hyper::body::Body for RequestBody {
         match self {
             Self::Empty => SizeHint::with_exact(0),
             Self::Http1(body) => body.size_hint(),
-            Self::Http2(body) => (body.rest()).map_or(SizeHint::with_exact(0), Incoming::size_hint),
+            Self::Http2(body) => (body.rest()).map_or(SizeHint::with_exact(0), Received::size_hint),
             Self::Boxed(body) => body.size_hint(),
         }
     }

@@ -15,6 +15,7 @@ use crate::{
     dial::Dialer,
     port::Port,
     shedding::MemoryLimit,
+    small_frames::Inboxes,
     state::State,
     stream::Outbox,
     upstream::Pool,
@@ -41,6 +42,7 @@ pub(crate) struct Worker {
     /// The number of its clients' connections.
     pub(crate) connections: Cell<usize>,
     pub(crate) sessions: Sessions,
+    pub(crate) inboxes: Inboxes,
     state: RefCell<Rc<State>>,
 }
 
@@ -53,6 +55,7 @@ impl Worker {
             outbox: Outbox::default(),
             connections: Cell::new(0),
             sessions: Sessions::default(),
+            inboxes: Inboxes::default(),
             state: RefCell::new(Rc::new(state)),
         }
     }

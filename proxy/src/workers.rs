@@ -126,6 +126,7 @@ async fn tick(worker: Rc<Worker>) {
     loop {
         ticks.tick().await;
         worker.pool.sweep();
+        worker.inboxes.shed(&worker.common.memory);
         if worker.connections.get() > 0 {
             worker.sessions.shed(&worker.common.memory);
         }

@@ -36,7 +36,7 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             break true;
         }
         let is_first = session.requests_begun.get() == 0;
-        let service = service_fn(|request| request::answer(session, request));
+        let service = service_fn(|request| request::answer(session, request, None));
         let mut connection = Box::new(
             Builder::new()
                 .header_read_timeout(None)

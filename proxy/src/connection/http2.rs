@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::TryFutureExt as _;
 use hyper::{server::conn::http2::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 
@@ -17,7 +18,11 @@ use super::{
     session::{Session, Watch},
     wire::Wire,
 };
-use crate::{spawn::Spawn, stream::Stream};
+use crate::{
+    small_frames::{Pace, Tap},
+    spawn::Spawn,
+    stream::Stream,
+};
 
 /// The least that RFC 9113 §6.5.2 recommends.
 const STREAMS_MAX: u32 = 100;
@@ -30,7 +35,12 @@ const TRIM_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stream) {
     session.note_head(false);
-    let service = service_fn(|request| request::answer(session, request));
+    let (inbox, pace) = (session.client.worker.inboxes.add(), Pace::default());
+    let service = service_fn(|request| {
+        let pace = pace.clone();
+        let answering = request::answer(session, request, Some(&inbox));
+        answering.map_ok(move |answer| answer.map(|body| pace.wrap(body)))
+    });
     let header_bytes_max = u32::try_from(session.limits.header_bytes_max).unwrap_or(u32::MAX);
     let batch = Batch::new(Wire::new(stream, session, None));
     let mut connection = pin!(
@@ -43,7 +53,7 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_send_buf_size(SEND_BUFFER_BYTES)
-            .serve_connection(TokioIo::new(&batch), service)
+            .serve_connection(TokioIo::new(Tap::of_client(&batch, &inbox)), service)
     );
     let (mut has_gone_away, mut has_expired) = (false, false);
     let mut requests_at_trim = None;

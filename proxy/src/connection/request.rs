@@ -24,6 +24,7 @@ use crate::{
     hop,
     request_body::{Lingering, RequestBody},
     serve,
+    small_frames::Inbox,
     state::State,
 };
 
@@ -43,10 +44,11 @@ pub(super) struct Open {
     is_waiting: bool,
 }
 
-/// The request counts from this call on, even before its future is polled.
+/// The request counts from this call on, even before its future is polled. Only HTTP/2 has an `inbox`.
 pub(super) fn answer(
     session: &Rc<Session>,
     mut request: Request<Incoming>,
+    inbox: Option<&Rc<Inbox>>,
 ) -> impl Future<Output = Result<Response<Reply>, Infallible>> + use<> {
     let mut open = Open::new(session);
     let connection = request.headers().get(CONNECTION);
@@ -62,11 +64,11 @@ pub(super) fn answer(
     let is_head = request.method() == Method::HEAD;
     // The steps borrow them. Each one that owned them would enlarge this future, which hyper copies.
     let (mut head, body) = request.into_parts();
-    let (mut body, arrival) = match body.is_end_stream() {
-        true => (RequestBody::Empty, None),
-        false if is_http1 => (RequestBody::Http1(body), None),
-        false => {
-            let (body, arrival) = Lingering::new(body);
+    let (mut body, arrival) = match inbox {
+        _ if body.is_end_stream() => (RequestBody::Empty, None),
+        None => (RequestBody::Http1(body), None),
+        Some(inbox) => {
+            let (body, arrival) = Lingering::new(inbox.receive(body));
             (RequestBody::Http2(body), arrival)
         }
     };

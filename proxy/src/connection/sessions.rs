@@ -1,26 +1,19 @@
 //! A worker's connections that carry HTTP, so that it can end some when memory runs short.
 
-use std::{
-    cell::RefCell,
-    rc::{Rc, Weak},
-};
+use std::rc::Rc;
 
 use super::session::Session;
-use crate::shedding::{Load, MemoryLimit};
+use crate::{
+    shedding::{Load, MemoryLimit},
+    weak_list::WeakList,
+};
 
 #[derive(Default)]
-pub(crate) struct Sessions(RefCell<Vec<Weak<Session>>>);
+pub(crate) struct Sessions(WeakList<Session>);
 
 impl Sessions {
     pub(super) fn add(&self, session: &Rc<Session>) {
-        let mut all = self.0.borrow_mut();
-        // Ended ones go only when the list is full, which costs each connection a constant time.
-        if all.len() == all.capacity() {
-            all.retain(|session| session.strong_count() > 0);
-            let live = all.len();
-            all.reserve(live);
-        }
-        all.push(Rc::downgrade(session));
+        self.0.add(session);
     }
 
     /// Ends the connections that `limit` chooses, if the process exceeds it.
@@ -28,7 +21,7 @@ impl Sessions {
         if !limit.is_exceeded() {
             return;
         }
-        let sessions = Vec::from_iter(self.0.borrow().iter().filter_map(Weak::upgrade));
+        let sessions = self.0.live();
         let loads = Vec::from_iter(sessions.iter().map(|session| Load {
             peer: session.client.peer.ip(),
             requests: session.requests_open.get(),

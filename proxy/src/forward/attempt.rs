@@ -120,11 +120,13 @@ impl Attempt<'_> {
     ) -> Answered {
         let request = self.http2_request(head, source);
         let request = request.ok_or(Miss::Sent(Failure::BadRequest))?;
+        let request = request.map(|body| slot.pace().wrap(body));
         let mut clock = Clock::new(&self.limits, source, Alarm::default());
         let mut answering = pin!(slot.sender.try_send_request(request));
         match poll_fn(|cx| clock.limit(cx, |cx| answering.as_mut().poll(cx))).await {
             Some(Ok(answer)) => {
                 let (head, body) = answer.into_parts();
+                let body = slot.inbox().receive(body);
                 let feed = Feed::Http2 { body, _slot: slot };
                 Ok((Response::from_parts(head, ()), feed, clock))
             }
@@ -185,7 +187,8 @@ impl Attempt<'_> {
         if let Some(slot) = pool.http2_slot(self.endpoint) {
             return Ok(Link::Http2(slot));
         }
-        let connection = http2::Connection::new(open(tls::H2).await?, &limits).await?;
+        let stream = open(tls::H2).await?;
+        let connection = http2::Connection::new(stream, &limits, worker.inboxes.add()).await?;
         let slot = connection.slot();
         pool.put_http2(self.endpoint, connection);
         Ok(Link::Http2(slot))

@@ -4,19 +4,20 @@
 //! body is discarded.
 
 use std::{
-    pin::Pin,
+    future::poll_fn,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
     time::{Instant, timeout, timeout_at},
 };
 
-use crate::body::{BodyError, Polled};
+use crate::{
+    body::{BodyError, Polled},
+    small_frames::Received,
+};
 
 /// Beyond one of these the stream is reset after all. The times are nginx's.
 const TIME_MAX: Duration = Duration::from_secs(30);
@@ -24,31 +25,31 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 64 << 20;
 
 /// The request's body, unless it has ended. Dropping the sender tells [`Arrival`].
-pub(crate) struct Lingering(Option<(Incoming, Option<oneshot::Sender<()>>)>);
+pub(crate) struct Lingering(Option<(Received, Option<oneshot::Sender<()>>)>);
 
 /// Tells when a body has arrived or was given up.
 pub(crate) struct Arrival(oneshot::Receiver<()>);
 
 impl Lingering {
     /// A body without a length has no `Arrival`: its client may wait for the answer's end before it ends its own.
-    pub(crate) fn new(body: Incoming) -> (Self, Option<Arrival>) {
+    pub(crate) fn new(body: Received) -> (Self, Option<Arrival>) {
         let (sender, receiver) = body.size_hint().exact().map(|_| oneshot::channel()).unzip();
         (Self(Some((body, sender))), receiver.map(Arrival))
     }
 
-    pub(super) fn rest(&self) -> Option<&Incoming> {
+    pub(super) fn rest(&self) -> Option<&Received> {
         self.0.as_ref().map(|(body, _)| body)
     }
 
     pub(super) fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
-        let Some((body, _)) = &mut self.0 else {
+        let Some((body, _)) = &self.0 else {
             return Poll::Ready(None);
         };
-        let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+        let frame = ready!(body.poll_frame(cx, BodyError::Client));
         if frame.is_none() || (matches!(frame, Some(Ok(_))) && body.is_end_stream()) {
             self.0 = None;
         }
-        Poll::Ready(frame).map_err(BodyError::Client)
+        Poll::Ready(frame)
     }
 }
 
@@ -64,12 +65,13 @@ impl Drop for Lingering {
 }
 
 /// The stream counts towards its connection's limit meanwhile, which bounds the number of these tasks.
-async fn discard(mut body: Incoming) {
+async fn discard(body: Received) {
+    let next = || poll_fn(|cx| body.poll_frame(cx, BodyError::Client));
     let (end, mut bytes) = (Instant::now() + TIME_MAX, 0);
     while bytes <= BYTES_MAX
         && let now = Instant::now()
         && now < end
-        && let Ok(Some(Ok(frame))) = timeout_at(end.min(now + SILENCE_MAX), body.frame()).await
+        && let Ok(Some(Ok(frame))) = timeout_at(end.min(now + SILENCE_MAX), next()).await
     {
         bytes += frame.data_ref().map_or(0, |data| data.len());
     }

@@ -7,12 +7,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use hyper::body::{Body as _, Incoming, SizeHint};
+use hyper::body::SizeHint;
 
 use super::{Pool, clock::Clock, endpoint::Lease, http1, http2};
 use crate::{
     body::{BodyError, Polled},
     pipe::Pipe,
+    small_frames::Received,
 };
 
 /// If it is dropped before its end, its connection is closed or its stream is reset.
@@ -27,16 +28,19 @@ pub(crate) struct Exchange {
 
 pub(crate) enum Feed {
     Http1(Box<http1::Connection>, Rc<Pool>),
-    Http2 { body: Incoming, _slot: http2::Slot },
+    Http2 { body: Received, _slot: http2::Slot },
 }
 
 impl Feed {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
-        let polled = match self {
-            Self::Http1(connection, _) => connection.poll_frame(cx).map_err(Into::into),
-            Self::Http2 { body, .. } => Pin::new(body).poll_frame(cx).map_err(Into::into),
-        };
-        polled.map_err(BodyError::Endpoint)
+        match self {
+            Self::Http1(connection, _) => {
+                (connection.poll_frame(cx)).map_err(|error| BodyError::Endpoint(error.into()))
+            }
+            Self::Http2 { body, .. } => {
+                body.poll_frame(cx, |error| BodyError::Endpoint(error.into()))
+            }
+        }
     }
 
     fn has_ended(&self) -> bool {

@@ -7,7 +7,12 @@ use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
 
 use super::{Failure, upload::Upload};
-use crate::{limits::Limits, spawn::Spawn, stream::Stream};
+use crate::{
+    limits::Limits,
+    small_frames::{Inbox, Pace, Paced, Tap},
+    spawn::Spawn,
+    stream::Stream,
+};
 
 /// Further requests get another connection. They would otherwise queue, even after their endpoint was removed.
 const STREAMS_MAX: usize = 100;
@@ -18,7 +23,7 @@ const SEND_BUFFER_BYTES: usize = 64 << 10;
 
 /// It closes when it and its streams have been dropped.
 pub(crate) struct Connection {
-    sender: SendRequest<Upload>,
+    sender: SendRequest<Paced<Upload>>,
     load: Rc<Load>,
 }
 
@@ -29,29 +34,37 @@ struct Load {
     /// When the last stream ended.
     used: Cell<Instant>,
     is_retired: Cell<bool>,
+    inbox: Rc<Inbox>,
+    pace: Pace,
 }
 
 /// A place for one request on a connection.
 pub(crate) struct Slot {
-    pub(crate) sender: SendRequest<Upload>,
+    pub(crate) sender: SendRequest<Paced<Upload>>,
     load: Rc<Load>,
 }
 
 impl Connection {
-    pub(crate) async fn new(stream: Stream, limits: &Limits) -> Result<Self, Failure> {
+    pub(crate) async fn new(
+        stream: Stream,
+        limits: &Limits,
+        inbox: Rc<Inbox>,
+    ) -> Result<Self, Failure> {
         let mut builder = Builder::new(Spawn);
         builder
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_send_buf_size(SEND_BUFFER_BYTES)
             .max_header_list_size(u32::try_from(limits.buffer_bytes()).unwrap_or(u32::MAX));
-        let handshake = builder.handshake(TokioIo::new(stream));
+        let handshake = builder.handshake(TokioIo::new(Tap::of_endpoint(stream, &inbox)));
         let (sender, mut connection) = handshake.await.or(Err(Failure::Connect))?;
         let load = Rc::new(Load {
             streams: Cell::new(0),
             streams_max: Cell::new(STREAMS_MAX),
             used: Cell::new(Instant::now()),
             is_retired: Cell::new(false),
+            inbox,
+            pace: Pace::default(),
         });
         let reported = Rc::clone(&load);
         tokio::task::spawn_local(poll_fn(move |cx| {
@@ -86,6 +99,14 @@ impl Connection {
 }
 
 impl Slot {
+    pub(crate) fn inbox(&self) -> &Rc<Inbox> {
+        &self.load.inbox
+    }
+
+    pub(crate) fn pace(&self) -> Pace {
+        self.load.pace.clone()
+    }
+
     /// Keeps further requests off this connection.
     pub(crate) fn retire(&self) {
         self.load.is_retired.set(true);

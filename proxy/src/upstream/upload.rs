@@ -161,7 +161,9 @@ impl hyper::body::Body for Upload {
                 shared.failure = Some(match error {
                     BodyError::TooLarge => Failure::TooLarge,
                     BodyError::TimedOut => Failure::SlowClient,
-                    BodyError::Client(_) | BodyError::Endpoint(_) => Failure::BadRequest,
+                    BodyError::Client(_) | BodyError::Endpoint(_) | BodyError::Shed => {
+                        Failure::BadRequest
+                    }
                 });
                 Some(Err(Unavailable))
             }
