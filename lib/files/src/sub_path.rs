@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, fchown};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
@@ -16,11 +16,14 @@ use nix::sys::stat::{Mode, mkdirat};
 
 use super::remove_file_if_any;
 
+/// How many parts a path may have, with those of the links that it passes. A pod chooses these links.
+const PARTS_MAX: usize = 256;
+
 /// Creates `target`, and mounts on it what `sub_path` names below `root`. Missing directories are created with the
 /// owner and the mode of `root`.
 ///
 /// # Errors
-/// The path or one of its links leaves `root`, or was replaced by a link during the call.
+/// The path or one of its links leaves `root`, they are too long, or a part was replaced by a link during the call.
 pub fn bind_sub_path(root: &Path, sub_path: &str, target: &Path) -> io::Result<()> {
     let source = open_sub_path(root, sub_path)?;
     if source.metadata()?.is_dir() {
@@ -64,12 +67,12 @@ pub fn open_beneath(root: &Path, path: &str) -> io::Result<File> {
         OFlag::O_PATH | OFlag::O_CLOEXEC,
         Mode::empty(),
     )?);
-    let mut found = root.clone();
+    let (mut found, mut parts_left) = (root.clone(), PARTS_MAX);
     for name in Path::new(path)
         .components()
         .filter(|one| *one != Component::RootDir)
     {
-        let next = found.join(name).canonicalize().ok();
+        let next = follow(found, Path::new(name.as_os_str()), &mut parts_left).ok();
         found = next
             .filter(|next| next.starts_with(&root))
             .ok_or(Errno::ENOENT)?;
@@ -92,6 +95,7 @@ fn open_sub_path(root: &Path, sub_path: &str) -> io::Result<File> {
     )?);
     let model = volume.metadata()?;
     let (mut path, mut held) = (root.clone(), volume.try_clone()?);
+    let mut parts_left = PARTS_MAX;
     for name in components() {
         let name = Path::new(name.as_os_str());
         match mkdirat(&held, name, Mode::S_IRWXU) {
@@ -105,11 +109,39 @@ fn open_sub_path(root: &Path, sub_path: &str) -> io::Result<File> {
         }
         // As with kubelet, a link may be absolute if it leads into the volume. This path is only a proposal: the
         // kernel opens it beneath the volume, and refuses it if it has a link by now.
-        path = path.join(name).canonicalize()?;
+        path = follow(path, name, &mut parts_left)?;
         let inside = path.strip_prefix(&root).map_err(|_| leaves())?;
         held = open_without_links(&volume, &Path::new(".").join(inside), OFlag::O_PATH)?;
     }
     Ok(held)
+}
+
+/// Appends `rest` to a path without links, and replaces the links in it. `Path::canonicalize` has no such bound, and
+/// takes seconds for long links in a deep tree.
+fn follow(mut path: PathBuf, rest: &Path, parts_left: &mut usize) -> io::Result<PathBuf> {
+    for part in rest.components() {
+        if *parts_left == 0 {
+            return Err(io::Error::other(format!(
+                "the path and its links have more than {PARTS_MAX} parts: use fewer links"
+            )));
+        }
+        *parts_left -= 1;
+        if part == Component::ParentDir {
+            path.pop();
+        } else if part != Component::CurDir {
+            path.push(part);
+            match fs::read_link(&path) {
+                Ok(target) => {
+                    path.pop();
+                    path = follow(path, &target, parts_left)?;
+                }
+                // It is no link.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(path)
 }
 
 /// Opens `path` in `dir`. It fails if the path leaves `dir`, or has a link.
@@ -123,7 +155,6 @@ pub fn open_without_links(dir: &File, path: &Path, flags: OFlag) -> io::Result<F
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::{PermissionsExt, symlink};
-    use std::path::PathBuf;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::*;
@@ -170,6 +201,17 @@ mod tests {
             );
         }
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn links_with_too_many_parts_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volume, _) = volume_and_outside(dir.path());
+        symlink("real/../".repeat(100), volume.join("long")).unwrap();
+        open_sub_path(&volume, "long/real").unwrap();
+        let error = open_sub_path(&volume, "long/long/real").unwrap_err();
+        assert!(error.to_string().contains("256 parts"), "{error}");
+        assert!(open_beneath(&volume, "long/long/real").is_err());
     }
 
     #[test]
