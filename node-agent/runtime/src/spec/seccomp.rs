@@ -20,6 +20,8 @@ const AF_VSOCK: u64 = 40;
 const AF_MAX: u64 = 46;
 /// The network's calls of 32-bit programs. Their arguments are in memory, where no filter can look.
 const SOCKETCALL: &str = "socketcall";
+/// The requests of ioctl(2) for loop devices differ only in their last byte (linux/loop.h).
+const LOOP_REQUESTS: u64 = 0x4c00;
 
 /// The profile of a container, its own or its pod's; `None` if it may do everything. `dir` has the node's own.
 pub(super) fn profile(
@@ -106,6 +108,16 @@ fn default(capabilities: &[String], is_of_tenant: bool) -> Value {
         rules.push(json!({
             "names": [SOCKETCALL], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::ENOSYS,
         }));
+        // A writer of a block volume needs no capability for these. It could move the device's offset under a queued
+        // write, and so grow the node's file, or make the kernel read its partition table.
+        let condition = json!({
+            "index": 1, "value": 0xffff_ff00_u64, "valueTwo": LOOP_REQUESTS, "op": "SCMP_CMP_MASKED_EQ",
+        });
+        let refusal = json!({
+            "names": ["ioctl"], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::ENOTTY, "args": [condition],
+        });
+        // The shim's filter takes the first rule that matches.
+        rules.insert(0, refusal);
     }
     json!({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules})
 }
@@ -145,6 +157,23 @@ mod tests {
         serde_json::from_value::<LinuxSeccomp>(profile).unwrap();
         let missing = of(&all, &named("none.json")).unwrap_err().to_string();
         assert!(missing.contains("none.json: No such file"), "{missing}");
+    }
+
+    #[test]
+    fn tenant_cannot_configure_a_loop_device() {
+        let profile = default(&[], true);
+        let first = &profile["syscalls"][0];
+        assert_eq!(first["names"], json!(["ioctl"]));
+        assert_eq!(first["action"], "SCMP_ACT_ERRNO");
+        let [mask, wanted] =
+            ["value", "valueTwo"].map(|key| first["args"][0][key].as_u64().unwrap());
+        // LOOP_SET_STATUS64, also with bits that the kernel ignores, and BLKGETSIZE64.
+        let requests = [0x4c04_u64, 0x1_0000_4c04, 0x8008_1272];
+        assert_eq!(
+            requests.map(|one| one & mask == wanted),
+            [true, true, false]
+        );
+        serde_json::from_value::<LinuxSeccomp>(profile).unwrap();
     }
 
     #[test]
