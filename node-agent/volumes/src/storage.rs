@@ -98,6 +98,9 @@ impl Storage {
         let volumes: Vec<_> = storage::volumes(pod)
             .filter(|volume| is_managed(volume))
             .collect();
+        if objects.get().is_ok_and(|now| now.tenant_of(pod).is_some()) {
+            crate::tenants::check_mounted(volumes.len())?;
+        }
         for volume in volumes {
             let fail = |why| {
                 format!(
@@ -376,4 +379,34 @@ async fn blocking<T: Send + 'static>(
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use fairlead_podspec::Objects;
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn tenants_pod_cannot_name_a_claim_without_bound() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::open(dir.path(), "here", 0).unwrap();
+        let objects = Objects::default().with_tenants(["shop".to_owned()]);
+        let objects = LatestObjects::new(objects.into());
+        for (namespace, count, expected) in
+            [("shop", 32, true), ("shop", 33, false), ("own", 33, true)]
+        {
+            let volume = |index: u32| json!({"name": format!("v{index}"), "persistentVolumeClaim": {"claimName": "a"}});
+            let spec = json!({"containers": [], "volumes": Vec::from_iter((0..count).map(volume))});
+            let pod = json!({"metadata": {"namespace": namespace}, "spec": spec});
+            let pod: Pod = serde_json::from_value(pod).unwrap();
+            let mounted = storage.mount(&pod, &objects).await;
+            assert_eq!(
+                mounted.is_ok(),
+                expected,
+                "{namespace} {count}: {mounted:?}"
+            );
+        }
+    }
 }

@@ -26,6 +26,18 @@ pub(crate) const TOKENS_MAX: usize = 16;
 const SUB_PATHS_MAX: usize = 128;
 /// The node makes each missing directory of a mount's path and of its `subPath`.
 const PATH_PARTS_MAX: usize = 32;
+/// Each persistent or CSI volume takes a place in the node's table of mounts, even if all name one claim.
+const MOUNTED_MAX: usize = 32;
+
+/// Refuses a pod with too many persistent and CSI volumes.
+pub(crate) fn check_mounted(count: usize) -> Result<(), String> {
+    if count > MOUNTED_MAX {
+        return Err(format!(
+            "a tenant's pod has at most {MOUNTED_MAX} persistent and CSI volumes: name each claim once, and mount that volume several times"
+        ));
+    }
+    Ok(())
+}
 
 /// Refuses a pod with too many tokens.
 pub(crate) fn check_tokens(pod: &Pod) -> Result<(), String> {
