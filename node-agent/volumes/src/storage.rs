@@ -15,7 +15,7 @@ mod record;
 mod resolve;
 mod tool;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -54,6 +54,8 @@ pub struct Storage {
     threshold: Threshold,
     /// One operation at a time for each volume.
     locks: KeyedLocks<Backing>,
+    /// The handles of the local volumes that this agent has created, and has neither mounted nor seen bound.
+    unused: Mutex<BTreeSet<String>>,
 }
 
 impl Storage {
@@ -69,6 +71,7 @@ impl Storage {
                 percent: eviction_percent,
             },
             locks: KeyedLocks::default(),
+            unused: Mutex::default(),
         })
     }
 
@@ -153,6 +156,7 @@ impl Storage {
             } => {
                 let image = Image::at(&self.root, handle)?;
                 image.require()?;
+                locked(&self.unused).remove(handle);
                 // The kernel may refuse to grow a file system that is mounted.
                 if let Some(bytes) = grow_to_bytes
                     && let Err(error) = image.grow(*bytes, wanted.is_block, self.threshold).await

@@ -198,6 +198,18 @@ fn local_volume_keeps_its_data_until_it_is_released() {
 }
 
 #[test]
+fn new_volume_goes_if_its_object_goes_before_it_is_bound() {
+    on_node(|mut node| async move {
+        wait_for_size(&mut node, &local(0, &json!({})), SIZE).await;
+        node.assign(&[]).await;
+        let file = image(&node);
+        let (waiting, is_there) = (deadline(), async || file.exists());
+        let gone = waiting.until_seen("the file's removal", is_there, |is_there| !is_there);
+        gone.await.unwrap();
+    });
+}
+
+#[test]
 fn lost_or_oversized_volume_is_reported_and_not_made() {
     on_node(|mut node| async move {
         let pod = plain("db", "true", &claim("data"));

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::image::Image;
 use super::record::Backing;
 use super::resolve::{self, Source};
-use super::{DriverInfo, Storage};
+use super::{DriverInfo, Storage, locked};
 
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// The wait before the same work is done again.
@@ -55,7 +55,7 @@ enum Operation {
 /// A volume's uid, and what is to be done to it.
 type Task = (String, Operation);
 
-/// What a volume's object asks of this node. A volume without an object is left alone.
+/// What a volume's object asks of this node.
 fn plan(volume: &PersistentVolume, objects: &StorageObjects, node: &str) -> Option<Operation> {
     let bytes = storage::capacity_bytes(volume);
     if storage::csi(volume).is_some() {
@@ -135,6 +135,8 @@ impl Storage {
         let mut waits: BTreeMap<Task, (Instant, Duration)> = BTreeMap::new();
         loop {
             let now = Arc::clone(&objects.borrow_and_update());
+            // Before any new task, which may create the same volume again.
+            self.delete_abandoned(&now.storage).await;
             let mut wanted = BTreeSet::new();
             for (name, volume) in &now.storage.volumes {
                 let Some(operation) = plan(volume, &now.storage, &self.node) else {
@@ -178,6 +180,33 @@ impl Storage {
         }
     }
 
+    /// Deletes the new, empty volumes whose objects have gone. The binder drops an object if its claim selects another
+    /// node meanwhile, and no quota would count the file. Any other volume without an object is left alone.
+    async fn delete_abandoned(&self, objects: &StorageObjects) {
+        let unused = locked(&self.unused).clone();
+        for handle in unused {
+            let found = objects.volumes.values().find(|volume| {
+                local::node(volume) == Some(self.node.as_str())
+                    && local::source(volume).is_some_and(|source| source.volume_handle == handle)
+            });
+            if let Some(volume) = found {
+                if storage::phase(volume) == "Bound" {
+                    locked(&self.unused).remove(&handle);
+                }
+            } else if let Err(error) = self.delete_if_unused(&handle).await {
+                tracing::warn!(handle, error, "cannot delete an abandoned volume");
+            }
+        }
+    }
+
+    async fn delete_if_unused(&self, handle: &str) -> Result<(), String> {
+        let _guard = self.lock(&Backing::Image(handle.to_owned())).await?;
+        if !locked(&self.unused).remove(handle) {
+            return Ok(());
+        }
+        Image::at(&self.root, handle)?.delete().await
+    }
+
     /// Returns the volume's new size, or `None` if a pod must mount it first.
     async fn perform(
         &self,
@@ -194,10 +223,13 @@ impl Storage {
             .pop();
         let done = match (&wanted.source, operation) {
             (Source::Image { handle, .. }, Operation::Create(bytes)) => {
-                Image::at(&self.root, handle)?
-                    .create(bytes, wanted.is_block, self.threshold)
-                    .await
-                    .map(|()| bytes)
+                let image = Image::at(&self.root, handle)?;
+                let is_new = image.path.try_exists().is_ok_and(|exists| !exists);
+                image.create(bytes, wanted.is_block, self.threshold).await?;
+                if is_new {
+                    locked(&self.unused).insert(handle.clone());
+                }
+                Ok(bytes)
             }
             (Source::Image { handle, .. }, Operation::Grow(bytes)) => {
                 Image::at(&self.root, handle)?
