@@ -24,6 +24,7 @@ mod probes;
 mod pull_counts;
 mod pull_turns;
 mod report;
+mod reserve;
 mod tenant_shares;
 mod worker;
 mod written;

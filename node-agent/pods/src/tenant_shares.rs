@@ -20,6 +20,10 @@ impl Tenants {
         self.lock().is_empty()
     }
 
+    pub(crate) fn uids(&self) -> Vec<String> {
+        self.lock().keys().cloned().collect()
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -84,6 +84,18 @@ impl Storage {
             .collect()
     }
 
+    /// The free space of the data directory's disk that local volumes have discarded, and can take again. This blocks.
+    pub fn discarded_bytes(&self) -> u64 {
+        let dir = self.root.join(image::VOLUMES_DIR);
+        if !dir
+            .metadata()
+            .is_ok_and(|found| found.dev() == self.threshold.device)
+        {
+            return 0;
+        }
+        image::discarded_bytes(&dir).unwrap_or_default()
+    }
+
     /// The uids of the pods that have mounted volumes.
     pub fn holders(&self) -> Vec<String> {
         self.records

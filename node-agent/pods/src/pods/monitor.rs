@@ -8,23 +8,23 @@ use fairlead_api::footprint;
 use fairlead_podspec::is_critical;
 use fairlead_shim::protocol::Phase;
 use fairlead_usage::{
-    ContainerPlace, Filesystem, MachineSample, PodPlace, PodSample, Recorder, Sample, VolumePlace,
-    tree_size,
+    ContainerPlace, MachineSample, PodPlace, PodSample, Recorder, Sample, VolumePlace, tree_size,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
 use fairlead_volumes::{PodDisk, is_in_memory, volume_path};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use tokio::task::spawn_blocking;
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Entry, Pods};
 use crate::eviction::victim;
 use crate::pod::Failure;
-use crate::pressure::{EvictionSignal, Memory, Shortage, shortages};
+use crate::pressure::{EvictionSignal, Memory, SHORTAGE, Shortage, shortages};
 use crate::worker::{Shared, Termination, has_ended};
-use crate::written;
+use crate::{reserve, written};
 
 /// After its grace, a pod needs this long to be killed and reported.
 const END_WAIT: Duration = Duration::from_secs(3);
@@ -37,6 +37,7 @@ impl Pods {
         tokio::join!(
             self.record_usage(),
             self.relieve_pressure(),
+            self.keep_reserve(),
             self.renew_shares(),
             self.watch_volumes()
         );
@@ -166,7 +167,7 @@ impl Pods {
                 left_for_pods_bytes = Some(all.unsigned_abs().saturating_sub(used));
             }
             let look = || {
-                let disk = Filesystem::at(&config.data_dir).unwrap_or_default();
+                let disk = self.shared.data_disk();
                 shortages(settings, &MachineSample::take(), &disk, left_for_pods_bytes)
             };
             let mut found = look();
@@ -183,6 +184,21 @@ impl Pods {
             });
             if let Some(shortage) = found.first() {
                 self.evict(*shortage).await;
+            }
+        }
+    }
+
+    async fn keep_reserve(&self) {
+        let (sender, mut victims) = mpsc::unbounded_channel();
+        // The set ends the task when the monitor is dropped.
+        let mut keeper = JoinSet::new();
+        keeper.spawn(reserve::keep(Arc::clone(&self.shared), sender));
+        while let Some(uid) = victims.recv().await {
+            let message = format!(
+                "{SHORTAGE}: ephemeral-storage. The pod went on writing into the reserve of the node's disk."
+            );
+            if let Some(entry) = self.roster.lock().await.workers.get(&uid) {
+                entry.end(Failure::pressure(message), 0);
             }
         }
     }

@@ -22,6 +22,7 @@ use super::waits::{StartFailure, Waits};
 use super::{Context, Desired};
 use crate::pod::{BACK_OFF, Wait, WaitReason, next_backoff_s};
 use crate::pull_turns::TENANTS_PULLS_MAX;
+use crate::reserve;
 
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -299,7 +300,7 @@ impl Pulls {
             .tenant
             .as_deref()
             .map(|tenant| cx.shared.pull_turns.of(tenant));
-        let images = Arc::clone(&cx.shared.images);
+        let shared = Arc::clone(&cx.shared);
         let task = tokio::spawn(async move {
             let _turn = match turns {
                 Some(turns) => take_turn(turns, &request.name, &events).await,
@@ -309,10 +310,15 @@ impl Pulls {
             let room = request
                 .tenant
                 .is_some()
-                .then(|| images.require_room_for_tenant());
+                .then(|| shared.images.require_room_for_tenant());
             let pulled = match room {
                 Some(Err(lack)) => Err(lack.to_string()),
-                _ => pull(&*store, &request, &events).await,
+                Some(Ok(())) => tokio::select! {
+                    biased;
+                    lack = reserve::reached(&shared) => Err(lack),
+                    pulled = pull(&*store, &request, &events) => pulled,
+                },
+                None => pull(&*store, &request, &events).await,
             };
             running.end(pulled.is_ok());
             // Nobody receives it if the pod has gone.

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use fairlead_pods::Objects;
+use fairlead_volumes::PodDisk;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
@@ -118,6 +119,25 @@ fn descriptor_that_outlives_its_pod_keeps_no_space() {
         node.assign(&[]).await;
         node.wait_until_gone(&pod).await;
         assert_eq!(disk.metadata().unwrap().blocks(), 0);
+    });
+}
+
+#[test]
+fn disk_that_is_cut_off_takes_no_writes_and_goes_with_its_pod() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let pod = limited("p", "Always", "write /v/file:x print written sleep");
+        assign_as_tenants(&node, &[&pod]).await;
+        node.wait_until_ready(&pod).await;
+        node.wait_for_log(&pod, "written\n").await;
+        let dir = data_dir(&node, &pod);
+        PodDisk::of_pod(&dir).cut_off().await.unwrap();
+        let synced = File::open(dir.join("disk/volumes/v/file")).and_then(|file| file.sync_all());
+        let blocks = dir.join("disk.img").metadata().unwrap().blocks();
+        assert_eq!(blocks, 0, "{synced:?}");
+        node.assign(&[]).await;
+        node.wait_until_gone(&pod).await;
+        wait_until_disk_is_gone(&node, &pod).await;
     });
 }
 

@@ -14,12 +14,16 @@ use nix::sys::statvfs::fstatvfs;
 use super::{blocking, locked, loop_holder, tool};
 
 pub(super) const FILESYSTEM: &str = "ext4";
+/// Holds the local volumes, in the agent's data directory.
+pub(super) const VOLUMES_DIR: &str = "volumes";
 /// The least that has room for a journal.
 const BYTES_MIN: u64 = 16 << 20;
 /// The space that volumes leave free for the logs and writable layers on the same disk.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 /// The space that they leave above the threshold of evictions, in percent of the disk.
 const HEADROOM_PERCENT: u64 = 5;
+/// How often a device is shrunk while writes still make its file grow again.
+const EMPTYING_TRIES: u32 = 20;
 /// The layout of a large file system, because a small one may grow. A discard would undo the reservation.
 const MKFS: [&str; 11] = [
     "-q",
@@ -69,7 +73,7 @@ impl Image {
                 "volumeHandle {handle:?} is not the name of a local volume"
             ));
         }
-        Ok(Self::named(root.join("volumes"), handle))
+        Ok(Self::named(root.join(VOLUMES_DIR), handle))
     }
 
     pub(super) fn named(dir: PathBuf, name: &str) -> Self {
@@ -196,11 +200,8 @@ impl Image {
 
     pub(super) async fn delete(&self) -> Result<(), String> {
         // A descriptor that a pod has passed to another pod keeps the device, and would keep the file's blocks.
-        if let Ok(Some(device)) = self.device().await {
-            self.truncate().await?;
-            // This ends the writes. It fails if the device has just gone by itself.
-            let _gone = tool::run("losetup", &["--set-capacity"], &[device.as_os_str()]).await;
-            self.truncate().await?;
+        if matches!(self.device().await, Ok(Some(_))) {
+            self.empty().await?;
         }
         let paths = [self.temporary(), self.path.clone()];
         let removed =
@@ -208,9 +209,31 @@ impl Image {
         removed.map_err(|why| self.failed("delete", why))
     }
 
+    /// Frees all blocks, even while the image is in use. Its device then takes no more writes.
+    pub(super) async fn empty(&self) -> Result<(), String> {
+        self.truncate().await?;
+        let Ok(Some(device)) = self.device().await else {
+            return Ok(());
+        };
+        for _ in 0..EMPTYING_TRIES {
+            // It fails if the device has just gone by itself.
+            let _gone = tool::run("losetup", &["--set-capacity"], &[device.as_os_str()]).await;
+            // The device has got the file's length, which a write may have raised again.
+            if self.path.metadata().map_or(0, |found| found.len()) == 0 {
+                break;
+            }
+            self.truncate().await?;
+        }
+        Ok(())
+    }
+
     async fn truncate(&self) -> Result<(), String> {
         let path = self.path.clone();
-        let truncated = blocking(move || File::create(path).map(drop)).await;
+        let truncated = blocking(move || match File::options().write(true).open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            opened => opened?.set_len(0),
+        })
+        .await;
         truncated.map_err(|why| self.failed("truncate", why))
     }
 
@@ -263,7 +286,7 @@ impl Image {
 }
 
 /// The space that the volumes in `dir` have given back by discards. They may write to it again at any time.
-fn discarded_bytes(dir: &Path) -> io::Result<u64> {
+pub(super) fn discarded_bytes(dir: &Path) -> io::Result<u64> {
     let mut sum = 0_u64;
     for entry in fs::read_dir(dir)? {
         // A volume may just have been deleted.

@@ -62,6 +62,15 @@ impl PodDisk {
         filesystem::mount(&image.path, &target, Some(FILESYSTEM), how, &[]).await
     }
 
+    /// Destroys the content of the disk while its pod runs, and makes all further writes fail. A kill would not be
+    /// enough, because the kernel goes on writing the pod's cached pages.
+    ///
+    /// # Errors
+    /// The file cannot be truncated.
+    pub async fn cut_off(&self) -> Result<(), String> {
+        self.image().empty().await
+    }
+
     /// Removes the disk with all its files, if there is one.
     ///
     /// # Errors
