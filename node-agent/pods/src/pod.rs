@@ -7,6 +7,7 @@ mod probe;
 mod restore;
 mod sizes;
 mod status;
+mod status_size;
 mod wait;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ pub(crate) use probe::{ProbeCounter, ProbeKind};
 pub(crate) use restore::restore;
 pub(crate) use sizes::{Adjustment, Sizes, desired_requests};
 pub(crate) use status::{StatusContext, status};
+pub(crate) use status_size::fit;
 pub(crate) use wait::{Wait, WaitReason};
 
 /// The wait between two tries of anything: crash loops and images.

@@ -3,6 +3,15 @@
 use fairlead_volumes::{DriverInfo, StorageReport};
 use k8s_openapi::api::core::v1::PodStatus;
 
+/// For an event, and for the reason of a container's wait. Either may quote a spec, an image or a registry.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 4096;
+
+/// Cuts a message, and frees the rest.
+pub(crate) fn shorten(message: &mut String, bytes_max: usize) {
+    message.truncate(message.floor_char_boundary(bytes_max));
+    message.shrink_to(bytes_max);
+}
+
 /// A change of a pod or a volume.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Report {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use crate::probes::{Warn, Warning};
-use crate::report::{Event, Report};
+use crate::report::{Event, MESSAGE_BYTES_MAX, Report, shorten};
 
 /// Sends the Events of one pod.
 #[derive(Clone)]
@@ -81,7 +81,8 @@ impl Events {
         let _ = self.reports.send(Report::Event(event)).await;
     }
 
-    fn event(&self, event_type: &'static str, reason: &'static str, message: String) -> Event {
+    fn event(&self, event_type: &'static str, reason: &'static str, mut message: String) -> Event {
+        shorten(&mut message, MESSAGE_BYTES_MAX);
         Event {
             namespace: self.namespace.clone(),
             name: self.name.clone(),
@@ -91,5 +92,17 @@ impl Events {
             reason,
             message,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_message_is_cut_between_characters() {
+        let events = Events::new(mpsc::channel(1).0, "shop", "web", "uid");
+        let event = events.event("Warning", "Failed", "€".repeat(10_000));
+        assert_eq!(event.message, "€".repeat(1365));
     }
 }

@@ -22,6 +22,7 @@ use super::waits::{StartFailure, Waits};
 use super::{Context, Desired};
 use crate::pod::{BACK_OFF, Wait, WaitReason, next_backoff_s};
 use crate::pull_turns::TENANTS_PULLS_MAX;
+use crate::report::{MESSAGE_BYTES_MAX, shorten};
 use crate::reserve;
 
 /// How often a long pull reports its progress.
@@ -61,7 +62,11 @@ struct Pull {
 impl Attempt {
     /// Reports a failure, and returns the wait that follows it.
     async fn back_off(&mut self, failure: StartFailure) -> Wait {
-        let StartFailure { reason, message } = failure;
+        let StartFailure {
+            reason,
+            mut message,
+        } = failure;
+        shorten(&mut message, MESSAGE_BYTES_MAX);
         let event = match reason {
             WaitReason::InvalidImageName => "InspectFailed",
             WaitReason::NeverPulled => reason.name(),

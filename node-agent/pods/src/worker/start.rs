@@ -11,6 +11,7 @@ use super::creation::Creation;
 use super::images::Pulls;
 use super::waits::{StartFailure, Waits};
 use crate::pod::{Wait, WaitReason, next_backoff_s};
+use crate::report::{MESSAGE_BYTES_MAX, shorten};
 
 /// The containers that wait for an image, an object or a device.
 #[derive(Default)]
@@ -89,7 +90,11 @@ impl Starts {
     }
 
     async fn back_off(&mut self, cx: &Context, name: &str, failure: StartFailure) {
-        let StartFailure { reason, message } = failure;
+        let StartFailure {
+            reason,
+            mut message,
+        } = failure;
+        shorten(&mut message, MESSAGE_BYTES_MAX);
         let now = Timestamp::now();
         let before = self.waits.get(name).filter(|wait| wait.reason == reason);
         let delay_s = next_backoff_s(before.map_or(0, |wait| wait.delay_s));

@@ -12,7 +12,7 @@ use super::Context;
 use super::network::Network;
 use super::resize::Resizing;
 use crate::logs;
-use crate::pod::{Failure, StatusContext, View, status};
+use crate::pod::{Failure, StatusContext, View, fit, status};
 use crate::report::Report;
 use crate::written::{TERMINATION_MESSAGE_BYTES_MAX, open_message};
 
@@ -74,16 +74,22 @@ impl StatusReporter {
     }
 
     /// Reports a status if it is new. A pod that has finished first gives back its resources.
-    pub(super) async fn report(&mut self, cx: &Context, pod: &Pod, status: PodStatus) {
+    pub(super) async fn report(&mut self, cx: &Context, pod: &Pod, mut status: PodStatus) {
         if is_terminal(&status) {
             self.has_finished = true;
             cx.shared.ledger.release(&cx.uid);
         }
+        let fits = fit(&mut status);
         // A pod without a spec is a leftover of an earlier agent.
         if pod.spec.is_none() || self.reported.borrow().as_ref() == Some(&status) {
             return;
         }
         self.reported.send_replace(Some(status.clone()));
+        if !fits {
+            let message = "The pod's status exceeds 1 MiB, and is not reported: shorten its images' names or its lists of resources";
+            cx.events.warning("StatusTooLarge", message).await;
+            return;
+        }
         let report = Report::Status {
             namespace: cx.namespace.clone(),
             name: cx.name.clone(),
