@@ -26,6 +26,7 @@ pub(crate) struct Namespaces(Mutex<BTreeMap<String, Weak<NamespaceWork>>>);
 pub(crate) struct NamespaceWork {
     computing: Mutex<()>,
     reading: AsyncMutex<()>,
+    probing: AsyncMutex<()>,
     sessions: Arc<Semaphore>,
     streams: Arc<Semaphore>,
 }
@@ -40,6 +41,7 @@ impl Namespaces {
         let work = Arc::new(NamespaceWork {
             computing: Mutex::default(),
             reading: AsyncMutex::default(),
+            probing: AsyncMutex::default(),
             sessions: Arc::new(Semaphore::new(SESSIONS_MAX)),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         });
@@ -59,25 +61,12 @@ impl NamespaceWork {
 
     /// Runs the reading of a log. All readings of the namespace together use one thread.
     pub(crate) async fn read(&self, work: impl Future<Output = ()>) {
-        let mut work = pin!(work);
-        loop {
-            let turn = self.reading.lock().await;
-            let polled = poll_fn(|task| Poll::Ready(step_aside(|| work.as_mut().poll(task)))).await;
-            drop(turn);
-            if polled.is_ready() {
-                return;
-            }
-            // `work` has the task's waker.
-            let mut has_waited = false;
-            let woken = poll_fn(|_| {
-                if std::mem::replace(&mut has_waited, true) {
-                    Poll::Ready(())
-                } else {
-                    Poll::Pending
-                }
-            });
-            woken.await;
-        }
+        in_turns(&self.reading, work).await;
+    }
+
+    /// Runs the probes of a container. All probes of the namespace together use one thread.
+    pub(crate) async fn probe(&self, work: impl Future<Output = ()>) {
+        in_turns(&self.probing, work).await;
     }
 
     /// A place for an `exec` or an `attach`, or a sentence for the client.
@@ -92,6 +81,29 @@ impl NamespaceWork {
             STREAMS_MAX,
             "open logs and forwarded connections",
         )
+    }
+}
+
+/// Polls `work` only while it holds `turns`.
+async fn in_turns(turns: &AsyncMutex<()>, work: impl Future<Output = ()>) {
+    let mut work = pin!(work);
+    loop {
+        let turn = turns.lock().await;
+        let polled = poll_fn(|task| Poll::Ready(step_aside(|| work.as_mut().poll(task)))).await;
+        drop(turn);
+        if polled.is_ready() {
+            return;
+        }
+        // `work` has the task's waker.
+        let mut has_waited = false;
+        let woken = poll_fn(|_| {
+            if std::mem::replace(&mut has_waited, true) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
+        woken.await;
     }
 }
 

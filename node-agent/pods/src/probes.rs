@@ -12,6 +12,7 @@ use std::time::Duration;
 use fairlead_api::balancing::sleep::EAGER_PROBES;
 use fairlead_podspec::roles;
 use fairlead_runtime::Runtime;
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::counts::ProbeCounts;
+use crate::namespace_work::NamespaceWork;
 use crate::pod::{ProbeCounter, ProbeFailure, ProbeKind, ProbeResult};
 
 /// An eager probe pauses for a tenth of its age, but at least this long.
@@ -45,6 +47,7 @@ pub(crate) struct Probes {
     /// Whether nobody asks any more but whether containers are ready.
     only_readiness: watch::Sender<bool>,
     pace: Pace,
+    tenant: Option<Arc<NamespaceWork>>,
 }
 
 /// How often the probes of a pod may run.
@@ -135,12 +138,14 @@ impl Probes {
             warn,
             only_readiness: watch::Sender::new(false),
             pace: Pace::default(),
+            tenant: None,
         }
     }
 
-    /// Follows the pod's annotation [`EAGER_PROBES`], and the limit for a tenant's pod.
-    pub(crate) fn paced_for(mut self, pod: &Pod, is_of_tenant: bool) -> Self {
-        self.pace = Pace::of(pod, is_of_tenant);
+    /// Follows the pod's annotation [`EAGER_PROBES`], and the limits for a tenant's pod.
+    pub(crate) fn paced_for(mut self, pod: &Pod, tenant: Option<Arc<NamespaceWork>>) -> Self {
+        self.pace = Pace::of(pod, tenant.is_some());
+        self.tenant = tenant;
         self
     }
 
@@ -191,7 +196,7 @@ impl Probes {
         let warn = Arc::clone(&self.warn);
         let only_readiness = self.only_readiness.subscribe();
         let pace = self.pace;
-        let task = tokio::spawn(async move {
+        let probing: BoxFuture<'static, ()> = Box::pin(async move {
             let run = |kind, probe| run(kind, probe, pace, &target, &*runtime, &results, &warn);
             let terminating = || async {
                 // An error is the end of the pod's worker, and with it of this task.
@@ -219,6 +224,10 @@ impl Probes {
             };
             tokio::join!(liveness, readiness);
         });
+        let task = match self.tenant.clone() {
+            Some(work) => tokio::spawn(async move { work.probe(probing).await }),
+            None => tokio::spawn(probing),
+        };
         self.tasks.insert(id.to_owned(), task);
     }
 

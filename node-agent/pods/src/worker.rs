@@ -126,7 +126,10 @@ impl Worker {
                 cx.events.warn_without_waiting(),
                 probe_counts,
             )
-            .paced_for(&pod, is_of_tenant),
+            .paced_for(
+                &pod,
+                is_of_tenant.then(|| cx.shared.namespaces.of(&cx.namespace)),
+            ),
             resizing: Resizing::load(&pod, &cx.data_dir()),
             eviction: Eviction::new(&pod),
             status: StatusReporter::new(&pod, reported),

@@ -1,12 +1,23 @@
 //! The gRPC health checking protocol (`grpc.health.v1`), over HTTP/2 without TLS as kubelet speaks it.
 
+use std::future::{Ready, pending, ready};
+use std::io;
 use std::net::SocketAddr;
+use std::task::{Context, Poll};
 
-use http::uri::PathAndQuery;
+use http::uri::{PathAndQuery, Uri};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt as _, DuplexStream, copy_bidirectional};
+use tokio::net::TcpStream;
 use tonic::client::Grpc;
+use tonic::codegen::Service;
 use tonic::transport::Endpoint;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
+
+/// For all that the server sends. A healthy one needs about 200 bytes.
+const REPLY_BYTES_MAX: usize = 32 << 10;
+const PIPE_BYTES: usize = 8 << 10;
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 struct HealthCheckRequest {
@@ -28,17 +39,68 @@ enum ServingStatus {
     ServiceUnknown = 3,
 }
 
+/// Gives tonic its one connection.
+struct Connector(Option<DuplexStream>);
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<DuplexStream>;
+    type Error = io::Error;
+    type Future = Ready<io::Result<TokioIo<DuplexStream>>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let pipe = self.0.take().map(TokioIo::new);
+        ready(pipe.ok_or_else(|| io::Error::other("the server has closed the connection")))
+    }
+}
+
 /// Asks the server at `address` how `service` is; an empty one means the server itself.
+///
+/// Tonic gets only a pipe. Its task would keep a socket after the probe's timeout, for as long as the server does not read.
 pub(super) async fn check(service: &str, address: SocketAddr) -> Result<(), String> {
-    let fail = |error: &dyn std::error::Error| {
-        let error = fairlead_api::error_chain(error);
-        format!("failed to connect grpc service {address:?}: {error}")
+    let fail = |error: io::Error| not_connected(address, &error);
+    let socket = TcpStream::connect(address).await.map_err(fail)?;
+    socket.set_nodelay(true).map_err(fail)?;
+    let (reader, writer) = socket.into_split();
+    let mut server = tokio::io::join(reader.take(REPLY_BYTES_MAX as u64), writer);
+    let (pipe, mut other_end) = tokio::io::duplex(PIPE_BYTES);
+    let relay = async {
+        // Tonic reports a broken connection when the pipe closes.
+        let _ = copy_bidirectional(&mut server, &mut other_end).await;
+        drop(other_end);
+        pending::<Result<(), String>>().await
     };
+    let outcome = tokio::select! {
+        outcome = ask(service, address, pipe) => outcome,
+        never = relay => never,
+    };
+    if server.reader().limit() == 0 {
+        return Err(format!(
+            "health rpc probe failed: the reply exceeds {} KiB",
+            REPLY_BYTES_MAX >> 10
+        ));
+    }
+    outcome
+}
+
+fn not_connected(address: SocketAddr, error: &dyn std::error::Error) -> String {
+    let error = fairlead_api::error_chain(error);
+    format!("failed to connect grpc service {address:?}: {error}")
+}
+
+async fn ask(service: &str, address: SocketAddr, pipe: DuplexStream) -> Result<(), String> {
+    let fail = |error: &dyn std::error::Error| not_connected(address, error);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .and_then(|endpoint| endpoint.user_agent("kube-probe/fairlead"))
         .map_err(|error| fail(&error))?;
-    let channel = endpoint.connect().await.map_err(|error| fail(&error))?;
-    let mut client = Grpc::new(channel);
+    let channel = endpoint
+        .connect_with_connector(Connector(Some(pipe)))
+        .await
+        .map_err(|error| fail(&error))?;
+    let mut client = Grpc::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
     client.ready().await.map_err(|error| fail(&error))?;
     let request = Request::new(HealthCheckRequest {
         service: service.to_owned(),
@@ -100,7 +162,7 @@ mod tests {
         // A byte for the compression and four for the length come first.
         let asked = HealthCheckRequest::decode(&body[5..]).unwrap();
         let (status, code) = match asked.service.as_str() {
-            "shop" => (ServingStatus::Serving, "0"),
+            "shop" | "verbose" => (ServingStatus::Serving, "0"),
             "bank" => (ServingStatus::NotServing, "0"),
             "" => (ServingStatus::Unknown, "12"),
             _ => (ServingStatus::Unknown, "5"),
@@ -111,6 +173,9 @@ mod tests {
         let told = told.encode_to_vec();
         let mut data = vec![0, 0, 0, 0, told.len() as u8];
         data.extend(told);
+        if asked.service == "verbose" {
+            data = data.repeat(10_000);
+        }
         let mut trailers = HeaderMap::new();
         trailers.insert("grpc-status", HeaderValue::from_static(code));
         let frames = [Frame::data(Bytes::from(data)), Frame::trailers(trailers)];
@@ -127,6 +192,7 @@ mod tests {
             ("bank", "service unhealthy (responded with NotServing)"),
             ("", "does not implement the grpc health protocol"),
             ("none", "health rpc probe failed: NotFound"),
+            ("verbose", "the reply exceeds 32 KiB"),
         ] {
             let refused = check(service, address).await.unwrap_err();
             assert!(refused.contains(expected), "{service}: {refused}");
