@@ -22,10 +22,10 @@ mod pods;
 mod pressure;
 mod probes;
 mod pull_counts;
-mod pull_turns;
 mod report;
 mod reserve;
 mod tenant_shares;
+mod turns;
 mod worker;
 mod written;
 

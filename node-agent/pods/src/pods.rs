@@ -40,9 +40,9 @@ use crate::logs::{self, LogRequest};
 use crate::namespace_work::{NamespaceWork, Namespaces, aside};
 use crate::pod::Failure;
 use crate::probes::ProbeCounts;
-use crate::pull_turns::PullTurns;
 use crate::report::Report;
 use crate::tenant_shares::Tenants;
+use crate::turns::Turns;
 use crate::worker::{Desired, Shared, Termination, Worker, has_ended};
 
 /// Why the node's pods could not be taken up or removed.
@@ -262,7 +262,8 @@ impl Pods {
             volume_reader: std::sync::OnceLock::new(),
             lookups: KeyedLocks::default(),
             pull_counts: Arc::default(),
-            pull_turns: PullTurns::default(),
+            pull_turns: Turns::default(),
+            walk_turns: Turns::default(),
             tenants: Tenants::default(),
             mount_lookups: KeyedLocks::default(),
             namespaces: Namespaces::default(),

@@ -176,6 +176,7 @@ impl Worker {
                 Ok(()) = self.runs.changed() => {}
                 Ok(()) = probe_results.changed() => {}
                 Some(()) = self.post_starts.next_end() => {}
+                Some(()) = self.eviction.next_verdict() => {}
                 Ok(()) = freed.changed(), if self.resizing.refusal().is_some() => {}
                 Ok(()) = availability.changed(), if !self.starts.waits.is_empty() => self.retry_creation(),
                 Ok(()) = tokens.changed() => self.tokens_changed(),
@@ -249,7 +250,7 @@ impl Worker {
         self.log_links.set(&self.cx, &state.containers);
         let resize_at = self.resize(&desired, &state).await;
         let (cx, desired) = (&self.cx, self.resizing.as_allocated(&desired));
-        let usage_check_at = self.eviction.check_usage(cx, &desired, &state).await;
+        let usage_check_at = self.eviction.check_usage(cx, &desired, &state);
         let desired = desired.with_capped_grace(self.eviction.is_evicted());
         let (plan, status, failure) = {
             let view = View {

@@ -14,7 +14,11 @@ use nix::sys::statvfs::FsFlags;
 const STRETCH_BYTES: usize = 3 << 10;
 /// Bounds the open directories of one walk.
 const STRETCHES_MAX: u32 = 64;
-/// The bytes and inodes of a tree that is deeper still. It must not pass for a small one.
+/// A walk enters a directory's subdirectories after it has found this many, and then reads on.
+const BATCH: usize = 32;
+/// Bounds the memory of one walk. A tree needs over 100 levels of full batches to reach it.
+const UNREAD_MAX: usize = 4096;
+/// The bytes and inodes of a tree that is beyond these bounds. It must not pass for a small one.
 const IMMEASURABLE: u64 = 1 << 48;
 
 /// The figures of a file system. One without a limit has 0 in all.
@@ -51,14 +55,18 @@ impl Filesystem {
 }
 
 /// How much of the disk a tree takes. What vanishes while it is being read takes none.
-pub fn tree_bytes(path: &Path) -> u64 {
-    tree_size(path).0
+/// The walk ends early if `is_wanted` returns false.
+pub fn tree_bytes(path: &Path, is_wanted: impl Fn() -> bool) -> u64 {
+    walk(path, is_wanted).0
 }
 
 /// The bytes and the inodes of a tree.
-///
-/// A pod may replace a directory by a link during the walk, so each one is opened beneath `path` and without links.
 pub fn tree_size(path: &Path) -> (u64, u64) {
+    walk(path, || true)
+}
+
+/// A pod may replace a directory by a link during the walk, so each one is opened beneath `path` and without links.
+fn walk(path: &Path, is_wanted: impl Fn() -> bool) -> (u64, u64) {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let Ok(root) = open(path, flags | OFlag::O_NOFOLLOW, Mode::empty()).map(File::from) else {
         return (0, 0);
@@ -68,33 +76,51 @@ pub fn tree_size(path: &Path) -> (u64, u64) {
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
     let mut blocks = root.metadata().map_or(0, |metadata| metadata.blocks());
     let mut inodes = 1;
-    let mut unread = vec![(Rc::new(root), PathBuf::from("."), 1)];
-    while let Some((mut start, mut relative, mut stretches)) = unread.pop() {
-        let Ok(dir) = openat2(&*start, &relative, how) else {
-            continue;
-        };
-        let entries = fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd()));
-        if relative.as_os_str().len() > STRETCH_BYTES {
-            if stretches == STRETCHES_MAX {
-                return (IMMEASURABLE, IMMEASURABLE);
-            }
-            (start, relative) = (Rc::new(File::from(dir)), PathBuf::from("."));
-            stretches += 1;
+    let mut unread = vec![(Rc::new(root), PathBuf::from("."), 1, None::<fs::ReadDir>)];
+    'walk: while let Some((mut start, mut relative, mut stretches, begun)) = unread.pop() {
+        if unread.len() > UNREAD_MAX {
+            return (IMMEASURABLE, IMMEASURABLE);
         }
-        for entry in entries.into_iter().flatten().flatten() {
+        let mut entries = if let Some(entries) = begun {
+            entries
+        } else {
+            let Ok(dir) = openat2(&*start, &relative, how) else {
+                continue;
+            };
+            let Ok(entries) = fs::read_dir(format!("/proc/self/fd/{}", dir.as_raw_fd())) else {
+                continue;
+            };
+            if relative.as_os_str().len() > STRETCH_BYTES {
+                if stretches == STRETCHES_MAX {
+                    return (IMMEASURABLE, IMMEASURABLE);
+                }
+                (start, relative) = (Rc::new(File::from(dir)), PathBuf::from("."));
+                stretches += 1;
+            }
+            entries
+        };
+        let mut found = Vec::new();
+        for entry in entries.by_ref().flatten() {
+            if !is_wanted() {
+                break 'walk;
+            }
             let Ok(metadata) = entry.metadata() else {
                 continue;
             };
             blocks += metadata.blocks();
             inodes += 1;
             if metadata.is_dir() {
-                unread.push((
-                    Rc::clone(&start),
-                    relative.join(entry.file_name()),
-                    stretches,
-                ));
+                let below = relative.join(entry.file_name());
+                found.push((Rc::clone(&start), below, stretches, None));
+            }
+            if found.len() == BATCH {
+                break;
             }
         }
+        if found.len() == BATCH {
+            unread.push((start, relative, stretches, Some(entries)));
+        }
+        unread.append(&mut found);
     }
     // Blocks have 512 bytes here, whatever the file system's (stat(2)).
     (blocks * 512, inodes)
@@ -113,10 +139,10 @@ mod tests {
             fs::write(folder.join("file"), vec![1; 1 << 20]).unwrap();
         }
         std::os::unix::fs::symlink(&outside, tree.join("link")).unwrap();
-        assert_eq!(tree_bytes(&tree) >> 20, 1);
+        assert_eq!(tree_bytes(&tree, || true) >> 20, 1);
         assert_eq!(tree_size(&tree).1, 5);
-        assert_eq!(tree_bytes(&outside.join("file")) >> 20, 1);
-        assert_eq!(tree_bytes(&dir.path().join("absent")), 0);
+        assert_eq!(tree_bytes(&outside.join("file"), || true) >> 20, 1);
+        assert_eq!(tree_bytes(&dir.path().join("absent"), || true), 0);
     }
 
     #[test]
@@ -132,5 +158,16 @@ mod tests {
         }
         let (bytes, inodes) = tree_size(&tree);
         assert_eq!((bytes >> 20, inodes), (4, 42));
+    }
+
+    #[test]
+    fn wide_tree_counts_whole_unless_the_walk_is_given_up() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in 0..100 {
+            fs::create_dir_all(dir.path().join(format!("{name}/a"))).unwrap();
+        }
+        fs::write(dir.path().join("7/a/file"), vec![1; 1 << 20]).unwrap();
+        assert_eq!(tree_size(dir.path()).1, 202);
+        assert_eq!(tree_bytes(dir.path(), || false) >> 20, 0);
     }
 }

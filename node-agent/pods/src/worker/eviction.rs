@@ -10,8 +10,10 @@ use fairlead_podspec::{is_critical, roles};
 use fairlead_runtime::PodState;
 use fairlead_shim::protocol::{ContainerState, Phase};
 use fairlead_volumes::is_in_memory;
+use futures::FutureExt as _;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::{Context, Desired, admission};
 use crate::logs::record::disk_bytes;
@@ -37,6 +39,9 @@ pub(super) struct Eviction {
     /// Why it must fail. A pod does not come back from that.
     pub(super) failure: Option<Failure>,
     usage_check_at: Timestamp,
+    /// Yields the message of an exceeded limit. The pod decides how long that takes, so no step waits for it.
+    /// Dropping it ends the check.
+    check: Option<oneshot::Receiver<String>>,
 }
 
 impl Eviction {
@@ -44,6 +49,7 @@ impl Eviction {
         Self {
             failure: known_eviction(pod),
             usage_check_at: Timestamp::now(),
+            check: None,
         }
     }
 
@@ -61,8 +67,8 @@ impl Eviction {
         }
     }
 
-    /// Evicts the pod if a check is due and it has written too much. Returns the time of the next check.
-    pub(super) async fn check_usage(
+    /// Begins a check if one is due. Returns the time of the next one, unless one runs.
+    pub(super) fn check_usage(
         &mut self,
         cx: &Context,
         desired: &Desired,
@@ -70,32 +76,68 @@ impl Eviction {
     ) -> Option<Timestamp> {
         let is_spared = desired.terminating && is_critical(&desired.pod);
         if is_spared || !state.alive || self.failure.is_some() {
+            self.check = None;
+            return None;
+        }
+        // A busy worker may never come to wait for it.
+        self.next_verdict().now_or_never();
+        if self.check.is_some() || self.failure.is_some() {
             return None;
         }
         let limits = limits(&desired.pod, &cx.files_dir(), &state.containers);
         if limits.is_empty() {
             return None;
         }
-        let now = Timestamp::now();
-        if now < self.usage_check_at {
+        if Timestamp::now() < self.usage_check_at {
             return Some(self.usage_check_at);
         }
-        let exceeded = tokio::task::spawn_blocking(move || {
-            limits.into_iter().find(|limit| {
+        let turns = desired
+            .is_of_tenant()
+            .then(|| cx.shared.walk_turns.of(&cx.namespace, 1));
+        self.check = Some(begin_check(limits, turns));
+        None
+    }
+
+    /// Waits for the running check, and evicts the pod if it has written too much. `None` if no check runs.
+    /// Cancelling it loses nothing.
+    pub(super) async fn next_verdict(&mut self) -> Option<()> {
+        if let Ok(message) = self.check.as_mut()?.await {
+            self.failure.get_or_insert(Failure::overuse(message));
+        }
+        self.check = None;
+        self.usage_check_at = Timestamp::now() + PERIOD;
+        Some(())
+    }
+}
+
+/// The channel closes without a message if no limit is exceeded.
+fn begin_check(limits: Vec<Limit>, turns: Option<Arc<Semaphore>>) -> oneshot::Receiver<String> {
+    let (mut sender, receiver) = oneshot::channel::<String>();
+    tokio::spawn(async move {
+        let turn = match turns {
+            Some(turns) => tokio::select! {
+                turn = turns.acquire_owned() => turn.ok(),
+                () = sender.closed() => return,
+            },
+            None => None,
+        };
+        tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            let exceeded = limits.into_iter().find(|limit| {
                 let used = limit
                     .paths
                     .iter()
-                    .map(|path| fairlead_usage::tree_bytes(path));
+                    .map(|path| fairlead_usage::tree_bytes(path, || !sender.is_closed()));
                 let logs = limit.logs.iter().map(|path| disk_bytes(path));
                 used.chain(logs).sum::<u64>() > limit.bytes
-            })
+            });
+            if let Some(limit) = exceeded {
+                // Nobody receives it if the pod has stopped.
+                let _ = sender.send(limit.message);
+            }
         });
-        // An error is the runtime's end.
-        let exceeded = exceeded.await.ok().flatten();
-        self.failure = exceeded.map(|limit| Failure::overuse(limit.message));
-        self.usage_check_at = now + PERIOD;
-        Some(self.usage_check_at)
-    }
+    });
+    receiver
 }
 
 /// Why the API says that the pod was evicted or rejected, if it does.

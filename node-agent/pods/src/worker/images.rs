@@ -21,10 +21,10 @@ use super::events::Events;
 use super::waits::{StartFailure, Waits};
 use super::{Context, Desired};
 use crate::pod::{BACK_OFF, Wait, WaitReason, next_backoff_s};
-use crate::pull_turns::TENANTS_PULLS_MAX;
 use crate::report::{MESSAGE_BYTES_MAX, shorten};
 use crate::reserve;
 
+const TENANTS_PULLS_MAX: usize = 2;
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -304,7 +304,7 @@ impl Pulls {
         let turns = request
             .tenant
             .as_deref()
-            .map(|tenant| cx.shared.pull_turns.of(tenant));
+            .map(|tenant| cx.shared.pull_turns.of(tenant, TENANTS_PULLS_MAX));
         let shared = Arc::clone(&cx.shared);
         let task = tokio::spawn(async move {
             let _turn = match turns {

@@ -16,9 +16,9 @@ use crate::ledger::Ledger;
 use crate::logs::store::LogStore;
 use crate::namespace_work::Namespaces;
 use crate::pull_counts::PullCounts;
-use crate::pull_turns::PullTurns;
 use crate::report::Report;
 use crate::tenant_shares::Tenants;
+use crate::turns::Turns;
 
 type VolumeReader = Box<dyn Fn(&str) -> BoxFuture<'static, ()> + Send + Sync>;
 
@@ -31,7 +31,9 @@ pub(crate) struct Shared {
     pub(crate) images: Arc<Images>,
     pub(crate) logs: Arc<LogStore>,
     pub(crate) pull_counts: Arc<PullCounts>,
-    pub(crate) pull_turns: PullTurns,
+    pub(crate) pull_turns: Turns,
+    /// For the walks that measure a tenant's files.
+    pub(crate) walk_turns: Turns,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
