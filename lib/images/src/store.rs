@@ -83,8 +83,8 @@ pub struct Request {
     pub name: String,
     /// When to pull it.
     pub policy: Policy,
-    /// The pod's credentials.
-    pub secrets: Vec<PullSecret>,
+    /// The pod's credentials. Its containers share them.
+    pub secrets: Arc<[PullSecret]>,
     /// The pod's namespace, if that is a tenant's.
     pub tenant: Option<String>,
 }

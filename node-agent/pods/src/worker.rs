@@ -105,7 +105,7 @@ impl Worker {
     ) -> bool {
         let pod = Arc::clone(&desired.borrow_and_update().pod);
         let is_of_tenant = desired.borrow().is_of_tenant();
-        let cx = Context::new(shared, runtime, &pod);
+        let cx = Context::new(shared, runtime, &pod, desired.clone());
         let mut worker = Self {
             desired,
             runs: Runs::new(published),
@@ -285,6 +285,10 @@ impl Worker {
         let mut again =
             !was_over && self.status.is_over(&desired.pod) && cx.disk().file().is_some();
         for action in plan.actions {
+            // Hundreds of starts can take minutes.
+            if self.cx.is_overtaken(&desired) {
+                return Ok(Step::Again);
+            }
             match self.perform(action, &desired).await? {
                 Step::Gone => return Ok(Step::Gone),
                 Step::Again => again = true,

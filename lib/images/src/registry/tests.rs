@@ -526,7 +526,7 @@ async fn tenants_image_with_huge_settings_is_refused() {
     let mut request = crate::Request {
         name: node.name.to_string(),
         policy: crate::Policy::Always,
-        secrets: Vec::new(),
+        secrets: [].into(),
         tenant: Some("shop".to_owned()),
     };
     let progress = Progress::default();

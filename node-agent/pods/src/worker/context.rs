@@ -10,6 +10,7 @@ use fairlead_runtime::Runtime;
 use fairlead_shim::{PodCgroups, Users};
 use fairlead_volumes::PodDisk;
 use k8s_openapi::api::core::v1::Pod;
+use tokio::sync::watch;
 
 use super::events::Events;
 use super::{Desired, Shared};
@@ -25,16 +26,23 @@ pub(super) struct Context {
     pub(super) name: String,
     pub(super) events: Events,
     work: Arc<NamespaceWork>,
+    latest: watch::Receiver<Desired>,
 }
 
 impl Context {
-    pub(super) fn new(shared: Arc<Shared>, runtime: Arc<dyn Runtime>, pod: &Pod) -> Self {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        runtime: Arc<dyn Runtime>,
+        pod: &Pod,
+        latest: watch::Receiver<Desired>,
+    ) -> Self {
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         let name = pod.metadata.name.clone().unwrap_or_default();
         Self {
             events: Events::new(shared.reports.clone(), &namespace, &name, &uid),
             work: shared.namespaces.of(&namespace),
+            latest,
             shared,
             runtime,
             uid,
@@ -44,12 +52,27 @@ impl Context {
     }
 
     /// Runs work whose cost the pod's owner decides. A tenant's pods do that one at a time.
-    pub(super) fn in_turn<T>(&self, desired: &Desired, work: impl FnOnce() -> T) -> T {
-        if desired.is_of_tenant() {
-            self.work.compute(work)
-        } else {
-            work()
+    ///
+    /// # Errors
+    /// The pod was told to end while it waited. Each waiting pod holds a thread, and no quota may count this one any more.
+    pub(super) fn in_turn<T>(
+        &self,
+        desired: &Desired,
+        work: impl FnOnce() -> T,
+    ) -> Result<T, String> {
+        if !desired.is_of_tenant() {
+            return Ok(work());
         }
+        let done = self
+            .work
+            .compute(|| (!self.is_overtaken(desired)).then(work));
+        done.ok_or_else(|| "the pod is being stopped".to_owned())
+    }
+
+    /// Whether the pod was deleted or evicted after `desired` was read.
+    pub(super) fn is_overtaken(&self, desired: &Desired) -> bool {
+        let is_ending = |one: &Desired| one.terminating || one.termination.is_some();
+        !is_ending(desired) && is_ending(&self.latest.borrow())
     }
 
     pub(super) fn data_dir(&self) -> PathBuf {

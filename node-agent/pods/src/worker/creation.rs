@@ -103,16 +103,16 @@ impl Creation<'_> {
             .map_err(unusable)?;
         let pod_context = self.network.pod_context(cx);
         let names = cx.names(desired).map_err(unusable)?;
-        let of_image = image.config.env.iter().flatten().cloned();
-        let of_devices = grant.allocations.iter().flat_map(|one| &one.envs);
-        let inherited = Vec::from_iter(
-            of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),
-        );
         let files = env_files::read(cx, desired, container)
             .await
             .map_err(unusable)?;
         let environment = cx.in_turn(desired, || {
             let objects = desired.objects.get()?;
+            let of_image = image.config.env.iter().flatten().cloned();
+            let of_devices = grant.allocations.iter().flat_map(|one| &one.envs);
+            let inherited = Vec::from_iter(
+                of_image.chain(of_devices.map(|(name, value)| format!("{name}={value}"))),
+            );
             Environment::of(
                 container,
                 &desired.pod,
@@ -123,10 +123,10 @@ impl Creation<'_> {
                 &pod_context,
             )
         });
-        let environment = environment.map_err(unusable)?;
+        let environment = environment.map_err(unusable)?.map_err(unusable)?;
         let volumes = self.volumes.of(cx, desired, &pod_context);
         let prepared = cx.in_turn(desired, || volumes.prepare());
-        prepared.map_err(unusable)?;
+        prepared.map_err(unusable)?.map_err(unusable)?;
         let lookups = &cx.shared.lookups;
         volumes.check_host_paths(lookups).await.map_err(unusable)?;
         let namespace = cx.runtime.mount_namespace(&cx.uid).map_err(unusable)?;

@@ -28,7 +28,7 @@ const TENANTS_PULLS_MAX: usize = 2;
 /// How often a long pull reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Each container's pull holds a copy of the pod's credentials.
+/// Once parsed, credentials can take ten times as much.
 const TENANTS_PULL_SECRETS: Budget = Budget::new(
     "the pod's pull secrets",
     64 << 10,
@@ -41,6 +41,8 @@ pub(super) struct Pulls {
     /// By container name.
     attempts: BTreeMap<String, Attempt>,
     ended: watch::Sender<()>,
+    /// The latest credentials, which all requests share.
+    secrets: Arc<[PullSecret]>,
 }
 
 /// The back-off belongs to the request: another image or a changed Secret is tried at once.
@@ -177,7 +179,10 @@ impl Pulls {
         container: &str,
         (name, policy): (Option<&str>, Option<&str>),
     ) -> Option<Arc<Image>> {
-        let (secrets, unusable) = pull_secrets(desired)?;
+        let (secrets, unusable) = cx.in_turn(desired, || pull_secrets(desired)).ok()??;
+        if *self.secrets != *secrets {
+            self.secrets = secrets.into();
+        }
         let request = Request {
             name: name.unwrap_or_default().to_owned(),
             policy: match policy {
@@ -185,7 +190,7 @@ impl Pulls {
                 Some("Never") => Policy::Never,
                 _ => Policy::IfNotPresent,
             },
-            secrets,
+            secrets: Arc::clone(&self.secrets),
             tenant: desired.is_of_tenant().then(|| cx.namespace.clone()),
         };
         let earlier = self.attempts.remove(container);

@@ -103,7 +103,7 @@ impl PodVolumes {
         let volumes = self.of(cx, desired, pod_context);
         let checked = volumes.check_host_paths(&cx.shared.lookups).await;
         let prepared = cx
-            .in_turn(desired, || volumes.prepare())
+            .in_turn(desired, || volumes.prepare())?
             .and(checked)
             .and_then(|()| volumes.memory_volumes(memory_bytes_max(cx, &desired.pod)));
         self.has_failed = prepared.is_err();
@@ -117,7 +117,10 @@ impl PodVolumes {
     pub(super) fn renew(&self, cx: &Context, desired: &Desired, pod_context: &PodContext) {
         let volumes = self.of(cx, desired, pod_context);
         let text = "cannot renew the pod's volumes";
-        match cx.in_turn(desired, || volumes.prepare()) {
+        let Ok(prepared) = cx.in_turn(desired, || volumes.prepare()) else {
+            return;
+        };
+        match prepared {
             Ok(()) => {}
             Err(error @ (VolumeError::Io { .. } | VolumeError::Token { .. })) => {
                 tracing::warn!(pod = cx.name, namespace = cx.namespace, %error, "{text}");

@@ -4,6 +4,7 @@ use std::fs;
 
 use fairlead_pods::{LogRequest, Objects};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
 use crate::node::{Node, deadline, on_node, pod};
@@ -161,5 +162,24 @@ fn high_bits_take_no_family_of_sockets_past_the_filter() {
         let command = format!("/program socket {inet} socket {}", inet + (1 << 32));
         let said = converse_with(&node, "a", &command, false).await;
         assert_eq!(said, Ok(("opened\nPermissionDenied\n".to_owned(), 0)));
+    });
+}
+
+#[test]
+fn deleted_pod_starts_no_further_container() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let container = |index: u32| json!({"name": format!("c{index}"), "args": ["exit", "0"]});
+        let containers = Vec::from_iter((0..30).map(container));
+        let mut many = pod(
+            "p",
+            json!({"restartPolicy": "Never", "containers": containers}),
+        );
+        node.assign(&[&many]).await;
+        node.wait_for_event("Created", "c0").await;
+        many.metadata.deletion_timestamp = Some(Time(jiff::Timestamp::now()));
+        node.assign(&[&many]).await;
+        node.wait_until_gone(&many).await;
+        assert!(!node.has_event("Created", "c29"));
     });
 }

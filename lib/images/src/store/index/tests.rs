@@ -36,7 +36,7 @@ fn finds(index: &mut Index, name: &str, policy: Policy, secrets: &[PullSecret]) 
     let request = Request {
         name: name.to_owned(),
         policy,
-        secrets: secrets.to_vec(),
+        secrets: secrets.into(),
         tenant: None,
     };
     index
