@@ -12,7 +12,7 @@ use crate::pressure::EvictionSignal;
 /// Chooses among pods with what they use of the resource: first those beyond their requests, then by priority,
 /// then the one that is furthest beyond. So BestEffort pods go before Guaranteed ones.
 ///
-/// For disk space, a tenant's pods count together, or many small ones would push out a neighbour's larger one.
+/// For memory and disk space, a tenant's pods count together, or many small ones would push out a neighbour's larger one.
 pub(crate) fn victim<'a>(
     of: EvictionSignal,
     pods: &[(&'a Pod, u64)],
@@ -28,7 +28,7 @@ pub(crate) fn victim<'a>(
         let requests = footprint::total_held(pod, Side::Requests);
         let requested = resource.map_or(0, |name| footprint::of(&requests, name).value());
         let excess = i128::from(used) - i128::from(requested);
-        let is_summed = of == EvictionSignal::Disk && excess > 0;
+        let is_summed = resource.is_some() && excess > 0;
         (pod, excess, objects.tenant_of(pod).filter(|_| is_summed))
     }));
     let mut of_tenants = BTreeMap::<&str, i128>::new();
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn tenants_pods_count_together_for_disk_space() {
+    fn tenants_pods_count_together_for_memory_and_disk_space() {
         // Namespace, request, use.
         let table = [
             ("other", 0, 50),
@@ -94,7 +94,8 @@ mod tests {
             ("shop", 900, 800),
         ];
         let pods = table.map(|(namespace, request, used)| {
-            let requests = json!({"ephemeral-storage": request.to_string()});
+            let requests =
+                json!({"ephemeral-storage": request.to_string(), "memory": request.to_string()});
             let container = json!({"name": "a", "resources": {"requests": requests}});
             let pod =
                 json!({"metadata": {"namespace": namespace}, "spec": {"containers": [container]}});
@@ -103,8 +104,10 @@ mod tests {
         let pods = Vec::from_iter(pods.iter().map(|(pod, used)| (pod, *used)));
         for (tenant, count, expected) in [("shop", 4, 2), ("shop", 2, 0), ("absent", 4, 0)] {
             let objects = Objects::default().with_tenants([tenant.to_owned()]);
-            let chosen = victim(EvictionSignal::Disk, &pods[..count], &objects);
-            assert_eq!(chosen, Some(pods[expected].0), "{tenant}, {count}");
+            for signal in [EvictionSignal::Memory, EvictionSignal::Disk] {
+                let chosen = victim(signal, &pods[..count], &objects);
+                assert_eq!(chosen, Some(pods[expected].0), "{tenant}, {count}");
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ use fairlead_api::footprint;
 use fairlead_podspec::is_critical;
 use fairlead_shim::protocol::Phase;
 use fairlead_usage::{
-    ContainerPlace, MachineSample, PodPlace, PodSample, Recorder, Sample, VolumePlace, tree_size,
+    ContainerPlace, MachineSample, PodPlace, Recorder, Sample, VolumePlace, tree_size,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
 use fairlead_volumes::{PodDisk, is_in_memory, volume_path};
@@ -161,8 +161,8 @@ impl Pods {
             let _panicked = spawn_blocking(trim).await;
             let mut left_for_pods_bytes = None;
             if config.settings.reserved.contains_key("memory") {
-                let pods = self.sample().await.pods;
-                let used = pods.iter().map(|pod| pod.counters.working_set_bytes).sum();
+                let pods = self.measure_memory().await;
+                let used = pods.iter().map(|(_, bytes)| bytes).sum();
                 let all = footprint::of(&self.shared.ledger.allocatable(), "memory").value();
                 left_for_pods_bytes = Some(all.unsigned_abs().saturating_sub(used));
             }
@@ -205,8 +205,8 @@ impl Pods {
 
     async fn evict(&self, shortage: Shortage) {
         let used = match shortage.of {
-            EvictionSignal::Memory => self.measure(|pod| pod.counters.working_set_bytes).await,
-            EvictionSignal::Processes => self.measure(|pod| pod.place.group.tasks()).await,
+            EvictionSignal::Memory => self.measure_memory().await,
+            EvictionSignal::Processes => self.measure_tasks().await,
             EvictionSignal::Disk => self.measure_disk(|(bytes, _)| bytes).await,
             EvictionSignal::Inodes => self.measure_disk(|(_, inodes)| inodes).await,
         };
@@ -221,9 +221,11 @@ impl Pods {
                 let state = entry.state.borrow();
                 let mut runs = state.containers.iter();
                 let disk = PodDisk::of_pod(&self.shared.config.pod_data_dir(&uid));
-                let holds_disk =
-                    shortage.of == EvictionSignal::Disk && state.alive && disk.file().is_some();
-                if holds_disk || runs.any(|run| matches!(run.phase, Phase::Running { .. })) {
+                let goes_with_sandbox = shortage.of == EvictionSignal::Memory
+                    || (shortage.of == EvictionSignal::Disk && disk.file().is_some());
+                if (goes_with_sandbox && state.alive)
+                    || runs.any(|run| matches!(run.phase, Phase::Running { .. }))
+                {
                     // The last victim has not yet given back what it holds.
                     return;
                 }
@@ -239,10 +241,29 @@ impl Pods {
         }
     }
 
-    /// The usage of each pod with a running container, by uid.
-    async fn measure(&self, used: fn(&PodSample) -> u64) -> Vec<(String, u64)> {
+    /// The working set of each pod with a sandbox, by uid. Its volumes in memory stay while no container runs.
+    async fn measure_memory(&self) -> Vec<(String, u64)> {
+        let mut groups = Vec::new();
+        for (uid, entry) in &self.roster.lock().await.workers {
+            if entry.state.borrow().alive {
+                groups.push((uid.clone(), self.shared.groups_of(uid).counted(None)));
+            }
+        }
+        let measured = groups
+            .into_iter()
+            .filter_map(|(uid, group)| Some((uid, group.counters().ok()?.working_set_bytes)));
+        spawn_blocking(move || measured.collect())
+            .await
+            .unwrap_or_default()
+    }
+
+    /// The threads of each pod with a running container, by uid.
+    async fn measure_tasks(&self) -> Vec<(String, u64)> {
         let pods = self.sample().await.pods;
-        Vec::from_iter(pods.iter().map(|pod| (pod.place.uid.clone(), used(pod))))
+        Vec::from_iter(
+            pods.iter()
+                .map(|pod| (pod.place.uid.clone(), pod.place.group.tasks())),
+        )
     }
 
     /// The disk usage of each pod with a sandbox or a disk, by uid. `part` chooses between bytes and inodes.

@@ -36,12 +36,21 @@ fn node_under_pressure_evicts_by_priority_and_spares_critical_pods() {
         node.add_image();
         let [high, low, critical] = [("high", 9), ("low", 1), ("critical", 2_000_000_000)]
             .map(|(name, priority)| with_priority(name, priority));
-        node.assign(&[&high, &low, &critical]).await;
+        // It holds memory, but no container of it runs.
+        let filling = json!([{"name": "i", "args": ["fill", "/dev/shm/file"]}]);
+        let waiting = json!([{"name": "a", "envFrom": [{"configMapRef": {"name": "absent"}}]}]);
+        let idle = pod(
+            "idle",
+            json!({"initContainers": filling, "containers": waiting}),
+        );
+        node.assign(&[&high, &low, &critical, &idle]).await;
+        node.wait_for_event("Failed", "absent").await;
         for pod in [&high, &low, &critical] {
             node.wait_until_ready(pod).await;
         }
         let pods = node.pods.take().unwrap();
         let ended = async {
+            node.wait_until_ended(&idle).await;
             [
                 node.wait_until_ended(&low).await,
                 node.wait_until_ended(&high).await,
