@@ -18,6 +18,10 @@ pub(super) const FILE: &str = "pod.json";
 const VERSION: u32 = 1;
 /// `kubectl logs` and `kubectl logs --previous` read this many of a container's runs.
 const CURRENT_RUNS: usize = 2;
+/// A record outlives its pod, and no quota counts it.
+const OWNERS_MAX: usize = 16;
+/// For an owner's kind and name together. No workload has more.
+const OWNER_BYTES_MAX: usize = 63 + 253;
 
 /// A pod that has logs on this node. It may have left the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +125,9 @@ impl PodLogs {
         let metadata = &pod.metadata;
         self.labels = metadata.labels.clone().unwrap_or_default();
         let owners = metadata.owner_references.iter().flatten();
+        let owners = owners
+            .filter(|one| one.kind.len() + one.name.len() <= OWNER_BYTES_MAX)
+            .take(OWNERS_MAX);
         self.owners = Vec::from_iter(owners.map(|one| (one.kind.clone(), one.name.clone())));
         let lasting = fairlead_podspec::roles(pod).map(|(_, one)| &one.name);
         let ephemeral = spec.ephemeral_containers.iter().flatten();
@@ -177,11 +184,11 @@ impl PodLogs {
         }
     }
 
-    /// Measures the kept runs that have no size yet.
+    /// Measures the kept runs that have no size yet. An empty one counts as 1 byte, so that it is measured only once.
     pub(super) fn measure(&mut self) {
         for run in &mut self.runs {
             if run.kept_since.is_some() && run.bytes == 0 {
-                run.bytes = disk_bytes(&super::path(&self.dir, &run.container, run.attempt));
+                run.bytes = disk_bytes(&super::path(&self.dir, &run.container, run.attempt)).max(1);
             }
         }
     }

@@ -121,3 +121,18 @@ fn static_pod_that_returns_begins_a_new_file() {
     assert!(!log.exists() && store.pods()[0].departed.is_none());
     assert_eq!(log_file::rotated(&log).unwrap().len(), 1);
 }
+
+#[test]
+fn record_stays_small_whatever_owners_a_pod_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, store) = (dir.path().join("shop_a_1"), open(dir.path()));
+    let owner =
+        |name: &str| json!({"apiVersion": "batch/v1", "kind": "Job", "name": name, "uid": "u"});
+    let mut owners = vec![owner(&"x".repeat(100_000))];
+    owners.resize(256, owner("j"));
+    let pod =
+        json!({"metadata": {"uid": "1", "ownerReferences": owners}, "spec": {"containers": []}});
+    store.note(&dir, &serde_json::from_value(pod).unwrap(), &[]);
+    assert!(dir.join("pod.json").metadata().unwrap().len() < 1024);
+    assert_eq!(store.pods()[0].owners[0].1, "j");
+}
