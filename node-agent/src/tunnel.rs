@@ -122,7 +122,12 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             let arrival = parse(open)?;
             node.await_arrival(arrival).await.to_string()
         }
-        usage::PAGE => node.page(&parse(open)?).await?,
+        usage::PAGE => {
+            let request: usage::PageRequest = parse(open)?;
+            let _turn = node.pods.page_turn(&request).await;
+            let _asker_gone = sender.send(node.page(&request).await?).await;
+            return Ok(());
+        }
         other => {
             return Err(format!(
                 "the agent knows no {other:?}: it is older than the control plane"

@@ -117,7 +117,8 @@ pub(crate) async fn aside<T>(mut work: impl Future<Output = T> + Unpin) -> T {
     poll_fn(|task| step_aside(|| Pin::new(&mut work).poll(task))).await
 }
 
-fn step_aside<T>(work: impl FnOnce() -> T) -> T {
+/// Runs `work`, while another thread takes over this thread's other tasks.
+pub(crate) fn step_aside<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
         Ok(_) | Err(_) => work(),

@@ -264,6 +264,7 @@ impl Pods {
             pull_counts: Arc::default(),
             pull_turns: Turns::default(),
             walk_turns: Turns::default(),
+            page_turns: Turns::default(),
             tenants: Tenants::default(),
             mount_lookups: KeyedLocks::default(),
             namespaces: Namespaces::default(),

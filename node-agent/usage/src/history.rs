@@ -13,7 +13,7 @@ const COARSE_STEP_S: i64 = 300;
 const DAY_S: i64 = 86_400;
 
 /// At most 3.3 kB.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Series {
     recent: Ring<f32>,
     day: Ring<[f32; 2]>,
@@ -22,7 +22,7 @@ pub(crate) struct Series {
 }
 
 /// The values of consecutive slots. Slot n begins at n steps after the epoch.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Ring<T> {
     values: VecDeque<T>,
     last_slot: i64,
@@ -46,7 +46,12 @@ impl Series {
 
     /// Whether it had no sample for an hour.
     pub(crate) fn has_ended(&self, second: i64) -> bool {
-        second - self.recent.last_slot * STEP_S > RECENT_S
+        self.age_s(second) > RECENT_S
+    }
+
+    /// The time since the step of its last sample began.
+    pub(crate) fn age_s(&self, second: i64) -> i64 {
+        second - self.recent.last_slot * STEP_S
     }
 
     /// A slot without a sample is `null`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fairlead_views::usage::{Page, PageRequest, PodUsage, Rates, Usage};
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::history::{PERIOD, Series};
 use crate::machine::{self, CpuTimes};
@@ -15,6 +15,9 @@ use crate::{PodSample, Sample, pages, running, summary};
 
 /// Over a shorter time, a container's start would look like its usual load.
 const WINDOW_MIN: Duration = Duration::from_secs(5);
+
+/// Enough for 110 pods with 8 containers each.
+const SERIES_PER_NAMESPACE: usize = 2048;
 
 /// Namespace, pod, container and metric. The first three are empty for the node, the third for a pod.
 type Key = (String, String, String, &'static str);
@@ -103,8 +106,30 @@ impl Recorder {
             add(names, "cpuCores", rates.cpu_nanocores as f64 / 1e9);
             add(names, "memoryBytes", rates.memory_bytes as f64);
         }
-        self.history.retain(|_, series| !series.has_ended(second));
+        self.trim(second);
         (self.latest, self.previous) = (usage, Some(sample));
+    }
+
+    /// Drops the series that have ended, and the stalest of each namespace that has too many.
+    fn trim(&mut self, second: i64) {
+        self.history.retain(|_, series| !series.has_ended(second));
+        let mut all = Vec::from_iter(
+            self.history
+                .iter()
+                .map(|(key, series)| (key, series.age_s(second))),
+        );
+        let mut excess = Vec::new();
+        for own in all.chunk_by_mut(|(one, _), (other, _)| one.0 == other.0) {
+            own.sort_by_key(|(_, age_s)| *age_s);
+            excess.extend(
+                own.iter()
+                    .skip(SERIES_PER_NAMESPACE)
+                    .map(|&(key, _)| key.clone()),
+            );
+        }
+        for key in excess {
+            self.history.remove(&key);
+        }
     }
 
     /// The rates between the last two samples.
@@ -138,19 +163,27 @@ impl Recorder {
                 Box::new(move |sample| summary::of(sample, &usage, &node, &dir).to_string())
             }
             Page::History => {
-                let text = self.history(request).to_string();
-                Box::new(move |_| text)
+                let chosen = self.history(request);
+                Box::new(move |_| history_page(&chosen))
             }
         }
     }
 
-    fn history(&self, request: &PageRequest) -> Value {
+    fn history(&self, request: &PageRequest) -> Vec<(Key, Series)> {
         let allows =
             |wanted: &Option<String>, own: &str| wanted.as_ref().is_none_or(|it| it == own);
         let chosen = self.history.iter().filter(|((namespace, pod, ..), _)| {
             allows(&request.namespace, namespace) && allows(&request.pod, pod)
         });
-        let series = chosen.map(|((namespace, pod, container, metric), series)| {
+        Vec::from_iter(chosen.map(|(key, series)| (key.clone(), series.clone())))
+    }
+}
+
+/// Encodes one series at a time, because a [`Value`] takes far more memory than its text.
+fn history_page(chosen: &[(Key, Series)]) -> String {
+    let series = chosen
+        .iter()
+        .map(|((namespace, pod, container, metric), series)| {
             let names = [
                 ("namespace", &**namespace),
                 ("pod", pod),
@@ -161,10 +194,9 @@ impl Recorder {
             let members = names
                 .map(|(key, name)| (key, name.into()))
                 .chain(series.to_json());
-            Value::from_iter(members)
+            Value::from_iter(members).to_string()
         });
-        json!({"series": Value::from_iter(series)})
-    }
+    format!(r#"{{"series":[{}]}}"#, Vec::from_iter(series).join(","))
 }
 
 /// A container that `before` lacks is measured from its start.
@@ -200,6 +232,8 @@ fn rate((then, old): (Timestamp, u64), (now, new): (Timestamp, u64)) -> Option<f
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::{ContainerPlace, Counters};
 
@@ -248,14 +282,31 @@ mod tests {
             namespace: None,
             pod: Some("p".to_owned()),
         };
-        let first = &recorder.history(&request)["series"][0];
+        let page = history_page(&recorder.history(&request));
+        let page: Value = serde_json::from_str(&page).unwrap();
+        let first = &page["series"][0];
         assert_eq!(
             (&first["container"], &first["metric"]),
             (&json!("a"), &json!("cpuCores"))
         );
-        assert_eq!(
-            first["hour"]["values"],
-            json!([0.5f32, 0.2f32, 0.1f32, 0.0, 0.2f32])
-        );
+        let values: Vec<f32> = serde_json::from_value(first["hour"]["values"].clone()).unwrap();
+        assert_eq!(values, [0.5, 0.2, 0.1, 0.0, 0.2]);
+    }
+
+    #[test]
+    fn namespace_with_too_many_series_loses_its_stalest() {
+        let mut recorder = Recorder::default();
+        let mut add = |namespace: &str, pod: usize, second: i64| {
+            let key = (namespace.to_owned(), pod.to_string(), String::new(), "m");
+            recorder.history.entry(key).or_default().add(second, 1.0);
+        };
+        add("quiet", 0, 15);
+        add("busy", 0, 15);
+        for pod in 1..=SERIES_PER_NAMESPACE {
+            add("busy", pod, 30);
+        }
+        recorder.record(sample(45, &[]));
+        let stale = recorder.history.keys().filter(|key| key.1 == "0");
+        assert_eq!(Vec::from_iter(stale.map(|key| key.0.as_str())), ["quiet"]);
     }
 }

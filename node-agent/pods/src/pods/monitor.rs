@@ -15,12 +15,13 @@ use fairlead_volumes::{PodDisk, is_in_memory, volume_path};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Entry, Pods};
 use crate::eviction::victim;
+use crate::namespace_work::step_aside;
 use crate::pod::Failure;
 use crate::pressure::{EvictionSignal, Memory, SHORTAGE, Shortage, shortages};
 use crate::worker::{Shared, Termination, has_ended};
@@ -30,6 +31,9 @@ use crate::{reserve, written};
 const END_WAIT: Duration = Duration::from_secs(3);
 /// How often a tenant's shares of processes and CPU are set anew.
 const SHARING_PERIOD: Duration = Duration::from_secs(1);
+
+/// The pages about one namespace that are being made or sent at a time.
+const PAGES_PER_NAMESPACE: usize = 4;
 
 impl Pods {
     /// Samples the usage, trims kept logs, evicts pods under pressure, and reports volumes that hang. Never returns.
@@ -48,6 +52,13 @@ impl Pods {
         self.recorder().usage().clone()
     }
 
+    /// Waits for the turn of a request that names a namespace. Hold the result until the page is sent.
+    pub async fn page_turn(&self, request: &PageRequest) -> Option<OwnedSemaphorePermit> {
+        let namespace = request.namespace.as_ref()?;
+        let turns = self.shared.page_turns.of(namespace, PAGES_PER_NAMESPACE);
+        turns.acquire_owned().await.ok()
+    }
+
     /// One of kubelet's pages.
     pub async fn page(&self, request: &PageRequest) -> String {
         let config = &self.shared.config;
@@ -55,6 +66,10 @@ impl Pods {
             .recorder()
             .page(request, config.node_name.as_str(), &config.data_dir);
         let page = request.page;
+        if page == Page::History {
+            // In this task, or a cancelled request would give up its turn while its work goes on.
+            return step_aside(|| render(&Sample::default()));
+        }
         let (mut places, mounts) = match page {
             Page::Machine => (Vec::new(), self.measure_mounts().await),
             _ => (self.places().await, Vec::new()),

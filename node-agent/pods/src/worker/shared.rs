@@ -34,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) pull_turns: Turns,
     /// For the walks that measure a tenant's files.
     pub(crate) walk_turns: Turns,
+    pub(crate) page_turns: Turns,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
