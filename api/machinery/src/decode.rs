@@ -3,6 +3,7 @@
 mod duplicates;
 mod normalize;
 mod protobuf;
+pub mod weight;
 mod yaml;
 
 use serde_json::Value;

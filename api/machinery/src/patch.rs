@@ -6,7 +6,7 @@ mod strategic;
 
 use serde_json::Value;
 
-pub use operations::json_patch;
+pub use operations::{COPIED_WEIGHT_MAX, json_patch};
 pub use strategic::{Merged, strategic_merge};
 
 use crate::status::Status;

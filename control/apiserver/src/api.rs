@@ -52,6 +52,8 @@ pub(crate) struct Api {
     pub(crate) fairness: Fairness,
     /// The bytes of requests' bodies.
     pub(crate) bodies: Budget,
+    /// The bytes of the objects that writes have decoded.
+    pub(crate) decoded: Budget,
     pub(crate) open: OpenRequests,
     /// The requests that another server or a node answers.
     pub(crate) passed_on: Budget,

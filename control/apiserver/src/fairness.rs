@@ -1,15 +1,17 @@
 //! Applies priority and fairness to requests: their class, their width, and the answer if they are refused.
 
 mod aside;
+pub(crate) mod decoding;
 
 use std::{pin::Pin, sync::Arc};
 
+use bytes::Bytes;
 use fairlead_access::{Action, Objects, User};
 use fairlead_api::status::Status;
 use fairlead_fairness::{Flow, Seats, WIDTH_MAX};
 use fairlead_outbound::holding;
 use fairlead_store::Key;
-use http::{HeaderName, HeaderValue, Method};
+use http::{HeaderName, HeaderValue, Method, header::ACCEPT};
 
 use self::aside::aside;
 use crate::{
@@ -66,15 +68,20 @@ pub(crate) async fn seated(
     target: Target<'_>,
     work: Pin<&mut impl Future<Output = Result<Response, Status>>>,
 ) -> Result<Response, Status> {
-    let (width, stored_bytes) = match target {
+    let (width, stored_bytes, stored) = match target {
         Target::Object(path) => weigh(api, request, path),
-        Target::Path(_) => (1, 0),
+        Target::Path(_) => (1, 0, Bytes::new()),
     };
     let seats = Arc::new(admit(api, flow, &request.user, width).await?);
     let unless_given_up = Arc::downgrade(&seats);
     holding(seats, async {
+        let charge = match target {
+            Target::Object(_) => decoding::charge(api, request, &stored).await?,
+            Target::Path(_) => None,
+        };
         // A deletion of many objects handles one at a time, and waits for each commit.
-        let is_long = (width > 1 && request.method != Method::DELETE)
+        let is_long = charge.is_some()
+            || (width > 1 && request.method != Method::DELETE)
             || stored_bytes + request.body.len() > INLINE_BYTES_MAX;
         let mut response = if is_long {
             aside(&request.user.name, work).await?
@@ -135,23 +142,32 @@ pub(crate) fn mark(flow: &Flow, answered: Result<Response, Status>) -> Response 
     response
 }
 
-/// The seats of a request, and its work on stored objects, as the bytes of JSON that take as long to decode.
-fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize) {
+/// The seats of a request; its work on stored objects, as the bytes of JSON that take as long to decode; and the one
+/// object that it decodes.
+fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize, Bytes) {
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
-    let is_light = match path.name {
-        Some(_) => is_read,
-        None => request.method == Method::POST,
-    };
-    if is_light {
-        return (1, 0);
+    let light = (1, 0, Bytes::new());
+    if path.name.is_none() && request.method == Method::POST {
+        return light;
     }
-    let (catalog, snapshot) = (api.registry.catalog(), api.store.snapshot());
-    let Some(stored) = path.resource(&catalog).map(|resource| resource.stored()) else {
-        return (1, 0);
+    let catalog = api.registry.catalog();
+    let Some(resource) = path.resource(&catalog) else {
+        return light;
     };
+    // Most reads only copy the stored bytes, which is far cheaper than decoding them.
+    let is_copy = is_read
+        && path.subresource.is_none()
+        && resource.storage.is_none()
+        && !request.header(ACCEPT).is_some_and(|it| it.contains("as="));
+    if is_copy && path.name.is_some() {
+        return light;
+    }
+    let (stored, snapshot) = (resource.stored(), api.store.snapshot());
     if let Some(name) = path.name {
         let key = Key::object(&stored.group, &stored.plural, path.namespace, name);
-        return (1, snapshot.get(&key).map_or(0, |entry| entry.value.len()));
+        let value = snapshot.get(&key).map(|entry| entry.value.clone());
+        let value = value.unwrap_or_default();
+        return (1, value.len(), value);
     }
     let query = &request.query;
     let has_selector = query
@@ -164,10 +180,20 @@ fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize) {
     };
     let prefix = Key::prefix(&stored.group, &stored.plural, path.namespace);
     let entries = snapshot.range(&prefix, None).take(most);
-    let (objects, bytes) = entries.fold((0_usize, 0), |(objects, bytes), entry| {
-        (objects + 1, bytes + entry.value.len())
-    });
-    let seats = objects.div_ceil(OBJECTS_PER_SEAT) as u32;
-    // Most lists only copy the stored bytes, which is far cheaper than decoding them.
-    (seats, if is_read { bytes / 8 } else { 0 })
+    let (mut objects, mut bytes, mut largest) = (0_usize, 0, 0);
+    for entry in entries {
+        objects += 1;
+        bytes += entry.value.len();
+        largest = entry.value.len().max(largest);
+    }
+    let work = match (is_copy, is_read) {
+        (true, _) => bytes / 8,
+        (false, true) => bytes,
+        (false, false) => largest,
+    };
+    (
+        objects.div_ceil(OBJECTS_PER_SEAT) as u32,
+        work,
+        Bytes::new(),
+    )
 }

@@ -66,6 +66,58 @@ fn envelope(body: &[u8]) -> Result<Value, Error> {
     Ok(Value::Object(object))
 }
 
+/// An upper bound for the fields and items that [`protobuf`] reads from a body, up to its first fault.
+pub(super) fn count(body: &[u8]) -> usize {
+    let root = || {
+        let unknown = raw_fields(body.strip_prefix(MAGIC)?).ok()?;
+        let type_meta = raw_fields(unknown.bytes(1).unwrap_or_default()).ok()?;
+        let told = |tag| String::from_utf8_lossy(type_meta.bytes(tag).unwrap_or_default());
+        let kind = protobuf_type_of(&told(1), &told(2))?;
+        Some(count_fields(kind, unknown.bytes(2)?, DEPTH_MAX))
+    };
+    root().unwrap_or(0)
+}
+
+fn count_fields(kind: &Type, mut rest: &[u8], depth: u32) -> usize {
+    let mut count = 0;
+    while depth > 0
+        && let Ok((tag, wire)) = decode_key(&mut rest)
+    {
+        match kind.fields.iter().find(|field| field.tag == tag) {
+            Some(field) => {
+                let Ok(datum) = Datum::read(wire, &mut rest) else {
+                    break;
+                };
+                count += count_values(&field.shape, datum.bytes().unwrap_or_default(), depth - 1);
+            }
+            None if skip_field(wire, tag, &mut rest, DecodeContext::default()).is_ok() => {}
+            None => break,
+        }
+    }
+    count
+}
+
+fn count_values(shape: &Shape, bytes: &[u8], depth: u32) -> usize {
+    match shape {
+        Shape::Struct(name) => {
+            1 + type_named(name).map_or(0, |kind| count_fields(kind, bytes, depth))
+        }
+        Shape::List(inner) => count_values(inner, bytes, depth),
+        Shape::Map(inner) => {
+            let value = raw_fields(bytes).ok().and_then(|entry| entry.bytes(2));
+            let value = value.unwrap_or_default();
+            match inner.as_ref() {
+                Shape::List(_) => 1 + value.len(),
+                other => count_values(other, value, depth),
+            }
+        }
+        // A list of numbers may be packed.
+        Shape::Scalar(Scalar::Int32 | Scalar::Int64) => 1 + bytes.len(),
+        Shape::Scalar(Scalar::Raw) => 1 + bytes.iter().filter(|byte| b",[{".contains(byte)).count(),
+        Shape::Scalar(_) => 1,
+    }
+}
+
 fn type_named_or(name: &'static str) -> Result<&'static Type, Error> {
     type_named(name).ok_or_else(|| Error::UnknownKind {
         api_version: String::new(),

@@ -3,12 +3,14 @@
 use json_patch::{Patch, PatchOperation, jsonptr::Pointer};
 use serde_json::Value;
 
-use crate::status::Status;
+use crate::{decode::weight, status::Status};
 
 /// Upstream's limit.
 const OPERATIONS_MAX: usize = 10_000;
 /// The values that one patch copies or moves, in bytes of JSON. No object is larger.
 const CARRIED_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// The [weight] of the values that one patch copies.
+pub const COPIED_WEIGHT_MAX: usize = 16 << 20;
 /// The lengths of the lists that the operations insert into or remove from. Each such operation shifts its list.
 const SHIFTED_ITEMS_MAX: usize = 100_000_000;
 /// As deep as a JSON body.
@@ -26,6 +28,7 @@ pub fn json_patch(base: &Value, patch: &Value) -> Result<Value, Status> {
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
     let (mut patched, mut carried_bytes, mut shifted_items) = (base.clone(), 0, 0);
+    let mut copied_weight = 0;
     for (index, operation) in operations.iter().enumerate() {
         if tests_for_absence(operation, &patched) {
             continue;
@@ -42,14 +45,20 @@ pub fn json_patch(base: &Value, patch: &Value) -> Result<Value, Status> {
             PatchOperation::Remove(_) | PatchOperation::Test(_) => (None, false),
         };
         if let Some(value) = value {
-            carried_bytes += if is_carried {
-                value.to_string().len()
-            } else {
-                0
-            };
+            let carried = is_carried.then(|| value.to_string());
+            carried_bytes += carried.as_ref().map_or(0, String::len);
             if carried_bytes > CARRIED_BYTES_MAX {
                 return Err(reject(format!(
                     "operation '/{index}': a patch may copy or move at most {CARRIED_BYTES_MAX} bytes"
+                )));
+            }
+            if let (PatchOperation::Copy(_), Some(text)) = (operation, &carried) {
+                copied_weight += weight::of_json(text.as_bytes());
+            }
+            if copied_weight > COPIED_WEIGHT_MAX {
+                return Err(reject(format!(
+                    "operation '/{index}': a patch may copy at most {} values",
+                    COPIED_WEIGHT_MAX / weight::VALUE_BYTES
                 )));
             }
             if operation.path().count() + depth(value) > DEPTH_MAX {
@@ -161,7 +170,8 @@ mod tests {
 
     #[test]
     fn patch_that_grows_without_bound_is_refused() {
-        let base = json!({ "wide": ["x".repeat(100_000)], "deep": {} });
+        let base = json!({ "wide": ["x".repeat(100_000)], "deep": {}, "many": [0] });
+        let multiply = json!({ "op": "copy", "from": "/many", "path": "/many/-" });
         let double = json!({ "op": "copy", "from": "/wide", "path": "/wide/-" });
         let nest = json!({ "op": "copy", "from": "/deep", "path": "/deep/a" });
         let test = json!({ "op": "test", "path": "/deep", "value": {} });
@@ -176,6 +186,7 @@ mod tests {
                 5_000,
                 "operation '/126': values may be nested at most",
             ),
+            (multiply, 18, "a patch may copy at most 32768 values"),
             (test, 10_001, "maximum operations in a JSON patch is 10000"),
         ] {
             let refused = json_patch(&base, &vec![operation; count].into()).unwrap_err();

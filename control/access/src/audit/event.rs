@@ -92,6 +92,7 @@ impl Body {
     fn decode(&self, omit_managed_fields: bool) -> Option<Value> {
         let bytes = self.chunks.concat();
         let mut value = if self.media_type.contains("protobuf") {
+            (decode::weight::of_protobuf(&bytes) <= decode::weight::BYTES_MAX).then_some(())?;
             decode::protobuf(&bytes).ok()?
         } else if self.media_type.contains("yaml") {
             decode::yaml_value(&bytes).ok()?

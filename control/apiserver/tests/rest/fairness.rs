@@ -55,6 +55,20 @@ async fn metric_becomes(client: &Client, name: &str, more_labels: &str, value: u
     timeout(TIMEOUT, scraping).await.expect(&line);
 }
 
+/// Has an operation on ConfigMaps call the webhook at a port.
+async fn call_webhook(admin: &Client, operation: &str, port: u16, authority: impl AsRef<[u8]>) {
+    let configuration = json!({"metadata": {"name": "a"}, "webhooks": [{
+        "name": "a.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+        "clientConfig": {
+            "url": format!("https://127.0.0.1:{port}/"),
+            "caBundle": BASE64_STANDARD.encode(authority),
+        },
+        "rules": [{"operations": [operation], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],
+    }]});
+    let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    admin.post(path, &configuration).await.expect(201);
+}
+
 fn uid(answer: &Answer, of: &str) -> String {
     let name = HeaderName::try_from(format!("x-kubernetes-pf-{of}-uid")).unwrap();
     answer.header(name).to_owned()
@@ -137,16 +151,7 @@ async fn webhook_can_call_back_into_a_level_of_one_seat() {
             Response::new(review.to_string().into())
         }
     });
-    let configuration = json!({"metadata": {"name": "a"}, "webhooks": [{
-        "name": "a.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
-        "clientConfig": {
-            "url": format!("https://127.0.0.1:{}/", webhook.port()),
-            "caBundle": BASE64_STANDARD.encode(authority),
-        },
-        "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}],
-    }]});
-    let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
-    admin.post(path, &configuration).await.expect(201);
+    call_webhook(&admin, "CREATE", webhook.port(), authority).await;
     jane.post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}}))
         .await
         .expect(201);
@@ -224,4 +229,40 @@ async fn user_who_does_not_read_large_answers_gets_no_more_of_them() {
     drop(unread);
     let retrying = async { while jane.get(&one).await.code != 200 {} };
     timeout(TIMEOUT, retrying).await.unwrap();
+}
+
+#[tokio::test]
+async fn user_with_too_many_heavy_writes_open_is_refused() {
+    let server = server(json!({})).await;
+    let (admin, jane) = (server.admin(), server.client("jane", None));
+    let object = json!({"metadata": {"name": "a"}, "data": {"a": "1"}});
+    admin.post(CONFIG_MAPS, &object).await.expect(201);
+    let (secured, authority) = Secured::named("127.0.0.1");
+    let silent = backend::serve(Some(secured), |_: Request<Incoming>| async {
+        std::future::pending::<()>().await;
+        Response::new(String::new().into())
+    });
+    call_webhook(&admin, "UPDATE", silent.port(), authority).await;
+
+    let path = format!("{CONFIG_MAPS}/a");
+    let patch = json!([{"op": "copy", "from": "/data/a", "path": "/data/b"}]);
+    let writes = (0..16).map(|_| Box::pin(jane.patch(&path, "json", &patch)));
+    let (first, _, _open) = futures::future::select_all(writes).await;
+    assert_eq!(first.code, 429, "{}", first.text);
+    assert!(first.text.contains("256 MiB of decoded objects"));
+}
+
+#[tokio::test]
+async fn small_body_that_decodes_to_too_many_values_is_refused() {
+    let server = server(json!({})).await;
+    let mut body = "a0: &a0 [0, 0, 0, 0, 0, 0, 0, 0]\n".to_owned();
+    for level in 1..6 {
+        let items = vec![format!("*a{}", level - 1); 8].join(", ");
+        body.push_str(&format!("a{level}: &a{level} [{items}]\n"));
+    }
+    let jane = server.client("jane", None);
+    let headers = [("content-type", "application/yaml")];
+    let answer = jane.send("POST", CONFIG_MAPS, &headers, &body).await;
+    assert_eq!(answer.code, 413);
+    assert!(answer.text.contains("about 262144 values"));
 }
