@@ -15,6 +15,9 @@ use fairlead_types::Revision;
 pub const OBJECT_MODIFIED: &str =
     "the object has been modified; please apply your changes to the latest version and try again";
 
+/// A refusal names this many invalid fields. An object can have a million.
+const CAUSES_MAX: usize = 1_000;
+
 /// A failed request: an HTTP code and the `Status` body that explains it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -55,7 +58,8 @@ impl Status {
     }
 
     /// 422 for a kind that is not in the table (`DeleteOptions`, `ListOptions`).
-    pub fn invalid_kind(group: &str, kind: &str, name: &str, errors: Vec<FieldError>) -> Self {
+    pub fn invalid_kind(group: &str, kind: &str, name: &str, mut errors: Vec<FieldError>) -> Self {
+        errors.truncate(CAUSES_MAX);
         let mut told: Vec<String> = errors.iter().map(FieldError::to_string).collect();
         let mut seen = std::collections::HashSet::new();
         told.retain(|error| seen.insert(error.clone()));

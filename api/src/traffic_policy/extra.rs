@@ -69,9 +69,19 @@ pub(crate) struct ExtraRules {
     pub(crate) written: Value,
 }
 
+/// Admission and the publisher read the rules at each change.
+const ALIASED_VALUES_MAX: usize = 10_000;
+
 impl ExtraRules {
     /// `namespace` is the policy's, or empty. The error begins with the first wrong field.
     pub(crate) fn read(text: &str, namespace: &str) -> Result<Self, String> {
+        // Without aliases, a text has at most one value for each byte.
+        let values = decode::weight::of_yaml(text.as_bytes()) / decode::weight::VALUE_BYTES;
+        if values > 2 * text.len() + ALIASED_VALUES_MAX {
+            return Err(format!(
+                "its aliases may add at most {ALIASED_VALUES_MAX} values: write the rules out"
+            ));
+        }
         let parsed = decode::apply_patch(text.as_bytes(), decode::FieldValidation::Strict);
         let (written, _) = parsed.map_err(|why| why.message)?;
         let extra: Extra =
@@ -210,5 +220,19 @@ impl Port {
             _ => return Err("protocol: must be TCP, UDP, SCTP, ICMP or ICMPv6".to_owned()),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_that_aliases_multiply_are_refused() {
+        let peers = ["*p"; 100].join(", ");
+        let rules = ["*r"; 100].join(", ");
+        let text = format!("egress: [&r {{to: [&p {{apiServer: {{}}}}, {peers}]}}, {rules}]");
+        let refusal = ExtraRules::read(&text, "shop").err().unwrap();
+        assert!(refusal.starts_with("its aliases may add at most"));
     }
 }

@@ -25,7 +25,7 @@ enum Unit {
     Values(&'static str),
 }
 
-const LIMITS: [(Unit, usize); 26] = [
+const LIMITS: [(Unit, usize); 30] = [
     (Unit::Items("containers"), 100),
     (Unit::Items("initContainers"), 100),
     (Unit::Items("ephemeralContainers"), 100),
@@ -45,6 +45,11 @@ const LIMITS: [(Unit, usize); 26] = [
     ),
     (Unit::Items("metrics"), 32),
     (Unit::Items("subjects"), 256),
+    // Each request in the namespace may be compared with all these words of all its Roles.
+    (Unit::Items("verbs"), 1_024),
+    (Unit::Items("apiGroups"), 256),
+    (Unit::Items("resources"), 512),
+    (Unit::Items("resourceNames"), 512),
     (Unit::Items("finalizers"), 32),
     (Unit::Items("ownerReferences"), 256),
     (Unit::Values("labels"), 128),
@@ -224,6 +229,10 @@ mod tests {
             (
                 json!({"containers": [ports, ports]}),
                 "spec.containers.ports: a tenant's object may have 512 items",
+            ),
+            (
+                json!({"rules": [{"verbs": some(600)}, {"verbs": some(600)}]}),
+                "spec.rules.verbs: a tenant's object may have 1024 items",
             ),
             (
                 json!({"args": some(2049)}),

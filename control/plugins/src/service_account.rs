@@ -15,6 +15,8 @@ use crate::{
 };
 
 const VOLUME_PREFIX: &str = "kube-api-access-";
+/// A longer name is invalid, and each container's mount would repeat it.
+const VOLUME_NAME_BYTES_MAX: usize = 63;
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The lifetime by which Kubernetes marks a token that admission has added.
 const TOKEN_LIFETIME_S: i64 = 3607;
@@ -115,7 +117,7 @@ fn mount_token(write: &Write<'_>, spec: &mut Value) {
     let volumes = list(spec, "/volumes").iter();
     let present = volumes
         .map(|volume| text(volume, "/name"))
-        .find(|name| name.starts_with(VOLUME_PREFIX));
+        .find(|name| name.starts_with(VOLUME_PREFIX) && name.len() <= VOLUME_NAME_BYTES_MAX);
     let has_volume = present.is_some();
     let name = present.map_or_else(|| volume_name(write), str::to_owned);
     let mut is_mounted = false;
@@ -237,5 +239,13 @@ mod tests {
                 .and_then(|why| why.split(" is not allowed").next());
             assert_eq!(user, expected);
         }
+    }
+
+    #[test]
+    fn overlong_name_of_a_volume_is_not_repeated() {
+        let long = format!("{VOLUME_PREFIX}{}", "a".repeat(100));
+        let spec = json!({"volumes": [{"name": long}]});
+        let pod = World::default().create_pod(spec).unwrap();
+        assert_ne!(text(&pod, "/spec/containers/0/volumeMounts/0/name"), long);
     }
 }

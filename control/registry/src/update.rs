@@ -69,9 +69,14 @@ pub(crate) fn begin<'a>(
     context
         .subject
         .check_precondition(current, ("UID", "uid"), uid)?;
-    let mut object = restrict(context, part, current, proposed);
     let respelled = context.respelled(current);
-    tracker.compare(respelled.as_ref().or(Some(current)), &mut object)?;
+    let old = respelled.as_ref().or(Some(current));
+    // The defaults compare a pod's containers with each other, so the limits come first.
+    if part == Part::Main && context.manager.subresource.is_empty() {
+        context.check_bulk(old, &proposed)?;
+    }
+    let mut object = restrict(context, part, current, proposed);
+    tracker.compare(old, &mut object)?;
     Draft {
         object,
         base: Base::Stored { current, part },

@@ -8,7 +8,7 @@ mod applied;
 mod order;
 mod twins;
 
-use std::{collections::HashSet, mem};
+use std::{collections::HashSet, mem, slice};
 
 use serde_json::{Map, Value};
 
@@ -25,6 +25,9 @@ const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList/";
 const SET_ELEMENT_ORDER: &str = "$setElementOrder/";
 /// A merge compares a list's items in pairs. One patch may take as many comparisons as one list of this length.
 const ITEMS_MAX: usize = 5_000;
+/// A patch that repeats an item has the lists inside that item read each time. This limits their sizes together.
+const READ_BYTES_MAX: usize = 64 << 20;
+const WARNINGS_MAX: usize = 100;
 
 /// An object after a strategic merge patch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +73,7 @@ struct Merge {
     path: Vec<String>,
     warnings: Vec<String>,
     comparisons: usize,
+    read_bytes: usize,
 }
 
 impl Merge {
@@ -81,6 +85,19 @@ impl Merge {
                 "{}: a strategic merge patch merges lists of at most {ITEMS_MAX} items; use server-side apply \
                  or a JSON merge patch",
                 self.path.join(".")
+            ));
+        }
+        Ok(())
+    }
+
+    /// Counts the reading of a list, before it is done.
+    fn read(&mut self, items: &[Value]) -> Result<(), String> {
+        self.read_bytes += items.iter().map(size).sum::<usize>();
+        if self.read_bytes > READ_BYTES_MAX {
+            return Err(format!(
+                "{}: a strategic merge patch merges at most {} MiB of lists; name each item once",
+                self.path.join("."),
+                READ_BYTES_MAX >> 20
             ));
         }
         Ok(())
@@ -153,6 +170,7 @@ impl Merge {
                 let field = kind.and_then(|kind| kind.field(list));
                 let merge_key = field.and_then(|field| field.merge_key);
                 self.charge(items.len())?;
+                self.read(items)?;
                 let before = positions(items, merge_key);
                 reorder(items, order_list(order)?, &before, merge_key);
             }
@@ -207,6 +225,8 @@ impl Merge {
                 .into_iter()
                 .fold(applied.map_or(0, Applied::length), usize::max),
         )?;
+        self.read(&out)?;
+        self.read(applied.map_or(&[][..], |applied| slice::from_ref(applied.now)))?;
         let before = positions(&out, field.merge_key);
         let Some(merge_key) = field.merge_key else {
             for item in patch {
@@ -264,9 +284,20 @@ impl Merge {
             let at = self.path.join(".");
             self.warnings
                 .extend(twins.warnings(&at, base, patch, &out, order));
+            self.warnings.truncate(WARNINGS_MAX);
         }
         reorder(&mut out, order.unwrap_or(patch), &before, Some(merge_key));
         Ok(out)
+    }
+}
+
+/// The bytes of text that take as long to copy as a value.
+fn size(value: &Value) -> usize {
+    32 + match value {
+        Value::Array(items) => items.iter().map(size).sum::<usize>(),
+        Value::Object(members) => members.iter().map(|(key, it)| key.len() + size(it)).sum(),
+        Value::String(text) => text.len(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
     }
 }
 

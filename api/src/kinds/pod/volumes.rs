@@ -170,6 +170,10 @@ fn projected(projected: &Located<'_>) -> Vec<FieldError> {
                             .called(&projected.path)
                             .invalid("conflicting duplicate paths"),
                     );
+                    // Each further error would only repeat the source's name, which can be long.
+                    if kind != "downwardAPI" {
+                        break;
+                    }
                 }
             }
         }
@@ -235,4 +239,18 @@ fn file_path(path: &Located<'_>) -> Vec<FieldError> {
         errors.push(path.invalid("must not start with '..'"));
     }
     errors
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn duplicate_paths_name_their_source_once() {
+        let items = vec![json!({"key": "a", "path": "p"}); 3];
+        let volume = json!({"sources": [{"secret": {"name": "s", "items": items}}]});
+        assert_eq!(projected(&Located::root(&volume)).len(), 1);
+    }
 }

@@ -189,3 +189,12 @@ fn random_patch_of_a_list_is_ordered_and_idempotent() {
         check(&POD, once.clone(), patch, once);
     }
 }
+
+#[test]
+fn repeated_merge_of_a_large_list_is_refused() {
+    let env = json!([{ "name": "v", "value": "x".repeat(1 << 20) }]);
+    let base = pod(json!([{ "name": "a", "env": env }]));
+    let again = json!({ "name": "a", "env": [] });
+    let refused = strategic_merge(&POD, &base, &pod(vec![again; 100].into())).unwrap_err();
+    assert!(refused.message.contains("at most 64 MiB of lists"));
+}

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use super::{Applied, DIRECTIVE};
+use crate::path::shortened;
 use crate::schema::{Field, ListType};
 
 static TCP: LazyLock<Value> = LazyLock::new(|| "TCP".into());
@@ -113,7 +114,11 @@ impl<'a> Twins<'a> {
             let fields = self.identity(item);
             let fields = self.keys.iter().zip(fields);
             let fields: Vec<String> = fields
-                .map(|(key, value)| format!("{key} {value}"))
+                .map(|(key, value)| match value {
+                    Value::String(text) => format!("{key} {}", shortened(text)),
+                    Value::Array(_) | Value::Object(_) => format!("{key} ..."),
+                    Value::Null | Value::Bool(_) | Value::Number(_) => format!("{key} {value}"),
+                })
                 .collect();
             fields.join(" ").replace('"', "")
         };
@@ -323,5 +328,15 @@ mod tests {
         let base = service(&json!([]), json!([live]));
         let merged = strategic_merge(&SERVICE, &base, &service(&twice, json!([]))).expect("merged");
         assert_eq!(merged.value["spec"]["ports"], json!([live, {"port": 53}]));
+    }
+
+    #[test]
+    fn warnings_are_few_and_short() {
+        let long = json!({"port": 53, "protocol": "x".repeat(10_000)});
+        let base = json!({"spec": {"ports": [long, {"port": 53}]}});
+        let patch = json!({"spec": {"ports": vec![json!({"port": 53}); 150]}});
+        let merged = strategic_merge(&SERVICE, &base, &patch).expect("merged");
+        assert_eq!(merged.warnings.len(), 100);
+        assert!(merged.warnings[0].len() < 1_000);
     }
 }

@@ -90,3 +90,10 @@ fn a_terminating_namespace_is_named_among_the_causes() {
         "NamespaceTerminating"
     );
 }
+
+#[test]
+fn refusal_names_at_most_a_thousand_fields() {
+    let errors = vec![FieldError::required("a", ""); 1_001];
+    let body = Status::invalid_kind("", "Pod", "a", errors).to_json();
+    assert_eq!(body["details"]["causes"].as_array().unwrap().len(), 1_000);
+}
