@@ -7,10 +7,14 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use bytes::Bytes;
 use fairlead_access::User;
 use fairlead_api::status::Status;
 
 use crate::response::too_many_requests;
+
+/// The memory that a parsed selector can take for each byte of its text.
+pub(crate) const SELECTOR_GROWTH: usize = 128;
 
 /// Who is charged for a request.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -130,6 +134,14 @@ impl Budget {
 }
 
 impl Charge {
+    /// Bytes that keep the charge for as long as a connection queues them.
+    pub(crate) fn attach(self: Arc<Self>, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Piece {
+            bytes,
+            _charge: self,
+        })
+    }
+
     pub(crate) fn lower_to(&mut self, amount: usize) {
         if amount >= self.amount {
             return;
@@ -143,6 +155,17 @@ impl Charge {
                 held.of_payers.remove(&self.payer);
             }
         }
+    }
+}
+
+struct Piece {
+    bytes: Bytes,
+    _charge: Arc<Charge>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -5,10 +5,10 @@
 
 mod gzip;
 
-use std::io;
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use fairlead_api::{encode, resource::Resource, schema, status::Status};
+use fairlead_api::{decode::weight, encode, resource::Resource, schema, status::Status};
 use futures::TryStreamExt;
 use http::{
     HeaderValue,
@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use crate::{
     accept::{self, Form, Media},
+    fairness::{INLINE_EVENT_BYTES_MAX, detached},
     query::Query,
     request::Request,
     response::{self, Content, Response},
@@ -26,6 +27,11 @@ use crate::{
 
 /// Converting a larger body would hold up the other requests of a thread.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
+
+/// For a sender with limits, an answer of a greater [weight] stays JSON, because a conversion decodes it as a whole.
+const CONVERTED_WEIGHT_MAX: usize = 512 << 20;
+/// So does a large answer that indentation would grow by more than this factor. Only its JSON is charged.
+const GROWTH_MAX: usize = 4;
 
 /// The encoding that a request asks for.
 #[derive(Clone, Copy, Debug)]
@@ -47,17 +53,21 @@ impl Encoding {
     }
 
     /// Converts a response of this server. Logs, streams and the responses of other servers pass unchanged.
-    pub(crate) async fn apply(self, mut response: Response) -> Response {
+    /// `sender` is `None` for a user without limits.
+    pub(crate) async fn apply(self, mut response: Response, sender: Option<&str>) -> Response {
+        let (is_limited, sender) = (sender.is_some(), sender.unwrap_or_default());
         match response.extensions_mut().remove::<Content>() {
             Some(Content::Json(json)) if self.changes(&json) => {
                 if json.len() <= INLINE_BYTES_MAX {
-                    return self.document(response, json);
+                    return self.document(response, json, is_limited);
                 }
-                tokio::task::spawn_blocking(move || self.document(response, json))
-                    .await
-                    .unwrap_or_else(|error| response::failure(&Status::internal(error.to_string())))
+                let converting = async move { self.document(response, json, is_limited) };
+                let converted = Box::pin(detached(sender, converting)).await;
+                converted.unwrap_or_else(|status| response::failure(&status))
             }
-            Some(Content::Events) if self.media == Media::Protobuf => protobuf_events(response),
+            Some(Content::Events) if self.media == Media::Protobuf => {
+                protobuf_events(response, sender.into())
+            }
             Some(Content::Json(_) | Content::Events) | None => response,
         }
     }
@@ -70,10 +80,10 @@ impl Encoding {
         self.takes_gzip && body.len() >= gzip::BYTES_MIN
     }
 
-    fn document(self, mut response: Response, json: Bytes) -> Response {
+    fn document(self, mut response: Response, json: Bytes, is_limited: bool) -> Response {
         let headers = response.headers_mut();
         let mut body = json;
-        if let Some(converted) = self.convert(&body) {
+        if let Some(converted) = self.convert(&body, is_limited) {
             body = converted.into();
             if self.media != Media::Json {
                 headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.media.name()));
@@ -88,14 +98,21 @@ impl Encoding {
     }
 
     /// `None` leaves the JSON as it is.
-    fn convert(self, json: &[u8]) -> Option<Vec<u8>> {
-        let value = || serde_json::from_slice::<Value>(json).ok();
-        match self.media {
+    fn convert(self, json: &[u8], is_limited: bool) -> Option<Vec<u8>> {
+        let value = || {
+            if is_limited && weight::of_json(json) > CONVERTED_WEIGHT_MAX {
+                return None;
+            }
+            serde_json::from_slice::<Value>(json).ok()
+        };
+        let converted = match self.media {
             Media::Json if self.is_pretty => serde_json::to_vec_pretty(&value()?).ok(),
             Media::Json => None,
             Media::Yaml => yaml(&value()?).map(String::into_bytes),
             Media::Protobuf => encode::protobuf(&value()?),
-        }
+        };
+        let bytes_max = INLINE_BYTES_MAX.max(GROWTH_MAX * json.len());
+        converted.filter(|bytes| !is_limited || bytes.len() <= bytes_max)
     }
 }
 
@@ -124,13 +141,21 @@ fn yaml(value: &Value) -> Option<String> {
     serde_saphyr::to_string_with_options(value, options).ok()
 }
 
-fn protobuf_events(mut response: Response) -> Response {
+fn protobuf_events(mut response: Response, sender: Arc<str>) -> Response {
     let media = HeaderValue::from_static("application/vnd.kubernetes.protobuf;stream=watch");
     response.headers_mut().insert(CONTENT_TYPE, media);
     response.map(|body| {
         let pieces = body.into_data_stream();
-        response::streamed(pieces.and_then(|lines| std::future::ready(protobuf_frames(&lines))))
+        response::streamed(pieces.and_then(move |lines| protobuf_piece(Arc::clone(&sender), lines)))
     })
+}
+
+async fn protobuf_piece(sender: Arc<str>, lines: Bytes) -> io::Result<Bytes> {
+    if lines.len() <= INLINE_EVENT_BYTES_MAX {
+        return protobuf_frames(&lines);
+    }
+    let frames = detached(&sender, async move { protobuf_frames(&lines) }).await;
+    frames.map_err(|status| io::Error::other(status.message))?
 }
 
 fn protobuf_frames(lines: &[u8]) -> io::Result<Bytes> {
@@ -186,5 +211,22 @@ mod tests {
                 "{written}"
             );
         }
+    }
+
+    #[test]
+    fn answer_that_would_take_too_much_memory_stays_json() {
+        let pretty = Encoding {
+            media: Media::Json,
+            is_pretty: true,
+            takes_gzip: false,
+        };
+        let nested = |depth: usize, items: usize| {
+            let (open, close) = ("[".repeat(depth), "]".repeat(depth));
+            format!("{open}{}0{close}", "0,".repeat(items)).into_bytes()
+        };
+        assert!(pretty.convert(&nested(2, 2_000), true).is_some());
+        assert!(pretty.convert(&nested(50, 2_000), false).is_some());
+        assert!(pretty.convert(&nested(50, 2_000), true).is_none());
+        assert!(pretty.convert(&nested(1, 1 << 20), true).is_none());
     }
 }

@@ -10,10 +10,10 @@ use fairlead_access::{Action, Objects, User};
 use fairlead_api::status::Status;
 use fairlead_fairness::{Flow, Seats, WIDTH_MAX};
 use fairlead_outbound::holding;
-use fairlead_store::Key;
+use fairlead_store::{Entry, Key};
 use http::{HeaderName, HeaderValue, Method, header::ACCEPT};
 
-use self::aside::aside;
+pub(crate) use self::aside::{aside, detached};
 use crate::{
     access,
     api::Api,
@@ -31,6 +31,8 @@ const OBJECTS_PER_SEAT: usize = 100;
 pub(crate) const OBJECTS_MAX: usize = WIDTH_MAX as usize * OBJECTS_PER_SEAT;
 /// Decoding and checking this much JSON takes about a millisecond. A request that handles more steps aside.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
+/// The same for an event, which thousands of watches may decode at once.
+pub(crate) const INLINE_EVENT_BYTES_MAX: usize = 16 * 1024;
 
 /// The class of a request.
 pub(crate) fn classify(
@@ -155,19 +157,21 @@ fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize, Byt
         return light;
     };
     // Most reads only copy the stored bytes, which is far cheaper than decoding them.
-    let is_copy = is_read
+    let is_plain_read = is_read
         && path.subresource.is_none()
-        && resource.storage.is_none()
         && !request.header(ACCEPT).is_some_and(|it| it.contains("as="));
-    if is_copy && path.name.is_some() {
+    if is_plain_read && path.name.is_some() && resource.storage.is_none() {
         return light;
     }
+    let is_unchanged = resource.serves_unchanged();
+    let is_copied = |entry: &Entry| is_plain_read && is_unchanged(&entry.index);
     let (stored, snapshot) = (resource.stored(), api.store.snapshot());
     if let Some(name) = path.name {
         let key = Key::object(&stored.group, &stored.plural, path.namespace, name);
-        let value = snapshot.get(&key).map(|entry| entry.value.clone());
-        let value = value.unwrap_or_default();
-        return (1, value.len(), value);
+        return match snapshot.get(&key) {
+            Some(entry) if !is_copied(entry) => (1, entry.value.len(), entry.value.clone()),
+            Some(_) | None => light,
+        };
     }
     let query = &request.query;
     let has_selector = query
@@ -180,17 +184,16 @@ fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize, Byt
     };
     let prefix = Key::prefix(&stored.group, &stored.plural, path.namespace);
     let entries = snapshot.range(&prefix, None).take(most);
-    let (mut objects, mut bytes, mut largest) = (0_usize, 0, 0);
+    let (mut objects, mut work) = (0_usize, 0_usize);
     for entry in entries {
+        let bytes = entry.value.len();
         objects += 1;
-        bytes += entry.value.len();
-        largest = entry.value.len().max(largest);
+        work = match (is_read, is_copied(entry)) {
+            (true, true) => work + bytes / 8,
+            (true, false) => work + bytes,
+            (false, _) => work.max(bytes),
+        };
     }
-    let work = match (is_copy, is_read) {
-        (true, _) => bytes / 8,
-        (false, true) => bytes,
-        (false, false) => largest,
-    };
     (
         objects.div_ceil(OBJECTS_PER_SEAT) as u32,
         work,

@@ -15,7 +15,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 
 use crate::{
-    budget::{Budget, Charge, Limits, Payer},
+    budget::{Budget, Charge, Limits, Payer, SELECTOR_GROWTH},
     response::{Body, Content, Response},
 };
 
@@ -28,6 +28,8 @@ const REQUESTS: Limits = Limits {
 };
 /// The limits on requests grow with the cluster, because a DaemonSet's pods have watches on every node.
 const REQUESTS_PER_NODE: usize = 32;
+/// A request counts once more for each such part of its query. A watch keeps its selectors, and tests each event with them.
+const QUERY_BYTES_PER_REQUEST: usize = (32 << 10) / SELECTOR_GROWTH;
 /// In bytes. A sender that is within its limit gets one more answer of any size.
 const UNREAD: Limits = Limits {
     of_one: 256 << 20,
@@ -80,6 +82,7 @@ impl OpenRequests {
         &self,
         user: &User,
         method: &Method,
+        query: &str,
         count_nodes: impl FnOnce() -> usize,
     ) -> Result<Option<OpenRequest>, Status> {
         let Some(payer) = Payer::of(user).filter(|_| user.name != ANONYMOUS) else {
@@ -90,10 +93,11 @@ impl OpenRequests {
             // A write cannot be refused once it has its answer.
             self.of_writes.check(&payer)?;
         }
-        let charge = match self.requests.charge(payer.clone(), 1) {
+        let count = 1 + query.len() / QUERY_BYTES_PER_REQUEST;
+        let charge = match self.requests.charge(payer.clone(), count) {
             Err(_) if user.node_name().is_none() => {
                 let extra = count_nodes() * REQUESTS_PER_NODE;
-                self.requests.charge_with_room(payer.clone(), 1, extra)
+                self.requests.charge_with_room(payer.clone(), count, extra)
             }
             charged => charged,
         }?;
@@ -127,7 +131,7 @@ impl OpenRequests {
         Ok(())
     }
 
-    /// Charges what a watch keeps until it has sent the existing objects, or answers 429.
+    /// Charges the objects that a request keeps while it works through them, or answers 429.
     pub(crate) fn keep_for_read(
         &self,
         user: &User,
@@ -142,6 +146,14 @@ impl OpenRequests {
 }
 
 impl OpenRequest {
+    /// The user, or the namespace of a service account.
+    pub(crate) fn sender(&self) -> &str {
+        match &self.payer {
+            Payer::User(name) | Payer::Namespace(name) => name,
+            Payer::Address(_) => "",
+        }
+    }
+
     /// Keeps the charges until the answer is sent, or the client has left.
     pub(crate) fn follow(self, response: Response) -> Response {
         response.map(|body| {
@@ -164,21 +176,7 @@ impl OpenRequest {
             }
             Unread::Events(_) | Unread::Little => return Ok(bytes),
         };
-        Ok(Bytes::from_owner(Piece {
-            bytes,
-            _charge: charge,
-        }))
-    }
-}
-
-struct Piece {
-    bytes: Bytes,
-    _charge: Arc<Charge>,
-}
-
-impl AsRef<[u8]> for Piece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        Ok(charge.attach(bytes))
     }
 }
 
@@ -219,7 +217,7 @@ mod tests {
     use crate::response;
 
     fn watch(open: &OpenRequests, user: &User, event: &Bytes) -> Result<Response, Status> {
-        let mut request = open.admit(user, &Method::GET, || 2)?.unwrap();
+        let mut request = open.admit(user, &Method::GET, "", || 2)?.unwrap();
         let response = response::events(stream::iter([Ok(event.clone())]));
         open.weigh(&mut request, &response)?;
         Ok(request.follow(response))
@@ -256,5 +254,13 @@ mod tests {
         assert!(next("bank").await.is_ok());
         unread.pop();
         assert!(next("shop").await.is_ok());
+    }
+
+    #[test]
+    fn long_selectors_leave_room_for_fewer_requests() {
+        let (open, query) = (OpenRequests::default(), "!a,".repeat(20_000));
+        let user = User::service_account("shop", "r");
+        let admit = |_| open.admit(&user, &Method::GET, &query, || 0).ok();
+        assert_eq!(Vec::from_iter((0..100).map_while(admit)).len(), 34);
     }
 }

@@ -74,10 +74,46 @@ impl Presentation {
         ))
     }
 
-    /// A Table of a list with this `metadata`.
-    pub(crate) fn table(self, resource: &Resource, items: &[Value], metadata: Value) -> Value {
-        let now = jiff::Timestamp::now();
-        self.versioned(table::render(resource, items, now, self.include, metadata))
+    /// A Table or a PartialObjectMetadataList of stored objects, with this `metadata`. It decodes one object at a
+    /// time, because they can be fifty times as large as their JSON.
+    pub(crate) fn list<'a>(
+        self,
+        resource: &Resource,
+        items: impl Iterator<Item = &'a [u8]>,
+        metadata: Value,
+    ) -> Result<Vec<u8>, Status> {
+        let (now, is_table) = (jiff::Timestamp::now(), self.form == Form::Table);
+        let empty = if is_table {
+            self.versioned(table::render(resource, &[], now, self.include, metadata))
+        } else {
+            json!({
+                "kind": "PartialObjectMetadataList",
+                "apiVersion": self.meta_version,
+                "metadata": metadata,
+                "items": [],
+            })
+        };
+        // The list of rows or items is the last member.
+        let mut body = empty.to_string().into_bytes();
+        let end = body.split_off(body.len() - "]}".len());
+        for (index, item) in items.enumerate() {
+            let object = decode(item)?;
+            let shown = if is_table {
+                let mut row = table::row(resource, &object, now, self.include);
+                if self.include == IncludeObject::Metadata {
+                    row["object"]["apiVersion"] = self.meta_version.into();
+                }
+                row
+            } else {
+                self.partial(object)
+            };
+            if index > 0 {
+                body.push(b',');
+            }
+            body.extend(shown.to_string().into_bytes());
+        }
+        body.extend(end);
+        Ok(body)
     }
 
     /// The metadata of an object, as PartialObjectMetadata.
@@ -87,17 +123,6 @@ impl Presentation {
             "apiVersion": self.meta_version,
             "metadata": object.get_mut("metadata").map(Value::take),
         })
-    }
-
-    /// The same of a list with this `metadata`.
-    pub(crate) fn partial_list(self, items: Vec<Value>, metadata: Value) -> Value {
-        let mut list = json!({
-            "kind": "PartialObjectMetadataList",
-            "apiVersion": self.meta_version,
-            "metadata": metadata,
-        });
-        list["items"] = items.into_iter().map(|item| self.partial(item)).collect();
-        list
     }
 
     fn versioned(self, mut table: Value) -> Value {

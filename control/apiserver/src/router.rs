@@ -105,7 +105,8 @@ pub(crate) async fn answer(
     if let Some(trail) = trail {
         response = trail.follow(response);
     }
-    let mut response = encoding.apply(response).await;
+    let sender = open.as_ref().map(OpenRequest::sender);
+    let mut response = encoding.apply(response, sender).await;
     fairness::release(&mut response);
     if let Some(session) = session {
         response = session.limit(response);
@@ -159,7 +160,10 @@ async fn try_answer(
             .snapshot()
             .count(&Key::prefix("", "nodes", None), None)
     };
-    *open = api.open.admit(&user, &parts.method, count_nodes)?;
+    let raw_query = parts.uri.query().unwrap_or_default();
+    *open = api
+        .open
+        .admit(&user, &parts.method, raw_query, count_nodes)?;
     let catalog = api.registry.catalog();
     let is_usage = matches!(target, Target::Object(object) if usage::serves(api, object.group, object.version));
     if (is_usage || target.needs_nodes(&catalog))

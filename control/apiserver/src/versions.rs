@@ -206,6 +206,15 @@ impl View<'_> {
     }
 }
 
+/// The bytes that selected objects take beside the store: their list, and the converted copies.
+pub(crate) fn own_bytes(selected: &[Cow<'_, Entry>]) -> usize {
+    let copies = selected.iter().map(|entry| match entry {
+        Cow::Owned(entry) => entry.value.len(),
+        Cow::Borrowed(_) => 0,
+    });
+    selected.len() * size_of::<Entry>() + copies.sum::<usize>()
+}
+
 /// The conditions for a new custom object. Without them it could outlive its definition.
 fn definition_is_alive(name: &str) -> [Check; 2] {
     let definition = Subject {

@@ -6,15 +6,17 @@
 use std::{
     hash::{BuildHasher, RandomState},
     num::NonZero,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::LazyLock,
     task::Poll,
     thread,
 };
 
 use fairlead_access::User;
+use fairlead_api::status::Status;
 use fairlead_registry::step_aside;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio_util::task::AbortOnDropHandle;
 
 const LANES: usize = 256;
 
@@ -52,8 +54,8 @@ impl Cores {
 }
 
 /// Runs `work` while another thread takes over this one's other tasks. It holds a core only while it
-/// computes, so it may wait for anything.
-pub(super) async fn aside<F: Future>(user: &str, mut work: Pin<&mut F>) -> F::Output {
+/// computes, so it may wait for anything, except for another call of this function.
+pub(crate) async fn aside<F: Future>(user: &str, mut work: Pin<&mut F>) -> F::Output {
     let lane = CORES.lane(user);
     loop {
         let core = CORES.take(lane).await;
@@ -68,9 +70,20 @@ pub(super) async fn aside<F: Future>(user: &str, mut work: Pin<&mut F>) -> F::Ou
     }
 }
 
+/// As [`aside`], in a task of its own. A client can stop the polling of an answer's body, which must not keep a core.
+pub(crate) async fn detached<T: Send + 'static>(
+    user: &str,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Status> {
+    let user = user.to_owned();
+    let task = tokio::spawn(async move { aside(&user, pin!(work)).await });
+    let done = AbortOnDropHandle::new(task).await;
+    done.map_err(|error| Status::internal(error.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
-    use std::{pin::pin, sync::mpsc, time::Duration};
+    use std::{sync::mpsc, time::Duration};
 
     use super::*;
 

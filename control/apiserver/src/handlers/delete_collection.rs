@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use fairlead_api::{metadata, resource::Resource, status::Status};
+use fairlead_api::{resource::Resource, status::Status};
 use fairlead_registry::{Subject, key_prefix};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -10,8 +10,12 @@ use crate::{
     request::Request,
     response::{self, Response},
     selection::Selection,
+    versions,
     write::Outcome,
 };
+
+/// How much larger than its JSON an object is while its deletion waits for the store.
+const DECODED_GROWTH: usize = 32;
 
 /// Deletes every object of a collection that the selectors match, and answers with them.
 pub(crate) async fn delete_collection(
@@ -28,11 +32,17 @@ pub(crate) async fn delete_collection(
     let selected = api
         .view(resource)
         .select(&snapshot, (&prefix, None), &selection, usize::MAX);
-    for entry in selected.await? {
-        let object = response::decode(&entry.value)?;
+    let selected = selected.await?;
+    let sizes = || selected.iter().map(|entry| entry.value.len());
+    // A real deletion frees what its answer takes.
+    let answer_bytes = usize::from(options.dry_run) * sizes().sum::<usize>();
+    let bytes =
+        versions::own_bytes(&selected) + answer_bytes + DECODED_GROWTH * sizes().max().unwrap_or(0);
+    let _charge = api.open.keep_for_read(&request.user, bytes)?;
+    for entry in selected {
         let subject = Subject {
             resource,
-            namespace: metadata::text(&object, "namespace"),
+            namespace,
             name: entry.key.name(),
         };
         match options.apply(api, &subject, request).await {

@@ -152,25 +152,10 @@ fn write(
     page: &Page<'_>,
 ) -> Result<Response, Status> {
     let metadata = page.metadata(revision);
-    let decoded = || -> Result<Vec<Value>, Status> {
-        page.entries
-            .iter()
-            .map(|entry| response::decode(&entry.value))
-            .collect()
-    };
+    let items = page.entries.iter().map(|entry| &*entry.value);
     let body = match presentation.form {
-        Form::Object => {
-            let items = page.entries.iter().map(|entry| &*entry.value);
-            of_objects(api, resource, &metadata, items)
-        }
-        Form::Table => {
-            let table = presentation.table(resource, &decoded()?, metadata);
-            table.to_string().into_bytes()
-        }
-        Form::Metadata => {
-            let list = presentation.partial_list(decoded()?, metadata);
-            list.to_string().into_bytes()
-        }
+        Form::Object => of_objects(api, resource, &metadata, items),
+        Form::Table | Form::Metadata => presentation.list(resource, items, metadata)?,
     };
     Ok(response::whole(StatusCode::OK, "application/json", body))
 }

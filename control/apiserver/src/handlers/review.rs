@@ -3,6 +3,7 @@
 use fairlead_access::{Action, Objects, User, node, token::ISSUER};
 use fairlead_api::{
     decode::Decoded,
+    decoded,
     kinds::POD,
     metadata,
     resource::{Resource, Review},
@@ -21,6 +22,9 @@ use crate::{
     response::{self, Response},
     write,
 };
+
+/// A review of rules lists this much of them, by [`decoded::bytes`]. Bindings can repeat a role hundreds of times.
+const RULES_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) async fn review(
     api: &Api,
@@ -128,18 +132,25 @@ async fn rules(api: &Api, user: &User, spec: &Value) -> Result<Value, Status> {
     api.latest().await?;
     let policy = api.authorizer.policy()?;
     let is_set = |list: &Option<Vec<String>>| list.as_ref().is_some_and(|list| !list.is_empty());
-    let resources = policy
+    let mut bytes = 0_usize;
+    let resources: Vec<Value> = policy
         .rules(user, namespace)
-        .filter(|rule| is_set(&rule.resources));
+        .filter(|rule| is_set(&rule.resources))
+        .map(|rule| json!(rule))
+        .take_while(|rule| {
+            bytes += decoded::bytes(rule);
+            bytes <= RULES_BYTES_MAX
+        })
+        .collect();
     // A RoleBinding grants no paths.
     let paths = policy
         .rules(user, "")
         .filter(|rule| is_set(&rule.non_resource_urls));
     let mut status = json!({
-        "resourceRules": Vec::from_iter(resources),
+        "resourceRules": resources,
         "nonResourceRules": Vec::from_iter(paths),
         // The rights of a node depend on its pods.
-        "incomplete": user.node_name().is_some(),
+        "incomplete": user.node_name().is_some() || bytes > RULES_BYTES_MAX,
     });
     if let Some(error) = policy.missing_roles(user, namespace) {
         status["evaluationError"] = error.into();

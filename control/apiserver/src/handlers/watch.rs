@@ -1,6 +1,7 @@
-use std::{borrow::Cow, collections::VecDeque, io, mem, time::Duration};
+use std::{borrow::Cow, collections::VecDeque, io, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use fairlead_access::User;
 use fairlead_api::{
     Revision,
     resource::Resource,
@@ -19,13 +20,14 @@ use crate::{
     accept::Form,
     api::Api,
     budget::Charge,
+    fairness::{INLINE_EVENT_BYTES_MAX, detached},
     presentation::Presentation,
     query::Query,
     request::Request,
     response::{self, Response},
     revision::{self, Freshness},
     selection::Selection,
-    versions::View,
+    versions::{self, View},
 };
 
 /// How often a watcher that asks for bookmarks gets one.
@@ -116,7 +118,7 @@ pub(crate) async fn watch(
     let encoder = Encoder {
         resource: resource.clone(),
         presentation,
-        selection,
+        selection: Arc::new(selection),
         has_sent_columns: false,
     };
 
@@ -144,13 +146,14 @@ pub(crate) async fn watch(
             api.view(resource)
                 .select(snapshot, (&prefix, None), &encoder.selection, usize::MAX);
         let selected = selected.await?;
-        let bytes = selected.len() * size_of::<Entry>();
+        let bytes = versions::own_bytes(&selected);
         let charge = api.open.keep_for_read(&request.user, bytes)?;
         initial = Some((selected.into_iter().map(Cow::into_owned).collect(), charge));
     }
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let following = Following {
         initial,
+        user: Arc::clone(&request.user),
         outbound: api.outbound.clone(),
         mark: marked.then_some(after),
         encoder,
@@ -198,6 +201,7 @@ struct Following {
     /// The revision of the bookmark that ends the initial events, until it is sent.
     mark: Option<Revision>,
     encoder: Encoder,
+    user: Arc<User>,
     outbound: Outbound,
     watch: Watch,
     deadline: Instant,
@@ -218,7 +222,7 @@ impl Following {
     }
 
     async fn next(&mut self) -> Option<Bytes> {
-        if let Some(piece) = self.next_initial() {
+        if let Some(piece) = self.next_initial().await {
             return Some(piece);
         }
         if self.ended {
@@ -229,16 +233,14 @@ impl Following {
                 biased;
                 () = self.stopping.cancelled() => return None,
                 event = self.watch.next() => match event {
-                    Ok(mut event) => {
-                        let view = View { outbound: &self.outbound, resource: &self.encoder.resource };
-                        if let Err(status) = view.event(&mut event, &self.encoder.selection).await {
+                    Ok(event) => match self.encode(event).await {
+                        Ok(None) => {}
+                        Ok(piece) => return piece,
+                        Err(status) => {
                             self.ended = true;
                             return Some(Encoder::error(&status));
                         }
-                        if let Some(piece) = self.encoder.event(&event) {
-                            return Some(piece);
-                        }
-                    }
+                    },
                     Err(WatchError::Closed) => return None,
                     Err(WatchError::Expired) => {
                         self.ended = true;
@@ -264,18 +266,51 @@ impl Following {
         }
     }
 
-    fn next_initial(&mut self) -> Option<Bytes> {
-        let mut piece = Vec::new();
+    async fn encode(&mut self, event: Event) -> Result<Option<Bytes>, Status> {
+        if !self.encoder.takes_long(&event) {
+            return self.encoder.convert(&self.outbound, event).await;
+        }
+        let (mut encoder, outbound) = (self.encoder.clone(), self.outbound.clone());
+        let encoding: BoxFuture<'static, _> = Box::pin(async move {
+            let piece = encoder.convert(&outbound, event).await;
+            (encoder, piece)
+        });
+        let (encoder, piece) = detached(&self.user.name, encoding).await?;
+        self.encoder = encoder;
+        piece
+    }
+
+    async fn encode_initial(&mut self, entries: Vec<Entry>) -> Result<Vec<u8>, Status> {
+        if self.encoder.presentation.form == Form::Object || entries.is_empty() {
+            return Ok(self.encoder.added(&entries));
+        }
+        let mut encoder = self.encoder.clone();
+        let encoding = async move { (encoder.added(&entries), encoder) };
+        let (piece, encoder) = detached(&self.user.name, encoding).await?;
+        self.encoder = encoder;
+        Ok(piece)
+    }
+
+    async fn next_initial(&mut self) -> Option<Bytes> {
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         if let Some((initial, _)) = &mut self.initial {
-            while piece.len() < PIECE_BYTES
+            while bytes < PIECE_BYTES
                 && let Some(entry) = initial.pop_front()
             {
-                self.encoder.write(&mut piece, "ADDED", &entry.value);
+                bytes += entry.value.len();
+                entries.push(entry);
             }
             if initial.is_empty() {
                 self.initial = None;
             }
         }
+        let mut piece = match self.encode_initial(entries).await {
+            Ok(piece) => piece,
+            Err(status) => {
+                (self.initial, self.mark, self.ended) = (None, None, true);
+                return Some(Encoder::error(&status));
+            }
+        };
         if self.initial.is_none()
             && let Some(revision) = self.mark.take()
         {
@@ -295,15 +330,55 @@ async fn tick(interval: Option<&mut Interval>) {
 }
 
 /// Turns the store's events into what one client sees of them.
+#[derive(Clone)]
 struct Encoder {
     resource: Resource,
     presentation: Presentation,
-    selection: Selection,
+    selection: Arc<Selection>,
     /// Only the first Table of a watch names the columns.
     has_sent_columns: bool,
 }
 
 impl Encoder {
+    /// Whether [`convert`](Self::convert) may decode a large object.
+    fn takes_long(&self, event: &Event) -> bool {
+        let is_large = |entry: &&Entry| entry.value.len() > INLINE_EVENT_BYTES_MAX;
+        let is_selected = |entry: &Entry| self.selection.matches(&entry.index);
+        let is_converted = |entry: &Entry| {
+            self.selection.matches_labels(&entry.index)
+                && !self.resource.serves_unchanged()(&entry.index)
+        };
+        let (before, after) = (event.previous.as_ref(), event.current.as_ref());
+        let is_rendered = self.presentation.form != Form::Object;
+        let decodes_after =
+            |entry: &Entry| is_converted(entry) || (is_rendered && is_selected(entry));
+        let decodes_before = |entry: &Entry| {
+            is_converted(entry) || (is_selected(entry) && !after.is_some_and(is_selected))
+        };
+        after.filter(is_large).is_some_and(decodes_after)
+            || before.filter(is_large).is_some_and(decodes_before)
+    }
+
+    /// As [`event`](Self::event), for an event in the stored version.
+    async fn convert(
+        &mut self,
+        outbound: &Outbound,
+        mut event: Event,
+    ) -> Result<Option<Bytes>, Status> {
+        let resource = &self.resource;
+        let view = View { outbound, resource };
+        view.event(&mut event, &self.selection).await?;
+        Ok(self.event(&event))
+    }
+
+    fn added(&mut self, entries: &[Entry]) -> Vec<u8> {
+        let mut piece = Vec::new();
+        for entry in entries {
+            self.write(&mut piece, "ADDED", &entry.value);
+        }
+        piece
+    }
+
     /// `None` for an event outside the selection. An object that enters the selection is ADDED, and one that leaves
     /// it is DELETED, whatever the actual change was.
     fn event(&mut self, event: &Event) -> Option<Bytes> {

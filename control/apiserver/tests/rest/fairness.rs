@@ -221,6 +221,8 @@ async fn user_who_does_not_read_large_answers_gets_no_more_of_them() {
     let one = format!("{CONFIG_MAPS}/m0");
     let refusal = jane.get(&one).await;
     assert!(refusal.text.contains("256 MiB of unread answers"));
+    let dry_deletion = format!("{CONFIG_MAPS}?dryRun=All");
+    jane.delete(&dry_deletion).await.expect(429);
     jane.get("/api/v1/namespaces/default").await.expect(200);
     jane.post(CONFIG_MAPS, &object("last".to_owned()))
         .await
@@ -265,4 +267,33 @@ async fn small_body_that_decodes_to_too_many_values_is_refused() {
     let answer = jane.send("POST", CONFIG_MAPS, &headers, &body).await;
     assert_eq!(answer.code, 413);
     assert!(answer.text.contains("about 262144 values"));
+}
+
+#[tokio::test]
+async fn review_of_too_many_rules_is_incomplete() {
+    let server = Server::start().await;
+    let admin = server.admin();
+    let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
+    let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": vec!["a"; 10_000]});
+    let role = json!({"metadata": {"name": "long"}, "rules": [rule]});
+    admin
+        .post(&format!("{rbac}/roles"), &role)
+        .await
+        .expect(201);
+    for number in 0..7 {
+        let binding = json!({
+            "metadata": {"name": format!("b{number}")},
+            "roleRef": {"kind": "Role", "name": "long"},
+            "subjects": [{"kind": "User", "name": "jane"}],
+        });
+        let bindings = format!("{rbac}/rolebindings");
+        admin.post(&bindings, &binding).await.expect(201);
+    }
+    let (jane, review) = (
+        server.client("jane", None),
+        json!({"spec": {"namespace": "default"}}),
+    );
+    let reviews = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
+    let answer = jane.post(reviews, &review).await.expect(201);
+    assert_eq!(answer["status"]["incomplete"], true);
 }
