@@ -54,6 +54,8 @@ pub(crate) struct Api {
     pub(crate) bodies: Budget,
     /// The bytes of the objects that writes have decoded.
     pub(crate) decoded: Budget,
+    /// The bytes of live lists.
+    pub(crate) live_lists: Budget,
     pub(crate) open: OpenRequests,
     /// The requests that another server or a node answers.
     pub(crate) passed_on: Budget,

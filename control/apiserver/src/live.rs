@@ -24,11 +24,20 @@ use self::{caller::Caller, subscription::Subscription};
 use crate::{
     access,
     api::{Api, one_request},
+    budget::{Budget, Charge, Limits, Payer},
     handlers::connect,
     paths::LIVE_PATH,
     query::Query,
     request::Target,
     response::Response,
+};
+
+/// In bytes, of the lists and of the messages that wait for their pages.
+pub(crate) const LIMITS: Limits = Limits {
+    of_one: 512 << 20,
+    of_all: 2 << 30,
+    assured: 32 << 20,
+    describe: |bytes| format!("{} MiB of live lists", bytes >> 20),
 };
 
 const PROTOCOL: &str = "v1.live.fairlead.io";
@@ -41,7 +50,11 @@ const PERIOD: Duration = Duration::from_secs(5);
 
 /// The queue of messages to a page.
 #[derive(Clone)]
-struct Outbox(mpsc::Sender<Bytes>);
+struct Outbox {
+    queue: mpsc::Sender<Bytes>,
+    budget: Budget,
+    payer: Option<Payer>,
+}
 
 /// A page's lists, by its ids for them.
 struct Session {
@@ -75,6 +88,7 @@ pub(crate) async fn open(
     }
     let handshake = messages::negotiate(&head.headers, PROTOCOL).map_err(connect::refuse)?;
     let seat = api.live_seats.take(&sender.user.name)?;
+    let (budget, payer) = (api.live_lists.clone(), Payer::of(&sender.user));
     let upgrade = head.extensions.remove();
     let caller = Arc::new(Caller::new(Arc::clone(api), peer, address, head));
     // This connection checks its credentials itself, and tells the page why it ends.
@@ -88,7 +102,11 @@ pub(crate) async fn open(
             messages::serve(io, MESSAGE_BYTES_MAX, move |incoming, outgoing| {
                 let session = Session {
                     caller,
-                    outbox: Outbox(outgoing),
+                    outbox: Outbox {
+                        queue: outgoing,
+                        budget,
+                        payer,
+                    },
                     lists: HashMap::new(),
                 };
                 session.run(incoming)
@@ -185,8 +203,22 @@ impl Session {
 impl Outbox {
     /// Waits while the page is behind. If it has left, the session ends and aborts its lists.
     async fn send(&self, message: &Message) {
-        let bytes = serde_json::to_vec(message).expect("a message's keys are texts");
-        let _page_has_left = self.0.send(bytes.into()).await;
+        let mut bytes =
+            Bytes::from(serde_json::to_vec(message).expect("a message's keys are texts"));
+        // A queued message outlasts its list.
+        if let Some(payer) = &self.payer {
+            bytes = Arc::new(self.budget.force(payer.clone(), bytes.len())).attach(bytes);
+        }
+        let _page_has_left = self.queue.send(bytes).await;
+    }
+
+    /// Replaces the charge for one list, or answers 429.
+    fn hold(&self, bytes: usize, held: &mut Option<Charge>) -> Result<(), Status> {
+        *held = None;
+        if let Some(payer) = &self.payer {
+            *held = Some(self.budget.charge(payer.clone(), bytes)?);
+        }
+        Ok(())
     }
 
     async fn fail(&self, id: Option<u32>, status: Status) {

@@ -26,6 +26,9 @@ const LAST_SEEN: [&str; 4] = [
     "/eventTime",
 ];
 
+/// An item with its places in the list's tables, but without its texts.
+const ITEM_BYTES: usize = 512;
+
 /// Times are seconds since 1970.
 pub(crate) struct Item {
     pub(crate) id: u64,
@@ -79,6 +82,16 @@ impl Item {
 
     pub(crate) fn health(&self) -> &Health {
         self.joined_health.as_deref().unwrap_or(&self.own_health)
+    }
+
+    /// An estimate of its memory. A converted object is a copy, and any other shares the store's bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let texts =
+            |health: &Health| health.reason.len() + health.error.len() + health.waiting.len();
+        let is_unchanged = self.resource.serves_unchanged();
+        let copy = usize::from(!is_unchanged(&self.entry.index)) * self.entry.value.len();
+        let joined = self.joined_health.as_deref().map_or(0, texts);
+        ITEM_BYTES + copy + 2 * self.rank.1.len() + texts(&self.own_health) + joined
     }
 
     pub(crate) fn name(&self) -> &str {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use fairlead_api::{
+    decoded,
     resource::{Column, Resource},
     status::Status,
 };
@@ -27,6 +28,9 @@ use crate::{
 
 /// Fewer objects are not worth another thread.
 const OBJECTS_PER_THREAD_MIN: usize = 1_000;
+
+/// A window's rows together, by [`decoded::bytes`].
+const WINDOW_BYTES_MAX: usize = 64 << 20;
 
 /// One subscription's objects. A change costs one object's work, and only the window's rows are rendered.
 pub struct List {
@@ -55,6 +59,8 @@ struct Matches {
     counts: BTreeMap<State, usize>,
     /// Those of them that have one of the view's states.
     sorted: BTreeSet<(Rank, Key)>,
+    /// The memory of all items, whether they match or not.
+    bytes: usize,
 }
 
 /// The page's copy of the window.
@@ -65,6 +71,7 @@ struct Sent {
     offset: usize,
     order: Vec<u64>,
     rows: HashMap<u64, Value>,
+    bytes: usize,
 }
 
 impl List {
@@ -116,9 +123,26 @@ impl List {
         }
     }
 
-    /// The most rows that an update renders.
-    pub fn window_rows(&self) -> usize {
-        self.view.limit.min(self.matches.sorted.len())
+    /// The stored bytes of the objects that the next update renders.
+    pub fn stale_bytes(&self) -> usize {
+        let window = self.window().into_iter();
+        let stale = window.filter(|item| !self.current.contains(&item.id));
+        stale.map(|item| item.entry.value.len()).sum()
+    }
+
+    /// An estimate of the list's memory, with that of its last update.
+    ///
+    /// # Errors
+    /// 400 if that update is incomplete, because its rows were too large.
+    pub fn held_bytes(&self) -> Result<usize, Status> {
+        let window = self.sent.as_ref().map_or(0, |sent| sent.bytes);
+        if window > WINDOW_BYTES_MAX {
+            return Err(Status::bad_request(format!(
+                "a window's rows may take {} MiB: lower view.limit",
+                WINDOW_BYTES_MAX >> 20
+            )));
+        }
+        Ok(self.matches.bytes + 2 * window)
     }
 
     /// Replaces the view.
@@ -246,7 +270,11 @@ impl List {
                 }
             };
             sent.order.push(item.id);
+            sent.bytes += decoded::bytes(&row);
             sent.rows.insert(item.id, row);
+            if sent.bytes > WINDOW_BYTES_MAX {
+                break;
+            }
         }
         self.current = sent.order.iter().copied().collect();
         let order = (is_first || sent.order != old.order).then(|| sent.order.clone());
@@ -356,6 +384,7 @@ impl Matches {
     }
 
     fn add(&mut self, item: &Item) {
+        self.bytes += item.bytes();
         if !item.has_words(&self.words) {
             return;
         }
@@ -368,6 +397,7 @@ impl Matches {
     }
 
     fn append(&mut self, mut other: Self) {
+        self.bytes += other.bytes;
         for (state, count) in other.counts {
             *self.counts.entry(state).or_default() += count;
         }
@@ -375,6 +405,7 @@ impl Matches {
     }
 
     fn remove(&mut self, item: &Item) {
+        self.bytes = self.bytes.saturating_sub(item.bytes());
         if !item.has_words(&self.words) {
             return;
         }

@@ -9,6 +9,8 @@ use serde_json::Value;
 const COMMAND_BYTES_MAX: usize = 16 * 1024;
 /// A list has one watch for each kind in each namespace.
 const WATCHES_MAX: usize = 128;
+/// Each watch has a copy of the selectors.
+const SELECTORS_BYTES_MAX: usize = 64 * 1024;
 const ROWS_MAX: usize = 500;
 const OBJECTS_MAX: usize = 100;
 /// Each word is searched in each object.
@@ -189,10 +191,18 @@ impl Source {
     /// 400 that names the field.
     pub fn check(&self) -> Result<(), Status> {
         let is_no_segment = |name: &String| name.is_empty() || name.contains('/');
+        let name_bytes = self.name.as_ref().map_or(0, String::len);
+        let watches = self.kinds.len() * self.namespaces.len().max(1);
         let fault = if self.kinds.is_empty() {
             "source.kinds is empty: name one, such as v1/pods".to_owned()
-        } else if self.kinds.len() * self.namespaces.len().max(1) > WATCHES_MAX {
+        } else if watches > WATCHES_MAX {
             format!("source.kinds times source.namespaces must be at most {WATCHES_MAX}")
+        } else if watches * (self.labels.len() + self.fields.len() + name_bytes)
+            > SELECTORS_BYTES_MAX
+        {
+            format!(
+                "the selectors' bytes times the kinds and namespaces must be at most {SELECTORS_BYTES_MAX}"
+            )
         } else if self.namespaces.iter().any(is_no_segment) {
             "source.namespaces must hold names; leave it out for all namespaces".to_owned()
         } else if self.name.iter().any(is_no_segment) {

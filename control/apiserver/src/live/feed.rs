@@ -77,9 +77,20 @@ impl Feed {
     pub(super) async fn apply(
         &self,
         api: &Api,
-        mut event: Event,
+        event: Event,
         list: &mut List,
     ) -> Result<(), Status> {
+        let mut sides = event.previous.iter().chain(&event.current);
+        let is_long = sides.any(|side| side.value.len() > fairness::INLINE_EVENT_BYTES_MAX);
+        let applying = pin!(self.change(api, event, list));
+        if is_long {
+            fairness::aside(&self.user.name, applying).await
+        } else {
+            applying.await
+        }
+    }
+
+    async fn change(&self, api: &Api, mut event: Event, list: &mut List) -> Result<(), Status> {
         if self.role == Role::Pods {
             list.change_pod(
                 event.previous.as_ref(),

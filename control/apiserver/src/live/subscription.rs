@@ -7,7 +7,6 @@ use fairlead_live::{
     List, concerns_pods,
     protocol::{Message, Skipped, Source, View},
 };
-use fairlead_registry::step_aside_if;
 use fairlead_store::Event;
 use futures::future::select_all;
 use jiff::Timestamp;
@@ -19,14 +18,20 @@ use super::{
     feed::{Feed, Role},
     periods,
 };
-use crate::{api::one_request, fairness};
+use crate::{
+    api::one_request,
+    budget::{Charge, SELECTOR_GROWTH},
+    fairness,
+};
 
 /// The least time between two updates.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Changes of objects wait this much longer than a new view, and share an update. Each update costs the page a frame.
 const GATHERING: Duration = Duration::from_millis(100);
-/// Rendering more rows can take several milliseconds.
-const INLINE_ROWS_MAX: usize = 100;
+/// Rendering more stored bytes can take several milliseconds.
+const INLINE_BYTES_MAX: usize = 64 * 1024;
+/// The memory of a feed without its selectors.
+const FEED_BYTES: usize = 2048;
 
 pub(super) struct Subscription {
     pub(super) id: u32,
@@ -51,11 +56,18 @@ impl Subscription {
 
     async fn follow(&mut self) -> Result<(), Status> {
         let view = self.views.borrow_and_update().clone();
-        let (mut list, mut feeds) = one_request(Box::pin(self.load(view))).await?;
+        let mut held = None;
+        let (mut list, mut feeds) = one_request(Box::pin(self.load(view, &mut held))).await?;
         let (api, mut periods) = (Arc::clone(&self.caller.api), periods());
         loop {
-            let is_long = list.window_rows() > INLINE_ROWS_MAX;
-            if let Some(update) = step_aside_if(is_long, || list.update(Timestamp::now())) {
+            let update = if list.stale_bytes() > INLINE_BYTES_MAX {
+                let updating = pin!(async { list.update(Timestamp::now()) });
+                fairness::aside(&feeds[0].user.name, updating).await
+            } else {
+                list.update(Timestamp::now())
+            };
+            self.charge(&list, &feeds, &mut held)?;
+            if let Some(update) = update {
                 self.outbox
                     .send(&Message::Rows {
                         id: self.id,
@@ -83,8 +95,18 @@ impl Subscription {
         }
     }
 
+    fn charge(&self, list: &List, feeds: &[Feed], held: &mut Option<Charge>) -> Result<(), Status> {
+        let of_feed = |feed: &Feed| FEED_BYTES + feed.watched.query.len() * SELECTOR_GROWTH;
+        let bytes = list.held_bytes()? + feeds.iter().map(of_feed).sum::<usize>();
+        self.outbox.hold(bytes, held)
+    }
+
     /// Returns the list and its feeds, of which the last has rows. Sends `start`.
-    async fn load(&self, view: View) -> Result<(List, Vec<Feed>), Status> {
+    async fn load(
+        &self,
+        view: View,
+        held: &mut Option<Charge>,
+    ) -> Result<(List, Vec<Feed>), Status> {
         let (api, source) = (&self.caller.api, &self.source);
         source.check()?;
         api.latest().await?;
@@ -114,6 +136,7 @@ impl Subscription {
                 ) => refusals.push((kind, namespace, status)),
                 Err(status) => return Err(status),
             }
+            self.charge(&list, &feeds, held)?;
         }
         if feeds.last().is_none_or(|feed| feed.role != Role::Rows) {
             return Err(refusals.swap_remove(0).2);

@@ -258,3 +258,19 @@ fn secret_comes_without_its_values() {
     assert_eq!(row["object"]["kind"], "Secret");
     assert!(!row.to_string().contains("c2VjcmV0"), "{row}");
 }
+
+#[test]
+fn memory_follows_the_items_and_a_huge_window_fails() {
+    let mut pods = twelve_pods(json!({"limit": 0}));
+    assert!(pods.held_bytes().unwrap() >= 12 * 512);
+    for number in 0..12 {
+        pods.remove(&Key::object("", "pods", Some("a"), &format!("p-{number}")));
+    }
+    assert_eq!(pods.held_bytes(), Ok(0));
+
+    let mut jobs = list(&[&JOB], json!({"objects": true}), json!({}));
+    let large = json!({"spec": {"template": {"spec": {"volumes": vec![json!({}); 20_000]}}}});
+    jobs.put(&JOB, entry(&JOB, "a", large), NOW);
+    jobs.update(NOW);
+    assert_eq!(jobs.held_bytes().unwrap_err().code, 400);
+}
