@@ -99,7 +99,11 @@ impl Schema {
     pub(crate) fn distinguisher<'a>(&self, user: &'a User, action: &'a Action<'_>) -> &'a str {
         match self.distinguisher {
             None => "",
-            Some(Distinguisher::ByUser) => &user.name,
+            // Whoever edits a namespace can make an account for each of a level's queues.
+            Some(Distinguisher::ByUser) => match User::parse_service_account(&user.name) {
+                Some(("kube-system", _)) | None => &user.name,
+                Some((_, account)) => &user.name[..user.name.len() - account.len()],
+            },
             Some(Distinguisher::ByNamespace) => action.namespace(),
         }
     }
@@ -207,7 +211,12 @@ mod tests {
                 "kube-system-service-accounts",
                 "",
             ),
-            (&robot, lease, "service-accounts", &robot.name),
+            (
+                &robot,
+                lease,
+                "service-accounts",
+                "system:serviceaccount:shop:",
+            ),
             (&User::default(), lease, "catch-all", ""),
         ] {
             let action = action(request);
