@@ -27,6 +27,8 @@ pub(crate) struct Load {
     pub(crate) requests: u32,
     /// The answers that wait for the client to read.
     pub(crate) answers_waiting: u32,
+    /// What h2 holds of these answers, and of complete ones.
+    pub(crate) unsent_kib: u64,
 }
 
 impl MemoryLimit {
@@ -78,7 +80,7 @@ impl Load {
     fn kib(&self) -> u64 {
         CONNECTION_KIB
             + u64::from(self.requests) * REQUEST_KIB
-            + u64::from(self.answers_waiting) * WAITING_ANSWER_KIB
+            + (u64::from(self.answers_waiting) * WAITING_ANSWER_KIB).max(self.unsent_kib)
     }
 }
 
@@ -92,6 +94,7 @@ mod tests {
             peer: IpAddr::from([192, 0, 2, client]),
             requests,
             answers_waiting,
+            unsent_kib: 0,
         };
         let loads = [
             load(1, 30, 0),
@@ -105,5 +108,14 @@ mod tests {
             let victims = MemoryLimit { kib, workers: 1 }.victims(&loads);
             assert_eq!(victims, expected, "{kib} KiB");
         }
+        let unread = Load {
+            unsent_kib: 20_000,
+            ..load(1, 0, 0)
+        };
+        let limit = MemoryLimit {
+            kib: 40_000,
+            workers: 1,
+        };
+        assert_eq!(limit.victims(&[load(2, 4, 4), unread]), [1]);
     }
 }

@@ -35,11 +35,15 @@ const TRIM_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stream) {
     session.note_head(false);
-    let (inbox, pace) = (session.client.worker.inboxes.add(), Pace::default());
+    let inbox = session.client.worker.inboxes.add();
+    let pace = session.pace.get_or_init(Pace::default);
     let service = service_fn(|request| {
         let pace = pace.clone();
         let answering = request::answer(session, request, Some(&inbox));
-        answering.map_ok(move |answer| answer.map(|body| pace.wrap(body)))
+        answering.map_ok(move |mut answer| {
+            pace.count_fields(answer.headers_mut());
+            answer.map(|body| pace.wrap(body))
+        })
     });
     let header_bytes_max = u32::try_from(session.limits.header_bytes_max).unwrap_or(u32::MAX);
     let batch = Batch::new(Wire::new(stream, session, None));

@@ -1,7 +1,7 @@
 //! The progress of a connection that carries HTTP, and the limits on it.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     rc::Rc,
     task::{Context, Poll},
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 use tokio::time::Instant;
 
 use super::download::Download;
-use crate::{alarm::Alarm, client::Client, limits::Limits, stream::Backlog};
+use crate::{alarm::Alarm, client::Client, limits::Limits, small_frames::Pace, stream::Backlog};
 
 /// While a port drains, a connection without a request is closed after this. Until then its next answer can announce
 /// the end, which no request can race with.
@@ -34,6 +34,8 @@ pub(super) struct Session {
     pub(super) requests_read: Cell<Option<u64>>,
     /// The answers whose last frame hyper has taken without asking for another: they wait for the client.
     pub(super) answers_waiting: Cell<u32>,
+    /// HTTP/2 only: what h2 holds of answers, also of complete ones.
+    pub(super) pace: OnceCell<Pace>,
     /// Whether all answers so far have reached the socket.
     pub(super) is_flushed: Cell<bool>,
     /// HTTP/1 only: whether the client wants the connection closed after the current answer.
@@ -73,6 +75,7 @@ impl Session {
             requests_open: Cell::new(0),
             requests_read: Cell::new(Some(0)),
             answers_waiting: Cell::new(0),
+            pace: OnceCell::new(),
             is_flushed: Cell::new(true),
             is_last: Cell::new(false),
             download: RefCell::new(None),

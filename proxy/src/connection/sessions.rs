@@ -5,6 +5,7 @@ use std::rc::Rc;
 use super::session::Session;
 use crate::{
     shedding::{Load, MemoryLimit},
+    small_frames::Pace,
     weak_list::WeakList,
 };
 
@@ -26,6 +27,7 @@ impl Sessions {
             peer: session.client.peer.ip(),
             requests: session.requests_open.get(),
             answers_waiting: session.answers_waiting.get(),
+            unsent_kib: session.pace.get().map_or(0, Pace::unsent_kib),
         }));
         let victims = limit.victims(&loads);
         let mut ports = Vec::new();

@@ -120,7 +120,7 @@ impl Attempt<'_> {
     ) -> Answered {
         let request = self.http2_request(head, source);
         let request = request.ok_or(Miss::Sent(Failure::BadRequest))?;
-        let request = request.map(|body| slot.pace().wrap(body));
+        let request = request.map(|body| slot.inbox().pace.clone().wrap(body));
         let mut clock = Clock::new(&self.limits, source, Alarm::default());
         let mut answering = pin!(slot.sender.try_send_request(request));
         match poll_fn(|cx| clock.limit(cx, |cx| answering.as_mut().poll(cx))).await {

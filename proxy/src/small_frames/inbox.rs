@@ -14,7 +14,7 @@ use std::{
 use futures::task::AtomicWaker;
 use hyper::body::{Body as _, Incoming, SizeHint};
 
-use super::SMALL_BYTES;
+use super::{Pace, SMALL_BYTES};
 use crate::{
     body::{BodyError, Polled},
     shedding::MemoryLimit,
@@ -42,6 +42,8 @@ pub(crate) struct Inbox {
     recent: Cell<u64>,
     bodies: WeakList<Shared>,
     is_shed: Cell<bool>,
+    /// Used only towards an endpoint. What a client leaves unread counts for its address.
+    pub(crate) pace: Pace,
     /// The connection's task.
     pub(super) task: AtomicWaker,
 }
@@ -86,7 +88,7 @@ impl Inboxes {
         }
         tracing::warn!(
             connections,
-            "the proxy exceeds {} MiB, and ends the HTTP/2 connections with the most unread small frames",
+            "the proxy exceeds {} MiB, and ends the HTTP/2 connections with the most queued frames",
             limit.kib >> 10
         );
     }
@@ -126,7 +128,9 @@ impl Inbox {
     }
 
     fn kib(&self) -> u64 {
-        self.unread.get() * FRAME_KIB + self.unread_peak.get() / SLOTS_PER_KIB
+        self.unread.get() * FRAME_KIB
+            + self.unread_peak.get() / SLOTS_PER_KIB
+            + self.pace.unsent_kib()
     }
 
     /// A body keeps its frames beyond its connection's end, so those without a reader go here. The others get the

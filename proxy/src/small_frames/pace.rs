@@ -1,13 +1,20 @@
-//! Limits the small frames that h2 has yet to send on a connection.
+//! Counts what h2 has yet to send on a connection, and limits the small frames among that.
+//!
+//! hyper is done with an answer once h2 has queued it. So a connection without an open request can still hold megabytes.
 
 use std::{
+    mem,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::{Context, Poll, ready},
 };
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
+use http::{HeaderMap, HeaderValue};
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -15,28 +22,45 @@ use super::SMALL_BYTES;
 
 /// hyper gives h2 a frame only if its stream has a window. So these wait for the socket, and not for one slow stream.
 pub(super) const QUEUED_MAX: usize = 1024;
+/// What a frame or a header takes beside its bytes.
+const ENTRY_BYTES: usize = 256;
+/// The read buffer that a body's first frame may keep alive.
+const FIRST_BUFFER_BYTES: usize = 16 << 10;
+/// A smaller head is not counted, which spares the usual answer. It is measured as in RFC 9113 §6.5.2.
+const USUAL_HEAD_BYTES: usize = 2 << 10;
+const FIELD_BYTES: usize = 32;
 
-/// One connection's places for small frames.
+/// One connection's count, and its places for small frames.
 #[derive(Clone)]
-pub(crate) struct Pace(Arc<Semaphore>);
+pub(crate) struct Pace(Arc<Unsent>);
 
-/// A body whose small frames each wait for a place. Its last frame needs none.
+struct Unsent {
+    bytes: AtomicUsize,
+    places: Arc<Semaphore>,
+}
+
+/// A body whose frames are counted. A small one waits for a place, unless it is the first or the last.
 pub(crate) struct Paced<B> {
     body: B,
     pace: Pace,
-    waiting: Option<BoxFuture<'static, Bytes>>,
+    is_first: bool,
+    waiting: Option<BoxFuture<'static, Queued>>,
 }
 
-/// A frame's data, which h2 drops when it has written them.
-struct Queued {
-    /// A copy, which keeps no read buffer alive.
-    data: Vec<u8>,
-    _place: OwnedSemaphorePermit,
+/// Bytes that h2 drops when it has written them.
+pub(crate) struct Queued {
+    data: Bytes,
+    counted: usize,
+    pace: Pace,
+    _place: Option<OwnedSemaphorePermit>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(QUEUED_MAX)))
+        Self(Arc::new(Unsent {
+            bytes: AtomicUsize::new(0),
+            places: Arc::new(Semaphore::new(QUEUED_MAX)),
+        }))
     }
 }
 
@@ -45,7 +69,45 @@ impl Pace {
         Paced {
             body,
             pace: self,
+            is_first: true,
             waiting: None,
+        }
+    }
+
+    pub(crate) fn unsent_kib(&self) -> u64 {
+        (self.0.bytes.load(Relaxed) >> 10) as u64
+    }
+
+    /// Counts a large head, or large trailers.
+    pub(crate) fn count_fields(&self, fields: &mut HeaderMap) {
+        let sizes =
+            (fields.iter()).map(|(name, value)| name.as_str().len() + value.len() + FIELD_BYTES);
+        if sizes.sum::<usize>() <= USUAL_HEAD_BYTES {
+            return;
+        }
+        for (name, value) in fields.iter_mut() {
+            let copy = Bytes::copy_from_slice(value.as_bytes());
+            let copy = Bytes::from_owner(self.count(copy, name.as_str().len(), None));
+            if let Ok(mut counted) = HeaderValue::from_maybe_shared(copy) {
+                counted.set_sensitive(value.is_sensitive());
+                *value = counted;
+            }
+        }
+    }
+
+    fn count(
+        &self,
+        data: Bytes,
+        extra_bytes: usize,
+        place: Option<OwnedSemaphorePermit>,
+    ) -> Queued {
+        let counted = data.len() + extra_bytes + ENTRY_BYTES;
+        self.0.bytes.fetch_add(counted, Relaxed);
+        Queued {
+            data,
+            counted,
+            pace: self.clone(),
+            _place: place,
         }
     }
 }
@@ -56,14 +118,34 @@ impl AsRef<[u8]> for Queued {
     }
 }
 
+impl Buf for Queued {
+    fn remaining(&self) -> usize {
+        self.data.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.data
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.data.advance(count);
+    }
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        self.pace.0.bytes.fetch_sub(self.counted, Relaxed);
+    }
+}
+
 impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
-    type Data = Bytes;
+    type Data = Queued;
     type Error = B::Error;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+    ) -> Poll<Option<Result<Frame<Queued>, B::Error>>> {
         let this = self.get_mut();
         let data = loop {
             if let Some(waiting) = &mut this.waiting {
@@ -71,27 +153,37 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
                 this.waiting = None;
                 break data;
             }
-            let polled = ready!(Pin::new(&mut this.body).poll_frame(cx));
-            let frame = polled.as_ref().and_then(|frame| frame.as_ref().ok());
-            let data = match frame.and_then(Frame::data_ref) {
-                Some(data) if data.len() < SMALL_BYTES && !this.body.is_end_stream() => {
-                    data.to_vec()
-                }
-                _ => return Poll::Ready(polled),
+            let Some(frame) = ready!(Pin::new(&mut this.body).poll_frame(cx)?) else {
+                return Poll::Ready(None);
             };
-            if let Ok(place) = Arc::clone(&this.pace.0).try_acquire_owned() {
-                break Bytes::from_owner(Queued {
-                    data,
-                    _place: place,
-                });
+            let data = match frame.into_data() {
+                Ok(data) => data,
+                Err(frame) => {
+                    let mut trailers = frame.into_trailers().unwrap_or_default();
+                    this.pace.count_fields(&mut trailers);
+                    return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
+                }
+            };
+            // Most bodies have only this frame, so it is not copied.
+            if mem::take(&mut this.is_first) {
+                let rest_bytes = FIRST_BUFFER_BYTES.saturating_sub(data.len());
+                break this.pace.count(data, rest_bytes, None);
             }
-            let acquiring = Arc::clone(&this.pace.0).acquire_owned();
+            if data.len() >= SMALL_BYTES {
+                break this.pace.count(data, 0, None);
+            }
+            // A copy keeps no read buffer alive.
+            let data = Bytes::copy_from_slice(&data);
+            if this.body.is_end_stream() {
+                break this.pace.count(data, 0, None);
+            }
+            if let Ok(place) = Arc::clone(&this.pace.0.places).try_acquire_owned() {
+                break this.pace.count(data, 0, Some(place));
+            }
+            let pace = this.pace.clone();
             this.waiting = Some(Box::pin(async move {
-                let place = acquiring.await.expect("nothing closes the semaphore");
-                Bytes::from_owner(Queued {
-                    data,
-                    _place: place,
-                })
+                let place = Arc::clone(&pace.0.places).acquire_owned().await;
+                pace.count(data, 0, place.ok())
             }));
         };
         Poll::Ready(Some(Ok(Frame::data(data))))

@@ -4,10 +4,10 @@ use std::{
     iter,
 };
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use futures::{FutureExt as _, stream};
-use http::{Request, Response};
-use http_body_util::{BodyExt as _, Empty, StreamBody};
+use http::{HeaderMap, Request, Response};
+use http_body_util::{BodyExt as _, Empty, Full, StreamBody};
 use hyper::{
     body::{Frame, Incoming},
     server::conn::http2::Builder,
@@ -72,7 +72,33 @@ fn small_frame_waits_until_an_earlier_one_is_written() {
     let mut body = Pace::default().wrap(StreamBody::new(frames));
     let mut next = || body.frame().now_or_never().flatten();
     let mut queued = Vec::from_iter(iter::from_fn(&mut next).take(2 * QUEUED_MAX));
-    assert_eq!(queued.len(), QUEUED_MAX);
+    assert_eq!(queued.len(), 1 + QUEUED_MAX);
     queued.clear();
-    assert_eq!(next().unwrap().unwrap().into_data().unwrap(), "x");
+    let frame = next().unwrap().unwrap();
+    assert_eq!(frame.data_ref().unwrap().chunk(), b"x");
+}
+
+#[test]
+fn short_answer_is_counted_without_a_copy() {
+    let (pace, data) = (Pace::default(), Bytes::from_static(b"hello"));
+    let mut body = pace.clone().wrap(Full::new(data.clone()));
+    let frame = body.frame().now_or_never().flatten().unwrap().unwrap();
+    assert_eq!(frame.data_ref().unwrap().chunk().as_ptr(), data.as_ptr());
+    assert_eq!(pace.unsent_kib(), 16);
+}
+
+#[test]
+fn answer_counts_until_it_is_written() {
+    let pace = Pace::default();
+    let mut head = HeaderMap::new();
+    head.insert("a", "x".repeat(10 << 10).parse().unwrap());
+    pace.count_fields(&mut head);
+    let mut body = pace
+        .clone()
+        .wrap(Full::new(Bytes::from(vec![0; 200 << 10])));
+    let frame = body.frame().now_or_never();
+    drop(body);
+    assert_eq!(pace.unsent_kib(), 210);
+    drop((head, frame));
+    assert_eq!(pace.unsent_kib(), 0);
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{Failure, upload::Upload};
 use crate::{
     limits::Limits,
-    small_frames::{Inbox, Pace, Paced, Tap},
+    small_frames::{Inbox, Paced, Tap},
     spawn::Spawn,
     stream::Stream,
 };
@@ -35,7 +35,6 @@ struct Load {
     used: Cell<Instant>,
     is_retired: Cell<bool>,
     inbox: Rc<Inbox>,
-    pace: Pace,
 }
 
 /// A place for one request on a connection.
@@ -64,7 +63,6 @@ impl Connection {
             used: Cell::new(Instant::now()),
             is_retired: Cell::new(false),
             inbox,
-            pace: Pace::default(),
         });
         let reported = Rc::clone(&load);
         tokio::task::spawn_local(poll_fn(move |cx| {
@@ -101,10 +99,6 @@ impl Connection {
 impl Slot {
     pub(crate) fn inbox(&self) -> &Rc<Inbox> {
         &self.load.inbox
-    }
-
-    pub(crate) fn pace(&self) -> Pace {
-        self.load.pace.clone()
     }
 
     /// Keeps further requests off this connection.
