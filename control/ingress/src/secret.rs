@@ -17,6 +17,9 @@ use crate::{
     keys,
 };
 
+/// Each unfinished handshake holds a copy of the chain. Few clients take a longer one.
+const CHAIN_BYTES_MAX: usize = 64 << 10;
+
 /// The entries of a Secret that are text.
 pub(crate) fn texts(
     cache: &Cache,
@@ -92,6 +95,11 @@ pub(crate) fn authorities(
 
 fn check_pair(certificate: &Certificate) -> Result<(), &'static str> {
     let chain = certificates(&certificate.chain_pem).ok_or("tls.crt must be PEM certificates")?;
+    if chain.iter().map(|one| one.len()).sum::<usize>() > CHAIN_BYTES_MAX {
+        return Err(
+            "the certificates in tls.crt exceed 64 KiB; keep only the first and its issuers",
+        );
+    }
     let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes())
         .map_err(|_| "tls.key must be a PEM key without a password")?;
     let provider = rustls::crypto::ring::default_provider();
@@ -104,5 +112,22 @@ fn check_pair(certificate: &Certificate) -> Result<(), &'static str> {
             Err("tls.key is not the key of the first certificate in tls.crt")
         }
         Err(_) => Err("the first certificate in tls.crt must be a valid X.509 v3 certificate"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chain_over_64_kib_is_refused() {
+        for (count, expected) in [(10, "tls.key must be"), (400, "exceed 64 KiB")] {
+            let certificate = Certificate {
+                chain_pem: include_str!("../testdata/root.crt").repeat(count),
+                ..Certificate::default()
+            };
+            let why = check_pair(&certificate).unwrap_err();
+            assert!(why.contains(expected), "{why}");
+        }
     }
 }

@@ -26,6 +26,11 @@ use super::{
     roots, server_config, version1,
 };
 
+/// Each unfinished handshake holds the authorities' names, and TLS has room for 64 KiB of them. Beyond this it names none.
+const NAMES_BYTES_MAX: usize = 56 << 10;
+/// The two lengths before each name.
+const NAME_HEAD_BYTES: usize = 6;
+
 pub(crate) struct ClientAuthority {
     verifier: Arc<Verifier>,
     /// It resumes no session: a ticket would outlast a change of the authorities or their lists.
@@ -55,8 +60,17 @@ impl ClientAuthority {
     pub(super) fn new(spec: &ClientAuthentication) -> Result<Self> {
         let (roots, provider) = (roots(&spec.authorities_pem)?, Arc::clone(&PROVIDER));
         let trusted = certificates(&spec.authorities_pem)?;
+        let names = roots
+            .roots
+            .iter()
+            .map(|root| NAME_HEAD_BYTES + root.subject.len());
+        let names_bytes: usize = names.sum();
+        let mut strict = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
+        if names_bytes > NAMES_BYTES_MAX {
+            strict = strict.clear_root_hint_subjects();
+        }
         let verifier = Arc::new(Verifier {
-            strict: WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?,
+            strict: strict.build()?,
             revocations: (spec.revocations.as_ref()).map(|lists| Revocations::new(lists, &trusted)),
             // Any client could make itself an invalid certificate.
             is_optional: spec.optional || spec.accepts_invalid,
@@ -235,4 +249,25 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
         };
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn handshake_names_no_authority_if_they_are_too_many() {
+        let mut params = rcgen::CertificateParams::default();
+        (params.distinguished_name).push(rcgen::DnType::CommonName, "x".repeat(1000));
+        let key = rcgen::KeyPair::generate().unwrap();
+        let pem = params.self_signed(&key).unwrap().pem();
+        for (count, named) in [(2, 2), (100, 0)] {
+            let spec = ClientAuthentication {
+                authorities_pem: pem.repeat(count),
+                ..ClientAuthentication::default()
+            };
+            let authority = ClientAuthority::new(&spec).unwrap();
+            assert_eq!(authority.verifier.root_hint_subjects().len(), named);
+        }
+    }
 }
