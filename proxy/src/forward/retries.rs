@@ -12,6 +12,8 @@ use crate::{
 
 /// The attempts of a route without a policy.
 pub(super) const ENDPOINTS_MAX: u32 = 3;
+/// A policy can ask for billions, so that one request would keep a thread and the legs busy without end.
+const RETRIES_MAX: u32 = 50;
 /// How often a request may go again because of a kept connection, without using up an attempt.
 const REPEATS_MAX: u32 = 3;
 /// Servers close idle connections after 2 s or more, so one that was used more recently is not being closed.
@@ -40,7 +42,8 @@ impl<'a> Retries<'a> {
         Self {
             policy,
             may_resend: method.is_idempotent() && (is_bodiless || policy.is_some()),
-            retries_left: policy.map_or(ENDPOINTS_MAX - 1, |policy| policy.attempts),
+            retries_left: policy
+                .map_or(ENDPOINTS_MAX - 1, |policy| policy.attempts.min(RETRIES_MAX)),
             repeats_left: REPEATS_MAX,
         }
     }
@@ -89,6 +92,20 @@ impl<'a> Retries<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn policy_gets_at_most_50_retries() {
+        let policy = Retry {
+            attempts: u32::MAX,
+            ..Retry::default()
+        };
+        let mut retries = Retries::new(Some(&policy), &Method::GET, true);
+        let unsent = Err(Miss::Unsent(Failure::Connect));
+        assert_eq!(
+            (1..99).find(|_| retries.after(unsent) == Next::Stop),
+            Some(51)
+        );
+    }
 
     #[test]
     fn only_what_may_be_repeated_is_tried_again() {
