@@ -1,8 +1,8 @@
 //! Reads a body whole, within limits on its size and its time.
 
-use std::{error::Error, time::Duration};
+use std::{error::Error, pin::pin, time::Duration};
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use fairlead_api::status::Status;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
@@ -53,14 +53,28 @@ pub(crate) async fn read(
         return Ok(Bytes::new());
     }
     let wait = timeout.map_or(WAIT_MAX, |timeout| timeout.min(WAIT_MAX));
-    let whole = Limited::new(body, SIZE_BYTES_MAX).collect();
+    let mut body = pin!(Limited::new(body, SIZE_BYTES_MAX));
+    let whole = async {
+        // `collect` would keep each frame, and even one of a single byte keeps a whole read buffer alive.
+        let mut copy = Vec::<u8>::new();
+        loop {
+            match body.frame().await {
+                Some(Ok(frame)) => frame
+                    .into_data()
+                    .into_iter()
+                    .for_each(|data| copy.put(data)),
+                Some(Err(error)) => break Err(error),
+                None => break Ok(copy),
+            }
+        }
+    };
     let Ok(collected) = tokio::time::timeout(wait, whole).await else {
         return Err(Status::timeout(format!(
             "the request's body did not arrive within {wait:?}: send it again"
         )));
     };
     match collected {
-        Ok(collected) => Ok(collected.to_bytes()),
+        Ok(collected) => Ok(collected.into()),
         Err(error) if error.is::<LengthLimitError>() => Err(Status::too_large(SIZE_BYTES_MAX)),
         Err(error) => Err(Status::bad_request(format!(
             "the request's body ended early: {error}"
@@ -78,6 +92,17 @@ mod tests {
     use tokio::time::{Instant, sleep};
 
     use super::*;
+
+    #[tokio::test]
+    async fn frame_does_not_keep_its_read_buffer() {
+        let buffer = Bytes::from(vec![b'x'; 64]);
+        let frames = stream::iter(0..3).map(|_| {
+            assert!(buffer.is_unique());
+            Ok::<_, Infallible>(Frame::data(buffer.slice(..1)))
+        });
+        let body = read(StreamBody::new(frames), None).await;
+        assert_eq!(body.ok(), Some(Bytes::from_static(b"xxx")));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn trickling_body_is_cut_off_at_the_deadline() {
