@@ -26,6 +26,8 @@ const TRIES_MAX: u32 = 10;
 /// A short line takes many times its size when it is decoded.
 const TENANTS_USERS_MAX: usize = 10_000;
 const TENANTS_HEADERS_MAX: usize = 1_000;
+/// Each answer that waits for its client holds a copy.
+const TENANTS_HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// The parts that all routes of the Ingress share.
 pub(super) fn route(options: &Options, lookup: &mut Lookup<'_>) -> Result<Route, Finding> {
@@ -204,9 +206,14 @@ fn custom_headers(
         return Ok(None);
     };
     let mut headers = lookup.config_map(name)?;
-    if headers.len() > TENANTS_HEADERS_MAX && lookup.is_tenants() {
+    let sizes = headers
+        .iter()
+        .map(|(header, value)| header.len() + value.len());
+    let bytes: usize = sizes.sum();
+    let is_large = headers.len() > TENANTS_HEADERS_MAX || bytes > TENANTS_HEADER_BYTES_MAX;
+    if is_large && lookup.is_tenants() {
         return Err(format!(
-            "ConfigMap {name} exceeds a tenant's {TENANTS_HEADERS_MAX} headers; remove some"
+            "ConfigMap {name} exceeds a tenant's {TENANTS_HEADERS_MAX} headers or 64 KiB; remove some"
         ));
     }
     for (header, value) in &mut headers {

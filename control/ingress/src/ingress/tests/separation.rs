@@ -166,3 +166,17 @@ fn tenants_ingress_pays_for_what_it_would_multiply() {
         world.expect(&[("http://www.shop.example/", "shop/web 1 /")]);
     }
 }
+
+#[test]
+fn tenants_custom_headers_have_at_most_64_kib() {
+    let mut world = World::new();
+    make_tenant(&mut world, "shop", HOST);
+    let map = json!({"data": {"X-Team": "x".repeat(64 << 10)}});
+    let map = Serialized(map.to_string().into());
+    let key = named("shop/headers").key(&kinds::CONFIG_MAP);
+    world.cache.others.set(&key, Some(Arc::new(map)));
+    let annotations = json!({"custom-headers": "headers"});
+    world.ingress("shop/web", annotations, root_of(HOST));
+    world.expect(&[(URL, "503")]);
+    assert!(world.message("shop/web").contains("64 KiB"));
+}
