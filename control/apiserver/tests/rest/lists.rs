@@ -266,3 +266,20 @@ async fn table_comes_in_the_version_asked_for() {
         assert_eq!(table["columnDefinitions"][0]["name"], "Name");
     }
 }
+
+#[tokio::test]
+async fn tables_and_metadata_hold_any_number_of_items() {
+    let server = Server::start().await;
+    let client = server.admin();
+    with_config_maps(&client, &["a", "b", "c"]).await;
+    let metadata = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
+    for (accept, member) in [(TABLE, "rows"), (metadata, "items")] {
+        for (query, count) in [("labelSelector=none", 0), ("limit=2", 2)] {
+            let path = format!("{CONFIG_MAPS}?{query}");
+            let answer = client.send("GET", &path, &[("accept", accept)], "").await;
+            let list = answer.expect(200);
+            assert_eq!(list[member].as_array().map(Vec::len), Some(count));
+            assert_eq!(list["metadata"]["continue"].is_string(), count > 0);
+        }
+    }
+}

@@ -234,3 +234,27 @@ async fn long_command_ends_its_list_and_a_huge_one_the_connection() {
     let ended = timeout(TIMEOUT, page.0.read_to_end(&mut rest)).await;
     assert!(ended.is_ok(), "the member waits for the message");
 }
+
+#[tokio::test]
+async fn user_whose_lists_take_too_much_memory_is_refused() {
+    let server = Server::start().await;
+    bind(&server.admin(), "view", "jane").await.expect(201);
+    let mut page = Page::open(&server.client("jane", None)).await;
+    // Each list counts with 22 MiB for its selector.
+    let source = json!({
+        "kinds": ["v1/pods", "v1/services", "v1/configmaps", "v1/serviceaccounts"],
+        "namespaces": ["default"],
+        "fields": format!("metadata.name!={}", "%".repeat(15_000)),
+    });
+    for id in 1..=30 {
+        page.send(json!({"type": "subscribe", "id": id, "source": source, "view": {"limit": 1}}))
+            .await;
+    }
+    let refusal = loop {
+        let message = page.next().await;
+        if message["type"] == "error" {
+            break message.to_string();
+        }
+    };
+    assert!(refusal.contains("512 MiB of live lists"), "{refusal}");
+}

@@ -244,3 +244,26 @@ async fn tables_name_the_columns_once_and_mark_their_end_in_a_row() {
     let annotations = &end["object"]["rows"][0]["object"]["metadata"]["annotations"];
     assert_eq!(annotations["k8s.io/initial-events-end"], "true");
 }
+
+#[tokio::test]
+async fn large_events_keep_their_order_and_name_the_columns_once() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let accept = "application/json;as=Table;v=v1;g=meta.k8s.io";
+    let path = format!("{CONFIG_MAPS}?watch=true");
+    let mut watch = client.watch_as(&path, accept).await;
+    let large = json!({"metadata": {"name": "a"}, "data": {"a": "x".repeat(20_000)}});
+    client.post(CONFIG_MAPS, &large).await.expect(201);
+    create(&client, "b", "x").await;
+    client.delete(&format!("{CONFIG_MAPS}/a")).await.expect(200);
+    for (kind, name, has_columns) in [
+        ("ADDED", "a", true),
+        ("ADDED", "b", false),
+        ("DELETED", "a", false),
+    ] {
+        let event = watch.next().await.unwrap();
+        assert_eq!(event["type"], kind);
+        assert_eq!(event["object"]["rows"][0]["cells"][0], name);
+        assert_eq!(event["object"]["columnDefinitions"].is_array(), has_columns);
+    }
+}
