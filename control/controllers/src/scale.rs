@@ -10,7 +10,7 @@ use fairlead_api::{
 use fairlead_objects::{ObjectName, WriteError};
 use serde_json::Value;
 
-use crate::controller::Context;
+use crate::{controller::Context, tenant::is_tenant};
 
 /// How large an object is, and which pods are its own.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ pub(crate) fn split(api_version: &str) -> (&str, &str) {
 
 impl Scaled {
     /// # Errors
-    /// The kind is unknown, is cluster-scoped or has no scale, or the object is missing.
+    /// The kind is unknown or has no scale, the object is missing, or a tenant names a cluster-scoped kind.
     pub(crate) fn find(
         context: &Context,
         api_version: &str,
@@ -55,8 +55,10 @@ impl Scaled {
         let resource = catalog.by_kind(group, version, kind);
         let resource = resource
             .ok_or_else(|| format!("no matches for kind {kind:?} in version {api_version:?}"))?;
-        // Such an object's key has no namespace, so every namespace's autoscalers would reach it.
-        if !resource.is_namespaced() {
+        // Such an object's key has no namespace, so every tenant's autoscalers would reach it.
+        let cache = context.cache();
+        let home = cache.namespaces.get(&ObjectName::cluster(&name.namespace));
+        if !resource.is_namespaced() && home.is_some_and(|home| is_tenant(home)) {
             return Err(format!(
                 "{} are in no namespace: name an object of this namespace",
                 resource.qualified_plural()
@@ -87,7 +89,7 @@ impl Scaled {
                 .unwrap_or_default(),
             is_asleep: object["metadata"]["annotations"][AWAKE_REPLICAS].is_string(),
             may_sleep: crate::sleep::governs(
-                &context.cache(),
+                &cache,
                 &name.namespace,
                 metadata::text(&object, "uid").unwrap_or_default(),
             ),

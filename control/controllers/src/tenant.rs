@@ -113,7 +113,7 @@ async fn keep<K: Object>(
     }
 }
 
-fn is_tenant(namespace: &Namespace) -> bool {
+pub(crate) fn is_tenant(namespace: &Namespace) -> bool {
     let labels = namespace.metadata.labels.as_ref();
     let label = labels.and_then(|labels| labels.get(tenancy::TENANT));
     tenancy::is_tenant(label.map(String::as_str))

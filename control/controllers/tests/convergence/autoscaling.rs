@@ -4,11 +4,11 @@ use fairlead_api::k8s_openapi::{
     api::{
         apps::v1::Deployment,
         autoscaling::v2::HorizontalPodAutoscaler,
-        core::v1::{Pod, Service},
+        core::v1::{Namespace, Pod, Service},
     },
     kube_aggregator::pkg::apis::apiregistration::v1::APIService,
 };
-use fairlead_objects::Object;
+use fairlead_objects::{Object, ObjectName};
 use serde_json::{Value, json};
 
 use crate::{Cluster, deployment, https, is_rolled_out, web};
@@ -125,12 +125,20 @@ async fn deployment_follows_the_metrics_of_an_adapter() {
         .until("the value of one pod", || says("9900m"))
         .await;
 
+    let tenant = json!({"metadata": {"name": "shop", "labels": {"fairlead.io/tenant": "true"}}});
+    cluster.create::<Namespace>(tenant).await;
     let node = json!({"apiVersion": "v1", "kind": "Node", "name": "n1"});
-    let patch = json!({"spec": {"scaleTargetRef": node}});
     cluster
-        .patch::<HorizontalPodAutoscaler>(&web(), patch)
+        .create::<HorizontalPodAutoscaler>(json!({
+            "metadata": {"name": "node", "namespace": "shop"},
+            "spec": {"scaleTargetRef": node, "maxReplicas": 9},
+        }))
         .await;
-    cluster
-        .until("a refusal", || says("are in no namespace"))
-        .await;
+    let is_refused = || {
+        let name = ObjectName::new("shop", "node");
+        let found = cluster.writer.get::<HorizontalPodAutoscaler>(&name);
+        let status = json!(found.unwrap()?.status).to_string();
+        status.contains("are in no namespace").then_some(())
+    };
+    cluster.until("a refusal", is_refused).await;
 }
