@@ -102,6 +102,14 @@ impl Ingresses {
         }));
         let have_rights_changed = !Arc::ptr_eq(&self.rights, rights);
         if have_rights_changed {
+            // Only a tenant's chain has a limit.
+            let is_affected = |secret: &&ObjectName| {
+                self.rights.is_tenant(&secret.namespace) != rights.is_tenant(&secret.namespace)
+            };
+            let secrets = self.certificates.keys().chain(&self.default_secret);
+            outdated
+                .secrets
+                .extend(secrets.filter(is_affected).cloned());
             self.rights = Arc::clone(rights);
             unread.extend(self.entries.keys().cloned());
         }
@@ -165,7 +173,8 @@ impl Ingresses {
         for name in secrets {
             needs.push(Need::Secret(name.clone()));
             if let Some(known) = self.certificates.get_mut(name) {
-                let current = secret::certificate(now, name);
+                let current =
+                    secret::certificate(now, name, self.rights.is_tenant(&name.namespace));
                 match (&*known, &current) {
                     (Ok(earlier), Ok(renewed)) => {
                         draft.refresh(Arc::clone(renewed));
@@ -308,7 +317,10 @@ impl Ingresses {
         if name == self.default_secret && !has_changed {
             return;
         }
-        let found = name.as_ref().map(|name| secret::certificate(cache, name));
+        let read = |name: &ObjectName| {
+            secret::certificate(cache, name, self.rights.is_tenant(&name.namespace))
+        };
+        let found = name.as_ref().map(read);
         let found = found.transpose();
         let notice = found.as_ref().err().map(|why| Notice {
             reason: "BadCertificate",

@@ -7,11 +7,10 @@ use fairlead_proto_proxy::Item;
 use super::{condition::Problem, input::Input};
 use crate::authorities::Trust;
 
-/// By the object.
+/// By the object, and by whether it is a tenant's.
 #[derive(Default)]
 pub(super) struct Decoded {
-    pub(super) certificates: BTreeMap<Input, Result<Arc<Item>, String>>,
-    /// Also by whether the object is a tenant's.
+    pub(super) certificates: BTreeMap<(Input, bool), Result<Arc<Item>, String>>,
     pub(super) authorities: BTreeMap<(Input, bool), Result<Trust, Untrusted>>,
 }
 
@@ -25,14 +24,14 @@ pub(super) struct Untrusted {
 
 impl Decoded {
     pub(super) fn forget(&mut self, object: &Input) {
-        self.certificates.remove(object);
         for is_tenants in [false, true] {
+            self.certificates.remove(&(object.clone(), is_tenants));
             self.authorities.remove(&(object.clone(), is_tenants));
         }
     }
 
     pub(super) fn retain(&mut self, is_read: impl Fn(&Input) -> bool) {
-        self.certificates.retain(|object, _| is_read(object));
+        self.certificates.retain(|(object, _), _| is_read(object));
         self.authorities.retain(|(object, _), _| is_read(object));
     }
 }

@@ -80,12 +80,13 @@ pub(super) fn certificate(
     invalid: &'static str,
 ) -> Result<Arc<Item>, Problem> {
     let (name, _) = follow(reader, from, reference, &["Secret"], invalid)?;
+    let is_tenants = reader.is_tenant(&name.namespace);
     let cache = reader.read(Input::Secret(name.clone()));
     let known = reader
         .decoded
         .certificates
-        .entry(Input::Secret(name.clone()));
-    let found = known.or_insert_with(|| secret::certificate(cache, &name));
+        .entry((Input::Secret(name.clone()), is_tenants));
+    let found = known.or_insert_with(|| secret::certificate(cache, &name, is_tenants));
     found.clone().map_err(|why| Problem::new(invalid, why))
 }
 

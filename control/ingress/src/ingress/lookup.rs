@@ -79,8 +79,9 @@ impl<'a> Lookup<'a> {
     pub(super) fn certificate(&mut self, name: &str) -> Result<ObjectName, String> {
         let (cache, name) = (self.cache, ObjectName::new(self.namespace, name));
         self.needs.insert(Need::Certificate(name.clone()));
+        let is_tenants = self.is_tenants();
         let known = self.certificates.entry(name.clone());
-        match known.or_insert_with(|| secret::certificate(cache, &name)) {
+        match known.or_insert_with(|| secret::certificate(cache, &name, is_tenants)) {
             Ok(_) => Ok(name),
             Err(why) => Err(why.clone()),
         }

@@ -187,7 +187,8 @@ fn upstream_tls(
     if let Some(name) = options.text(Key::ProxySslSecret) {
         let (secret, cache) = (lookup.secret(name), lookup.cache);
         if secret::texts(cache, &secret)?.contains_key("tls.key") {
-            tls.client_certificate = part.add_item(secret::certificate(cache, &secret)?);
+            tls.client_certificate =
+                part.add_item(secret::certificate(cache, &secret, lookup.is_tenants())?);
         }
         if options.is_on(Key::ProxySslVerify) {
             let found = secret::authorities(cache, &secret, lookup.is_tenants());

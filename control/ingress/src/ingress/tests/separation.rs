@@ -180,3 +180,22 @@ fn tenants_custom_headers_have_at_most_64_kib() {
     world.expect(&[(URL, "503")]);
     assert!(world.message("shop/web").contains("64 KiB"));
 }
+
+#[test]
+fn chain_over_64_kib_is_refused_only_to_a_tenant() {
+    let (mut world, leaf) = (World::new(), leaf());
+    let chain = leaf.certificate_pem.as_str().repeat(400);
+    let entries = [
+        ("tls.crt", chain.as_str()),
+        ("tls.key", leaf.key_pem.as_str()),
+    ];
+    world.secret("shop/tls", &entries);
+    world.ingress("shop/web", json!({}), with_tls(root_of(HOST), "tls"));
+    assert_eq!(
+        world.secure_site(HOST).certificates,
+        ["certificate/shop/tls"]
+    );
+    make_tenant(&mut world, "shop", HOST);
+    assert_eq!(world.reasons("shop/web"), ["BadCertificate"]);
+    assert!(world.message("shop/web").contains("64 KiB"));
+}
