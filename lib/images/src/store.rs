@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fs, io};
 
@@ -57,6 +57,8 @@ pub struct Images {
     unpacking: pull::Turns,
     changed: watch::Sender<u64>,
     full_disk: FullDisk,
+    /// See [`Self::set_promised_bytes`].
+    promised_bytes: AtomicU64,
 }
 
 struct State {
@@ -133,6 +135,7 @@ impl Images {
             in_use,
             state: Mutex::new(state),
             full_disk: FullDisk::default(),
+            promised_bytes: AtomicU64::new(0),
             importing: tokio::sync::Mutex::default(),
             sweeping: tokio::sync::Mutex::default(),
             unpacking: pull::Turns::default(),

@@ -56,10 +56,12 @@ pub(crate) async fn keep(shared: Arc<Shared>, victims: mpsc::UnboundedSender<Str
     loop {
         let own = Arc::clone(&shared);
         let look = move || {
+            own.images.set_promised_bytes(own.storage.discarded_bytes());
             let room_bytes = own.room_bytes();
             (room_bytes, (room_bytes == 0).then(|| own.tenants_bytes()))
         };
         let (room_bytes, used) = if shared.tenants.is_empty() {
+            shared.images.set_promised_bytes(0);
             (u64::MAX, None)
         } else {
             spawn_blocking(look).await.unwrap_or_default()

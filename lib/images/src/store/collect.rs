@@ -71,13 +71,14 @@ impl Images {
         let in_use = self.layers_in_use().await?;
         self.state().index.touch(&in_use, Timestamp::now());
         self.sweep(Spare::RecentExcept(Vec::new())).await?;
-        if !is_fuller_than(&self.dir, settings.gc_high_percent)? {
+        let promised_bytes = self.promised_bytes.load(Ordering::Relaxed);
+        if !is_fuller_with(promised_bytes, &self.dir, settings.gc_high_percent)? {
             self.full_disk.clear();
             return Ok(());
         }
         self.sweep(Spare::Nothing).await?;
         let unused_min = SignedDuration::from_secs(settings.gc_unused_seconds.into());
-        while is_fuller_than(&self.dir, settings.gc_low_percent)? {
+        while is_fuller_with(promised_bytes, &self.dir, settings.gc_low_percent)? {
             let victim = self.change(|index| {
                 let name = index.victim(&in_use, unused_min, Timestamp::now())?;
                 index.remove_pulled(&name).map(|_| name)
@@ -121,9 +122,15 @@ impl Images {
 /// # Errors
 /// The directory is missing.
 pub fn is_fuller_than(dir: &Path, percent: u8) -> Result<bool, Error> {
+    is_fuller_with(0, dir, percent)
+}
+
+fn is_fuller_with(promised_bytes: u64, dir: &Path, percent: u8) -> Result<bool, Error> {
     let disk = nix::sys::statvfs::statvfs(dir);
     let disk = disk.map_err(|error| cannot("measure", dir)(error.into()))?;
-    let used = disk.blocks().saturating_sub(disk.blocks_available());
+    let promised = promised_bytes / disk.fragment_size().max(1);
+    let free = disk.blocks_available().saturating_sub(promised);
+    let used = disk.blocks().saturating_sub(free);
     Ok(u128::from(used) * 100 > u128::from(disk.blocks()) * u128::from(percent))
 }
 

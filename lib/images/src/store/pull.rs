@@ -111,7 +111,7 @@ impl Images {
         let fetched = tokio::select! {
             biased;
             fetched = self.fetch_layers(&sources, layers, &config.diff_ids, &open, progress) => Ok(fetched),
-            error = room::runs_out(&self.dir, &self.access.settings, progress) => Err(error),
+            error = room::runs_out(self, progress) => Err(error),
         };
         match fetched {
             Ok(fetched) => fetched?,

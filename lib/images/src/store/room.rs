@@ -1,10 +1,10 @@
 //! Ends a pull before it fills the disk so far that the node evicts pods.
 
-use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::Images;
-use crate::{Error, Progress, Settings};
+use crate::{Error, Progress};
 
 const LOOK_PERIOD: Duration = Duration::from_millis(100);
 /// A pull may always use this much, so that a nearly full node can still get a small image.
@@ -19,18 +19,22 @@ const PATIENCE: Duration = Duration::from_secs(3);
 struct Supply {
     total: u64,
     free: u64,
+    /// The part of `free` that counts as used.
+    promised: u64,
 }
 
 impl Supply {
-    fn at(dir: &Path) -> Option<[Self; 2]> {
-        let disk = rustix::fs::statvfs(dir).ok()?;
+    fn of(images: &Images) -> Option<[Self; 2]> {
+        let disk = rustix::fs::statvfs(&images.dir).ok()?;
         let bytes = Self {
             total: disk.f_blocks.saturating_mul(disk.f_frsize),
             free: disk.f_bavail.saturating_mul(disk.f_frsize),
+            promised: images.promised_bytes.load(Ordering::Relaxed),
         };
         let inodes = Self {
             total: disk.f_files,
             free: disk.f_ffree,
+            promised: 0,
         };
         Some([bytes, inodes])
     }
@@ -41,17 +45,23 @@ impl Supply {
     }
 
     fn is_short(self, threshold_percent: u8) -> bool {
-        threshold_percent > 0 && self.free < self.total / 100 * (u64::from(threshold_percent) + 1)
+        let free = self.free.saturating_sub(self.promised);
+        threshold_percent > 0 && free < self.total / 100 * (u64::from(threshold_percent) + 1)
     }
 }
 
 impl Images {
+    /// Sets the free space that the node counts as used when it evicts pods. Pulls and collections then count it too.
+    pub fn set_promised_bytes(&self, bytes: u64) {
+        self.promised_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Call it before a tenant's pull. Every pull may use a little of a nearly full disk, so many would fill it.
     ///
     /// # Errors
     /// The free space or the free inodes are within 1 % of the eviction's threshold, or below it.
     pub fn require_room_for_tenant(&self) -> Result<(), Error> {
-        let Some([bytes, inodes]) = Supply::at(&self.dir) else {
+        let Some([bytes, inodes]) = Supply::of(self) else {
             return Ok(());
         };
         let settings = &self.access.settings;
@@ -73,15 +83,16 @@ impl Images {
 
 /// Returns when a pull that starts now must end. It watches the file system and not the pull, because downloads, sparse
 /// files and links to lower layers all take more space than their tar says.
-pub(super) async fn runs_out(dir: &Path, settings: &Settings, progress: &Progress) -> Error {
+pub(super) async fn runs_out(images: &Images, progress: &Progress) -> Error {
+    let settings = &images.access.settings;
     let kinds = [
         ("space", GRANTED_BYTES, settings.eviction_disk_percent),
         ("inodes", GRANTED_INODES, settings.eviction_inodes_percent),
     ];
-    let (start, mut had_room) = (Supply::at(dir), Instant::now());
+    let (start, mut had_room) = (Supply::of(images), Instant::now());
     loop {
         tokio::time::sleep(LOOK_PERIOD).await;
-        let lack = start.zip(Supply::at(dir)).and_then(|(start, now)| {
+        let lack = start.zip(Supply::of(images)).and_then(|(start, now)| {
             let mut all = kinds.into_iter().enumerate();
             all.find(|&(index, (_, granted, percent))| {
                 now[index].runs_out(start[index], granted, percent)
@@ -104,11 +115,37 @@ pub(super) async fn runs_out(dir: &Path, settings: &Settings, progress: &Progres
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
+
     use super::*;
+    use crate::Settings;
+
+    #[tokio::test]
+    async fn promised_space_stops_a_tenants_pull_and_starts_a_collection() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = Settings {
+            eviction_disk_percent: 1,
+            ..Settings::default()
+        };
+        let unused = Arc::new(|| Ok(BTreeSet::new()));
+        let images = Images::open(dir.path(), settings, Vec::new(), unused).unwrap();
+        let partial = images.blobs.dir.join("partial");
+        std::fs::write(&partial, "").unwrap();
+        images.set_promised_bytes(u64::MAX);
+        let refusal = images.require_room_for_tenant().unwrap_err();
+        assert!(refusal.to_string().contains("disk's space"), "{refusal}");
+        images.collect().await.unwrap();
+        assert!(!partial.exists());
+    }
 
     #[test]
     fn large_pull_ends_just_before_the_eviction() {
-        let supply = |free| Supply { total: 1000, free };
+        let supply = |free| Supply {
+            total: 1000,
+            free,
+            promised: 0,
+        };
         for (before, now, threshold_percent, expected) in [
             (900, 110, 10, false),
             (900, 109, 10, true),
