@@ -7,9 +7,12 @@ mod proxy;
 mod storage;
 mod uplinks;
 
+use std::collections::HashSet;
+
 use fairlead_access::node::{Way, may_tell_of, restrict_node, restrict_pod_status};
 use fairlead_api::{
     conditions::keep_time_or_none,
+    decode::weight,
     footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
     kinds,
 };
@@ -30,6 +33,10 @@ use crate::nodes::note_new_addresses;
 const LEASES: &str = "kube-node-lease";
 /// The codes of a write that would make its object too large or invalid.
 const UNFIT: [u16; 2] = [413, 422];
+/// By [`weight`]. The largest status of a pod that the store takes weighs about half of it.
+const WEIGHT_BYTES_MAX: usize = 64 << 20;
+/// Of one report. Each is compared with all stored ones. An agent reports about ten.
+const CONDITIONS_MAX: usize = 64;
 
 /// Why a report was not taken.
 #[derive(Debug, thiserror::Error)]
@@ -169,6 +176,8 @@ impl Reports {
     }
 
     async fn warn_on_node(&self, reason: &str, message: String) {
+        // A report can cause many warnings, each decodes the Node, and one that is dropped waits for nothing.
+        tokio::task::yield_now().await;
         let node = self.writer.get::<Node>(&ObjectName::cluster(&self.node));
         let Some(about) = node.ok().flatten().map(|node| About::object(&node)) else {
             return;
@@ -370,11 +379,26 @@ impl Reports {
         what: &'static str,
         json: &[u8],
     ) -> Result<T, Error> {
-        serde_json::from_slice(json).map_err(|source| Error::Decode {
+        self.check_weight(what, weight::of_json(json))?;
+        serde_json::from_slice(json).map_err(|source| self.unreadable(what, source))
+    }
+
+    /// Three bytes of a report can make a struct of a kilobyte.
+    fn check_weight(&self, what: &'static str, bytes: usize) -> Result<(), Error> {
+        if bytes <= WEIGHT_BYTES_MAX {
+            return Ok(());
+        }
+        let mib = WEIGHT_BYTES_MAX >> 20;
+        let why = format!("it would take more than {mib} MiB once decoded; shorten it");
+        Err(self.unreadable(what, serde::de::Error::custom(why)))
+    }
+
+    fn unreadable(&self, what: &'static str, source: serde_json::Error) -> Error {
+        Error::Decode {
             what,
             node: self.node.clone(),
             source,
-        })
+        }
     }
 
     /// A report about a deleted object is only late, so it is no error.
@@ -443,6 +467,7 @@ fn node_conditions(
         fairlead_api::source_filter::FILTERED,
     ];
     let (mut conditions, mut reported) = (Vec::new(), reported.unwrap_or_default());
+    reported.truncate(CONDITIONS_MAX);
     for old in old.into_iter().flatten() {
         match reported.iter_mut().find(|new| new.type_ == old.type_) {
             Some(new) => keep_time_or_none(new, [&old]),
@@ -485,18 +510,20 @@ fn without_gates(pod: &Pod, mut reported: PodStatus) -> PodStatus {
         .spec
         .iter()
         .flat_map(|spec| spec.readiness_gates.iter().flatten());
-    for gate in gates.filter(|gate| !OWN.contains(&gate.condition_type.as_str())) {
-        if let Some(conditions) = &mut reported.conditions {
-            conditions.retain(|condition| condition.type_ != gate.condition_type);
-        }
+    let gates = gates.map(|gate| gate.condition_type.as_str());
+    let gates: HashSet<&str> = gates.filter(|gate| !OWN.contains(gate)).collect();
+    if let Some(conditions) = &mut reported.conditions {
+        conditions.retain(|condition| !gates.contains(condition.type_.as_str()));
     }
     reported
 }
 
 fn merged(old: PodStatus, mut new: PodStatus) -> PodStatus {
     let mut conditions = new.conditions.take().unwrap_or_default();
+    conditions.truncate(CONDITIONS_MAX);
+    let reported_count = conditions.len();
     for condition in old.conditions.into_iter().flatten() {
-        match conditions
+        match conditions[..reported_count]
             .iter_mut()
             .find(|reported| reported.type_ == condition.type_)
         {
@@ -530,7 +557,7 @@ fn path_of_container(pod: &Pod, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -545,6 +572,20 @@ mod tests {
         let reported = json!({"conditions": [condition("Ready", 2026)]});
         set_node_status(&mut node, &serde_json::from_value(reported).unwrap());
         assert_eq!(json!(node.status), json!({"conditions": [foreign, ready]}));
+    }
+
+    #[test]
+    fn report_adds_few_conditions() {
+        let many = (0..1000).map(|number| json!({"type": number.to_string(), "status": "True"}));
+        let status = json!({"conditions": Value::from_iter(many)});
+        let of_pod = merged(
+            PodStatus::default(),
+            serde_json::from_value(status.clone()).unwrap(),
+        );
+        assert_eq!(of_pod.conditions.unwrap().len(), 64);
+        let mut node = Node::default();
+        set_node_status(&mut node, &serde_json::from_value(status).unwrap());
+        assert_eq!(node.status.unwrap().conditions.unwrap().len(), 64);
     }
 
     #[test]

@@ -241,7 +241,12 @@ async fn take(
                 Ok(())
             }
             // A write's future is large, and an idle session must not hold room for it.
-            report => Box::pin(write(&mut reports, shared, report)).await,
+            report => {
+                let written = Box::pin(write(&mut reports, shared, report)).await;
+                // A report that changes nothing waits for nothing, so a queue of them would keep the thread.
+                tokio::task::yield_now().await;
+                written
+            }
         };
         if let Err(cause) = taken {
             // The agent cannot tell whether the report was written, so it repeats it in a new session.

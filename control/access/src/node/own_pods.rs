@@ -15,6 +15,9 @@ use super::{
     references::{decode, is_on, pod, texts_at, values_at},
 };
 
+/// Of a pod, or of its host. An agent reports one of each family, and repeats the first.
+const ADDRESSES_MAX: usize = 16;
+
 /// Takes back the addresses in `new` that are not the node's to give, and returns a sentence for each field. `pod`
 /// still has its earlier status.
 ///
@@ -33,6 +36,15 @@ pub fn restrict_pod_status(
     } else {
         old
     };
+    if pod_addresses(new).len().max(host_addresses(new).len()) > ADDRESSES_MAX {
+        new.pod_ip.clone_from(&known.pod_ip);
+        new.pod_ips.clone_from(&known.pod_ips);
+        new.host_ip.clone_from(&known.host_ip);
+        new.host_ips.clone_from(&known.host_ips);
+        return vec![format!(
+            "node {node:?} is not allowed to report more than {ADDRESSES_MAX} addresses of a pod or of its host"
+        )];
+    }
     let [of_pod, of_host] = [pod_addresses, host_addresses].map(|addresses| {
         let mut added = addresses(new);
         added.retain(|address| !addresses(known).contains(address));

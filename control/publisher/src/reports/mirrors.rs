@@ -2,6 +2,7 @@
 
 use fairlead_access::node::MirrorConsent;
 use fairlead_api::{
+    decode::weight,
     kinds::{
         POD,
         pod::mirror::{self, MIRROR_ANNOTATION},
@@ -18,11 +19,15 @@ use super::{Error, Reports};
 
 /// Every node's state has an endpoint for each of them.
 const MIRRORS_MAX: usize = 128;
+/// The static pods of one report that are read. A refused one takes no place among the mirrors, but it costs time.
+const READ_MAX: usize = 2 * MIRRORS_MAX;
 
 impl Reports {
     /// Removes the node's mirror pods that show none of its static pods or were deleted, and creates the missing ones.
     pub(crate) async fn static_pods(&self, report: &StaticPods) -> Result<(), Error> {
-        let pods = report.pods_json.iter();
+        let pods = report.pods_json.iter().take(READ_MAX);
+        let bytes = pods.clone().map(|json| weight::of_json(json)).sum();
+        self.check_weight("the list of static pods", bytes)?;
         let mut wanted: Vec<Value> = pods
             .map(|json| self.decode("a static pod", json))
             .collect::<Result<_, _>>()?;

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_api::storage::{self, RESIZE_PENDING, SELECTED_NODE, local};
+use fairlead_api::{
+    decode::weight::VALUE_BYTES,
+    storage::{self, RESIZE_PENDING, SELECTED_NODE, local},
+};
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, WriteError};
 use fairlead_proto_node::{CsiDriver, NodeStorage, VolumeStatus};
 use k8s_openapi::{
@@ -24,6 +27,10 @@ impl Reports {
 
     /// Takes the node's drivers into its CSINode and its labels, and the volumes in use into its status.
     pub(crate) async fn node_storage(&self, report: &NodeStorage) -> Result<(), Error> {
+        let drivers = report.drivers.iter();
+        let values: usize = drivers.map(|driver| 1 + driver.topology.len()).sum();
+        let bytes = (values + report.volumes_in_use.len()) * VALUE_BYTES;
+        self.check_weight("the list of drivers and volumes", bytes)?;
         self.done_or_refused(self.take_node_storage(report).await)
     }
 

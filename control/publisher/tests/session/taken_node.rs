@@ -176,6 +176,17 @@ async fn pod_has_only_addresses_that_its_node_may_give() {
         assert_eq!(found, [is_taken; 2], "{namespace} {address}");
     }
     told(&control, "n1", "10.244.2.5").await;
+
+    let pod = control.pod("many", "n1").await;
+    let status = json!({"podIPs": vec![json!({"ip": "10.244.1.6"}); 17]});
+    let report = node::PodStatus {
+        namespace: pod.object_name().namespace,
+        name: pod.object_name().name,
+        uid: pod.uid().to_owned(),
+        status_json: status.to_string().into(),
+    };
+    agent.say(Message::PodStatus(report)).await;
+    told(&control, "n1", "more than 16 addresses").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -405,4 +416,22 @@ async fn report_with_a_value_that_clients_cannot_read_is_refused() {
     told(&control, "n1", "faulty value").await;
     let node = json!(stored(&control, "n1")).to_string();
     assert!(!node.contains("plenty") && !node.contains("zzz"), "{node}");
+}
+
+async fn refusal_of(control: &Control, hello: Hello) -> String {
+    let channel = control.channel(Some("system:node:n1")).await;
+    let refusal = Agent::connect_with(channel, "n1", hello).await.err();
+    refusal.unwrap().message().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hello_with_too_many_parts_is_refused() {
+    let control = Control::start().await;
+    let images = "{},".repeat(70_000);
+    let hello = Hello {
+        node_json: format!(r#"{{"status": {{"images": [{images}{{}}]}}}}"#).into(),
+        ..Hello::default()
+    };
+    let why = refusal_of(&control, hello).await;
+    assert!(why.contains("more than 64 MiB"), "{why}");
 }
