@@ -20,6 +20,10 @@ use crate::{
     tokens,
 };
 
+/// The names of a node's authorities are stored, and read at each of its calls. It has two during a rotation.
+const AUTHORITIES_MAX: usize = 16;
+const AUTHORITY_BYTES_MAX: usize = 256;
+
 /// Decides who may join the cluster as a node, and stay in it.
 #[async_trait]
 pub trait Enrollment: Send + Sync {
@@ -106,6 +110,13 @@ impl Node for NodeService {
                 hello.node_name
             );
             return Err(Status::permission_denied(message));
+        }
+        let is_long = |name: &String| name.len() > AUTHORITY_BYTES_MAX;
+        if hello.authorities.len() > AUTHORITIES_MAX || hello.authorities.iter().any(is_long) {
+            return Err(Status::invalid_argument(format!(
+                "a node may trust {AUTHORITIES_MAX} authorities, with names of {AUTHORITY_BYTES_MAX} bytes: run \
+                 `fairlead-agent rejoin`"
+            )));
         }
         let lease_seconds = i32::try_from(self.shared.config.lease.as_secs()).unwrap_or(i32::MAX);
         let mut reports = Reports::new(

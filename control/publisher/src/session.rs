@@ -41,6 +41,9 @@ const REFUSED_WAIT: Duration = Duration::from_secs(5);
 /// How long reports wait for a new leader's first state.
 const FIRST_STATE_WAIT: Duration = Duration::from_secs(5);
 
+/// Of a node's reason for refusing a state. Each list of the nodes' progress copies it.
+const ERROR_BYTES_MAX: usize = 16 << 10;
+
 /// What a session works with.
 pub(crate) struct Session {
     pub(crate) shared: Arc<Shared>,
@@ -217,7 +220,9 @@ async fn take(
             },
         };
         let taken = match message {
-            agent_message::Message::Acknowledgement(ack) => {
+            agent_message::Message::Acknowledgement(mut ack) => {
+                let end = ack.error.floor_char_boundary(ERROR_BYTES_MAX);
+                ack.error.truncate(end);
                 if ack.failed_generation != 0 {
                     warn!(
                         node,

@@ -434,4 +434,13 @@ async fn hello_with_too_many_parts_is_refused() {
     };
     let why = refusal_of(&control, hello).await;
     assert!(why.contains("more than 64 MiB"), "{why}");
+
+    for authorities in [vec![String::new(); 17], vec!["x".repeat(257)]] {
+        let hello = Hello {
+            authorities,
+            ..Hello::default()
+        };
+        let why = refusal_of(&control, hello).await;
+        assert!(why.contains("16 authorities"), "{why}");
+    }
 }
