@@ -136,6 +136,7 @@ fn unpack(
     let unfinished = layers_dir.join(format!("{UNFINISHED}{}", std::process::id()));
     let root = prepare(&unfinished, layers_dir, below).map_err(cannot("prepare", &unfinished))?;
     let counted = in_child(|| {
+        tally.limit_memory()?;
         let root = jail::enter(&unfinished, &root)?;
         let mut tar = Hashing::new(Counted(compression::decompress(blob)?, &mut tally.bytes));
         layer::unpack(&mut tar, &root, &mut tally.files)?;

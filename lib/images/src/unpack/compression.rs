@@ -1,12 +1,15 @@
 //! Layers' compression, recognised by content: media types are often wrong.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 const BUFFER_BYTES: usize = 128 * 1024;
+const TOO_LARGE: &str =
+    "the layer is damaged, or needs too much memory: compress it with a window of at most 128 MiB";
 
 /// Reads all frames of a zstd stream, and passes over skippable ones (RFC 8878 §3.1), which `zstd:chunked`
 /// layers contain.
@@ -63,8 +66,11 @@ impl<R: BufRead> Read for Zstd<R> {
             } else if self.frame.is_finished() {
                 self.is_in_frame = false;
             } else {
-                self.frame
-                    .decode_blocks(&mut self.source, BlockDecodingStrategy::UptoBlocks(1))
+                let one = BlockDecodingStrategy::UptoBlocks(1);
+                let decode = || self.frame.decode_blocks(&mut self.source, one);
+                // ruzstd panics if it gets no memory.
+                catch_unwind(AssertUnwindSafe(decode))
+                    .map_err(|_printed| io::Error::other(TOO_LARGE))?
                     .map_err(|error| io::Error::other(error.to_string()))?;
             }
         }
