@@ -5,11 +5,11 @@ use std::{
     net::IpAddr,
 };
 
-use fairlead_objects::{Object, ObjectName};
+use fairlead_objects::Object;
 use k8s_openapi::api::core::v1::Service;
 
 use super::{
-    demand::{Family, Shortfall, Wish, external_ips},
+    demand::{Family, Shortfall, Wish, external_ips, unheld_ingress},
     pools::{Pool, Pools},
     sharing::Terms,
 };
@@ -19,7 +19,7 @@ pub(super) struct Taken<'a> {
     /// Addresses of other owners, which cannot be shared.
     reserved: &'a BTreeSet<IpAddr>,
     holders: BTreeMap<IpAddr, Vec<&'a Service>>,
-    /// The Services that name an address in `externalIPs`.
+    /// The Services that are served at an address without holding it, such as one of their `externalIPs`.
     external: BTreeMap<IpAddr, Vec<&'a Service>>,
     /// The namespaces that share no address with another. Anybody can guess the key of a shared address.
     tenants: BTreeSet<&'a str>,
@@ -34,7 +34,7 @@ impl<'a> Taken<'a> {
     ) -> Self {
         let mut external: BTreeMap<IpAddr, Vec<&'a Service>> = BTreeMap::new();
         for &service in services {
-            for address in external_ips(service) {
+            for address in external_ips(service).chain(unheld_ingress(service)) {
                 external.entry(address).or_default().push(service);
             }
         }
@@ -67,11 +67,11 @@ impl<'a> Taken<'a> {
         })
     }
 
-    /// A Service of another namespace that named the address in `externalIPs` while no Service held it.
-    fn earlier_owner(&self, address: IpAddr, service: &Service) -> Option<ObjectName> {
+    /// A Service of another namespace that is served at the address while no Service holds it.
+    fn earlier_owner(&self, address: IpAddr, service: &Service) -> Option<&'a Service> {
         let mut owners = self.external.get(&address)?.iter();
         let owner = owners.find(|owner| owner.metadata.namespace != service.metadata.namespace)?;
-        (!self.holders.contains_key(&address)).then(|| owner.object_name())
+        (!self.holders.contains_key(&address)).then_some(*owner)
     }
 
     fn is_free(&self, address: IpAddr) -> bool {
@@ -131,7 +131,12 @@ impl<'a> Taken<'a> {
             pools.permit(service, wish.pool, address)?;
             let obstacle = self.obstacle(address, service).or_else(|| {
                 let owner = self.earlier_owner(address, service)?;
-                Some(format!("{address} is an external IP of service {owner}"))
+                let name = owner.object_name();
+                Some(if unheld_ingress(owner).contains(&address) {
+                    format!("{address} is still in the status of service {name}: wait until that is gone, or ask for another")
+                } else {
+                    format!("{address} is an external IP of service {name}")
+                })
             });
             return obstacle.map_or(Ok(address), |why| Err(Shortfall::new("AddressInUse", why)));
         }

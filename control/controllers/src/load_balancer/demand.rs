@@ -207,6 +207,17 @@ pub(super) fn ingress(service: &Service) -> Vec<IpAddr> {
         .collect()
 }
 
+/// The addresses in the status of a load balancer that is being deleted, or has another class. It holds none of them,
+/// but nodes still serve it there, and prefer it to a younger Service.
+pub(super) fn unheld_ingress(service: &Service) -> Vec<IpAddr> {
+    let is_deleted = service.metadata.deletion_timestamp.is_some();
+    if is_balanced(service) && (is_deleted || !is_load_balancer(service)) {
+        ingress(service)
+    } else {
+        Vec::new()
+    }
+}
+
 /// The address in `spec.loadBalancerIP`.
 pub(super) fn requested(service: &Service) -> Option<&str> {
     let spec = service.spec.as_ref()?;

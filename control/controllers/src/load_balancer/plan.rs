@@ -190,7 +190,7 @@ pub(super) fn plan(
         }
     }
     for service in services {
-        if !is_balanced(service) && !service.is_terminating() && !ingress(service).is_empty() {
+        if !is_balanced(service) && !ingress(service).is_empty() {
             actions.push(Action::Clear {
                 service: service.object_name(),
             });

@@ -176,6 +176,19 @@ fn status_of_another_implementation_is_left_alone() {
 }
 
 #[test]
+fn address_goes_to_nobody_while_a_former_holder_is_served_at_it() {
+    let (at, pool) = ("198.18.100.1", "198.18.100.0/24");
+    let mut deleted = service("a", json!({}));
+    deleted.metadata.deletion_timestamp =
+        serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+    let reclassed = service("a", json!({"loadBalancerClass": "example.com/other"}));
+    for former in [deleted, reclassed] {
+        let services = [with_ingress(former, at), service("b", json!({}))];
+        assert_eq!(check(&services, &[], pool), [assign("b", "198.18.100.2")]);
+    }
+}
+
+#[test]
 fn held_address_missing_from_the_status_is_written_again() {
     let actions = check(
         &[service("a", json!({}))],
