@@ -210,9 +210,13 @@ fn entries_of(spec: &Value) -> usize {
     values(spec) + LOOKUP_ENTRIES * lookups
 }
 
+/// A list within a list counts as a lookup. The annotation's reader takes it for the fields of a rule, a peer or a port.
 fn values(value: &Value) -> usize {
     1 + match value {
-        Value::Array(items) => items.iter().map(values).sum::<usize>(),
+        Value::Array(items) => {
+            let lists = items.iter().filter(|item| item.is_array()).count();
+            LOOKUP_ENTRIES * lists + items.iter().map(values).sum::<usize>()
+        }
         Value::Object(members) => members.values().map(values).sum(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
     }
@@ -261,9 +265,13 @@ mod tests {
 
     #[test]
     fn rules_in_the_annotation_count_too() {
-        let extra = "egress: [{to: [{service: {name: db}}]}]";
-        let policy = json!({"metadata": {"annotations": {EXTRA_RULES: extra}}, "spec": {}});
-        let usage = of(POLICIES, &policy, Timestamp::UNIX_EPOCH);
-        assert_eq!(usage[POLICY_ENTRIES], Quantity::count(108));
+        for (extra, entries) in [
+            ("egress: [{to: [{service: {name: db}}]}]", 108),
+            ("ingress: [[[[null, {}]]]]", 308),
+        ] {
+            let policy = json!({"metadata": {"annotations": {EXTRA_RULES: extra}}, "spec": {}});
+            let usage = of(POLICIES, &policy, Timestamp::UNIX_EPOCH);
+            assert_eq!(usage[POLICY_ENTRIES], Quantity::count(entries), "{extra}");
+        }
     }
 }
