@@ -9,7 +9,7 @@ use super::exec::TIMED_OUT;
 use super::protocol::{EXEC_OUTPUT_BYTES_MAX, Executed};
 
 /// The capacity of the largest pipe (pipe(7)). To read more at once would let a fast writer hold up the shim.
-const PIPE_BYTES_MAX: usize = 1 << 20;
+pub(super) const PIPE_BYTES_MAX: usize = 1 << 20;
 
 /// A command that runs in a container for a client.
 pub(super) struct Execution {

@@ -13,6 +13,7 @@
 mod attachment;
 mod cgroup;
 mod client;
+mod conduit;
 mod confinement;
 mod container;
 mod create;

@@ -1,6 +1,6 @@
 //! An agent's connection that serves one `exec` or `attach`.
 //!
-//! The agent gets the process' descriptors and copies the data itself. It closes the connection when
+//! The agent gets the process' terminal, or pipes that lead to its own. It closes the connection when
 //! its client leaves, and the kernel closes it if the agent dies.
 
 use std::io;
