@@ -1,5 +1,7 @@
 //! The runtime that needs no daemon: a shim of our own for each pod.
 
+mod watchdog;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -19,7 +21,7 @@ use fairlead_shim::protocol::{
     STEPS_CONFINEMENT, STEPS_OWN_PROCESSES, STEPS_STREAMS, STEPS_SYSCTLS, Sandbox,
 };
 use fairlead_shim::{
-    Confinement, Identity, Sealed, Users, image_volumes, open_pid_namespace, seccomp,
+    Confinement, Identity, PodCgroups, Sealed, Users, image_volumes, open_pid_namespace, seccomp,
 };
 use fairlead_stream::Stream;
 use fairlead_stream::pod::StdioOptions;
@@ -35,11 +37,14 @@ use super::{PodState, Process, Runtime, RuntimeError, StartError};
 use crate::Config;
 use crate::spec::{self, ContainerInputs, SpecError};
 use crate::streams::process::{InputEnd, relay};
+use watchdog::Watchdog;
 
 /// How long a shim may take to begin or to end.
 const SHIM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long the shim may take to answer what needs no waiting on its side.
 const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How late the shim of a tenant's pod may be before the agent kills the pod.
+const OVERDUE_MAX: Duration = Duration::from_secs(30);
 
 /// Pods held by shims of this very program.
 pub(crate) struct EmbeddedRuntime {
@@ -47,6 +52,7 @@ pub(crate) struct EmbeddedRuntime {
     images: Arc<Images>,
     /// The shims' program, from the first start of one.
     sealed: OnceCell<Sealed>,
+    watchdog: Watchdog,
 }
 
 /// The image layers of all its containers on the node, including those that have exited.
@@ -65,6 +71,7 @@ impl EmbeddedRuntime {
             config,
             images,
             sealed: OnceCell::new(),
+            watchdog: Watchdog::default(),
         }
     }
 
@@ -167,6 +174,12 @@ impl EmbeddedRuntime {
         fs::read_to_string(self.dir(uid).join(IDENTITY_FILE)).unwrap_or_default()
     }
 
+    /// The pod's cgroups, if it is a tenant's.
+    fn tenants_groups(&self, uid: &str) -> Option<PodCgroups> {
+        let sandbox = read_sandbox(&self.dir(uid)).ok()?;
+        sandbox.is_of_tenant.then_some(sandbox.cgroups)
+    }
+
     async fn wait_for_shim_to_end(&self, uid: &str) -> bool {
         let ended = async {
             while self.living_shim(uid).is_some() {
@@ -251,11 +264,22 @@ impl Runtime for EmbeddedRuntime {
             .subscribe());
         }
         let mut connection = opened.map_err(|error| fail(&error))?;
-        let first = connection
-            .call(&Request::Watch)
-            .await
-            .map_err(|error| fail(&error))?;
-        let Response::State(containers) = first else {
+        let request = Request::Watch;
+        let asked = connection.call(&request);
+        let first = match self.tenants_groups(uid) {
+            None => asked.await,
+            Some(groups) => {
+                let Ok(first) = tokio::time::timeout(OVERDUE_MAX, asked).await else {
+                    watchdog::kill(&self.shim_identity(uid), &groups);
+                    if !self.wait_for_shim_to_end(uid).await {
+                        return Err(fail(&"the pod's shim cannot be killed"));
+                    }
+                    return self.watch(uid).await;
+                };
+                first
+            }
+        };
+        let Response::State(containers) = first.map_err(|error| fail(&error))? else {
             return Err(fail(&"the shim answered something else"));
         };
         let sender = watch::Sender::new(PodState {
@@ -361,6 +385,15 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn stop_container(&self, uid: &str, id: &str, grace_ms: u64) -> Result<(), RuntimeError> {
+        if let Some(groups) = self.tenants_groups(uid)
+            && let Ok(records) = records(&self.dir(uid))
+            && let Some(record) = records.iter().find(|record| record.id == id)
+        {
+            let spec = record.dir(&self.dir(uid)).join(SPEC_FILE);
+            let wait = Duration::from_millis(grace_ms) + OVERDUE_MAX;
+            self.watchdog
+                .expect_end(spec, wait, self.shim_identity(uid), groups);
+        }
         let request = Request::Stop {
             id: id.to_owned(),
             grace_ms,
@@ -442,17 +475,13 @@ impl Runtime for EmbeddedRuntime {
     async fn stop_sandbox(&self, uid: &str) -> Result<(), RuntimeError> {
         let operation = "cannot stop the pod's sandbox";
         let fail = |error: &dyn std::fmt::Display| RuntimeError::new(operation, error);
-        if let Some(pid) = self.living_shim(uid) {
+        if self.living_shim(uid).is_some() {
             let asked = self
                 .call(operation, uid, &Request::Shutdown, SHIM_WAIT_MAX)
                 .await;
             if asked.is_err() || !self.wait_for_shim_to_end(uid).await {
-                tracing::warn!(
-                    uid,
-                    pid,
-                    "the pod's shim did not end when asked: killing it"
-                );
-                Identity::kill(&self.shim_identity(uid));
+                let sandbox = read_sandbox(&self.dir(uid)).map_err(|error| fail(&error))?;
+                watchdog::kill(&self.shim_identity(uid), &sandbox.cgroups);
                 if !self.wait_for_shim_to_end(uid).await {
                     return Err(fail(&"the pod's shim cannot be killed"));
                 }
