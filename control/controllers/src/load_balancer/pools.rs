@@ -136,6 +136,11 @@ impl<'a> Pools<'a> {
         named: Option<&str>,
         address: IpAddr,
     ) -> Result<(), Shortfall> {
+        let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
+        if self.of_nodes.contains(&address) && self.tenants().contains(namespace) {
+            let message = format!("{address} is a node's, which no tenant gets: ask for another");
+            return Err(Shortfall::new("AddressInUse", message));
+        }
         let (pools, place) = match named {
             Some(name) => (
                 self.open_to(service, named)?,

@@ -1,5 +1,6 @@
 mod pools;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
 
 use super::*;
@@ -185,6 +186,20 @@ fn address_goes_to_nobody_while_a_former_holder_is_served_at_it() {
     for former in [deleted, reclassed] {
         let services = [with_ingress(former, at), service("b", json!({}))];
         assert_eq!(check(&services, &[], pool), [assign("b", "198.18.100.2")]);
+    }
+}
+
+#[test]
+fn tenant_cannot_ask_for_a_nodes_address() {
+    let asking = service("a", json!({"loadBalancerIP": "198.18.100.1"}));
+    let ranges = ["198.18.100.0/24".parse().unwrap()];
+    for (label, is_refused) in [("true", true), ("false", false)] {
+        let shop = json!({"name": "shop", "labels": {"fairlead.io/tenant": label}});
+        let shop: ObjectMeta = serde_json::from_value(shop).unwrap();
+        let of_nodes = [IpAddr::from([198, 18, 100, 1])].into();
+        let pools = Pools::new(Vec::new(), &ranges, [&shop], of_nodes);
+        let actions = plan(&[&asking], &BTreeMap::new(), &pools, &BTreeSet::new());
+        assert_eq!(matches!(actions[..], [Action::Refuse { .. }]), is_refused);
     }
 }
 
