@@ -59,6 +59,8 @@ pub(crate) struct Api {
     pub(crate) open: OpenRequests,
     /// The requests that another server or a node answers.
     pub(crate) passed_on: Budget,
+    /// The large messages and the pages that such requests hold.
+    pub(crate) buffers: Budget,
     pub(crate) live_seats: Seats,
     pub(crate) metrics: Metrics,
     pub(crate) write_metrics: Box<dyn Fn(&mut fairlead_metrics::Page) + Send + Sync>,

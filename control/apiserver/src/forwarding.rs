@@ -50,11 +50,20 @@ const BEARER_SUBPROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// In requests. Each may hold a connection of its own, and so one of the descriptors that the member's ports leave.
+/// One whose answer is not read also holds a tunnel's window and queues, up to 2 MiB.
 pub(crate) const LIMITS: Limits = Limits {
-    of_one: 4096,
-    of_all: 6144,
+    of_one: 1024,
+    of_all: 2048,
     assured: 32,
     describe: |requests| format!("{requests} open requests that this member passes on"),
+};
+
+/// In bytes. What is assured is enough for a message or a page of any size.
+pub(crate) const BUFFERS: Limits = Limits {
+    of_one: 512 << 20,
+    of_all: 1 << 30,
+    assured: 80 << 20,
+    describe: |bytes| format!("{} MiB of buffers for pods' streams and pages", bytes >> 20),
 };
 
 /// The charge for a request that another server or a node answers. It lasts as long as the answer, or the upgraded

@@ -105,6 +105,7 @@ async fn run(
         decoded: Budget::new(decoding::LIMITS),
         open: OpenRequests::default(),
         passed_on: Budget::new(forwarding::LIMITS),
+        buffers: Budget::new(forwarding::BUFFERS),
         live_lists: Budget::new(live::LIMITS),
         live_seats: Seats::default(),
         metrics: Metrics::default(),

@@ -30,6 +30,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::{
     Handshake, HandshakeError,
     link::{self, Link},
+    room,
     spdy::{self, Frame},
     websocket,
 };
@@ -46,6 +47,7 @@ const CLOSE: u8 = 255;
 const STREAMS_WAIT: Duration = Duration::from_secs(30);
 /// Frames that a SPDY client may send before it has opened all its streams.
 const EARLY_FRAMES_MAX: usize = 16;
+const EARLY_BYTES_MAX: usize = 256 << 10;
 /// The limit on one terminal size, as JSON.
 const SIZE_BYTES_MAX: usize = 1024;
 
@@ -181,6 +183,7 @@ async fn accept_streams(
     missing.extend(stdio.stderr.then_some(("stderr", STDERR)));
     missing.extend(stdio.tty.then_some(("resize", RESIZE)));
     let (mut streams, mut early) = (BTreeMap::new(), Vec::new());
+    let mut early_bytes = 0;
     while !missing.is_empty() {
         match link
             .incoming
@@ -204,7 +207,18 @@ async fn accept_streams(
                 };
                 link::send(&link.outgoing, reply).await?;
             }
-            frame if early.len() < EARLY_FRAMES_MAX => early.push(frame),
+            Frame::Data { stream, data, fin }
+                if early.len() < EARLY_FRAMES_MAX
+                    && early_bytes + data.len() <= EARLY_BYTES_MAX =>
+            {
+                early_bytes += data.len();
+                // A slice would keep its whole read buffer.
+                let data = Bytes::copy_from_slice(&data);
+                early.push(Frame::Data { stream, data, fin });
+            }
+            frame if early.len() < EARLY_FRAMES_MAX && !matches!(frame, Frame::Data { .. }) => {
+                early.push(frame)
+            }
             _ => return Err(io::Error::other("too much data before the last stream")),
         }
     }
@@ -262,7 +276,12 @@ async fn relay_input(mut events: BoxStream<'static, Event>, sender: &Sender) -> 
     let mut sizes = Vec::new();
     while let Some(event) = events.next().await {
         let input = match event {
-            Event::Data(STDIN, data) => Input::Stdin(data),
+            Event::Data(STDIN, data) => {
+                for piece in room::copies(&data) {
+                    let _process_ended = Input::Stdin(piece).send(sender).await;
+                }
+                continue;
+            }
             Event::Closed(STDIN) => Input::CloseStdin,
             Event::Data(RESIZE, data) => match latest_size(&mut sizes, &data) {
                 Ok(Some(size)) => Input::Resize {

@@ -14,9 +14,11 @@ mod link;
 pub mod messages;
 pub mod output;
 pub mod port_forward;
+mod room;
 mod spdy;
 #[cfg(test)]
 mod test_client;
 mod websocket;
 
 pub use handshake::{Handshake, HandshakeError};
+pub use room::with_room;

@@ -9,6 +9,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use crate::room::Meter;
+
 /// An idle connection gets a heartbeat this often. It keeps proxies from closing the connection, and
 /// it reveals a client that left while its input was not being read.
 pub(crate) const HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
@@ -53,6 +55,7 @@ pub(crate) enum Received<W: Wire> {
 /// Runs until the session has ended and its output is written, or until the client leaves.
 pub(crate) async fn run<W: Wire, E, F: Future<Output = io::Result<()>>>(
     transport: impl Stream<Item = Result<W, E>> + Sink<W, Error = E>,
+    meter: Meter,
     to_io_error: fn(E) -> io::Error,
     session: impl FnOnce(Link<W::Payload>) -> F,
 ) -> io::Result<()> {
@@ -62,7 +65,7 @@ pub(crate) async fn run<W: Wire, E, F: Future<Output = io::Result<()>>>(
     let (sink, stream) = transport.split();
     let mut connection = pin!(async move {
         tokio::select! {
-            ended = read(stream, received, pinged) => ended,
+            ended = read(stream, meter, received, pinged) => ended,
             ended = write(sink, unsent, replies) => ended,
         }
         .map_err(to_io_error)
@@ -93,13 +96,17 @@ pub(crate) async fn linger(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::R
 
 async fn read<W: Wire, E>(
     mut stream: impl Stream<Item = Result<W, E>> + Unpin,
+    meter: Meter,
     received: mpsc::Sender<W::Payload>,
     pinged: mpsc::Sender<Option<W>>,
 ) -> Result<(), E> {
     while let Some(frame) = stream.next().await {
         // Sending fails only after the session has ended. Input is then discarded.
         match frame?.classify() {
-            Received::Payload(payload) => _ = received.send(payload).await,
+            Received::Payload(payload) => {
+                meter.reset();
+                _ = received.send(payload).await;
+            }
             Received::Ping(reply) => _ = pinged.send(reply).await,
             Received::Ignored => {}
         }

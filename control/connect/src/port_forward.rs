@@ -19,6 +19,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::{
     Handshake, HandshakeError,
     link::{self, Link},
+    room,
     spdy::{self, Frame, Headers},
     websocket,
 };
@@ -27,6 +28,8 @@ use crate::{
 pub const PORTS_MAX: usize = 128;
 /// Open connections of one SPDY session. Further ones are refused.
 const CONNECTIONS_MAX: usize = 512;
+/// kubectl's request ids are small numbers.
+const REQUEST_ID_BYTES_MAX: usize = 128;
 
 /// A transport for forwarded connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +114,9 @@ async fn over_channels<F: Future<Output = Result<Stream, String>> + Send + 'stat
             if let Some((channel, data)) = websocket::split_channel(message)
                 && let Some(upload) = uploads.get(&channel)
             {
-                let _pod_closed = upload.send(data).await;
+                for piece in room::copies(&data) {
+                    let _pod_closed = upload.send(piece).await;
+                }
             }
         }
         uploads.into_values().for_each(Sender::finish);
@@ -194,7 +199,10 @@ impl Connections {
     fn admit(&mut self, stream: u32, mut headers: Headers) -> Admission {
         let request = headers.remove("requestid");
         let port = headers.get("port").and_then(|port| port.parse().ok());
-        let has_room = self.pending.len() + self.tasks.len() < CONNECTIONS_MAX;
+        let has_room = self.pending.len() + self.tasks.len() < CONNECTIONS_MAX
+            && request
+                .as_ref()
+                .is_none_or(|id| id.len() <= REQUEST_ID_BYTES_MAX);
         match (
             headers.get("streamtype").map(String::as_str),
             port.map(NonZeroU16::get),
@@ -243,7 +251,9 @@ impl Connections {
             return;
         };
         if let Some(upload) = upload {
-            let _pod_closed = upload.send(data).await;
+            for piece in room::copies(&data) {
+                let _pod_closed = upload.send(piece).await;
+            }
         }
         if let Some(upload) = upload.take_if(|_| fin) {
             upload.finish();

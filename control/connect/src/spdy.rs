@@ -6,14 +6,19 @@ pub(crate) use fairlead_stream::spdy::{Codec, Frame, Headers};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::Framed;
 
-use crate::link::{self, Link, Received, Wire};
+use crate::{
+    link::{self, Link, Received, Wire},
+    room::Meter,
+};
 
 /// Runs a session that exchanges all frames except pings.
 pub(crate) async fn run<F: Future<Output = io::Result<()>>>(
     io: impl AsyncRead + AsyncWrite + Unpin,
     session: impl FnOnce(Link<Frame>) -> F,
 ) -> io::Result<()> {
-    link::run(Framed::new(io, Codec::default()), identity, session).await
+    let meter = Meter::default();
+    let frames = Framed::new(meter.wrap(io), Codec::default());
+    link::run(frames, meter, identity, session).await
 }
 
 impl Wire for Frame {

@@ -12,7 +12,10 @@ use tokio_util::{
 };
 use tokio_websockets::{CloseCode, Limits, Message, ServerBuilder};
 
-use crate::link::{self, Link, Received, Wire};
+use crate::{
+    link::{self, Link, Received, Wire},
+    room::Meter,
+};
 
 /// kubectl sends at most 32 KiB at once, but scripts often send a whole file as one message.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -32,8 +35,9 @@ pub(crate) async fn run_limited<F: Future<Output = io::Result<()>>>(
     session: impl FnOnce(Link<Bytes>) -> F,
 ) -> io::Result<()> {
     let limits = Limits::default().max_payload_len(Some(message_bytes_max));
-    let socket = ServerBuilder::new().limits(limits).serve(io);
-    link::run(socket, io::Error::other, session).await
+    let meter = Meter::default();
+    let socket = ServerBuilder::new().limits(limits).serve(meter.wrap(io));
+    link::run(socket, meter, io::Error::other, session).await
 }
 
 /// Builds a message: one byte for the channel, then the data.

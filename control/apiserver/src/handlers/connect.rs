@@ -1,6 +1,10 @@
 //! `pods/exec`, `pods/attach` and `pods/portforward`: upgrades that connect a client to a pod.
 
-use std::{io, num::NonZeroU16, sync::Arc};
+use std::{
+    io,
+    num::NonZeroU16,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use fairlead_api::{NodeName, metadata, status::Status};
 use fairlead_connect::{
@@ -10,7 +14,7 @@ use fairlead_connect::{
 use fairlead_outbound::{PodPort, relay};
 use fairlead_registry::Subject;
 use fairlead_stream::{
-    Stream,
+    Error, Receiver, Sender, Stream,
     pod::{ATTACH, EXEC, PORT_FORWARD, PodId, PortRequest, ProcessRequest, StdioOptions},
 };
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -22,7 +26,7 @@ use serde_json::{Value, json};
 use crate::{
     Agents, admission,
     api::Api,
-    budget::{Budget, Payer},
+    budget::{Budget, Charge, Payer},
     open_session::OpenSession,
     pod,
     query::Query,
@@ -170,19 +174,39 @@ pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
 ) -> Result<Response, Status> {
     api.require_leader()?;
     let passage = request.passage.clone();
+    let grant = grant(api.buffers.clone(), Payer::of(&request.user));
     switch(
         api,
         request.upgrade.clone(),
         request.session.clone(),
         headers,
         move |io| {
-            let serving = serve(io);
+            let serving = fairlead_connect::with_room(grant, Box::pin(serve(io)));
             async move {
                 let _passage = passage;
                 serving.await
             }
         },
     )
+}
+
+/// Charges a session's large messages until the session ends.
+fn grant(
+    budget: Budget,
+    payer: Option<Payer>,
+) -> impl Fn(usize) -> io::Result<()> + Send + Sync + 'static {
+    let charges = Mutex::new(Vec::<Charge>::new());
+    move |bytes: usize| {
+        let charge = payer.clone().map(|payer| budget.charge(payer, bytes));
+        let charge = charge
+            .transpose()
+            .map_err(|status| io::Error::other(status.message))?;
+        charges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .extend(charge);
+        Ok(())
+    }
 }
 
 /// Responds with 101, and runs `serve` on the connection until it ends, `session` ends, or the server stops.
@@ -221,7 +245,8 @@ async fn open(
     opened.map_err(|status| status.message)
 }
 
-/// Counts a forwarded connection like a request of its own, until both of its directions have ended.
+/// Counts a forwarded connection like a request of its own, until both of its directions have ended and its
+/// output is sent.
 async fn charged(
     budget: Budget,
     payer: Option<Payer>,
@@ -233,13 +258,32 @@ async fn charged(
     let charge = budget.charge(payer, 1).map_err(|status| status.message)?;
     let (pod, (near, far)) = (opening.await?, Stream::pair());
     tokio::spawn(async move {
-        let _charge = charge;
+        let charge = Arc::new(charge);
         tokio::join!(
-            pod.receiver.forward(far.sender),
+            forward_charged(pod.receiver, far.sender, &charge),
             far.receiver.forward(pod.sender)
         );
     });
     Ok(near)
+}
+
+/// As [`Receiver::forward`], but each chunk keeps the charge.
+async fn forward_charged(mut receiver: Receiver, sender: Sender, charge: &Arc<Charge>) {
+    loop {
+        let next = tokio::select! {
+            next = receiver.recv() => next,
+            () = sender.closed() => return,
+        };
+        match next {
+            Ok(Some(chunk)) => {
+                let data = Arc::clone(charge).attach(chunk.data);
+                let _reader_gone = sender.send_on(chunk.channel, data).await;
+            }
+            Ok(None) => return sender.finish(),
+            Err(Error::Failed(reason)) => return sender.fail(reason),
+            Err(Error::Cancelled) => return,
+        }
+    }
 }
 
 pub(crate) fn refuse(error: HandshakeError) -> Status {
@@ -315,4 +359,33 @@ fn ports(query: &Query) -> Result<Vec<u16>, Status> {
         .flat_map(|list| list.split(','))
         .map(parse)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{budget::Limits, forwarding};
+
+    #[tokio::test]
+    async fn ended_connection_counts_until_its_output_is_sent() {
+        let budget = Budget::new(Limits {
+            of_one: 1,
+            ..forwarding::LIMITS
+        });
+        let payer = Payer::User("jane".to_owned());
+        let (node, mut pod) = Stream::pair();
+        let opening = std::future::ready(Ok(node));
+        let mut client = charged(budget.clone(), Some(payer.clone()), opening)
+            .await
+            .unwrap();
+        pod.sender.send("unsent").await.unwrap();
+        pod.sender.finish();
+        client.sender.finish();
+        assert_eq!(pod.receiver.recv().await, Ok(None));
+        let unsent = client.receiver.recv().await;
+        assert_eq!(client.receiver.recv().await, Ok(None));
+        assert!(budget.charge(payer.clone(), 1).is_err());
+        drop(unsent);
+        assert!(budget.charge(payer, 1).is_ok());
+    }
 }

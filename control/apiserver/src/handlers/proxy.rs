@@ -21,6 +21,7 @@ use self::links::Links;
 use crate::{
     admission,
     api::Api,
+    budget::Payer,
     forwarding, pod,
     query::Query,
     request::ObjectPath,
@@ -106,7 +107,11 @@ pub(crate) async fn proxy(
         path: format!("{rest}{query}"),
     };
     links
-        .rewrite(forwarding::send(api, &target, request, added).await?)
+        .rewrite(
+            forwarding::send(api, &target, request, added).await?,
+            &api.buffers,
+            Payer::of(user),
+        )
         .await
 }
 

@@ -1,6 +1,6 @@
 //! Points the links in a pod's answer back at the proxy.
 
-use std::{cell::Cell, io::Read};
+use std::{cell::Cell, io::Read, sync::Arc};
 
 use bytes::Bytes;
 use fairlead_api::status::Status;
@@ -10,10 +10,15 @@ use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt;
 
 use super::html;
-use crate::response::{self, Response};
+use crate::{
+    budget::{Budget, Payer},
+    response::{self, Response},
+};
 
 /// A longer page passes unchanged.
 const PAGE_BYTES_MAX: usize = 4 << 20;
+/// A page as it came, unpacked, and with its new links.
+const WORK_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
 /// Where the proxy is.
 pub(super) struct Links {
@@ -26,8 +31,13 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Rewrites `Location`, or else the links of an HTML page.
-    pub(super) async fn rewrite(self, response: Response) -> Result<Response, Status> {
+    /// Rewrites `Location`, or else the links of an HTML page. A page passes unchanged if its reader has no room.
+    pub(super) async fn rewrite(
+        self,
+        response: Response,
+        budget: &Budget,
+        payer: Option<Payer>,
+    ) -> Result<Response, Status> {
         let (mut parts, body) = response.into_parts();
         let text = |name| {
             parts
@@ -49,6 +59,11 @@ impl Links {
         if !is_page || !(is_plain || is_gzip) || parts.status == StatusCode::PARTIAL_CONTENT {
             return Ok(Response::from_parts(parts, body));
         }
+        // A 429 would make the client repeat a request that the pod has served.
+        let charge = payer.map(|payer| budget.charge(payer, WORK_BYTES_MAX));
+        let Ok(mut charge) = charge.transpose() else {
+            return Ok(Response::from_parts(parts, body));
+        };
         let (mut rest, mut page) = (body.into_data_stream().fuse(), Vec::new());
         while page.len() <= PAGE_BYTES_MAX
             && let Some(piece) = rest.next().await
@@ -60,14 +75,22 @@ impl Links {
         let mut page = Bytes::from(page);
         if (1..=PAGE_BYTES_MAX).contains(&page.len()) {
             let whole = page.clone();
-            let rewriting = tokio::task::spawn_blocking(move || self.page(&whole, is_gzip));
-            if let Ok(Some(rewritten)) = rewriting.await {
+            // The work goes on if the client leaves, so it keeps the charge.
+            let rewriting =
+                tokio::task::spawn_blocking(move || (self.page(&whole, is_gzip), charge));
+            let (rewritten, kept) = rewriting.await.unwrap_or_default();
+            charge = kept;
+            if let Some(rewritten) = rewritten {
                 page = rewritten.into();
                 parts.headers.remove(header::CONTENT_ENCODING);
                 parts
                     .headers
                     .insert(header::CONTENT_LENGTH, page.len().into());
             }
+        }
+        if let Some(mut charge) = charge {
+            charge.lower_to(page.len());
+            page = Arc::new(charge).attach(page);
         }
         let body = response::streamed(stream::iter([Ok(page)]).chain(rest));
         Ok(Response::from_parts(parts, body))
@@ -157,6 +180,25 @@ mod tests {
         let page = |count: usize| links.page("<a href=/>".repeat(count).as_bytes(), false);
         assert!(page(2_000).is_some());
         assert_eq!(page(2_100), None);
+    }
+
+    #[tokio::test]
+    async fn unread_page_takes_its_readers_room() {
+        let budget = Budget::new(crate::budget::Limits {
+            of_one: WORK_BYTES_MAX,
+            ..crate::forwarding::BUFFERS
+        });
+        let get = || {
+            let mut page = Response::new(response::full(Bytes::from_static(b"<a href=/a>")));
+            let html = HeaderValue::from_static("text/html");
+            page.headers_mut().insert(header::CONTENT_TYPE, html);
+            links().rewrite(page, &budget, Some(Payer::User("jane".to_owned())))
+        };
+        let (first, second) = (get().await.unwrap(), get().await.unwrap());
+        for (answer, expected) in [(first, "<a href=/p/proxy/a>"), (second, "<a href=/a>")] {
+            let page = answer.into_body().collect().await.unwrap();
+            assert_eq!(page.to_bytes(), expected);
+        }
     }
 
     #[test]
