@@ -6,6 +6,7 @@ use std::{io, sync::Arc};
 use fairlead_access::User;
 use fairlead_api::status::Status;
 use fairlead_console::browser::remove_set_cookies;
+use fairlead_credentials::{Claim, Claimed, Inbox};
 use fairlead_outbound::{REMOTE_GROUP, REMOTE_USER, Target};
 use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header, request::Parts};
@@ -66,6 +67,15 @@ pub(crate) const BUFFERS: Limits = Limits {
     describe: |bytes| format!("{} MiB of buffers for pods' streams and pages", bytes >> 20),
 };
 
+/// The unread small frames of an HTTP/2 body that is passed on.
+const UNREAD_FRAMES_MAX: usize = 256;
+/// The read buffer that such a frame may keep alive.
+const FRAME_BYTES: usize = 16 << 10;
+
+/// The limit and the charge for those frames. [`body_to_pass_on`] takes it from a request's extensions.
+#[derive(Clone)]
+struct Unread(Arc<Claim>, Option<Arc<Charge>>);
+
 /// The charge for a request that another server or a node answers. It lasts as long as the answer, or the upgraded
 /// connection.
 #[derive(Clone, Default)]
@@ -87,6 +97,14 @@ impl Passage {
     ) -> Result<(Request<Incoming>, Self), Status> {
         let passage = Self::charge(api, user)?;
         head.extensions.insert(passage.clone());
+        if let Some(inbox) = head.extensions.remove::<Inbox>() {
+            let declared = body.size_hint().upper().unwrap_or(u64::MAX);
+            let bytes = declared.min(UNREAD_FRAMES_MAX as u64) as usize * FRAME_BYTES;
+            let charge = Payer::of(user).map(|payer| api.buffers.charge(payer, bytes));
+            let charge = charge.transpose()?.map(Arc::new);
+            head.extensions
+                .insert(Unread(inbox.claim(UNREAD_FRAMES_MAX), charge));
+        }
         Ok((Request::from_parts(head, body), passage))
     }
 
@@ -120,11 +138,11 @@ pub(crate) async fn send(
     added: HeaderMap,
 ) -> Result<Response, Status> {
     let upgrade = take_upgrade(&mut request);
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let mut headers = without_credentials(&parts.headers, upgrade.is_some());
     headers.extend(added);
     announce_body(&mut headers, &body);
-    let mut request = Request::new(body.map_err(io::Error::other).boxed_unsync());
+    let mut request = Request::new(body_to_pass_on(&mut parts, body));
     *request.method_mut() = parts.method;
     *request.headers_mut() = headers;
     let unreachable =
@@ -137,11 +155,26 @@ pub(crate) async fn send(
         .ok_or_else(|| unreachable("it switched protocols unasked".to_owned()))
 }
 
+/// A request's body, with what [`Passage::open`] has charged for it.
+pub(crate) fn body_to_pass_on(head: &mut Parts, body: Incoming) -> crate::response::Body {
+    let (claim, charge) = match head.extensions.remove::<Unread>() {
+        Some(Unread(claim, charge)) => (Some(claim), charge),
+        None => (None, None),
+    };
+    // A server may answer before it has read the body.
+    let passage = head.extensions.remove::<Passage>();
+    let holding = move |error: hyper::Error| {
+        let _held = (&charge, &passage);
+        io::Error::other(error)
+    };
+    Claimed::new(body, claim).map_err(holding).boxed_unsync()
+}
+
 /// Takes the client's pending upgrade, if the request asks for one (RFC 9110 §7.8).
 pub(crate) fn take_upgrade(request: &mut Request<Incoming>) -> Option<Upgrade> {
     let connection = request.extensions_mut().remove::<OnUpgrade>()?;
     let session = request.extensions_mut().remove::<OpenSession>();
-    let passage = request.extensions_mut().remove::<Passage>();
+    let passage = request.extensions().get::<Passage>().cloned();
     is_upgrade(request.headers()).then_some(Upgrade {
         connection,
         session,

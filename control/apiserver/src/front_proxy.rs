@@ -26,8 +26,8 @@ use tokio::{sync::Notify, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    forwarding::{announce_body, identity, named_user, pass_back, take_upgrade},
-    response::Response,
+    forwarding::{announce_body, body_to_pass_on, identity, named_user, pass_back, take_upgrade},
+    response::{Body, Response},
 };
 
 /// The user whose certificate may name other users. The cluster's authority signs it only for members, and it has no
@@ -168,7 +168,7 @@ pub(crate) async fn forward(
 async fn exchange(
     front_proxy: &FrontProxy,
     leader: &Member,
-    request: Request<Incoming>,
+    request: Request<Body>,
 ) -> Result<http::Response<Incoming>, PassError> {
     let address = (front_proxy.api_address)(leader).ok_or_else(|| PassError::Endpoint {
         endpoint: leader.endpoint.clone(),
@@ -198,8 +198,8 @@ fn for_leader(
     request: Request<Incoming>,
     user: &User,
     is_upgrade: bool,
-) -> Result<Request<Incoming>, Status> {
-    let (parts, body) = request.into_parts();
+) -> Result<Request<Body>, Status> {
+    let (mut parts, body) = request.into_parts();
     let mut headers = identity(user)?;
     headers.insert(header::HOST, HeaderValue::from_static(CONTROL_SERVER_NAME));
     for (name, value) in &parts.headers {
@@ -212,7 +212,7 @@ fn for_leader(
     }
     announce_body(&mut headers, &body);
     let target = parts.uri.path_and_query().cloned();
-    let mut request = Request::new(body);
+    let mut request = Request::new(body_to_pass_on(&mut parts, body));
     *request.method_mut() = parts.method;
     *request.uri_mut() = target.map(Uri::from).unwrap_or_default();
     *request.headers_mut() = headers;

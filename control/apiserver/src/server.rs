@@ -11,7 +11,10 @@ use fairlead_credentials::{Connection, Gate, Holder, nodes};
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use hyper::service::service_fn;
+use hyper::{
+    body::{Body as _, Incoming},
+    service::service_fn,
+};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
@@ -236,6 +239,7 @@ impl Endpoint {
             }
             None => return,
         };
+        let inbox = stream.inbox().clone();
         let holder = stream.caller().holder().cloned();
         let identity = holder.as_ref().map(|holder| {
             let identity = holder.identity.clone();
@@ -253,7 +257,7 @@ impl Endpoint {
             draining.run_until_cancelled(is_cut_off).await;
             farewell.begin().await;
         };
-        let service = service_fn(move |mut request: http::Request<_>| {
+        let service = service_fn(move |mut request: http::Request<Incoming>| {
             let (farewell, version) = (Arc::clone(&of_requests), request.version());
             farewell.see(version);
             let is_revoked = holder.as_ref().is_some_and(|it| is_revoked(it, &api.store));
@@ -263,6 +267,9 @@ impl Endpoint {
                 && let Some(holder) = &holder
             {
                 request.extensions_mut().insert(Arc::clone(holder));
+            }
+            if version == http::Version::HTTP_2 && !request.body().is_end_stream() {
+                request.extensions_mut().insert(inbox.clone());
             }
             let answer = router::answer(Arc::clone(&api), identity, peer.ip(), request);
             answer.map(move |mut response| {

@@ -1,6 +1,7 @@
 //! The TLS side of a member's port.
 
 mod connection;
+mod inbox;
 mod newest;
 mod room;
 
@@ -26,7 +27,10 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-pub use self::connection::Connection;
+pub use self::{
+    connection::Connection,
+    inbox::{Claim, Claimed, Inbox},
+};
 use self::{
     connection::Pass,
     newest::Newest,
@@ -78,6 +82,8 @@ pub struct Holder {
     pub identity: Identity,
     /// The rest of the certificate.
     pub certificate: Summary,
+    /// That of the connection which has shown the certificate.
+    pub inbox: Inbox,
     der: CertificateDer<'static>,
 }
 
@@ -268,6 +274,7 @@ impl Holder {
         Some(Self {
             identity: clients.identity(chain)?,
             certificate: Summary::of_der(&der)?,
+            inbox: Inbox::default(),
             der,
         })
     }

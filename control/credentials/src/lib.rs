@@ -11,7 +11,7 @@ mod record;
 pub mod rotation;
 mod trust;
 
-pub use gate::{Caller, Connection, Gate, Holder};
+pub use gate::{Caller, Claim, Claimed, Connection, Gate, Holder, Inbox};
 pub use trust::{Phase, Signers, Trust};
 
 /// Why the credentials were not read or changed.

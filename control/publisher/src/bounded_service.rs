@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use fairlead_credentials::{Caller, nodes};
+use fairlead_credentials::{Caller, Claimed, nodes};
 use fairlead_proto_node::node_server::NodeServer;
 use tonic::{
     body::Body,
@@ -19,6 +19,8 @@ use crate::{Enrollment, calls::Kind, service::NodeService, shared::Shared};
 const REPORT_BYTES_MAX: usize = 4 << 20;
 /// Of all calls but the session. A tunnel's frame has at most 16 KiB of data.
 const MESSAGE_BYTES_MAX: usize = 32 << 10;
+/// The unread small frames of a session. Each may keep a read buffer of 16 KiB.
+const SESSION_FRAMES_MAX: usize = 2048;
 
 /// The gRPC service that agents dial, within the limits of each node.
 #[derive(Clone)]
@@ -71,7 +73,12 @@ impl Service<http::Request<Body>> for BoundedService {
             Ok(call) => call,
             Err(status) => return Box::pin(std::future::ready(Ok(status.into_http::<Body>()))),
         };
-        let bytes_max = if request.uri().path().ends_with("/Session") {
+        let is_session = request.uri().path().ends_with("/Session");
+        let claim = holder
+            .filter(|_| is_session)
+            .map(|it| it.inbox.claim(SESSION_FRAMES_MAX));
+        let request = request.map(|body| Body::new(Claimed::new(body, claim)));
+        let bytes_max = if is_session {
             REPORT_BYTES_MAX
         } else {
             MESSAGE_BYTES_MAX

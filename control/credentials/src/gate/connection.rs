@@ -5,7 +5,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use futures::task::AtomicWaker;
@@ -16,12 +16,18 @@ use tokio::{
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::{Caller, Gate, Holder, room::Stay};
+use super::{
+    Caller, Gate, Holder,
+    inbox::{Inbox, Scanner},
+    room::Stay,
+};
 
 /// A TLS stream that fails once its [`Gate`] has cut it.
 pub struct Connection {
     tls: TlsStream<TcpStream>,
     caller: Caller,
+    inbox: Inbox,
+    scanner: Scanner,
     pass: Option<(Gate, Arc<Pass>)>,
     pub(super) switch: Arc<Switch>,
     pub(super) _stay: Option<Stay>,
@@ -68,10 +74,17 @@ impl Connection {
         &self.caller
     }
 
+    /// Its unread HTTP/2 frames.
+    pub fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
     pub(super) fn new(tls: TlsStream<TcpStream>, caller: Caller) -> Self {
         Self {
             tls,
             caller,
+            inbox: Inbox::default(),
+            scanner: Scanner::default(),
             pass: None,
             switch: Arc::default(),
             _stay: None,
@@ -82,6 +95,8 @@ impl Connection {
         Self {
             tls,
             caller: Caller::Known(Arc::clone(&pass.holder)),
+            inbox: pass.holder.inbox.clone(),
+            scanner: Scanner::default(),
             switch: Arc::clone(&pass.switch),
             pass: Some((gate, pass)),
             _stay: None,
@@ -122,7 +137,13 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.switch.reader.register(context.waker());
-        self.uncut()?.poll_read(context, buffer)
+        self.uncut()?;
+        ready!(self.inbox.poll_room(context));
+        let start = buffer.filled().len();
+        ready!(Pin::new(&mut self.tls).poll_read(context, buffer))?;
+        let arrival = self.scanner.scan(&buffer.filled()[start..]);
+        self.inbox.note(&arrival);
+        Poll::Ready(Ok(()))
     }
 }
 
