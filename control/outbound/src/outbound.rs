@@ -266,7 +266,10 @@ impl Outbound {
             match connected.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(mut sender) => {
                     let answer = sender.send_request(request).await?;
-                    self.pool.keep(key, sender);
+                    // A user may name any number of a pod's ports, and an idle connection is charged to nobody.
+                    if !matches!(target.destination, Destination::Endpoint(Endpoint::Pod(_))) {
+                        self.pool.keep(key, sender);
+                    }
                     return Ok(answer);
                 }
                 Err(error) => {

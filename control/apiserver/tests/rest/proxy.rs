@@ -45,7 +45,7 @@ async fn site(request: Request<Incoming>) -> Response<Full<Bytes>> {
 
 #[tokio::test]
 async fn every_method_reaches_the_pod_without_credentials() {
-    let (_leader, follower) = leader_and_follower().await;
+    let (leader, follower) = leader_and_follower().await;
     let (client, backend) = (follower.admin(), backend::serve(None, site));
     expose(&client, "a", backend.port()).await;
     let headers = [("authorization", "Bearer t"), ("x-own", "1")];
@@ -60,6 +60,8 @@ async fn every_method_reaches_the_pod_without_credentials() {
         }
         assert_eq!(client.send("HEAD", &path, &[], "").await.code, 200);
     }
+    // No connection outlasts its request.
+    assert!(leader.nodes.asked.lock().unwrap().len() >= 21);
     // The limit on an object's size does not apply.
     let (path, body) = (format!("{CORE}/pods/a/proxy"), "x".repeat(3 << 20) + "x");
     let seen = client.send("POST", &path, &[], &body).await.expect(200);
