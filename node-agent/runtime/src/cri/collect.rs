@@ -121,7 +121,7 @@ impl CriRuntime {
 
     /// The images of all containers, and that of sandboxes, which containerd 1.6 does not pin.
     async fn images_in_use(&self) -> Result<Vec<String>, RuntimeError> {
-        let containers = self.list(None).await?.1;
+        let containers = self.list_containers(None).await?;
         let mut in_use =
             Vec::from_iter(containers.into_iter().map(|container| container.image_ref));
         let request = cri::StatusRequest { verbose: true };

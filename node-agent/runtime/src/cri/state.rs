@@ -83,12 +83,15 @@ impl CriRuntime {
             if pods.is_empty() {
                 continue;
             }
-            // While the daemon is away, its containers run on.
-            let Ok(all) = self.list(None).await else {
-                continue;
-            };
+            let uids = Vec::from_iter(pods.keys().cloned());
+            let list = move |uid: Option<String>| async move { self.list(uid.as_deref()).await };
+            let listed = states_by_pod(uids, list).await;
             for (uid, tracked) in pods {
-                let is_current = tracked.seen.lock().await.states == states(&all, &uid);
+                // While the daemon is away, its containers run on.
+                let Some(listed) = listed.get(&uid) else {
+                    continue;
+                };
+                let is_current = tracked.seen.lock().await.states == *listed;
                 if !is_current
                     && self.pods().contains_key(&uid)
                     && let Err(error) = self.refresh(&uid).await
@@ -102,25 +105,31 @@ impl CriRuntime {
 
     /// What the runtime has of one pod, or of all.
     pub(super) async fn list(&self, uid: Option<&str>) -> Result<Listing, RuntimeError> {
-        let label_selector =
-            HashMap::from_iter(uid.map(|uid| (UID_LABEL.to_owned(), uid.to_owned())));
         let filter = Some(cri::PodSandboxFilter {
-            label_selector: label_selector.clone(),
+            label_selector: selector(uid),
             ..Default::default()
         });
         let request = cri::ListPodSandboxRequest { filter };
         let sandboxes = self
             .call("list sandboxes", self.client().list_pod_sandbox(request))
             .await?;
+        Ok((sandboxes.items, self.list_containers(uid).await?))
+    }
+
+    /// The containers of one pod, or of all.
+    pub(super) async fn list_containers(
+        &self,
+        uid: Option<&str>,
+    ) -> Result<Vec<cri::Container>, RuntimeError> {
         let filter = Some(cri::ContainerFilter {
-            label_selector,
+            label_selector: selector(uid),
             ..Default::default()
         });
         let request = cri::ListContainersRequest { filter };
         let containers = self
             .call("list containers", self.client().list_containers(request))
             .await?;
-        Ok((sandboxes.items, containers.containers))
+        Ok(containers.containers)
     }
 
     /// Publishes a pod's present state.
@@ -258,6 +267,28 @@ pub(super) fn runtimes_id(record: &ContainerRecord) -> String {
     url.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
+fn selector(uid: Option<&str>) -> HashMap<String, String> {
+    HashMap::from_iter(uid.map(|uid| (UID_LABEL.to_owned(), uid.to_owned())))
+}
+
+/// The [`states`] of those pods that can be listed. Some pods' labels and annotations can make the list of all too large
+/// for one message, so each pod is then listed alone.
+async fn states_by_pod<F: Future<Output = Result<Listing, RuntimeError>>>(
+    uids: Vec<String>,
+    list: impl Fn(Option<String>) -> F,
+) -> BTreeMap<String, BTreeMap<String, i32>> {
+    let all = list(None).await;
+    let mut by_pod = BTreeMap::new();
+    for uid in uids {
+        if let Ok(all) = &all {
+            by_pod.insert(uid.clone(), states(all, &uid));
+        } else if let Ok(own) = list(Some(uid.clone())).await {
+            by_pod.insert(uid.clone(), states(&own, &uid));
+        }
+    }
+    by_pod
+}
+
 fn states((sandboxes, containers): &Listing, uid: &str) -> BTreeMap<String, i32> {
     let sandboxes = sandboxes.iter().map(|it| (&it.labels, &it.id, it.state));
     let containers = containers.iter().map(|it| (&it.labels, &it.id, it.state));
@@ -298,4 +329,29 @@ fn phase(status: &cri::ContainerStatus, pid: i32) -> Option<Phase> {
         message: text(&status.message),
         reason: text(reason),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn exit_is_noticed_although_another_pod_makes_the_list_too_large() {
+        let exited = i32::from(cri::ContainerState::ContainerExited);
+        let list = move |uid: Option<String>| async move {
+            if uid.as_deref() != Some("small") {
+                return Err(RuntimeError::new("cannot list sandboxes", "too large"));
+            }
+            let container = cri::Container {
+                id: "web".to_owned(),
+                labels: selector(uid.as_deref()),
+                state: exited,
+                ..Default::default()
+            };
+            Ok((Vec::new(), vec![container]))
+        };
+        let listed = states_by_pod(vec!["large".to_owned(), "small".to_owned()], list).await;
+        assert_eq!(listed["small"]["web"], exited);
+        assert!(!listed.contains_key("large"));
+    }
 }
