@@ -89,33 +89,63 @@ impl Controller for LoadBalancerController {
         let (assignments, others): (Vec<_>, Vec<_>) = actions
             .into_iter()
             .partition(|action| matches!(action, Action::Assign { .. }));
+        let mut failure = None;
         for action in others {
-            unless_gone(apply(context, &cache, action, &mut outcome).await)?;
+            defer(
+                apply(context, &cache, action, &mut outcome).await,
+                &mut failure,
+            )?;
         }
         // A deleted Service goes after its addresses are free, and before another Service gets them.
         services.retain(|service| finalizer::is_left_over(service));
         for service in services {
             let (name, uid) = (service.object_name(), Some(service.uid()));
             let written = context.writer.update(&name, uid, finalizer::remove).await;
-            unless_gone(written.map(|revision| outcome.wrote(revision)))?;
+            defer(
+                written.map(|revision| outcome.wrote(revision)),
+                &mut failure,
+            )?;
         }
         for action in assignments {
-            unless_gone(apply(context, &cache, action, &mut outcome).await)?;
+            defer(
+                apply(context, &cache, action, &mut outcome).await,
+                &mut failure,
+            )?;
         }
         if cache.address_pools.count() > 0 {
             let mut blocked = reserved;
             blocked.extend(cache.services.iter().flat_map(|it| external_ips(it)));
             pool_status::write(context, &pools, &held(context), &blocked, &mut outcome).await?;
         }
-        Ok(outcome)
+        let Some(failure) = failure else {
+            return Ok(outcome);
+        };
+        // The next attempt must see what this one has written.
+        if let Some(revision) = outcome.written {
+            context.informer.reached(revision).await;
+        }
+        Err(failure)
     }
 }
 
-/// A Service that has gone meanwhile must not end the pass for the others.
-fn unless_gone(written: Result<(), WriteError>) -> Result<(), WriteError> {
+/// Keeps the first `failure` of a single Service for the end of the pass, so that the others get their addresses.
+///
+/// Going on is safe: a Service's status and its new allocations are one transaction, and the plan gives no other
+/// namespace an address that is still in a status.
+fn defer(
+    written: Result<(), WriteError>,
+    failure: &mut Option<WriteError>,
+) -> Result<(), WriteError> {
     match written {
-        Err(WriteError::Missing(_)) => Ok(()),
-        other => other,
+        Ok(()) | Err(WriteError::Missing(_)) => Ok(()),
+        Err(WriteError::Store {
+            source: CommitError::Unavailable(_),
+            ..
+        }) => written,
+        Err(error) => {
+            failure.get_or_insert(error);
+            Ok(())
+        }
     }
 }
 
@@ -336,5 +366,21 @@ fn tell(status: &mut ServiceStatus, shortfall: Option<&Shortfall>, generation: O
         conditions::put_last(status.conditions.get_or_insert_default(), lacking);
     } else if let Some(all) = &mut status.conditions {
         all.retain(|condition| condition.type_ != CONDITION);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contended_service_is_retried_without_ending_the_pass() {
+        let (key, mut failure) = (|| Key::raw("/web"), None);
+        assert!(defer(Err(WriteError::Missing(key())), &mut failure).is_ok());
+        assert!(failure.is_none());
+        assert!(defer(Err(WriteError::Contended(key())), &mut failure).is_ok());
+        assert!(matches!(failure, Some(WriteError::Contended(_))));
+        let source = CommitError::Unavailable(String::new());
+        assert!(defer(Err(WriteError::Store { key: key(), source }), &mut failure).is_err());
     }
 }

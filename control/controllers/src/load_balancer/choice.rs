@@ -9,7 +9,7 @@ use fairlead_objects::Object;
 use k8s_openapi::api::core::v1::Service;
 
 use super::{
-    demand::{Family, Shortfall, Wish, external_ips, unheld_ingress},
+    demand::{Family, Shortfall, Wish, external_ips, ingress, unheld_ingress},
     pools::{Pool, Pools},
     sharing::Terms,
 };
@@ -21,6 +21,8 @@ pub(super) struct Taken<'a> {
     holders: BTreeMap<IpAddr, Vec<&'a Service>>,
     /// The Services that are served at an address without holding it, such as one of their `externalIPs`.
     external: BTreeMap<IpAddr, Vec<&'a Service>>,
+    /// The Services whose status has an address. Nodes serve it until that status is written, which can keep failing.
+    shown: BTreeMap<IpAddr, Vec<&'a Service>>,
     /// The namespaces that share no address with another. Anybody can guess the key of a shared address.
     tenants: BTreeSet<&'a str>,
 }
@@ -33,7 +35,11 @@ impl<'a> Taken<'a> {
         tenants: BTreeSet<&'a str>,
     ) -> Self {
         let mut external: BTreeMap<IpAddr, Vec<&'a Service>> = BTreeMap::new();
+        let mut shown: BTreeMap<IpAddr, Vec<&'a Service>> = BTreeMap::new();
         for &service in services {
+            for address in ingress(service) {
+                shown.entry(address).or_default().push(service);
+            }
             for address in external_ips(service).chain(unheld_ingress(service)) {
                 external.entry(address).or_default().push(service);
             }
@@ -42,6 +48,7 @@ impl<'a> Taken<'a> {
             reserved,
             holders: BTreeMap::new(),
             external,
+            shown,
             tenants,
         }
     }
@@ -74,10 +81,19 @@ impl<'a> Taken<'a> {
         (!self.holders.contains_key(&address)).then_some(*owner)
     }
 
-    fn is_free(&self, address: IpAddr) -> bool {
+    /// Whether a Service of another namespace has lost the address, but is still served there.
+    fn lingers(&self, address: IpAddr, service: &Service) -> bool {
+        let mut shown = self.shown.get(&address).into_iter().flatten();
+        shown.any(|other| other.metadata.namespace != service.metadata.namespace)
+            && !self.holders.contains_key(&address)
+            && !ingress(service).contains(&address)
+    }
+
+    fn is_free(&self, address: IpAddr, service: &Service) -> bool {
         !self.reserved.contains(&address)
             && !self.holders.contains_key(&address)
             && !self.external.contains_key(&address)
+            && !self.lingers(address, service)
     }
 
     /// An allocated address that the Service may share.
@@ -138,6 +154,10 @@ impl<'a> Taken<'a> {
                     format!("{address} is an external IP of service {name}")
                 })
             });
+            let obstacle = obstacle.or_else(|| {
+                self.lingers(address, service)
+                    .then(|| format!("{address} is still served for another namespace"))
+            });
             return obstacle.map_or(Ok(address), |why| Err(Shortfall::new("AddressInUse", why)));
         }
         let mut open = pools.open_to(service, wish.pool)?;
@@ -148,7 +168,7 @@ impl<'a> Taken<'a> {
         let free = || {
             open.iter().find_map(|pool| {
                 let mut addresses = pool.addresses(family);
-                addresses.find(|it| self.is_free(*it) && pools.offers(pool, *it))
+                addresses.find(|it| self.is_free(*it, service) && pools.offers(pool, *it))
             })
         };
         let found = self.shared(service, is_offered).or_else(free);

@@ -190,6 +190,24 @@ fn address_goes_to_nobody_while_a_former_holder_is_served_at_it() {
 }
 
 #[test]
+fn freed_address_leaves_its_namespace_only_after_it_has_left_the_status() {
+    let (at, pool) = ("198.18.100.1", "198.18.100.1/32");
+    for former in [
+        json!({"loadBalancerIP": "203.0.113.1"}),
+        json!({"type": "ClusterIP"}),
+    ] {
+        for wish in [json!({}), json!({"loadBalancerIP": at})] {
+            let mut former = with_ingress(service("a", former.clone()), at);
+            former.metadata.namespace = Some("bank".to_owned());
+            let mut services = [former, service("b", wish)];
+            assert!(!check(&services, &[], pool).contains(&assign("b", at)));
+            services[0].status = None;
+            assert!(check(&services, &[], pool).contains(&assign("b", at)));
+        }
+    }
+}
+
+#[test]
 fn tenant_cannot_ask_for_a_nodes_address() {
     let asking = service("a", json!({"loadBalancerIP": "198.18.100.1"}));
     let ranges = ["198.18.100.0/24".parse().unwrap()];
