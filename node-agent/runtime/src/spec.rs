@@ -45,6 +45,9 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
     "CAP_AUDIT_WRITE",
 ];
 
+/// The `bindMountOptions` that Kubernetes allows. Others could undo `ro` or change the propagation.
+const BIND_OPTIONS: [&str; 3] = ["noexec", "nodev", "nosuid"];
+
 /// Where a container finds its own cgroups.
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
@@ -198,6 +201,7 @@ impl Namespaces {
 
 /// The OCI runtime spec, and the user that it runs as.
 pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<(Value, User), SpecError> {
+    check_bind_options(from.mounts)?;
     let container = from.container;
     let config = &from.image.config;
     let args = arguments(container, from.image, from.environment)?;
@@ -285,6 +289,17 @@ pub(crate) fn build(from: &ContainerInputs<'_>) -> Result<(Value, User), SpecErr
         spec["annotations"][image_volumes::ANNOTATION] = paths.to_string().into();
     }
     Ok((spec, user))
+}
+
+fn check_bind_options(mounts: &[BindMount]) -> Result<(), SpecError> {
+    let mut options = mounts.iter().flat_map(|mount| &mount.restrictions);
+    match options.find(|option| !BIND_OPTIONS.contains(&option.as_str())) {
+        Some(option) => Err(SpecError::Unusable(format!(
+            "bindMountOptions has {option:?}: use only {}",
+            BIND_OPTIONS.join(", ")
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Whether the container asks for all of `/proc`.

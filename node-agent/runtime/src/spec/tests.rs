@@ -9,6 +9,7 @@ const V1: &str = "cgroup /none/memory cgroup rw 0 0\n";
 struct Node {
     config: ImageConfig,
     mounts: Mounts,
+    binds: Vec<BindMount>,
     machine: Machine,
     single_process_oom_kill: bool,
 }
@@ -22,6 +23,7 @@ impl Default for Node {
                 ..ImageConfig::default()
             },
             mounts: Mounts::parse(V1),
+            binds: Vec::new(),
             machine: Machine::granting_all(1000 << 20),
             single_process_oom_kill: false,
         }
@@ -55,7 +57,7 @@ impl Node {
             swap: None,
             single_process_oom_kill: self.single_process_oom_kill,
             hardware: &Hardware::default(),
-            mounts: &[],
+            mounts: &self.binds,
             is_of_tenant: false,
         });
         built.map(|(spec, _)| spec)
@@ -97,6 +99,29 @@ fn pure_v2_gives_a_cgroup_namespace_and_an_oom_group() {
             Path::new(shown["source"].as_str().unwrap()),
         );
         assert_eq!(found, expected, "{given:?}");
+    }
+}
+
+#[test]
+fn bind_mount_options_can_only_restrict() {
+    for (option, is_allowed) in [
+        ("noexec", true),
+        ("nodev", true),
+        ("nosuid", true),
+        ("rw", false),
+        ("rshared", false),
+        ("nodev,rw", false),
+    ] {
+        let node = Node {
+            binds: vec![BindMount {
+                target: "/data".to_owned(),
+                restrictions: vec!["nosuid".to_owned(), option.to_owned()],
+                ..BindMount::default()
+            }],
+            ..Node::default()
+        };
+        let spec = node.spec(json!({"containers": [{"name": "c"}]}));
+        assert_eq!(spec.is_ok(), is_allowed, "{option}");
     }
 }
 
