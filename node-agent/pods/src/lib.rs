@@ -13,6 +13,7 @@ mod availability;
 mod devices;
 mod eviction;
 mod ledger;
+mod lingering;
 mod logs;
 mod names;
 mod namespace_work;

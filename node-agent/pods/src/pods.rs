@@ -35,6 +35,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::availability::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
+use crate::lingering::Lingering;
 use crate::logs::store::LogStore;
 use crate::logs::{self, LogRequest};
 use crate::namespace_work::{NamespaceWork, Namespaces, aside};
@@ -248,6 +249,7 @@ impl Pods {
         let shared = Arc::new(Shared {
             cgroups: Mounts::discover().map_err(Error::Cgroups)?,
             ledger: Ledger::new(allocatable_beside(&config, 0)),
+            lingering: Lingering::default(),
             machine: Machine::probe(),
             layers_dir: images.layers_dir(),
             images,
@@ -348,7 +350,7 @@ impl Pods {
         Box::pin(self.assign_workers(pods, objects))
     }
 
-    async fn assign_workers(&self, pods: Vec<Pod>, objects: Objects) {
+    async fn assign_workers(&self, mut pods: Vec<Pod>, objects: Objects) {
         let mut roster = self.roster.lock().await;
         // Most states differ in Services only: pods whose part is the same are not woken.
         if *roster.objects != objects {
@@ -369,6 +371,8 @@ impl Pods {
             };
             self.sync_worker(&mut roster, uid, desired, None).await;
         }
+        // After a restart, the deleted pods must be counted before another one starts.
+        pods.sort_by_key(|pod| pod.metadata.deletion_timestamp.is_none());
         for pod in pods {
             let Some(uid) = pod.metadata.uid.clone() else {
                 continue;
@@ -445,6 +449,8 @@ impl Pods {
         let predecessors = roster.predecessors(&desired);
         let (desired_sender, desired_receiver) = watch::channel(desired);
         let (state_sender, state) = watch::channel(PodState::default());
+        let channels = (desired_receiver.clone(), state.clone());
+        self.shared.lingering.follow(channels);
         let (status_sender, status) = watch::channel(None);
         let probe_counts = ProbeCounts::default();
         let counted = probe_counts.clone();

@@ -120,6 +120,9 @@ async fn start(
     volumes: &mut PodVolumes,
 ) -> Result<(), SetupFailure> {
     let pod = &desired.pod;
+    if desired.is_of_tenant() {
+        cx.shared.lingering.check(&cx.namespace).map_err(failed)?;
+    }
     for dir in [cx.run_dir(), cx.data_dir()] {
         fs::create_dir_all(dir).map_err(failed)?;
     }

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use crate::Availability;
 use crate::devices::Devices;
 use crate::ledger::Ledger;
+use crate::lingering::Lingering;
 use crate::logs::store::LogStore;
 use crate::namespace_work::Namespaces;
 use crate::pull_counts::PullCounts;
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) reports: mpsc::Sender<Report>,
     pub(crate) machine: Machine,
     pub(crate) ledger: Ledger,
+    pub(crate) lingering: Lingering,
     pub(crate) layers_dir: PathBuf,
     pub(crate) cgroups: Mounts,
     pub(crate) tenants: Tenants,
