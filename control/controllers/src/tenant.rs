@@ -69,7 +69,7 @@ impl Controller for TenantController {
             is_terminating: namespace.is_terminating(),
             is_in_default_vpc: cache.vpc_name_of(&name.name) == DEFAULT_VPC,
             quota_changes: annotation(&**namespace, QUOTA).unwrap_or_default(),
-            has_other_range: has_other_range(writer, &name.name),
+            defaulted_elsewhere: defaulted_elsewhere(writer, &name.name),
             entrances: entrances(&cache, &name.name),
             pod_ranges: context.config.cluster_cidr.iter().collect(),
         });
@@ -132,9 +132,20 @@ fn entrances<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a Service> {
     entrances.map(|service| &**service).collect()
 }
 
-fn has_other_range(writer: &Writer, namespace: &str) -> bool {
+/// A stored range has a `defaultRequest` for each resource that has a `default`, a `min` or a `max`.
+fn defaulted_elsewhere(writer: &Writer, namespace: &str) -> Vec<String> {
     let snapshot = writer.store().snapshot();
     let prefix = Key::prefix("", "limitranges", Some(namespace));
-    let mut ranges = snapshot.range(&prefix, None);
-    ranges.any(|entry| entry.key.name() != OBJECT_NAME)
+    snapshot
+        .range(&prefix, None)
+        .filter(|entry| entry.key.name() != OBJECT_NAME)
+        .filter_map(|entry| {
+            serde_json::from_slice::<LimitRange>(&entry.value)
+                .ok()?
+                .spec
+        })
+        .flat_map(|spec| spec.limits)
+        .filter(|item| item.type_ == "Container")
+        .flat_map(|item| item.default_request.unwrap_or_default().into_keys())
+        .collect()
 }

@@ -32,7 +32,7 @@ pub(crate) fn safeguard_of_tenant(write: &Write<'_>, new: &Value) -> Option<Stri
     let is_inside = write.name == tenant::OBJECT_NAME;
     let instead = match write.kind().1 {
         "resourcequotas" if is_inside => "set the namespace's annotation fairlead.io/quota",
-        "limitranges" if is_inside => "create a LimitRange of another name, which replaces it",
+        "limitranges" if is_inside => "create a LimitRange of another name, whose defaults win",
         "clusternetworkpolicies" if write.name.starts_with(tenant::POLICY_PREFIX) => {
             "create a policy of the tier Admin with a priority below 1000"
         }

@@ -1,5 +1,7 @@
 //! The objects that a tenant's namespace should have.
 
+use std::collections::BTreeMap;
+
 use fairlead_api::tenant::{self, Limits, OBJECT_NAME};
 use ipnetwork::IpNetwork;
 use k8s_openapi::{
@@ -17,8 +19,8 @@ pub(super) struct Tenant<'a> {
     pub(super) is_in_default_vpc: bool,
     /// The value of the annotation [`tenant::QUOTA`].
     pub(super) quota_changes: &'a str,
-    /// Whether the administrator has given the namespace a LimitRange.
-    pub(super) has_other_range: bool,
+    /// The resources for which the administrator's own LimitRanges give containers a default.
+    pub(super) defaulted_elsewhere: Vec<String>,
     /// The Services at which its pods may reach the proxy.
     pub(super) entrances: Vec<&'a Service>,
     /// The ranges of the default VPC's pods.
@@ -40,7 +42,7 @@ pub(super) fn plan(tenant: &Tenant<'_>) -> Wanted {
     let is_active = !tenant.is_terminating;
     Wanted {
         policy: Some(Policy::of(tenant)),
-        range: (is_active && !tenant.has_other_range).then(|| range(tenant.name, &limits)),
+        range: range(tenant, &limits).filter(|_| is_active),
         quota: is_active.then(|| quota(tenant.name, limits)),
     }
 }
@@ -61,9 +63,18 @@ fn quota(namespace: &str, mut limits: Limits) -> ResourceQuota {
     }
 }
 
-/// Gives containers each request and limit that the quota demands of them.
-fn range(namespace: &str, limits: &Limits) -> LimitRange {
-    let amount = |(name, amount): (&str, &str)| (name.to_owned(), Quantity(amount.to_owned()));
+/// Gives containers each request and limit that the quota demands of them, unless another range does.
+fn range(tenant: &Tenant<'_>, limits: &Limits) -> Option<LimitRange> {
+    let remaining = |all: &[(&str, &str)]| {
+        let mut amounts = BTreeMap::new();
+        for &(name, amount) in all {
+            amounts.insert(name.to_owned(), Quantity(amount.to_owned()));
+        }
+        for name in &tenant.defaulted_elsewhere {
+            amounts.remove(name);
+        }
+        (!amounts.is_empty()).then_some(amounts)
+    };
     let requests = [
         ("cpu", "50m"),
         ("memory", "64Mi"),
@@ -75,14 +86,14 @@ fn range(namespace: &str, limits: &Limits) -> LimitRange {
     }
     let item = LimitRangeItem {
         type_: "Container".to_owned(),
-        default_request: Some(requests.map(amount).into()),
-        default: Some(defaults.into_iter().map(amount).collect()),
+        default_request: Some(remaining(&requests)?),
+        default: remaining(&defaults),
         ..LimitRangeItem::default()
     };
-    LimitRange {
-        metadata: metadata(namespace),
+    Some(LimitRange {
+        metadata: metadata(tenant.name),
         spec: Some(LimitRangeSpec { limits: vec![item] }),
-    }
+    })
 }
 
 fn metadata(namespace: &str) -> ObjectMeta {
@@ -106,27 +117,40 @@ mod tests {
             is_terminating: false,
             is_in_default_vpc: true,
             quota_changes,
-            has_other_range: false,
+            defaulted_elsewhere: Vec::new(),
             entrances: Vec::new(),
             pod_ranges: vec!["203.0.113.0/24".parse().unwrap()],
         }
     }
 
     #[test]
-    fn policy_outlasts_the_quota_and_the_range_yields_to_another() {
-        for (is_terminating, has_other_range, expected) in [
-            (false, false, [true, true, true]),
-            (false, true, [true, true, false]),
-            (true, false, [true, false, false]),
-        ] {
+    fn policy_outlasts_the_quota_and_the_range() {
+        for (is_terminating, expected) in
+            [(false, [true, true, true]), (true, [true, false, false])]
+        {
             let wanted = plan(&Tenant {
                 is_terminating,
-                has_other_range,
                 ..shop("")
             });
             let (policy, quota) = (wanted.policy.is_some(), wanted.quota.is_some());
             assert_eq!([policy, quota, wanted.range.is_some()], expected);
         }
+    }
+
+    #[test]
+    fn range_yields_only_the_resources_that_another_has() {
+        let beside = |names: &str| {
+            let tenant = Tenant {
+                defaulted_elsewhere: names.split(',').map(str::to_owned).collect(),
+                ..shop("")
+            };
+            plan(&tenant).range
+        };
+        let range = json!(beside("cpu,memory"));
+        let item = &range["spec"]["limits"][0];
+        assert_eq!(item["default"], json!({"ephemeral-storage": "2Gi"}));
+        assert_eq!(item["defaultRequest"], json!({"ephemeral-storage": "64Mi"}));
+        assert!(beside("cpu,memory,ephemeral-storage").is_none());
     }
 
     #[test]
