@@ -6,6 +6,7 @@ use fairlead_api::{
     metadata,
     quantity::Quantity,
     status::Status,
+    tenant,
 };
 use serde_json::Value;
 
@@ -38,6 +39,9 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
             for container in items(&mut pod["spec"], key) {
                 for (side, defaults) in [("request", "defaultRequest"), ("limit", "default")] {
                     let added = fill(container, &format!("{side}s"), &limit[defaults]);
+                    if side == "limit" && range["metadata"]["name"] == tenant::OBJECT_NAME {
+                        raise_to_requests(container, &added);
+                    }
                     if !added.is_empty() {
                         let name = text(container, "/name");
                         notes.push(format!("{} {side} for {noun} {name}", added.join(", ")));
@@ -103,6 +107,18 @@ fn fill(container: &mut Value, side: &str, defaults: &Value) -> Vec<String> {
         container["resources"][side][name] = amount.to_string().into();
     }
     missing.into_keys().collect()
+}
+
+/// Many charts state only requests. A tenant's default limits must not refuse those: its quota is the bound.
+fn raise_to_requests(container: &mut Value, names: &[String]) {
+    let requests = amounts::read(&container["resources"]["requests"]);
+    let limits = amounts::read(&container["resources"]["limits"]);
+    for name in names {
+        let request = amounts::of(&requests, name);
+        if request > amounts::of(&limits, name) {
+            container["resources"]["limits"][name] = request.to_string().into();
+        }
+    }
 }
 
 /// Reports all bounds of the first range that the object breaks. `demands` takes the type of a limit.
@@ -232,6 +248,19 @@ mod tests {
                 .unwrap_err()
                 .ends_with("less than or equal to cpu limit of 500m")
         );
+    }
+
+    #[test]
+    fn tenants_default_limit_rises_to_the_request() {
+        let limit = json!({"type": "Container", "default": {"memory": "512Mi"}});
+        let range = json!({"spec": {"limits": [limit]}});
+        let world = World::default().with("limitranges", tenant::OBJECT_NAME, range);
+        for (request, limit) in [("1Gi", "1Gi"), ("100Mi", "512Mi")] {
+            let spec = needing(json!({"requests": {"memory": request}}));
+            let pod = world.create_pod(spec).unwrap();
+            let resources = &pod["spec"]["containers"][0]["resources"];
+            assert_eq!(resources["limits"]["memory"], limit);
+        }
     }
 
     #[test]
