@@ -1,6 +1,11 @@
 //! Warns of writes that are valid, but will not do what their author expects.
 
-use fairlead_api::{kinds::pod::mirror, selector::LabelSelector, tenant};
+use fairlead_api::{
+    host_grant::{self, HostGrant},
+    kinds::pod::mirror,
+    selector::LabelSelector,
+    tenant,
+};
 use serde_json::Value;
 
 use crate::Write;
@@ -25,6 +30,29 @@ pub(crate) fn labels_of_mirror(old: &Value, new: &Value) -> Option<String> {
     let warning = "this pod only shows a static pod, and loses changed labels when it is created again; \
                    put them into the static pod's file";
     (old["metadata"]["labels"] != new["metadata"]["labels"]).then(|| warning.to_owned())
+}
+
+/// Namespaces with the same entry share the host, so each can add paths to the other's site.
+pub(crate) fn shared_host(write: &Write<'_>, new: &Value) -> Option<String> {
+    let hosts = |namespace: &Value| {
+        let text = namespace["metadata"]["annotations"][host_grant::ANNOTATION].as_str();
+        HostGrant::of_valid_entries(text.unwrap_or_default())
+            .entries()
+            .to_vec()
+    };
+    let (mut added, before) = (hosts(new), write.old.map(hosts).unwrap_or_default());
+    added.retain(|host| !before.contains(host));
+    if added.is_empty() {
+        return None;
+    }
+    let namespaces = write.list(("", "namespaces"), None);
+    let host = namespaces
+        .iter()
+        .flat_map(hosts)
+        .find(|host| added.contains(host))?;
+    Some(format!(
+        "{host} is also granted to another namespace, so both can serve it"
+    ))
 }
 
 /// The control plane restores the spec of a tenant's quota, limit range and cluster policy.
@@ -65,6 +93,22 @@ mod tests {
                 ..world.write(&quotas, Some(&old))
             };
             assert_eq!(safeguard_of_tenant(&write, new).is_some(), is_warned);
+        }
+    }
+
+    #[test]
+    fn second_grant_of_a_host_gets_a_warning() {
+        let granted =
+            |hosts: &str| json!({"metadata": {"annotations": {host_grant::ANNOTATION: hosts}}});
+        let (stored, namespaces) = (granted("a.example"), kind("", "namespaces"));
+        let world = World::default().with("namespaces", "a", stored.clone());
+        for (old, hosts, is_warned) in [
+            (None, "b.example,a.example", true),
+            (None, "b.example", false),
+            (Some(&stored), "b.example,a.example", false),
+        ] {
+            let warning = shared_host(&world.write(&namespaces, old), &granted(hosts));
+            assert_eq!(warning.is_some(), is_warned, "{hosts}");
         }
     }
 

@@ -155,7 +155,8 @@ async fn create(
     lifetime: Duration,
     file: &Path,
 ) -> anyhow::Result<()> {
-    const APPLY: &str = "repeat the command with `-o yaml | kubectl apply -f -`";
+    const APPLY: &str =
+        "repeat the command with all the tenant's flags and `-o yaml | kubectl apply -f -`";
     let (name, objects, shown) = (&tenant.name, tenant.objects()?, file.display());
     let client = Client::of(source::profile(global)?)?;
     if namespace(&client, name).await?.is_some() {
@@ -165,6 +166,12 @@ async fn create(
         !file.exists(),
         "{shown} exists: remove it, or choose another by --file"
     );
+    // The right to create a namespace does not include the right to list them.
+    if let Ok(namespaces) = client.get("/api/v1/namespaces").await {
+        for warning in shared_hosts(&tenant.host, &namespaces) {
+            eprintln!("warning: {}", output::printable(&warning));
+        }
+    }
     let mut owner: Option<Value> = None;
     for mut object in objects {
         // A later namespace of the same name must not inherit the grants.
@@ -188,6 +195,23 @@ async fn create(
         format!("write {shown} (`netctl tenant kubeconfig {name}` prints another)")
     })?;
     output::write(&format!("{shown} written\n"))
+}
+
+/// A warning for each of `hosts` that a namespace of the list has already.
+fn shared_hosts(hosts: &[String], namespaces: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for namespace in namespaces["items"].as_array().into_iter().flatten() {
+        let metadata = &namespace["metadata"];
+        let name = metadata["name"].as_str().unwrap_or_default();
+        let granted = metadata["annotations"][host_grant::ANNOTATION].as_str();
+        let granted = host_grant::HostGrant::of_valid_entries(granted.unwrap_or_default());
+        for host in hosts.iter().filter(|host| granted.entries().contains(host)) {
+            warnings.push(format!(
+                "{host} is also granted to the namespace {name}, so both can serve it"
+            ));
+        }
+    }
+    warnings
 }
 
 async fn namespace(client: &Client, name: &str) -> anyhow::Result<Option<Value>> {
@@ -275,4 +299,19 @@ async fn list(source: &Source, output: Output) -> anyhow::Result<()> {
     });
     let empty = "No namespace is a tenant's (see `netctl tenant create`).";
     print_rows(output, COLUMNS, &Vec::from_iter(rows), empty)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_of_another_namespace_gets_a_warning() {
+        let annotations = json!({host_grant::ANNOTATION: "a.example,*.example"});
+        let list = json!({"items": [{"metadata": {"name": "ann", "annotations": annotations}}]});
+        assert_eq!(
+            shared_hosts(&["a.example", "b.example"].map(str::to_owned), &list),
+            ["a.example is also granted to the namespace ann, so both can serve it"]
+        );
+    }
 }

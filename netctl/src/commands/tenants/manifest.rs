@@ -26,7 +26,7 @@ pub(crate) struct Tenant {
     pub(super) name: String,
     /// A host name for its Ingresses and routes, or `*.DOMAIN` for all names below a domain. May be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
-    host: Vec<String>,
+    pub(super) host: Vec<String>,
     /// An address that its Services may list in externalIPs. May be repeated.
     #[arg(long, value_delimiter = ',')]
     address: Vec<IpAddr>,
