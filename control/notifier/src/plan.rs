@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use fairlead_api::{
     Revision,
     notifier::{Notifier, TEST},
+    shares::sort_in_turns,
 };
 use fairlead_objects::{Object, annotation};
 use fairlead_views::doctor::{Finding, OTHERS, PER_CHECK_MAX, Subject};
@@ -24,7 +25,7 @@ use crate::{
 
 /// The raised findings of one message, and its resolved ones. The rest go with the next message.
 const CHANGES_MAX: usize = 20;
-/// Further Events are left out until a message has been accepted.
+/// The Events that wait for a message. Beyond that, the namespace with the most loses its newest.
 const EVENTS_MAX: usize = 50;
 /// An Event is taken only once in this time, for one object and reason.
 const QUIET: SignedDuration = SignedDuration::from_mins(10);
@@ -105,11 +106,13 @@ impl Plan {
             if self.taken.len() < QUIET_EVENTS_MAX {
                 self.taken.insert(key, now);
             }
-            if self.events.len() < EVENTS_MAX {
-                self.events.push(event);
-            } else {
-                self.left_out += 1;
-            }
+            self.events.push(event);
+        }
+        if self.events.len() > EVENTS_MAX {
+            sort_in_turns(&mut self.events, |one| (one.subject.namespace.clone(), 1));
+            self.left_out += (self.events.len() - EVENTS_MAX) as u64;
+            self.events.truncate(EVENTS_MAX);
+            self.events.shrink_to_fit();
         }
     }
 
@@ -213,10 +216,17 @@ impl Plan {
             let (kept, new): (Vec<&Finding>, Vec<&Finding>) = all
                 .into_iter()
                 .partition(|one| told.contains(&&one.subject));
-            let room = PER_CHECK_MAX.saturating_sub(told.len());
-            let listed = kept.iter().chain(new.iter().take(room));
-            wanted.extend(listed.copied().map(filter::shortened));
-            wanted.extend(new.get(room).map(|next| next.counting(new.len() - room)));
+            let (mut placed, mut rest) = (told, Vec::new());
+            wanted.extend(kept.into_iter().map(filter::shortened));
+            for one in new {
+                if has_place(&placed, &one.subject.namespace) {
+                    placed.push(&one.subject);
+                    wanted.push(filter::shortened(one));
+                } else {
+                    rest.push(one);
+                }
+            }
+            wanted.extend(rest.first().map(|next| next.counting(rest.len())));
         }
         wanted.sort_by_key(|one| std::cmp::Reverse(one.severity));
         wanted
@@ -277,6 +287,21 @@ impl Plan {
         let wait = Pace::of(&self.notifier.spec).group_wait;
         self.waiting_since
             .is_some_and(|since| now.duration_since(since) >= wait)
+    }
+}
+
+/// Whether a check that lists `placed` can list one more finding of `namespace`.
+///
+/// A finding that lost its place would look resolved. So a namespace gets only half of the places that the others leave,
+/// and the cluster's own subjects do not depend on those.
+fn has_place(placed: &[&Subject], namespace: &str) -> bool {
+    let own = placed
+        .iter()
+        .filter(|one| one.namespace == namespace)
+        .count();
+    match namespace {
+        "" => own < PER_CHECK_MAX,
+        _ => own + placed.len() < 2 * PER_CHECK_MAX,
     }
 }
 

@@ -188,6 +188,33 @@ fn floods_are_bounded_and_resolve_nothing_falsely() {
 }
 
 #[test]
+fn flood_of_one_namespace_leaves_places_to_the_others() {
+    let mut plan = fresh(&notifier(at_once()));
+    let mut findings = Vec::from_iter((0..100).map(|index| finding(&format!("p{index}!"))));
+    for second in [0, 1] {
+        plan.take_findings(&findings, at(second));
+        let message = plan.begin(at(second)).unwrap();
+        plan.end(&message, Ok(None), at(second));
+    }
+    let flood = (0..80).map(|index| event(&index.to_string()));
+    plan.take_events(flood.collect(), Revision(1), at(2));
+    for subject in [
+        Subject::new("Node", "", "n1"),
+        Subject::new("Pod", "bank", "db"),
+    ] {
+        let (mut late_finding, mut late_event) = (finding("x!"), event("x"));
+        (late_finding.subject, late_event.subject) = (subject.clone(), subject);
+        findings.push(late_finding);
+        plan.take_events(vec![late_event], Revision(1), at(2));
+    }
+    plan.take_findings(&findings, at(2));
+    let message = plan.begin(at(2)).unwrap();
+    let words = shown(&message);
+    assert!(words.starts_with("+n1 +db @0 @n1 @db @1 "), "{words}");
+    assert_eq!((message.events.len(), message.left_out), (50, 32));
+}
+
+#[test]
 fn new_receiver_is_told_of_the_open_findings() {
     let mut notifier = notifier(at_once());
     let mut plan = fresh(&notifier);
