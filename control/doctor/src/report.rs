@@ -2,9 +2,9 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use fairlead_api::doctor::Check;
+use fairlead_api::{doctor::Check, shares::sort_in_turns};
 use fairlead_metrics::{Page, Type};
-use fairlead_views::doctor::{Finding, OTHERS, PER_CHECK_MAX, Severity};
+use fairlead_views::doctor::{Finding, OTHERS, PER_CHECK_MAX, Severity, Subject};
 
 /// Both lists have the most urgent first, and then the oldest.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl Report {
     /// The findings and the passing symptoms of a namespace, or of the cluster.
     pub(crate) fn answer(&self, namespace: Option<&str>) -> Vec<Finding> {
         let all = self.findings.iter().chain(&self.passing);
-        bounded(all.filter(|one| namespace.is_none_or(|own| own == one.subject.namespace)))
+        bounded(all.filter(|one| namespace.is_none_or(|own| own == namespace_of(&one.subject))))
     }
 
     pub(crate) fn write_metrics(&self, page: &mut Page) {
@@ -56,15 +56,27 @@ impl Report {
     }
 }
 
+/// A Namespace counts as part of itself.
+fn namespace_of(subject: &Subject) -> &str {
+    match (subject.kind.as_str(), subject.namespace.as_str()) {
+        ("Namespace", "") => subject.name.as_str(),
+        (_, namespace) => namespace,
+    }
+}
+
+/// The namespaces and the cluster take turns at a check's places. Harmless findings get those that remain.
 fn bounded<'a>(sorted: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
     let mut by_check: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();
     for finding in sorted {
         by_check.entry(&finding.check).or_default().push(finding);
     }
     let mut listed = Vec::new();
-    for all in by_check.into_values() {
+    for mut all in by_check.into_values() {
+        sort_in_turns(&mut all, |&one| (one.subject.namespace.as_str(), 1));
+        all.sort_by_key(|one| !one.needs_person());
         listed.extend(all.iter().take(PER_CHECK_MAX).map(|one| (*one).clone()));
-        let next = all.get(PER_CHECK_MAX);
+        let rest = all.iter().skip(PER_CHECK_MAX);
+        let next = rest.min_by_key(|one| Reverse(one.severity));
         listed.extend(next.map(|next| next.counting(all.len() - PER_CHECK_MAX)));
     }
     sort(&mut listed);
@@ -87,8 +99,6 @@ fn sort(findings: &mut [Finding]) {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_views::doctor::Subject;
-
     use super::*;
 
     fn finding(namespace: &str, index: usize, severity: Severity) -> Finding {
@@ -100,6 +110,28 @@ mod tests {
             remedy: String::new(),
             since: "2026-01-01T00:00:00Z".to_owned(),
         }
+    }
+
+    #[test]
+    fn critical_flood_leaves_places_to_the_others() {
+        let mut all = Vec::from_iter((0..30).map(|index| finding("a", index, Severity::Critical)));
+        let others = ["", "b"].map(|namespace| finding(namespace, 0, Severity::Warning));
+        all.extend(others.clone());
+        let listed = Report::new(all, Vec::new()).findings();
+        assert_eq!(listed[18].message, "12 more have this finding.");
+        assert_eq!(listed[19..], others);
+    }
+
+    #[test]
+    fn answer_for_a_namespace_includes_the_namespace_itself() {
+        let about = |namespace: &str| Finding {
+            subject: Subject::new("Namespace", namespace, "bank"),
+            ..finding("", 0, Severity::Warning)
+        };
+        // A pod in `shop` can name any owner.
+        let report = Report::new(vec![about(""), about("shop")], Vec::new());
+        assert_eq!(report.answer(Some("bank")), [about("")]);
+        assert_eq!(report.answer(Some("shop")), [about("shop")]);
     }
 
     #[test]
