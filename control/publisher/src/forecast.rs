@@ -9,6 +9,7 @@ mod outcome;
 mod report;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -32,7 +33,6 @@ use jiff::Timestamp;
 use k8s_openapi::Resource as _;
 use serde_json::json;
 use tokio::{
-    sync::Semaphore,
     task::spawn_blocking,
     time::{Instant, timeout_at},
 };
@@ -41,6 +41,7 @@ use self::{
     ends::{Endpoints, Ends},
     flows::Flows,
     report::Report,
+    turns::Turns,
 };
 use crate::shared::Shared;
 
@@ -49,8 +50,7 @@ const NODES_AT_ONCE: usize = 32;
 const REPLY_BYTES_MAX: usize = 16 << 20;
 const SILENT: &str = "no answer in time";
 
-/// Each forecast makes every node read a day of history, so further ones wait.
-static TURNS: Semaphore = Semaphore::const_new(4);
+static TURNS: Turns = Turns::new();
 
 /// Tells whether the writer has a permission.
 pub(crate) type Permissions<'a> = dyn Fn(&Action<'_>) -> bool + Sync + 'a;
@@ -125,7 +125,7 @@ async fn fill(
             .informer
             .reached(shared.store.snapshot().revision())
             .await;
-        TURNS.acquire().await.ok()
+        TURNS.take(&namespace).await
     };
     let turn = timeout_at(replies_by, waiting).await.ok().flatten();
     let turn = turn.ok_or("the leader is busy; try again")?;
