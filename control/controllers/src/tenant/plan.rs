@@ -36,15 +36,28 @@ pub(super) struct Wanted {
 
 /// The pods of a terminating namespace still run, so its policy stays.
 pub(super) fn plan(tenant: &Tenant<'_>) -> Wanted {
-    // An annotation from before its validation must not lift the quota.
-    let limits = tenant::limits(tenant.quota_changes).or_else(|_| tenant::limits(""));
-    let limits = limits.unwrap_or_default();
+    let limits = changed_limits(tenant.quota_changes);
     let is_active = !tenant.is_terminating;
     Wanted {
         policy: Some(Policy::of(tenant)),
         range: range(tenant, &limits).filter(|_| is_active),
         quota: is_active.then(|| quota(tenant.name, limits)),
     }
+}
+
+fn changed_limits(changes: &str) -> Limits {
+    // An annotation from before its validation must not lift the quota.
+    let limits = tenant::limits(changes).or_else(|_| tenant::limits(""));
+    let mut limits = limits.unwrap_or_default();
+    // A quota counts `cpu` as `requests.cpu`, whose default would still hold beside it.
+    for short in ["cpu", "memory", "ephemeral-storage"] {
+        let long = format!("requests.{short}");
+        let is_stated = changes.split([',', '=']).any(|word| word.trim() == long);
+        if !is_stated && let Some(amount) = limits.remove(short) {
+            limits.insert(long, amount);
+        }
+    }
+    limits
 }
 
 fn quota(namespace: &str, mut limits: Limits) -> ResourceQuota {
@@ -151,6 +164,19 @@ mod tests {
         assert_eq!(item["default"], json!({"ephemeral-storage": "2Gi"}));
         assert_eq!(item["defaultRequest"], json!({"ephemeral-storage": "64Mi"}));
         assert!(beside("cpu,memory,ephemeral-storage").is_none());
+    }
+
+    #[test]
+    fn short_name_of_a_request_replaces_its_default() {
+        for (changes, name, expected) in [
+            ("cpu=20", "cpu", [None, Some("20")]),
+            ("memory=20Gi", "memory", [None, Some("20Gi")]),
+            ("cpu=20, requests.cpu=4", "cpu", [Some("20"), Some("4")]),
+        ] {
+            let quota = json!(plan(&shop(changes)).quota);
+            let (hard, long) = (&quota["spec"]["hard"], format!("requests.{name}"));
+            assert_eq!([hard[name].as_str(), hard[&long].as_str()], expected);
+        }
     }
 
     #[test]
