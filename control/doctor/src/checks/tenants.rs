@@ -38,6 +38,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
         let opening = "It has tenants. ";
         found.extend(symptom(Check::ClusterUnhardened, subject, opening, &lacks));
     }
+    left_pools(&facts.objects, found);
 }
 
 pub(super) fn label<'a>(namespace: &'a Namespace, key: &str) -> Option<&'a str> {
@@ -54,6 +55,35 @@ fn symptom(check: Check, subject: Subject, opening: &str, lacks: &[Lack]) -> Opt
     remedies.dedup();
     let (message, remedy) = (format!("{opening}{message}"), remedies.join(" "));
     (!lacks.is_empty()).then(|| Symptom::new(check, subject, &message, &remedy))
+}
+
+/// A pool from `netctl tenant create -o yaml` has no owner, so it outlives its namespace.
+fn left_pools(objects: &Cache, found: &mut Vec<Symptom>) {
+    let prefix = format!("{OBJECT_NAME}-");
+    for pool in objects.address_pools.iter() {
+        let name = pool.object_name().name;
+        if let Some(tenant) = name.strip_prefix(&prefix)
+            && pool.spec.namespaces.iter().any(|one| one == tenant)
+            && objects
+                .namespaces
+                .get(&ObjectName::cluster(tenant))
+                .is_none()
+        {
+            let message = format!(
+                "Its namespace {tenant} does not exist. A later one of that name would inherit it."
+            );
+            let remedy = format!(
+                "Run `kubectl delete addresspool,clusterrole,clusterrolebinding {name} --ignore-not-found`."
+            );
+            let subject = subject_of(&**pool);
+            found.push(Symptom::new(
+                Check::TenantUnconfined,
+                subject,
+                &message,
+                &remedy,
+            ));
+        }
+    }
 }
 
 fn of_namespace(facts: &Facts, namespace: &Namespace) -> Vec<Lack> {

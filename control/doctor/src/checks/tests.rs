@@ -694,6 +694,20 @@ fn tenant_that_lacks_a_safeguard_is_found() {
 }
 
 #[test]
+fn pool_that_outlives_its_tenant_is_found() {
+    let found = "warning TenantUnconfined AddressPool fairlead-tenant-old: Its namespace old does not exist.";
+    for (namespace, expected) in [("other", vec![found]), ("old", vec![])] {
+        let leave = |facts: &mut Facts| {
+            put_namespace(facts, namespace, json!({}));
+            let spec = json!({"addresses": ["192.0.2.200"], "namespaces": ["old"]});
+            let pool = json!({"metadata": {"name": "fairlead-tenant-old"}, "spec": spec});
+            put(&mut facts.objects.address_pools, patched(pool, &[]));
+        };
+        lasting(leave, &expected);
+    }
+}
+
+#[test]
 fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
     let plain = |facts: &mut Facts| {
         facts.members[0].reading = Some(reading(json!({"encryptsStore": false})));
