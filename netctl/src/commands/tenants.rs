@@ -24,7 +24,7 @@ use fairlead_client::{Client, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use self::manifest::{ACCOUNT, Object, Tenant};
+use self::manifest::{ACCOUNT, NETWORK, Object, RBAC, Tenant};
 use crate::{
     global::Global,
     output::{self, Output},
@@ -161,6 +161,19 @@ async fn create(
     let client = Client::of(source::profile(global)?)?;
     if namespace(&client, name).await?.is_some() {
         bail!("namespace {name} exists; to change it, or to make it a tenant's, {APPLY}");
+    }
+    let grant = format!("{OBJECT_NAME}-{name}");
+    for collection in [
+        format!("{NETWORK}/addresspools"),
+        format!("{RBAC}/clusterrolebindings"),
+    ] {
+        let path = format!("/apis/{collection}/{grant}");
+        let is_left = client.get(&path).await.is_ok();
+        ensure!(
+            !is_left,
+            "{name} would inherit the addresses of an earlier tenant; delete them by `kubectl delete \
+             addresspool,clusterrole,clusterrolebinding {grant} --ignore-not-found`, or to keep them, {APPLY}"
+        );
     }
     ensure!(
         !file.exists(),

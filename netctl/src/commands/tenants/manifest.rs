@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 /// The ServiceAccount of a tenant's kubeconfigs, and its RoleBinding.
 pub(super) const ACCOUNT: &str = "tenant-admin";
-const NETWORK: &str = "net.fairlead.io/v1alpha1";
-const RBAC: &str = "rbac.authorization.k8s.io/v1";
+pub(super) const NETWORK: &str = "net.fairlead.io/v1alpha1";
+pub(super) const RBAC: &str = "rbac.authorization.k8s.io/v1";
 
 #[derive(Args)]
 pub(crate) struct Tenant {
