@@ -1,5 +1,5 @@
 //! Files and mounts: atomic writes with a stated durability, removals that may be repeated, file systems in memory,
-//! and mounts of a part of a volume.
+//! mounts of a part of a volume, and opens that a pod cannot hold up.
 //!
 //! It knows nothing of pods' specs, or of which file means what.
 
@@ -7,6 +7,7 @@
 
 mod atomic_file;
 mod glob;
+pub mod nonblocking;
 mod removal;
 mod sub_path;
 mod tmpfs;

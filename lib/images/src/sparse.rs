@@ -5,15 +5,16 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use fairlead_files::nonblocking;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 /// Creates `to` with the content of `from`, and with no more data on the disk. The caller sets its owner and mode.
 ///
 /// # Errors
-/// `from` cannot be read, or `to` exists or cannot be written.
+/// `from` cannot be read now (a pod may hold a lease on it), or `to` exists or cannot be written.
 pub fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
-    let from = File::open(from)?;
+    let from = nonblocking::open(from)?;
     let mut to = File::options()
         .write(true)
         .create_new(true)

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use fairlead_files::remove_tree_if_any;
+use fairlead_files::{nonblocking, remove_tree_if_any};
 use fairlead_volumes::{PodDisk, is_in_memory};
 use k8s_openapi::api::core::v1::Pod;
 
@@ -64,8 +64,13 @@ pub(crate) fn keep_messages(data_dir: &Path) -> io::Result<()> {
     fs::create_dir_all(&kept)?;
     let messages = fs::read_dir(on_disk.join(TERMINATION_MESSAGES));
     for entry in messages.into_iter().flatten().flatten() {
-        let mut shown = File::open(entry.path())?.take(TERMINATION_MESSAGE_BYTES_MAX);
-        io::copy(&mut shown, &mut File::create(kept.join(entry.file_name()))?)?;
+        let mut shown = match nonblocking::open(entry.path()) {
+            // A lease on one message must not cost the others.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
+            opened => opened?.take(TERMINATION_MESSAGE_BYTES_MAX),
+        };
+        let mut copy = nonblocking::create(kept.join(entry.file_name()))?;
+        io::copy(&mut shown, &mut copy)?;
     }
     Ok(())
 }
@@ -73,7 +78,9 @@ pub(crate) fn keep_messages(data_dir: &Path) -> io::Result<()> {
 /// Opens a termination message, or else its [kept](keep_messages) copy.
 pub(crate) fn open_message(path: &Path, data_dir: &Path) -> Option<File> {
     let kept = data_dir.join(TERMINATION_MESSAGES).join(path.file_name()?);
-    File::open(path).or_else(|_| File::open(kept)).ok()
+    nonblocking::open(path)
+        .or_else(|_| nonblocking::open(kept))
+        .ok()
 }
 
 fn disposable(pod: &Pod, data_dir: &Path) -> Vec<PathBuf> {
@@ -84,6 +91,28 @@ fn disposable(pod: &Pod, data_dir: &Path) -> Vec<PathBuf> {
 
 /// Even an unchanged length frees the blocks that were reserved beyond it.
 fn shorten(message: &Path) -> io::Result<()> {
-    let file = File::options().write(true).open(message)?;
+    let file = nonblocking::options().write(true).open(message)?;
     file.set_len(file.metadata()?.len().min(TERMINATION_MESSAGE_BYTES_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leased_message_is_passed_over() {
+        let dir = tempfile::tempdir().unwrap();
+        let messages = dir.path().join(TERMINATION_MESSAGES);
+        fs::create_dir(&messages).unwrap();
+        let paths = ["leased", "other"].map(|name| messages.join(name));
+        for path in &paths {
+            fs::write(path, [b'x'; 5000]).unwrap();
+        }
+        let _lease = testbed::hold_lease(&paths[0]).unwrap();
+        assert!(open_message(&paths[0], dir.path()).is_none());
+        assert!(open_message(&paths[1], dir.path()).is_some());
+        free(&Pod::default(), dir.path());
+        let lengths = paths.map(|path| path.metadata().unwrap().len());
+        assert_eq!(lengths, [5000, TERMINATION_MESSAGE_BYTES_MAX]);
+    }
 }

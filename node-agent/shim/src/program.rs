@@ -5,9 +5,9 @@ use std::ffi::CString;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use fairlead_files::nonblocking;
 use libcontainer::apparmor::apply_profile;
 use libcontainer::capabilities::drop_privileges;
 use libcontainer::oci_spec::runtime::Process;
@@ -162,9 +162,7 @@ fn with_home(mut environment: Vec<String>) -> Vec<String> {
 
 /// Reads `/etc/passwd` itself, because `getpwuid` would load libraries of the image into this process.
 fn home() -> Option<String> {
-    let mut options = File::options();
-    options.read(true).custom_flags(libc::O_NONBLOCK);
-    let file = options.open("/etc/passwd").ok()?;
+    let file = nonblocking::open("/etc/passwd").ok()?;
     let uid = getuid().to_string();
     let lines = BufReader::new(file.take(ACCOUNT_FILE_BYTES_MAX)).split(b'\n');
     lines.map_while(Result::ok).find_map(|line| {
@@ -204,7 +202,7 @@ fn check_executable(path: &str) -> Result<(), String> {
 
 fn is_binary(path: &str) -> bool {
     let mut magic = [0; 4];
-    let read = File::open(path).and_then(|mut file| file.read_exact(&mut magic));
+    let read = nonblocking::open(path).and_then(|mut file| file.read_exact(&mut magic));
     read.is_ok() && magic == *b"\x7fELF"
 }
 

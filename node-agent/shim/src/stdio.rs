@@ -86,9 +86,11 @@ fn is_null(file: &fs::Metadata) -> bool {
 /// The container's `/dev/null`, or an empty file if the container has replaced that.
 fn own_null() -> io::Result<OwnedFd> {
     let flags = OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
-    if let Ok(found) = open("/dev/null", flags, Mode::empty()).map(File::from)
+    // Its replacement may have a lease.
+    if let Ok(found) = open("/dev/null", flags | OFlag::O_NONBLOCK, Mode::empty()).map(File::from)
         && is_null(&found.metadata()?)
     {
+        fcntl(&found, FcntlArg::F_SETFL(OFlag::empty()))?;
         return Ok(found.into());
     }
     Ok(memfd_create("null", MFdFlags::MFD_CLOEXEC)?)

@@ -6,12 +6,12 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::ops::Bound;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, chown, fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
-use fairlead_files::remove_tree_if_any;
+use fairlead_files::{nonblocking, remove_tree_if_any};
 
 use super::mode;
 
@@ -117,7 +117,7 @@ impl Content<'_> {
         Ok(())
     }
 
-    /// Whether a version has exactly these files.
+    /// Whether a version has exactly these files. A file that cannot be read at once counts as different.
     fn is_in(&self, version: &Path) -> bool {
         count_files(version).is_ok_and(|count| count == self.files.len())
             && self.files.iter().all(|(path, file)| {
@@ -125,7 +125,7 @@ impl Content<'_> {
                 let bits = path.metadata().map(|found| found.mode() & 0o7777);
                 // 0.1.0 left the mode alone. A new version would empty a running pod's `subPath` mounts.
                 bits.is_ok_and(|bits| bits == self.mode_of(file) || bits == file.mode)
-                    && fs::read(path).is_ok_and(|content| content == *file.content)
+                    && read(&path).is_ok_and(|content| content == *file.content)
             })
     }
 
@@ -173,6 +173,12 @@ fn remove_stale_links(dir: &Path, name: &Path) -> io::Result<()> {
         fs::remove_file(&path)?;
     }
     Ok(())
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    nonblocking::open(path)?.read_to_end(&mut content)?;
+    Ok(content)
 }
 
 fn count_files(dir: &Path) -> io::Result<usize> {
@@ -229,6 +235,18 @@ mod tests {
         files.group = group;
         files.write(dir.path()).unwrap();
         assert_eq!(version(), before);
+    }
+
+    #[test]
+    fn leased_file_is_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, content) = (dir.path(), content(&[("a", "1")], &[]));
+        content.write(dir).unwrap();
+        let lease = testbed::hold_lease(&dir.join("a")).unwrap();
+        content.write(dir).unwrap();
+        let inode = dir.join("a").metadata().unwrap().ino();
+        assert_ne!(inode, lease.metadata().unwrap().ino());
+        assert_eq!(fs::read_to_string(dir.join("a")).unwrap(), "1");
     }
 
     #[test]

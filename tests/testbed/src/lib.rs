@@ -40,6 +40,6 @@ pub use registry::Registry;
 pub use router::{Router, RouterKind, RouterSpec};
 pub use suite::{LONG_SUITE, STEP, by_suite};
 pub use sys::bpf::{MapDefinition, PinnedMap};
-pub use sys::{forbid_fragments, load_module};
+pub use sys::{forbid_fragments, hold_lease, load_module};
 pub use testkit::{Deadline, SLOWNESS};
 pub use workspace::Workspace;

@@ -1,4 +1,4 @@
-//! The one unsafe corner: what a child does between fork and exec, and the system call `bpf(2)`.
+//! The one unsafe corner: what a child does between fork and exec, and system calls that nix lacks.
 
 pub(crate) mod bpf;
 
@@ -9,6 +9,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 use nix::sched::{CloneFlags, setns};
 
@@ -152,5 +153,31 @@ pub fn load_module(path: &Path) -> io::Result<()> {
         Ok(())
     } else {
         Err(io::Error::last_os_error())
+    }
+}
+
+/// Takes a write lease on a file, as its owner can (fcntl(2)). Other opens wait until the result is dropped.
+///
+/// # Errors
+/// The file stays open elsewhere, or its file system has no leases.
+pub fn hold_lease(path: &Path) -> io::Result<File> {
+    const F_SETSIG: i32 = 10;
+    let file = File::open(path)?;
+    let set = |command: i32, value: i32| {
+        // SAFETY: the descriptor is open, and both commands take an integer.
+        nix::errno::Errno::result(unsafe { libc::fcntl(file.as_raw_fd(), command, value) })
+    };
+    // Each other open signals the holder. SIGIO would end it, and SIGURG is ignored.
+    set(F_SETSIG, libc::SIGURG)?;
+    // Another thread's child has a copy of each descriptor between its fork and its exec.
+    let began = Instant::now();
+    loop {
+        match set(libc::F_SETLEASE, libc::F_WRLCK) {
+            Ok(_) => return Ok(file),
+            Err(nix::errno::Errno::EAGAIN) if began.elapsed().as_secs() < 10 => {
+                std::thread::yield_now()
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
 }

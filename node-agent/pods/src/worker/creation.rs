@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairlead_files::nonblocking;
 use fairlead_images::Image;
 use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
@@ -307,7 +308,7 @@ fn make_empty_file(path: &Path) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
     }
-    fs::File::create(path)?;
+    nonblocking::create(path)?;
     // The container may run as any user.
     fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o666))
 }

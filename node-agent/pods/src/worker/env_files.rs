@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use fairlead_files::nonblocking;
 use fairlead_podspec::{Budget, EnvFiles};
 use k8s_openapi::api::core::v1::Container;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
@@ -83,11 +83,7 @@ fn read_within(volume: &Path, path: &str) -> io::Result<String> {
     if !found.metadata()?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    // The pod could hold up each opening by a lease (fcntl(2)).
-    let file = File::options()
-        .read(true)
-        .custom_flags(OFlag::O_NONBLOCK.bits())
-        .open(format!("/proc/self/fd/{}", found.as_raw_fd()))?;
+    let file = nonblocking::open(format!("/proc/self/fd/{}", found.as_raw_fd()))?;
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX as u64 + 1)
         .read_to_end(&mut bytes)?;

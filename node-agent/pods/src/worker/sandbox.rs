@@ -2,9 +2,10 @@
 
 use std::fmt::Display;
 use std::fs;
+use std::io::Write as _;
 
 use fairlead_api::{BackOff, bandwidth};
-use fairlead_files::Tmpfs;
+use fairlead_files::{Tmpfs, nonblocking};
 use fairlead_shim::protocol::{STEPS, Sandbox};
 use jiff::{SignedDuration, Timestamp};
 
@@ -160,7 +161,9 @@ async fn start(
         ("resolv.conf", resolv_conf),
     ];
     for (name, content) in files {
-        fs::write(cx.files_dir().join(name), content).map_err(failed)?;
+        nonblocking::create(cx.files_dir().join(name))
+            .and_then(|mut file| file.write_all(content.as_bytes()))
+            .map_err(failed)?;
     }
     if let Some(message) = bandwidth::unmet(pod) {
         cx.events.warning("BandwidthNotLimited", message).await;

@@ -1,11 +1,11 @@
 //! Reads a file of an image as overlayfs will show it, without mounting the layers.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use fairlead_files::nonblocking;
 use fairlead_shim::ACCOUNT_FILE_BYTES_MAX;
 
 /// The kernel's limit for the links in one path.
@@ -29,11 +29,7 @@ pub(super) fn read(layers: Vec<PathBuf>, path: &str) -> io::Result<String> {
     let Some(path) = find(layers, path) else {
         return Ok(String::new());
     };
-    let (mut options, mut bytes) = (File::options(), Vec::new());
-    let file = options
-        .read(true)
-        .custom_flags(libc::O_NONBLOCK)
-        .open(path)?;
+    let (file, mut bytes) = (nonblocking::open(path)?, Vec::new());
     file.take(ACCOUNT_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
