@@ -131,6 +131,12 @@ impl Pulls {
             };
             let dir = cx.files_dir().join("volumes").join(&mount.name);
             if !dir.exists() {
+                // Without a disk, the files would be hard links, so the pod's leases and locks would act on other pods.
+                if desired.is_of_tenant() && !cx.disk().is_mounted() {
+                    return Err(unusable(
+                        &"a tenant's pod needs a disk for the copy: create the pod again with a limit of ephemeral-storage",
+                    ));
+                }
                 let wanted = (source.reference.as_deref(), source.pull_policy.as_deref());
                 // A runtime of the CRI cannot lay an image out, so the node's own store pulls it.
                 let store = cx.shared.runtimes.embedded();

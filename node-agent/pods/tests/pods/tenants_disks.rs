@@ -11,7 +11,7 @@ use fairlead_volumes::PodDisk;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 
-use crate::node::{Node, container, deadline, on_node, pod};
+use crate::node::{Node, container, deadline, on_node, pod, waiting};
 
 /// A pod with a limit of 1 MiB, and an `emptyDir` at `/v`.
 fn limited(name: &str, policy: &str, steps: &str) -> Pod {
@@ -40,8 +40,8 @@ async fn wait_until_disk_is_gone(node: &Node, pod: &Pod) {
         let devices = Command::new("losetup").output().unwrap().stdout;
         file.exists() || String::from_utf8_lossy(&devices).contains(file.to_str().unwrap())
     };
-    let waiting = deadline();
-    let gone = waiting.until_seen("the disk's removal", is_there, |is_there| !is_there);
+    let limit = deadline();
+    let gone = limit.until_seen("the disk's removal", is_there, |is_there| !is_there);
     gone.await.unwrap();
 }
 
@@ -102,6 +102,27 @@ fn pod_beyond_its_limit_is_evicted_and_an_ended_one_keeps_only_its_message() {
         let status = node.wait_until_ended(&done).await;
         let end = container(&status).state.clone().unwrap().terminated;
         assert_eq!(end.unwrap().message.as_deref(), Some("bye"));
+    });
+}
+
+#[test]
+fn pod_without_a_disk_gets_no_image_volume() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let mut pod = limited("p", "Always", "sleep");
+        let spec = pod.spec.as_mut().unwrap();
+        spec.containers[0].resources = None;
+        let volumes = json!([{"name": "v", "image": {"reference": spec.containers[0].image}}]);
+        spec.volumes = serde_json::from_value(volumes).unwrap();
+        assign_as_tenants(&node, &[&pod]).await;
+        let status = node
+            .wait_for(&pod, "the refusal", |status| {
+                waiting(status) == Some("CreateContainerError")
+            })
+            .await;
+        let state = container(&status).state.clone().unwrap();
+        let message = state.waiting.unwrap().message.unwrap();
+        assert!(message.contains("limit of ephemeral-storage"), "{message}");
     });
 }
 
