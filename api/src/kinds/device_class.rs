@@ -1,5 +1,6 @@
 //! A named selection of devices, which claims refer to.
 
+use fairlead_cel::Patterns;
 use serde_json::Value;
 
 use super::defaults::object;
@@ -26,7 +27,7 @@ pub static DEVICE_CLASS: Builtin = Builtin::new(|| {
 fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_subdomain);
     let spec = Located::root(new).get("spec");
-    errors.extend(selectors(&spec.get("selectors")));
+    errors.extend(selectors(&spec.get("selectors"), &Patterns::default()));
     errors.extend(device::each(
         &spec.get("config"),
         ITEMS_MAX,

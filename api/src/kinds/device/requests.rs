@@ -1,5 +1,6 @@
 //! The `devices` of a claim or of a template: requests, constraints and configuration.
 
+use fairlead_cel::Patterns;
 use serde_json::Value;
 
 use super::selector::selectors;
@@ -40,7 +41,8 @@ fn default_demand(demand: &mut Value) {
 /// Checks a `DeviceClaim`.
 pub(in crate::kinds) fn validate(devices: &Located<'_>) -> Vec<FieldError> {
     let requests = devices.get("requests");
-    let mut errors = each(&requests, ITEMS_MAX, request);
+    let patterns = Patterns::default();
+    let mut errors = each(&requests, ITEMS_MAX, |one| request(one, &patterns));
     errors.extend(repeated(&requests, "name"));
     errors.extend(each(&devices.get("constraints"), ITEMS_MAX, |constraint| {
         let mut errors = references(constraint, devices.value);
@@ -61,7 +63,7 @@ pub(in crate::kinds) fn validate(devices: &Located<'_>) -> Vec<FieldError> {
     errors
 }
 
-fn request(request: &Located<'_>) -> Vec<FieldError> {
+fn request(request: &Located<'_>, patterns: &Patterns) -> Vec<FieldError> {
     let mut errors = request.get("name").follows(names::dns_1123_label);
     let (exactly, alternatives) = (request.get("exactly"), request.get("firstAvailable"));
     match (exactly.is_set(), alternatives.is_empty()) {
@@ -70,10 +72,14 @@ fn request(request: &Located<'_>) -> Vec<FieldError> {
             let rule = format!("{ONE_FORM}, but multiple fields are set");
             errors.push(FieldError::invalid(&request.path, Value::Null, &rule));
         }
-        (true, true) => errors.extend(demand(&exactly)),
+        (true, true) => errors.extend(demand(&exactly, patterns)),
         (false, false) => {
             errors.extend(each(&alternatives, ALTERNATIVES_MAX, |one| {
-                [one.get("name").follows(names::dns_1123_label), demand(one)].concat()
+                [
+                    one.get("name").follows(names::dns_1123_label),
+                    demand(one, patterns),
+                ]
+                .concat()
             }));
             errors.extend(repeated(&alternatives, "name"));
         }
@@ -82,11 +88,11 @@ fn request(request: &Located<'_>) -> Vec<FieldError> {
 }
 
 /// An `ExactDeviceRequest` or a `DeviceSubRequest`.
-fn demand(demand: &Located<'_>) -> Vec<FieldError> {
+fn demand(demand: &Located<'_>, patterns: &Patterns) -> Vec<FieldError> {
     let mut errors = demand
         .get("deviceClassName")
         .required_name(names::dns_1123_subdomain);
-    errors.extend(selectors(&demand.get("selectors")));
+    errors.extend(selectors(&demand.get("selectors"), patterns));
     let (mode, count) = (demand.get("allocationMode"), demand.get("count"));
     errors.extend(match (mode.text(), count.number().unwrap_or(0)) {
         ("All", 0) | ("ExactCount", 1..) => None,
@@ -162,4 +168,23 @@ pub(in crate::kinds) fn admin_access(write: &Admission<'_>, field: &str) -> Resu
         "admin access to devices requires the `{ADMIN_LABEL}: true` label on the containing namespace"
     );
     Err(write.invalid(vec![FieldError::forbidden(field, &why)]))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn all_selectors_of_a_claim_share_the_limit_on_regular_expressions() {
+        // A malformed pattern counts like the largest one, and takes no time.
+        let requests = (0..10).map(|index| {
+            let cel = json!({"expression": format!("device.driver.matches('({index}')")});
+            json!({"name": format!("r{index}"), "exactly": {"selectors": [{"cel": cel}]}})
+        });
+        let devices = json!({"requests": Vec::from_iter(requests)});
+        let errors = format!("{:?}", validate(&Located::root(&devices)));
+        assert!(errors.contains("32 MiB together"), "{errors}");
+    }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use fairlead_cel::{Declarations, Kind, Program, Type};
+use fairlead_cel::{Declarations, Kind, Patterns, Program, Type};
 
 use super::{ITEMS_MAX, each};
 use crate::kinds::located::Located;
@@ -13,8 +13,8 @@ use crate::status::FieldError;
 const SOURCE_BYTES_MAX: usize = 10 << 10;
 const COST_MAX: u64 = 1_000_000;
 
-/// Checks a list of `DeviceSelector`s.
-pub(in crate::kinds) fn selectors(selectors: &Located<'_>) -> Vec<FieldError> {
+/// Checks a list of `DeviceSelector`s. All lists of one object share `patterns`, and so their limit.
+pub(in crate::kinds) fn selectors(selectors: &Located<'_>, patterns: &Patterns) -> Vec<FieldError> {
     each(selectors, ITEMS_MAX, |selector| {
         let cel = selector.get("cel");
         if !cel.is_set() {
@@ -23,13 +23,14 @@ pub(in crate::kinds) fn selectors(selectors: &Located<'_>) -> Vec<FieldError> {
         let source = cel.get("expression");
         source
             .bytes_at_most(SOURCE_BYTES_MAX)
-            .or_else(|| expression(&source))
+            .or_else(|| expression(&source, patterns))
     })
 }
 
-fn expression(source: &Located<'_>) -> Option<FieldError> {
+fn expression(source: &Located<'_>, patterns: &Patterns) -> Option<FieldError> {
     let declarations = Declarations::default()
         .variable("device", device())
+        .patterns(patterns)
         .bindings();
     let program = match Program::compile_with(source.text(), &declarations) {
         Ok(program) => program,
