@@ -23,9 +23,11 @@ enum Unit {
     Items(&'static str),
     /// The values below any one field with this name.
     Values(&'static str),
+    /// The bytes of all texts with this name, together.
+    Bytes(&'static str),
 }
 
-const LIMITS: [(Unit, usize); 30] = [
+const LIMITS: [(Unit, usize); 31] = [
     (Unit::Items("containers"), 100),
     (Unit::Items("initContainers"), 100),
     (Unit::Items("ephemeralContainers"), 100),
@@ -59,6 +61,8 @@ const LIMITS: [(Unit, usize); 30] = [
     (Unit::Values("labelSelector"), 256),
     (Unit::Values("podSelector"), 256),
     (Unit::Values("namespaceSelector"), 256),
+    // Each write compiles the selectors of devices.
+    (Unit::Bytes("expression"), 16 << 10),
     (Unit::NameBytes, 512),
     (Unit::AnyItems, 2_048),
     (Unit::AllValues, 20_000),
@@ -121,7 +125,7 @@ impl<'a> Measure<'a> {
                 Unit::AllValues => *amount = values,
                 Unit::AllBytes => *amount = measure.bytes,
                 Unit::NameBytes => *amount = metadata::name(object).len(),
-                Unit::AnyItems | Unit::Items(_) | Unit::Values(_) => {}
+                Unit::AnyItems | Unit::Items(_) | Unit::Values(_) | Unit::Bytes(_) => {}
             }
         }
         measure
@@ -144,19 +148,21 @@ impl<'a> Measure<'a> {
         self.bytes += key.len();
         self.path.push(key);
         let values = self.value(value);
-        if values > 1 {
-            self.record(key, value.as_array().map_or(0, Vec::len), values - 1);
+        if values > 1 || value.is_string() {
+            self.record(key, value, values - 1);
         }
         self.path.pop();
         values
     }
 
-    fn record(&mut self, key: &str, items: usize, values: usize) {
+    fn record(&mut self, key: &str, value: &Value, values: usize) {
+        let items = value.as_array().map_or(0, Vec::len);
         for (index, &(unit, most)) in LIMITS.iter().enumerate() {
             let before = self.amounts[index];
             let amount = match unit {
                 Unit::Items(name) if name == key => before + items,
                 Unit::Values(name) if name == key => before.max(values),
+                Unit::Bytes(name) if name == key => before + value.as_str().map_or(0, str::len),
                 Unit::AnyItems => before.max(items),
                 _ => continue,
             };
@@ -190,6 +196,9 @@ impl<'a> Measure<'a> {
             ),
             Unit::Items(name) => format!(
                 "{field}: a tenant's object may have {most} items in all its lists {name}, and this one has {amount}: remove some"
+            ),
+            Unit::Bytes(name) => format!(
+                "{field}: a tenant's object may have {most} bytes in all its fields {name}, and this one has {amount}: shorten them"
             ),
             Unit::Values(_) => format!(
                 "{field}: in a tenant's object, this field may hold {most} values, and it has {amount}: remove some"
@@ -245,6 +254,10 @@ mod tests {
             (
                 json!({"a": vec![json!({"args": some(2000)}); 10]}),
                 "a tenant's object may have 20000 values",
+            ),
+            (
+                json!({"cel": vec![json!({"expression": "x".repeat(9000)}); 2]}),
+                "spec.cel.expression: a tenant's object may have 16384 bytes",
             ),
             (
                 json!({"a": "x".repeat(1 << 20)}),
