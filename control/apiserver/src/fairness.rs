@@ -81,8 +81,12 @@ pub(crate) async fn seated(
             Target::Object(_) => decoding::charge(api, request, &stored).await?,
             Target::Path(_) => None,
         };
+        // A short selector of devices can take long to compile.
+        let compiles = matches!(request.method, Method::POST | Method::PUT | Method::PATCH)
+            && matches!(target, Target::Object(path) if path.group == "resource.k8s.io");
         // A deletion of many objects handles one at a time, and waits for each commit.
         let is_long = charge.is_some()
+            || compiles
             || (width > 1 && request.method != Method::DELETE)
             || stored_bytes + request.body.len() > INLINE_BYTES_MAX;
         let mut response = if is_long {
