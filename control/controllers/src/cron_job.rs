@@ -54,11 +54,12 @@ async fn apply(pass: &mut Pass<'_>, cron_job: &CronJob, plan: &Plan) -> Result<(
     }
     pass.record(&plan.events).await;
     pass.delete::<Job>(&plan.replace).await?;
-    pass.create(plan.create.as_slice()).await?;
+    // A full quota refuses the Job until the old ones are gone.
+    let created = pass.create(plan.create.as_slice()).await;
     match pass.delete::<Job>(&plan.delete).await {
         // An event reports it. The back-off after a failed pass would make the next Job late.
-        Err(WriteError::Refused(_)) => Ok(()),
-        deleted => deleted,
+        Err(WriteError::Refused(_)) => created,
+        deleted => created.and(deleted),
     }
 }
 

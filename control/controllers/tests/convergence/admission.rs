@@ -216,6 +216,32 @@ async fn refused_deletion_keeps_the_namespace_and_says_why() {
     cluster.until("the namespace is gone", is_gone).await;
 }
 
+/// Creates the suspended CronJob `web`, which has missed a run, and its finished Job `old`.
+async fn overdue_cron_job(cluster: &Cluster, kept: u8) {
+    let template = json!({"spec": job(json!({"suspend": true}))["spec"]});
+    let mut cron_job = workload(
+        json!({"schedule": "@yearly", "suspend": true, "successfulJobsHistoryLimit": kept, "jobTemplate": template}),
+    );
+    cron_job["status"] = json!({"lastScheduleTime": "2000-01-01T00:00:00Z"});
+    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "web", "controller": true, "uid": cluster.create::<CronJob>(cron_job).await.uid()});
+    let mut old = job(json!({"managedBy": "example.com/none"}));
+    old["metadata"] = json!({"name": "old", "namespace": "default", "ownerReferences": [owner]});
+    let old = cluster.create::<Job>(old).await.object_name();
+    let complete = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
+    cluster.patch::<Job>(&old, complete).await;
+}
+
+#[tokio::test]
+async fn cron_job_whose_next_job_is_refused_still_deletes_old_ones() {
+    let cluster = Cluster::start().await;
+    overdue_cron_job(&cluster, 1).await;
+    cluster.webhook("CREATE", "jobs", deny).await;
+    let resumed = json!({"spec": {"suspend": false, "successfulJobsHistoryLimit": 0}});
+    cluster.patch::<CronJob>(&web(), resumed).await;
+    let is_gone = || cluster.list::<Job>().is_empty().then_some(());
+    cluster.until("the old Job is gone", is_gone).await;
+}
+
 #[tokio::test]
 async fn refused_deletion_stops_no_creation() {
     let cluster = Cluster::start().await;
@@ -255,17 +281,7 @@ async fn refused_deletion_stops_no_creation() {
     cluster.create::<DaemonSet>(daemons).await;
     cluster.until("the node has its pod", || count(4)).await;
 
-    let template = json!({"spec": job(json!({"suspend": true}))["spec"]});
-    let mut cron_job = workload(
-        json!({"schedule": "@yearly", "suspend": true, "successfulJobsHistoryLimit": 0, "jobTemplate": template}),
-    );
-    cron_job["status"] = json!({"lastScheduleTime": "2000-01-01T00:00:00Z"});
-    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": "web", "controller": true, "uid": cluster.create::<CronJob>(cron_job).await.uid()});
-    let mut old = job(json!({"managedBy": "example.com/none"}));
-    old["metadata"] = json!({"name": "old", "namespace": "default", "ownerReferences": [owner]});
-    let old = cluster.create::<Job>(old).await.object_name();
-    let complete = json!({"status": {"conditions": [{"type": "Complete", "status": "True"}]}});
-    cluster.patch::<Job>(&old, complete).await;
+    overdue_cron_job(&cluster, 0).await;
     cluster
         .patch::<CronJob>(&web(), json!({"spec": {"suspend": false}}))
         .await;
