@@ -229,14 +229,14 @@ impl Container {
         }
     }
 
-    /// Reads what a pipe holds. Says whether the state changed.
+    /// Reads what a pipe holds. It drops no other pipe, because the same turn may still read
+    /// those. [`Self::tick`] concludes the container afterwards.
     pub(super) fn read_output(
         &mut self,
         index: usize,
-        sandbox: &Sandbox,
         attachments: &mut Attachments,
         pace: &mut Pace,
-    ) -> bool {
+    ) {
         let mut chunk = [0; 64 * 1024];
         let output = &mut self.outputs[index];
         let stream = output.stream;
@@ -257,13 +257,12 @@ impl Container {
             ),
         };
         if !ended {
-            return false;
+            return;
         }
         self.outputs.remove(index);
         if let Some(log) = &mut self.log {
             let _ = log.finish(stream);
         }
-        self.conclude_if_drained(sandbox)
     }
 
     /// Does what has come due. Says whether the state changed.
@@ -447,4 +446,34 @@ fn output_pipe() -> nix::Result<(fs::File, OwnedFd)> {
 fn reap(pidfd: BorrowedFd<'_>) -> (i32, Option<i32>) {
     // If it is not ours to wait for, nobody can say how it ended.
     sys::reap(pidfd).unwrap_or((255, None))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_pipes_are_read_after_the_drain_deadline() {
+        let exit = Exit {
+            started_at: None,
+            finished_at: Timestamp::now(),
+            code: 0,
+            signal: None,
+            oom_killed: false,
+            message: None,
+            reason: None,
+        };
+        let record = ContainerRecord::default();
+        let mut container = Container::ended(record, exit.clone(), PathBuf::new());
+        let until = Instant::now();
+        container.stage = Stage::Draining { exit, until };
+        for stream in [Stream::Stdout, Stream::Stderr] {
+            let pipe = fs::File::open("/dev/null").unwrap();
+            container.outputs.push(Output { stream, pipe });
+        }
+        for index in [1, 0] {
+            container.read_output(index, &mut Attachments::default(), &mut Pace::new(false));
+        }
+        assert!(container.outputs.is_empty());
+    }
 }

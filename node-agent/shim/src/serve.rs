@@ -246,12 +246,10 @@ impl Shim {
                 })
             }
             Source::Process(index) => self.containers[index].process_ended(&self.sandbox),
-            Source::Output(index, pipe) => self.containers[index].read_output(
-                pipe,
-                &self.sandbox,
-                &mut self.attachments,
-                &mut self.pace,
-            ),
+            Source::Output(index, pipe) => {
+                self.containers[index].read_output(pipe, &mut self.attachments, &mut self.pace);
+                false
+            }
             Source::Termination => {
                 self.terminate();
                 false
