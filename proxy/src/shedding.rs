@@ -27,7 +27,7 @@ pub(crate) struct Load {
     pub(crate) requests: u32,
     /// The answers that wait for the client to read.
     pub(crate) answers_waiting: u32,
-    /// What h2 holds of these answers, and of complete ones.
+    /// The bytes that h2 holds of these answers, and of complete ones.
     pub(crate) unsent_kib: u64,
 }
 

@@ -11,7 +11,7 @@ use crate::worker::Desired;
 /// With this many of a tenant's, the node starts no more of its pods.
 const LINGERING_MAX: usize = 16;
 
-/// The channels of a worker. That of the state closes when nothing is left of the pod.
+/// The channels of a worker. The state's channel closes when nothing is left of the pod.
 type Channels = (watch::Receiver<Desired>, watch::Receiver<PodState>);
 
 /// Follows all workers, because a pod that an earlier agent has left may not be known as a tenant's.

@@ -18,14 +18,14 @@ use crate::worker::Shared;
 
 /// The reserve is half the threshold of evictions, and at most half of this many percent of the disk.
 const THRESHOLD_PERCENT_MAX: u8 = 10;
-/// What a pod may still add within the reserve, so that one that only keeps a journal survives its neighbour.
+/// The bytes that a pod may still add within the reserve, so that a pod which only keeps a journal survives its neighbour.
 const GROWTH_BYTES_MAX: u64 = 4 << 20;
 /// More than pods can write, 8 GiB/s. The next look comes before they could reach the reserve.
 const BYTES_PER_MS: u64 = 8 << 20;
 const LOOK_MS_MIN: u64 = 50;
 const LOOK_MS_MAX: u64 = 1000;
 
-/// What each pod held when the free space fell into the reserve, by uid. `None` while there is more.
+/// The bytes that each pod held when the free space fell into the reserve, by uid. `None` while there is more.
 #[derive(Default)]
 struct Growth(Option<BTreeMap<String, u64>>);
 

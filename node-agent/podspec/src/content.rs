@@ -1,4 +1,4 @@
-//! What pods can read of a ConfigMap or a Secret.
+//! The parts of a ConfigMap or a Secret that pods can read.
 
 use std::collections::BTreeMap;
 

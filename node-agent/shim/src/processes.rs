@@ -45,8 +45,8 @@ pub fn open_pid_namespace(pod_dir: &Path, path: &Path) -> Option<fs::File> {
     (parent == shim && !is_of_node).then_some(namespace)
 }
 
-/// Has the namespace made if the pod shares one and lacks it. Whoever makes one starts all further processes in it, so a
-/// step does that. A pod can end the first process, for example by using up its memory.
+/// Makes the pod's shared namespace if it is missing. A step does that, because its maker starts all further processes
+/// in it. The namespace ends with its first process, which a pod can end, for example by using up its memory.
 pub(super) fn ensure(sandbox: &Sandbox, pod_dir: &Path) -> Result<(), String> {
     if !sandbox.shares_processes || open_pid_namespace(pod_dir, &pod_dir.join(PROCESSES)).is_some()
     {

@@ -22,7 +22,7 @@ use super::SMALL_BYTES;
 
 /// hyper gives h2 a frame only if its stream has a window. So these wait for the socket, and not for one slow stream.
 pub(super) const QUEUED_MAX: usize = 1024;
-/// What a frame or a header takes beside its bytes.
+/// The memory that a frame or a header takes beside its bytes.
 const ENTRY_BYTES: usize = 256;
 /// The read buffer that a body's first frame may keep alive.
 const FIRST_BUFFER_BYTES: usize = 16 << 10;

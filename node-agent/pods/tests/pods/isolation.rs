@@ -102,7 +102,7 @@ fn tenants_pods_share_one_limit_on_processes_and_one_weight() {
             own.find_map(|group| fs::read_to_string(group.with_file_name(file)).ok())
         };
         assert_eq!(of_tenant("pids.max").as_deref(), Some("300\n"));
-        // That of 200m, in v1 and in v2.
+        // The weight of 200m, in v1 and in v2.
         let weight = of_tenant("cpu.shares").or_else(|| of_tenant("cpu.weight"));
         assert!(
             matches!(weight.as_deref(), Some("204\n" | "29\n")),

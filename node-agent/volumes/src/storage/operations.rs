@@ -55,7 +55,7 @@ enum Operation {
 /// A volume's uid, and what is to be done to it.
 type Task = (String, Operation);
 
-/// What a volume's object asks of this node.
+/// The operation that a volume's object asks of this node.
 fn plan(volume: &PersistentVolume, objects: &StorageObjects, node: &str) -> Option<Operation> {
     let bytes = storage::capacity_bytes(volume);
     if storage::csi(volume).is_some() {
