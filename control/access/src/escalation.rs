@@ -23,8 +23,12 @@ pub const JOIN_TOKEN_TYPE: &str = "net.fairlead.io/join-token";
 const PERMISSIONS_MAX: usize = 50_000;
 /// Each permission is looked up in all that the writer holds, and a writer can bind itself to any number of rules.
 const COMPARISONS_MAX: usize = 100_000_000;
-/// Limits the size of a refusal.
+/// Each comparison may read a whole word, and each line of a refusal repeats some.
+const WORD_BYTES_MAX: usize = 512;
+/// Limits the lines of a refusal.
 const LISTED_MAX: usize = 100;
+/// Limits the verbs in each of those lines.
+const LISTED_VERBS_MAX: usize = 16;
 
 /// Checks that a valid object gives nobody more than its writer holds. `stored` is the JSON that it replaces.
 ///
@@ -128,7 +132,15 @@ fn check_held(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Resu
             "the role has more than {PERMISSIONS_MAX} permissions: split it"
         ));
     }
-    let words: usize = held.iter().map(|rule| word_count(rule)).sum();
+    let mut granted_words = granted.iter().flat_map(lists).flatten();
+    if let Some(word) = granted_words.find(|word| word.len() > WORD_BYTES_MAX) {
+        return Err(format!(
+            "a verb, group, resource, name or URL in a role may have {WORD_BYTES_MAX} bytes, and one has {}: shorten it",
+            word.len()
+        ));
+    }
+    let held_lists = held.iter().copied().flat_map(lists);
+    let words: usize = held_lists.map(<[String]>::len).sum();
     if permissions.saturating_mul(words) > COMPARISONS_MAX {
         return Err(format!(
             "the role has {permissions} permissions, and your own rules are so long that at most {} can be checked: \
@@ -150,23 +162,18 @@ fn check_held(user: &User, held: &[&PolicyRule], granted: &[PolicyRule]) -> Resu
 }
 
 fn permission_count(rule: &PolicyRule) -> usize {
-    let factors = target_lengths(rule).map(|length| length.max(1));
-    factors.fold(rule.verbs.len(), usize::saturating_mul)
+    let factors = lists(rule).into_iter().map(|list| list.len().max(1));
+    factors.fold(1, usize::saturating_mul)
 }
 
-fn word_count(rule: &PolicyRule) -> usize {
-    rule.verbs.len() + target_lengths(rule).sum::<usize>()
-}
-
-fn target_lengths(rule: &PolicyRule) -> impl Iterator<Item = usize> {
+fn lists(rule: &PolicyRule) -> [&[String]; 5] {
     [
-        &rule.api_groups,
-        &rule.resources,
-        &rule.resource_names,
-        &rule.non_resource_urls,
+        rule.verbs.as_slice(),
+        items(&rule.api_groups),
+        items(&rule.resources),
+        items(&rule.resource_names),
+        items(&rule.non_resource_urls),
     ]
-    .into_iter()
-    .map(|list| items(list).len())
 }
 
 /// Describes each target of `rule` for which `held` lacks a verb.
@@ -178,7 +185,8 @@ fn not_held<'a>(held: &'a [&PolicyRule], rule: &'a PolicyRule) -> impl Iterator<
             let verbs = quoted(
                 rule.verbs
                     .iter()
-                    .filter(|verb| lacks(Action::Path(verb, path))),
+                    .filter(|verb| lacks(Action::Path(verb, path)))
+                    .take(LISTED_VERBS_MAX),
             );
             (!verbs.is_empty()).then(|| format!("{{NonResourceURLs:[{path:?}], Verbs:[{verbs}]}}"))
         });
@@ -186,7 +194,8 @@ fn not_held<'a>(held: &'a [&PolicyRule], rule: &'a PolicyRule) -> impl Iterator<
         let verbs = quoted(
             rule.verbs
                 .iter()
-                .filter(|verb| lacks(Action::Resource(verb, objects))),
+                .filter(|verb| lacks(Action::Resource(verb, objects)))
+                .take(LISTED_VERBS_MAX),
         );
         (!verbs.is_empty()).then(|| {
             let names = match objects.name {
@@ -293,5 +302,23 @@ mod tests {
         let granted = rule(&format!("{list} {list} {list}"));
         let refusal = check_held(&User::default(), &[&rule("* *")], &[granted]);
         assert!(refusal.unwrap_err().contains("split it"));
+    }
+
+    #[test]
+    fn word_may_have_512_bytes() {
+        let check = |bytes: usize| {
+            let granted = rule(&format!("get pods {}", "x".repeat(bytes)));
+            check_held(&User::default(), &[&rule("* *")], &[granted])
+        };
+        assert_eq!(check(512), Ok(()));
+        assert!(check(513).unwrap_err().contains("may have 512 bytes"));
+    }
+
+    #[test]
+    fn refusal_stays_small() {
+        let (verbs, resources) = (["verb"; 500].join(","), ["pods"; 100].join(","));
+        let granted = rule(&format!("{verbs} {resources}"));
+        let refusal = check_held(&User::default(), &[], &[granted]).unwrap_err();
+        assert_eq!(refusal.matches("\"verb\"").count(), LISTED_VERBS_MAX);
     }
 }
