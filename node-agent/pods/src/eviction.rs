@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use fairlead_api::footprint::{self, Side};
 use fairlead_podspec::{Objects, is_critical, priority};
@@ -9,15 +10,37 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::pressure::EvictionSignal;
 
+/// A victim that has not ended after this long is stuck. It exceeds the time for which a container can hold up its shim.
+const VICTIM_WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The pod to evict now. `ending` has the earlier victims that still hold the resource, with the time since their
+/// eviction. The node waits for them, unless their namespace has a stuck one.
+///
+/// A tenant's pod can keep another of its pods from dying, so a tenant with a stuck victim loses its other pods first.
+pub(crate) fn next_victim<'a>(
+    of: EvictionSignal,
+    pods: &[(&'a Pod, u64)],
+    ending: &[(&Pod, Duration)],
+    objects: &Objects,
+) -> Option<&'a Pod> {
+    let is_beside_stuck = |pod: &Pod| {
+        ending.iter().any(|(other, waited)| {
+            *waited >= VICTIM_WAIT_MAX && other.metadata.namespace == pod.metadata.namespace
+        })
+    };
+    if !ending.iter().all(|&(pod, _)| is_beside_stuck(pod)) {
+        return None;
+    }
+    let mut suspects = pods.to_vec();
+    suspects.retain(|&(pod, _)| objects.tenant_of(pod).is_some() && is_beside_stuck(pod));
+    victim(of, &suspects, objects).or_else(|| victim(of, pods, objects))
+}
+
 /// Chooses among pods with what they use of the resource: first those beyond their requests, then by priority,
 /// then the one that is furthest beyond. So BestEffort pods go before Guaranteed ones.
 ///
 /// For memory and disk space, a tenant's pods count together, or many small ones would push out a neighbour's larger one.
-pub(crate) fn victim<'a>(
-    of: EvictionSignal,
-    pods: &[(&'a Pod, u64)],
-    objects: &Objects,
-) -> Option<&'a Pod> {
+fn victim<'a>(of: EvictionSignal, pods: &[(&'a Pod, u64)], objects: &Objects) -> Option<&'a Pod> {
     let resource = match of {
         EvictionSignal::Memory => Some("memory"),
         EvictionSignal::Disk => Some("ephemeral-storage"),
@@ -81,6 +104,27 @@ mod tests {
                 &Objects::default(),
             );
             assert_eq!(chosen, expected, "{first}");
+        }
+    }
+
+    #[test]
+    fn victim_that_does_not_end_stops_no_eviction() {
+        let [other, shop, gone] = ["other", "shop", "gone"].map(|namespace| {
+            serde_json::from_value::<Pod>(json!({"metadata": {"namespace": namespace}})).unwrap()
+        });
+        let pods = [(&other, 50), (&shop, 1)];
+        let objects = Objects::default().with_tenants(["shop", "gone"].map(str::to_owned));
+        let (fresh, stuck) = (Duration::ZERO, VICTIM_WAIT_MAX);
+        for (ending, expected) in [
+            (vec![], Some(&other)),
+            (vec![(&shop, fresh)], None),
+            (vec![(&shop, stuck)], Some(&shop)),
+            (vec![(&shop, stuck), (&shop, fresh)], Some(&shop)),
+            (vec![(&shop, stuck), (&other, fresh)], None),
+            (vec![(&gone, stuck)], Some(&other)),
+        ] {
+            let chosen = next_victim(EvictionSignal::Memory, &pods, &ending, &objects);
+            assert_eq!(chosen, expected, "{ending:?}");
         }
     }
 

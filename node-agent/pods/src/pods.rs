@@ -440,10 +440,9 @@ impl Pods {
             report_gone(&self.shared.reports, &desired.pod).await;
             return;
         }
-        desired.termination = roster.is_shutting_down.then(|| Termination {
-            failure: Failure::shutdown(),
-            grace_s: 0,
-        });
+        desired.termination = roster
+            .is_shutting_down
+            .then(|| Termination::new(Failure::shutdown(), 0));
         let pod = Arc::clone(&desired.pod);
         let is_of_tenant = desired.is_of_tenant();
         let predecessors = roster.predecessors(&desired);

@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::{Entry, Pods};
-use crate::eviction::victim;
+use crate::eviction::next_victim;
 use crate::namespace_work::step_aside;
 use crate::pod::Failure;
 use crate::pressure::{EvictionSignal, Memory, SHORTAGE, Shortage, shortages};
@@ -226,13 +226,13 @@ impl Pods {
             EvictionSignal::Inodes => self.measure_disk(|(_, inodes)| inodes).await,
         };
         let roster = self.roster.lock().await;
-        let mut pods = Vec::new();
+        let (mut pods, mut ending) = (Vec::new(), Vec::new());
         for (uid, used) in used {
             let Some(entry) = roster.workers.get(&uid) else {
                 continue;
             };
             let desired = entry.desired.borrow();
-            if desired.termination.is_some() {
+            if let Some(termination) = &desired.termination {
                 let state = entry.state.borrow();
                 let mut runs = state.containers.iter();
                 let disk = PodDisk::of_pod(&self.shared.config.pod_data_dir(&uid));
@@ -241,15 +241,15 @@ impl Pods {
                 if (goes_with_sandbox && state.alive)
                     || runs.any(|run| matches!(run.phase, Phase::Running { .. }))
                 {
-                    // The last victim has not yet given back what it holds.
-                    return;
+                    ending.push((Arc::clone(&desired.pod), termination.decided_at.elapsed()));
                 }
                 continue;
             }
             pods.push((Arc::clone(&desired.pod), used));
         }
         let pods = Vec::from_iter(pods.iter().map(|(pod, used)| (&**pod, *used)));
-        let chosen = victim(shortage.of, &pods, &roster.objects);
+        let ending = Vec::from_iter(ending.iter().map(|(pod, waited)| (&**pod, *waited)));
+        let chosen = next_victim(shortage.of, &pods, &ending, &roster.objects);
         if let Some(entry) = chosen.and_then(|pod| roster.workers.get(pod.metadata.uid.as_ref()?)) {
             tracing::warn!(?shortage, "evicting a pod");
             entry.end(Failure::pressure(shortage.message()), 0);
@@ -346,7 +346,7 @@ impl Entry {
         self.desired.send_modify(|desired| {
             desired
                 .termination
-                .get_or_insert(Termination { failure, grace_s });
+                .get_or_insert(Termination::new(failure, grace_s));
         });
     }
 

@@ -1,6 +1,7 @@
 //! What is wanted of a pod.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use fairlead_podspec::{LatestObjects, Objects};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
@@ -25,6 +26,17 @@ pub(crate) struct Termination {
     pub(crate) failure: Failure,
     /// The pod gets no more than this, whatever its own grace period.
     pub(crate) grace_s: i64,
+    pub(crate) decided_at: Instant,
+}
+
+impl Termination {
+    pub(crate) fn new(failure: Failure, grace_s: i64) -> Self {
+        Self {
+            failure,
+            grace_s,
+            decided_at: Instant::now(),
+        }
+    }
 }
 
 impl Desired {
