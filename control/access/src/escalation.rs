@@ -9,7 +9,7 @@ use fairlead_api::{
     resource::Resource,
     status::Status,
 };
-use fairlead_registry::Subject;
+use fairlead_registry::{Subject, step_aside};
 use k8s_openapi::api::rbac::v1::PolicyRule;
 use serde::Deserialize;
 use serde_json::Value;
@@ -99,7 +99,9 @@ pub fn check_grant(
         items(&object.rules)
     };
     let held = Vec::from_iter(policy.rules(user, namespace));
-    check_held(user, &held, granted).map_err(|why| resource.forbidden_because(name, &why))
+    // Even a small role or binding can take a second.
+    step_aside(|| check_held(user, &held, granted))
+        .map_err(|why| resource.forbidden_because(name, &why))
 }
 
 /// Finalizers, owners and deletion grant nothing. Labels do, through aggregation, and an annotation decides
