@@ -84,7 +84,7 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
             return Ok(());
         }
         logs::SEARCH => {
-            let mut search = LogSearch::new(node.pods.log_store(), parse(open)?)?;
+            let mut search = LogSearch::new(node.pods.log_store(), parse(open)?).await?;
             while let Some(chunk) = search.next_chunk().await? {
                 if sender.send(chunk).await.is_err() {
                     break;

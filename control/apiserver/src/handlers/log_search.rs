@@ -43,6 +43,7 @@ pub(crate) async fn search(
         limit,
         node,
     } = Parameters::parse(&request.query)?;
+    parameters::check_grep(&search).await?;
     api.require_leader()?;
     let snapshot = api.latest().await?;
     let absent = target::resolve(&mut search, route, &snapshot)?;

@@ -38,11 +38,19 @@ impl LogSearch {
     ///
     /// # Errors
     /// A sentence for the user if the search is malformed, or its namespace has too many.
-    pub fn new(store: Arc<LogStore>, search: Search) -> Result<Self, String> {
+    pub async fn new(store: Arc<LogStore>, search: Search) -> Result<Self, String> {
+        let admitted = store.searches.admit(&search.namespace)?;
+        let threads = Arc::clone(&store.searches.threads);
+        // Compiling an expression can take a second.
+        let thread = Arc::clone(&threads).acquire_owned().await;
+        let begun = spawn_blocking(move || {
+            let _thread = thread;
+            Progress::new(store, search, Timestamp::now())
+        });
         Ok(Self {
-            _admitted: store.searches.admit(&search.namespace)?,
-            threads: Arc::clone(&store.searches.threads),
-            progress: Some(Progress::new(store, search, Timestamp::now())?),
+            progress: Some(begun.await.map_err(|_| broken())??),
+            _admitted: admitted,
+            threads,
             next: Next::Now,
         })
     }
@@ -52,7 +60,6 @@ impl LogSearch {
     /// # Errors
     /// A step has panicked.
     pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>, String> {
-        let broken = || "the search has failed: the agent's log says why".to_owned();
         let (begun, mut chunk) = (Instant::now(), Vec::new());
         loop {
             let mut progress = self.progress.take().ok_or_else(broken)?;
@@ -79,6 +86,10 @@ impl LogSearch {
             (self.next, self.progress) = stepped.await.map_err(|_| broken())?;
         }
     }
+}
+
+fn broken() -> String {
+    "the search has failed: the agent's log says why".to_owned()
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ fn log_of_a_pod_deleted_without_its_agent_is_kept() {
             ..Search::default()
         };
         let store = node.pods.as_ref().unwrap().log_store();
-        let (mut search, mut reply) = (LogSearch::new(store, search).unwrap(), Vec::new());
+        let (mut search, mut reply) = (LogSearch::new(store, search).await.unwrap(), Vec::new());
         while let Some(chunk) = search.next_chunk().await.unwrap() {
             reply.extend(chunk);
         }

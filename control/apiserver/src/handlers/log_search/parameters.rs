@@ -1,10 +1,12 @@
 //! Reads and checks the query of a search.
 
 use fairlead_api::{log_pattern::LogPattern, selector::LabelSelector, status::Status};
+use fairlead_registry::step_aside;
 use fairlead_views::{
     logs::{Search, TAIL_LINES_MAX},
     moment,
 };
+use tokio::sync::Semaphore;
 
 use crate::query::Query;
 
@@ -21,6 +23,9 @@ const NAMES: [&str; 11] = [
     "follow",
     "timeout",
 ];
+
+/// One expression is compiled at a time. Ignoring the case of wide Unicode classes can take a second.
+static COMPILING: Semaphore = Semaphore::const_new(1);
 
 #[derive(Debug)]
 pub(super) struct Parameters {
@@ -60,9 +65,6 @@ impl Parameters {
         for selector in &search.selectors {
             LabelSelector::parse(selector)?;
         }
-        if let Some(source) = &search.grep {
-            LogPattern::new(source, search.ignore_case).map_err(Status::bad_request)?;
-        }
         let limit = query.number("limit")?;
         if search.tail.is_some_and(|lines| lines > TAIL_LINES_MAX) {
             return refuse(&format!(
@@ -90,9 +92,34 @@ impl Parameters {
     }
 }
 
+/// Refuses an expression that the nodes could not compile.
+pub(super) async fn check_grep(search: &Search) -> Result<(), Status> {
+    let Some(source) = &search.grep else {
+        return Ok(());
+    };
+    let _turn = COMPILING.acquire().await;
+    let compiled = step_aside(|| LogPattern::new(source, search.ignore_case));
+    compiled.map(drop).map_err(Status::bad_request)
+}
+
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn expression_is_checked_only_in_its_turn() {
+        let parsed = Parameters::parse(&Query::parse(Some("grep=a("))).unwrap();
+        let turn = COMPILING.acquire().await;
+        assert!(check_grep(&parsed.search).now_or_never().is_none());
+        drop(turn);
+        let refusal = check_grep(&parsed.search).await.unwrap_err();
+        assert!(
+            refusal.code == 400 && refusal.message.contains("unclosed group"),
+            "{refusal}"
+        );
+    }
 
     #[test]
     fn mistake_names_its_parameter() {
@@ -101,7 +128,6 @@ mod tests {
             ("since=12", "since: give an age"),
             ("since=1h&until=2h", "must be before until"),
             ("until=1h&follow", "exclude each other"),
-            ("grep=a(", "unclosed group"),
             ("tail=10001", "tail: at most 10000"),
             ("limit=0", "limit: at least 1"),
         ] {

@@ -3,6 +3,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use fairlead_shim::log_file::{Rotation, move_away};
+use futures::FutureExt as _;
 
 use super::reader::{Reader, TEXT_BYTES_MAX};
 use super::*;
@@ -183,6 +184,21 @@ fn busy_namespace_holds_up_no_other() {
     limits.admit("b").unwrap();
     running.pop();
     limits.admit("a").unwrap();
+}
+
+#[tokio::test]
+async fn expression_is_compiled_only_on_a_thread_for_searches() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Arc::new(open(dir.path()));
+    let begin = || {
+        let grep = Some("a(".to_owned());
+        LogSearch::new(Arc::clone(&store), Search { grep, ..search() })
+    };
+    let threads = &store.searches.threads;
+    let taken = Vec::from_iter(std::iter::from_fn(|| threads.try_acquire().ok()));
+    assert!(begin().now_or_never().is_none());
+    drop(taken);
+    assert!(begin().await.err().unwrap().contains("unclosed group"));
 }
 
 #[test]
