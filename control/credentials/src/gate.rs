@@ -82,7 +82,7 @@ pub struct Holder {
     pub identity: Identity,
     /// The rest of the certificate.
     pub certificate: Summary,
-    /// That of the connection which has shown the certificate.
+    /// Belongs to the connection which has shown the certificate.
     pub inbox: Inbox,
     der: CertificateDer<'static>,
 }

@@ -35,7 +35,7 @@ const LEASES: &str = "kube-node-lease";
 const UNFIT: [u16; 2] = [413, 422];
 /// By [`weight`]. The largest status of a pod that the store takes weighs about half of it.
 const WEIGHT_BYTES_MAX: usize = 64 << 20;
-/// Of one report. Each is compared with all stored ones. An agent reports about ten.
+/// The limit for one report. Each is compared with all stored ones. An agent reports about ten.
 const CONDITIONS_MAX: usize = 64;
 
 /// Why a report was not taken.

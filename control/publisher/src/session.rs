@@ -41,7 +41,7 @@ const REFUSED_WAIT: Duration = Duration::from_secs(5);
 /// How long reports wait for a new leader's first state.
 const FIRST_STATE_WAIT: Duration = Duration::from_secs(5);
 
-/// Of a node's reason for refusing a state. Each list of the nodes' progress copies it.
+/// The limit on a node's reason for refusing a state. Each list of the nodes' progress copies it.
 const ERROR_BYTES_MAX: usize = 16 << 10;
 
 /// What a session works with.

@@ -64,7 +64,7 @@ pub(super) struct Scanner {
     filled: usize,
 }
 
-/// What a [`Scanner`] has found in one read.
+/// The findings of a [`Scanner`] in one read.
 #[derive(Default)]
 pub(super) struct Arrival {
     newest_stream: u32,

@@ -91,7 +91,7 @@ impl Pulled {
     }
 }
 
-/// What a pod with these secrets can present for the `REGISTRY/REPOSITORY` `location`, or else for any.
+/// The proofs that a pod with these secrets can present for the `REGISTRY/REPOSITORY` `location`, or else for any.
 pub(super) fn proofs_of(secrets: &[PullSecret], location: Option<&str>) -> BTreeSet<String> {
     let mut shown = BTreeSet::new();
     for secret in secrets {
