@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::failure::Cannot;
 use crate::identity::Identity;
+use crate::mounts::apply_options;
 use crate::sys;
 
 /// The annotation of an OCI spec with the agent's process id and the mounts, as JSON.
@@ -32,6 +33,9 @@ pub struct DirectMount {
     pub is_shared: bool,
     /// Whether the container cannot write to it.
     pub read_only: bool,
+    /// Further restrictions, as options of a bind mount. An older agent sends none, and an older shim ignores them.
+    #[serde(default)]
+    pub options: Vec<String>,
 }
 
 /// The agent's part.
@@ -100,6 +104,7 @@ fn copy(direct: &DirectMount) -> io::Result<OwnedFd> {
     if direct.read_only {
         sys::restrict_mount(tree.as_fd(), libc::MOUNT_ATTR_RDONLY, false)?;
     }
+    apply_options(tree.as_fd(), &direct.options)?;
     Ok(tree)
 }
 

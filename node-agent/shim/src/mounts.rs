@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
 use libcontainer::oci_spec::runtime::{Linux, Mount, Spec};
@@ -89,12 +89,11 @@ fn mount_system(root: &Root, one: &Mount) -> io::Result<()> {
 
 fn bind(root: &Root, one: &Mount, source: &Path, direct: &mut Trees) -> io::Result<()> {
     let options = one.options().as_deref().unwrap_or_default();
-    let has = |name: &str| options.iter().any(|option| option == name);
     let tree = match direct.take(one.destination()) {
         Some(tree) => tree,
         None => {
             let tree = sys::clone_mounts(source)?;
-            let propagation = if has("rslave") {
+            let propagation = if options.iter().any(|option| option == "rslave") {
                 MsFlags::MS_SLAVE
             } else {
                 MsFlags::MS_PRIVATE
@@ -103,17 +102,7 @@ fn bind(root: &Root, one: &Mount, source: &Path, direct: &mut Trees) -> io::Resu
             tree
         }
     };
-    let attributes = [
-        ("ro", libc::MOUNT_ATTR_RDONLY),
-        ("nosuid", libc::MOUNT_ATTR_NOSUID),
-        ("nodev", libc::MOUNT_ATTR_NODEV),
-        ("noexec", libc::MOUNT_ATTR_NOEXEC),
-    ];
-    let attributes = attributes.iter().filter(|(name, _)| has(name));
-    sys::restrict_mount(tree.as_fd(), attributes.map(|(_, bit)| bit).sum(), false)?;
-    if has("rro") {
-        sys::restrict_mount(tree.as_fd(), libc::MOUNT_ATTR_RDONLY, true)?;
-    }
+    apply_options(tree.as_fd(), options)?;
     let (tree, path) = (File::from(tree), root.resolve(one.destination())?);
     if path.as_os_str().is_empty() {
         return Err(io::Error::other("that is the container's root"));
@@ -141,6 +130,23 @@ fn bind(root: &Root, one: &Mount, source: &Path, direct: &mut Trees) -> io::Resu
         )),
         (true, true) | (false, false) => sys::attach_mounts(tree.as_fd(), &path_of(&target)),
     }
+}
+
+/// Restricts a tree by the options of a bind mount.
+pub(super) fn apply_options(tree: BorrowedFd<'_>, options: &[String]) -> io::Result<()> {
+    let has = |name: &str| options.iter().any(|option| option == name);
+    let attributes = [
+        ("ro", libc::MOUNT_ATTR_RDONLY),
+        ("nosuid", libc::MOUNT_ATTR_NOSUID),
+        ("nodev", libc::MOUNT_ATTR_NODEV),
+        ("noexec", libc::MOUNT_ATTR_NOEXEC),
+    ];
+    let attributes = attributes.iter().filter(|(name, _)| has(name));
+    sys::restrict_mount(tree, attributes.map(|(_, bit)| bit).sum(), false)?;
+    if has("rro") {
+        sys::restrict_mount(tree, libc::MOUNT_ATTR_RDONLY, true)?;
+    }
+    Ok(())
 }
 
 /// Covers the parts of `/proc` and `/sys` that the container may not write, or not even read.

@@ -429,9 +429,10 @@ fn drivers_pod_mounts_for_the_node_and_leaves_its_dev_alone() {
         fs::write(shared.0.join("ptmx"), "the node's").unwrap();
         let container = json!({"securityContext": {"privileged": true}, "volumeMounts": [
             {"name": "v", "mountPath": "/data", "mountPropagation": "Bidirectional"},
-            {"name": "v", "mountPath": "/dev"},
+            {"name": "v", "mountPath": "/dev", "bindMountOptions": ["noexec"]},
         ]});
-        let script = "grep node /dev/ptmx; mkdir /data/m; mount -t tmpfs tmpfs /data/m; echo inside > /data/m/file";
+        let script = "grep node /dev/ptmx; grep ' /dev ' /proc/mounts > /data/dev; \
+                      mkdir /data/m; mount -t tmpfs tmpfs /data/m; echo inside > /data/m/file";
         let driver = shell(
             "driver",
             script,
@@ -448,5 +449,7 @@ fn drivers_pod_mounts_for_the_node_and_leaves_its_dev_alone() {
             fs::read_to_string(shared.0.join("ptmx")).unwrap(),
             "the node's"
         );
+        let at_dev = fs::read_to_string(shared.0.join("dev")).unwrap();
+        assert!(at_dev.contains("noexec"), "{at_dev}");
     });
 }

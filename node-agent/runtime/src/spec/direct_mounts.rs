@@ -28,11 +28,16 @@ pub(super) fn separate(spec: &mut Value, mounts: &[BindMount]) -> Result<(), Spe
                 return Err(SpecError::Unusable(why));
             }
         }
+        let mut options = mount.restrictions.clone();
+        if mount.read_only && mount.read_only_below {
+            options.push("rro".to_owned());
+        }
         direct_mounts.push(DirectMount {
             source: mount.source.clone(),
             target,
             is_shared: mount.is_shared,
             read_only: mount.read_only,
+            options,
         });
     }
     direct_mounts::annotate(spec, direct_mounts);
