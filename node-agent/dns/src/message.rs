@@ -16,6 +16,9 @@ pub(crate) const PAYLOAD_MAX: u16 = 1232;
 /// What clients take that say nothing (RFC 1035 §4.2.1).
 const PAYLOAD_MIN: u16 = 512;
 const HEADER_SIZE: usize = 12;
+/// Questions and records of a query at most; a client sends three or fewer. Each name can lead through thousands of
+/// pointers, so a message full of names would hold a thread for a large part of a second.
+const ENTRIES_MAX: usize = 16;
 /// Bytes of a name at most (RFC 1035 §2.3.4).
 const NAME_MAX: u16 = 255;
 /// The bit of the third byte that tells responses from queries.
@@ -68,7 +71,10 @@ impl Request {
         if bytes.len() < HEADER_SIZE || bytes[2] & RESPONSE != 0 {
             return Err(Unanswered::Ignored);
         }
-        let Ok(message) = Message::from_vec(bytes) else {
+        let count_at = |at: usize| usize::from(u16::from_be_bytes([bytes[at], bytes[at + 1]]));
+        let entries: usize = (4..HEADER_SIZE).step_by(2).map(count_at).sum();
+        let decoded = (entries <= ENTRIES_MAX).then(|| Message::from_vec(bytes));
+        let Some(Ok(message)) = decoded else {
             let mut metadata = Metadata::new(
                 u16::from_be_bytes([bytes[0], bytes[1]]),
                 MessageType::Query,

@@ -176,6 +176,8 @@ async fn converse(mut stream: TcpStream, client: Client, resolver: &Resolver) ->
             Ok(written) => written?,
             Err(_) => return Ok(()),
         }
+        // Otherwise a client that sends its questions ahead keeps the thread for dozens of answers.
+        tokio::task::yield_now().await;
     }
 }
 

@@ -72,6 +72,8 @@ fn what_is_no_question_to_answer_is_refused_with_a_code() {
     none.queries.clear();
     let mut two = query(RecordType::A);
     two.queries.push(two.queries[0].clone());
+    let mut crowded = query(RecordType::A);
+    crowded.additionals = addresses(16).answers;
     let mut chaos = query(RecordType::TXT);
     chaos.queries[0].set_query_class(DNSClass::CH);
     let mut newer = query(RecordType::A);
@@ -81,6 +83,7 @@ fn what_is_no_question_to_answer_is_refused_with_a_code() {
         (update, ResponseCode::NotImp),
         (none, ResponseCode::FormErr),
         (two, ResponseCode::FormErr),
+        (crowded, ResponseCode::FormErr),
         (chaos, ResponseCode::Refused),
         (query(RecordType::AXFR), ResponseCode::Refused),
         (newer, ResponseCode::BADVERS),
