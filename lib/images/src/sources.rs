@@ -36,6 +36,8 @@ pub(crate) struct Sources {
     /// Whether the image is known to need no pod's credential.
     pub(crate) is_public: bool,
     list: Vec<Source>,
+    /// The list begins with this many peers.
+    peer_count: usize,
     /// Why the list is shorter than it should be. Reported only if the pull fails.
     problems: Vec<String>,
 }
@@ -57,6 +59,8 @@ pub(crate) struct Resolved {
     pub(crate) documents: Documents,
     /// Empty if the manifest was available without a pod's credential.
     pub(crate) proofs: Vec<String>,
+    /// Whether a peer has answered. Nothing can verify that it has imported the image, or that the image is public.
+    pub(crate) is_from_peer: bool,
 }
 
 impl Access {
@@ -95,6 +99,7 @@ impl Access {
             let peer = Repository::at_peer(settings, &peer.to_string(), &name.repository);
             sources.add(peer, Some(&name.registry), None, Vec::new());
         }
+        sources.peer_count = sources.list.len();
         if let Err(excluded) = self.check_allowed(&location) {
             sources.problems.push(excluded.to_string());
             return Ok(sources);
@@ -203,11 +208,14 @@ impl Sources {
         known: &Documents,
     ) -> Result<Resolved, Error> {
         let mut failures = Vec::new();
-        for source in &self.list {
+        for (position, source) in self.list.iter().enumerate() {
             if source.is_useless.load(Ordering::Relaxed) {
                 continue;
             }
-            match source.resolve(name, known).await {
+            match source
+                .resolve(name, known, position < self.peer_count)
+                .await
+            {
                 Ok(resolved) => return Ok(resolved),
                 Err(error) => {
                     self.record(source, &error);
@@ -250,7 +258,12 @@ impl Sources {
 }
 
 impl Source {
-    async fn resolve(&self, name: &Reference, known: &Documents) -> Result<Resolved, Error> {
+    async fn resolve(
+        &self,
+        name: &Reference,
+        known: &Documents,
+        is_peer: bool,
+    ) -> Result<Resolved, Error> {
         let mut target = name.target().to_owned();
         // Only the server may say what the name means, because it thereby checks the credential.
         let mut confirmed = None;
@@ -280,6 +293,7 @@ impl Source {
                         manifest: *manifest,
                         documents,
                         proofs,
+                        is_from_peer: is_peer,
                     });
                 }
                 Document::Index(entries) => match fairlead_oci::choose(&entries) {

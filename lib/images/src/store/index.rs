@@ -77,6 +77,9 @@ struct Pulled {
     /// The first tenant that has pulled it, unless anybody but a tenant has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tenant: Option<String>,
+    /// Whether the manifest came from a peer. No tenant's pod may use such an image.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_from_peer: bool,
 }
 
 impl Pulled {
@@ -159,7 +162,8 @@ impl Index {
         let (_, found) = self.pulled.iter_mut().find(|(key, pulled)| {
             let is_named =
                 **key == complete || pulled.image.repo_digest.as_ref() == Some(&complete);
-            is_named && pulled.is_open_to(&shown)
+            let is_trusted = request.tenant.is_none() || !pulled.is_from_peer;
+            is_named && is_trusted && pulled.is_open_to(&shown)
         })?;
         found.used_at = now;
         Some(found.image.clone())
@@ -202,10 +206,17 @@ impl Index {
             proofs,
             used_at: now,
             tenant: tenant.clone(),
+            is_from_peer: false,
         };
         self.pulled.insert(name.to_string(), pulled);
         if let Some(tenant) = tenant {
             self.limit_entries_of(&tenant);
+        }
+    }
+
+    pub(super) fn mark_as_from_peer(&mut self, name: &Reference) {
+        if let Some(pulled) = self.pulled.get_mut(&name.to_string()) {
+            pulled.is_from_peer = true;
         }
     }
 

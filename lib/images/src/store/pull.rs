@@ -78,6 +78,12 @@ impl Images {
         let resolved = sources.resolve(&name, &known).await;
         let resolved =
             resolved.map_err(|error| Error::Other(format!("{error}; {}", self.import_advice())))?;
+        // Asking the registry instead would let the tenant put its own image under the name, for all pods.
+        if tenant.is_some() && resolved.is_from_peer {
+            return Err(Error::Other(format!(
+                "a peer has imported {name}, and a tenant's pod runs no image on a peer's word: import it on this node"
+            )));
+        }
         sources.is_public = resolved.proofs.is_empty();
         let (config, layers) = (&resolved.manifest.config, &resolved.manifest.layers);
         let blobs = layers.iter().chain([config]).map(|blob| &blob.digest);
@@ -124,7 +130,10 @@ impl Images {
             }
         }
         self.change(|index| {
-            index.add_pulled(&name, image, resolved.proofs, tenant, Timestamp::now())
+            index.add_pulled(&name, image, resolved.proofs, tenant, Timestamp::now());
+            if resolved.is_from_peer {
+                index.mark_as_from_peer(&name);
+            }
         });
         self.announce();
         Ok(leased)

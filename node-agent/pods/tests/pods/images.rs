@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use fairlead_images::{
-    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Progress, PullSecret,
-    Referee, RegistrySettings, Settings,
+    CredentialProvider, Images, Keyring, NodeCertificate, NodeRegistry, Policy, Progress,
+    PullSecret, Referee, RegistrySettings, Request, Settings,
 };
 use fairlead_oci::Recipe;
 use fairlead_pki::{Authority, Subject, Summary, Usage};
@@ -417,7 +417,7 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         let images = node.pods.as_ref().unwrap().images();
         images.import(dir.join("program.tar")).await.unwrap();
 
-        let pull = async |identity: &str, group, name: &str| {
+        let open = |identity: &str, group| {
             let mut settings = settings.clone();
             settings.node_certificate = certificate(identity, group);
             let (step, unused) = (node.config.shim_command.clone(), || Ok([].into()));
@@ -427,7 +427,11 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
                 step,
                 std::sync::Arc::new(unused),
             );
-            let pulled = other.unwrap().pull(name, &[], &Progress::default()).await;
+            other.unwrap()
+        };
+        let pull = async |identity: &str, group, name: &str| {
+            let other = open(identity, group);
+            let pulled = other.pull(name, &[], &Progress::default()).await;
             pulled
                 .map(|image| image.layers.len())
                 .map_err(|error| error.to_string())
@@ -435,6 +439,20 @@ fn peer_serves_imports_and_layers_to_nodes_only() {
         let silent = crowd(address).await;
         assert_eq!(pull("b", "system:nodes", IMAGE).await, Ok(2));
         drop(silent);
+        // A tenant's pod gets the peer's import neither from its node's store nor by a pull.
+        let (other, progress) = (open("b", "system:nodes"), Progress::default());
+        let mut request = Request {
+            name: IMAGE.to_owned(),
+            policy: Policy::IfNotPresent,
+            secrets: [].into(),
+            tenant: None,
+        };
+        assert!(other.present(&request).await.unwrap().is_some());
+        request.tenant = Some("shop".to_owned());
+        assert!(other.present(&request).await.unwrap().is_none());
+        let error = other.pull_for(&request, &progress).await.unwrap_err();
+        assert!(error.to_string().contains("a peer has imported"), "{error}");
+        drop(other);
         assert!(pull("d", "users", IMAGE).await.is_err());
         assert!(pull("gone", "system:nodes", IMAGE).await.is_err());
         // The peer fetches nothing for a node without such a pod, so that node goes to the registry.
