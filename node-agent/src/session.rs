@@ -220,6 +220,7 @@ impl Session {
             &self.node.dataplane,
             &self.node.bgp,
             &self.layout,
+            !self.node.config.images.peers.is_empty(),
             sender.clone(),
         );
         tokio::select! {

@@ -32,6 +32,7 @@ pub(crate) async fn report(
     dataplane: &Arc<Dataplane>,
     bgp: &Bgp,
     layout: &Layout,
+    has_image_peers: bool,
     sender: mpsc::Sender<AgentMessage>,
 ) -> Infallible {
     let mut last: Option<(Instant, Counts, Counts)> = None;
@@ -57,6 +58,7 @@ pub(crate) async fn report(
                 }
                 Err(error) => tracing::debug!(%error, "the maps cannot be read for the doctor"),
             }
+            vitals.has_image_peers = has_image_peers;
             vitals.bgp = bgp.sessions().await;
             loop {
                 let json = vitals.clone().encode(SystemTime::now()).into();

@@ -24,6 +24,9 @@ pub struct Vitals {
     /// Whether a member encrypts its store. Older members do not say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypts_store: Option<bool>,
+    /// Whether a node has `images.peers`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_image_peers: bool,
     /// A node's tables that are at least half full.
     pub tables: Vec<Table>,
     /// The lowest MTU of a node's uplinks.

@@ -189,6 +189,13 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
             );
         }
     }
+    let mut nodes = facts.nodes.readings.iter();
+    if let Some((name, _)) = nodes.find(|(_, reading)| reading.vitals.has_image_peers) {
+        lack(
+            &format!("Another node can choose the images that node {name} runs."),
+            "Remove `images.peers` from each node's agent.toml, and restart its agent.",
+        );
+    }
     let mut members = facts.member_readings();
     if members.any(|(_, reading)| reading.vitals.encrypts_store == Some(false)) {
         lack(

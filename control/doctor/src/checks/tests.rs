@@ -727,6 +727,17 @@ fn cluster_that_lacks_a_safeguard_is_found_if_it_has_tenants() {
 }
 
 #[test]
+fn node_with_peers_for_images_is_found_if_there_are_tenants() {
+    let share = |facts: &mut Facts| {
+        let vitals = reading(json!({"hasImagePeers": true}));
+        facts.nodes.readings.insert("n1".to_owned(), vitals.into());
+    };
+    lasting(share, &[]);
+    let found = "warning ClusterUnhardened Cluster: It has tenants. Another node can choose the images that node n1 runs.";
+    with_tenant(share, &[found]);
+}
+
+#[test]
 fn member_that_shares_its_disk_with_a_tenants_pod_is_found() {
     let found = "warning ClusterUnhardened Cluster: It has tenants. A tenant has a pod on the machine of member n1,";
     for (namespace, size_gib, expected) in [
