@@ -10,6 +10,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use fairlead_cel::Patterns;
 use serde_json::{Value, json};
 
+pub(super) use gateway_api::warnings;
 pub(super) use policy::checks;
 
 use super::custom_resource_definition::define_versions;

@@ -184,6 +184,7 @@ fn enforce(
     // A kind that nobody writes costs no compilation.
     let rules = OnceLock::new();
     let own_checks = kinds::preinstalled::checks(&kind.name);
+    let name = kind.name.clone();
     Definition {
         normalize: Box::new(move |given| {
             check_depth(given)?;
@@ -209,7 +210,11 @@ fn enforce(
             }
             errors
         }),
-        warnings: Box::new(finalizer_warnings),
+        warnings: Box::new(move |object| {
+            let mut warnings = finalizer_warnings(object);
+            warnings.extend(kinds::preinstalled::warnings(&name, object));
+            warnings
+        }),
         // A preinstalled schema is not compiled yet.
         checks_take_long: match kind.is_preinstalled || version.schema.has_rules() {
             true => |_| true,

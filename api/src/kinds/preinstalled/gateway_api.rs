@@ -3,8 +3,14 @@
 #[cfg(test)]
 mod tests;
 
+use serde_json::Value;
+
 use super::{AGE, Api, Column, Kind};
 use crate::gateway::GROUP;
+use crate::json::{list, number};
+
+/// The proxy has the same limit.
+const RETRIES_MAX: i64 = 50;
 
 pub(super) const API: Api = Api {
     group: GROUP,
@@ -109,3 +115,20 @@ const KINDS: [Kind; 10] = [
         columns: &[AGE],
     },
 ];
+
+/// Fairlead's own warnings for an object of the definition `name`, even if that definition is stored.
+pub(in crate::kinds) fn warnings(name: &str, object: &Value) -> Vec<String> {
+    if name != "httproutes.gateway.networking.k8s.io" {
+        return Vec::new();
+    }
+    let rules = list(object, "/spec/rules").iter().enumerate();
+    rules
+        .filter(|(_, rule)| number(rule, "/retry/attempts") > RETRIES_MAX)
+        .map(|(index, _)| {
+            format!(
+                "spec.rules[{index}].retry.attempts: Fairlead's proxy repeats a request at most {RETRIES_MAX} times; \
+                 give {RETRIES_MAX} or fewer"
+            )
+        })
+        .collect()
+}

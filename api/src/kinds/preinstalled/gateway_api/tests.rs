@@ -117,3 +117,12 @@ fn invalid_routes_are_refused() {
         route.refuses(spec(&format!("{{rules: [{rule}]}}")), expected);
     }
 }
+
+#[test]
+fn route_with_more_retries_than_the_proxy_makes_gets_a_warning() {
+    let route = spec("{rules: [{}, {retry: {attempts: 50}}, {retry: {attempts: 51}}]}");
+    let warnings = (kind("HTTPRoute").warnings)(&route);
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].starts_with("spec.rules[2].retry.attempts: "));
+    assert!(warnings[0].contains("at most 50 times"));
+}
