@@ -136,21 +136,43 @@ struct Remaining {
 
 /// Deletes everything in a namespace, and returns what remains. New objects are already refused, so nothing comes
 /// back. Pods go first, because they may need the namespace's policies, Secrets and Services while they stop.
+/// Quotas and limit ranges go last, because they bound the changes of the objects that remain.
 async fn empty(
     context: &Context,
     namespace: &str,
     outcome: &mut Outcome,
 ) -> Result<Remaining, WriteError> {
     let mut left = Remaining::default();
-    clear(context, &kinds::POD, namespace, &mut left, outcome).await?;
-    if !left.objects.is_empty() {
-        return Ok(left);
-    }
     let catalog = context.registry.catalog();
-    for resource in catalog.stored().filter(|resource| resource.is_namespaced()) {
-        clear(context, resource, namespace, &mut left, outcome).await?;
+    for stage in [Stage::Pods, Stage::Rest, Stage::Limits] {
+        for resource in catalog.stored() {
+            if resource.is_namespaced() && Stage::of(resource) == stage {
+                clear(context, resource, namespace, &mut left, outcome).await?;
+            }
+        }
+        if !left.objects.is_empty() {
+            break;
+        }
     }
     Ok(left)
+}
+
+/// When a resource's objects are deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Pods,
+    Rest,
+    Limits,
+}
+
+impl Stage {
+    fn of(resource: &Resource) -> Self {
+        match (resource.group.as_str(), resource.plural.as_str()) {
+            ("", "pods") => Self::Pods,
+            ("", "resourcequotas" | "limitranges") => Self::Limits,
+            _ => Self::Rest,
+        }
+    }
 }
 
 async fn clear(

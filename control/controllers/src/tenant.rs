@@ -66,7 +66,6 @@ impl Controller for TenantController {
         let namespace = cache.namespaces.get(name).filter(|one| is_tenant(one));
         let tenant = namespace.map(|namespace| Tenant {
             name: &name.name,
-            is_terminating: namespace.is_terminating(),
             is_in_default_vpc: cache.vpc_name_of(&name.name) == DEFAULT_VPC,
             quota_changes: annotation(&**namespace, QUOTA).unwrap_or_default(),
             defaulted_elsewhere: defaulted_elsewhere(writer, &name.name),

@@ -15,7 +15,6 @@ use super::policy::Policy;
 
 pub(super) struct Tenant<'a> {
     pub(super) name: &'a str,
-    pub(super) is_terminating: bool,
     pub(super) is_in_default_vpc: bool,
     /// The value of the annotation [`tenant::QUOTA`].
     pub(super) quota_changes: &'a str,
@@ -34,14 +33,13 @@ pub(super) struct Wanted {
     pub(super) range: Option<LimitRange>,
 }
 
-/// The pods of a terminating namespace still run, so its policy stays.
+/// A terminating namespace keeps all three. Its own controller deletes the quota and the range last.
 pub(super) fn plan(tenant: &Tenant<'_>) -> Wanted {
     let limits = changed_limits(tenant.quota_changes);
-    let is_active = !tenant.is_terminating;
     Wanted {
         policy: Some(Policy::of(tenant)),
-        range: range(tenant, &limits).filter(|_| is_active),
-        quota: is_active.then(|| quota(tenant.name, limits)),
+        range: range(tenant, &limits),
+        quota: Some(quota(tenant.name, limits)),
     }
 }
 
@@ -127,26 +125,11 @@ mod tests {
     fn shop(quota_changes: &str) -> Tenant<'_> {
         Tenant {
             name: "shop",
-            is_terminating: false,
             is_in_default_vpc: true,
             quota_changes,
             defaulted_elsewhere: Vec::new(),
             entrances: Vec::new(),
             pod_ranges: vec!["203.0.113.0/24".parse().unwrap()],
-        }
-    }
-
-    #[test]
-    fn policy_outlasts_the_quota_and_the_range() {
-        for (is_terminating, expected) in
-            [(false, [true, true, true]), (true, [true, false, false])]
-        {
-            let wanted = plan(&Tenant {
-                is_terminating,
-                ..shop("")
-            });
-            let (policy, quota) = (wanted.policy.is_some(), wanted.quota.is_some());
-            assert_eq!([policy, quota, wanted.range.is_some()], expected);
         }
     }
 

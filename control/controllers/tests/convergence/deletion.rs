@@ -5,7 +5,7 @@ use fairlead_api::{
     k8s_openapi::api::{
         apps::v1::{Deployment, ReplicaSet},
         coordination::v1::Lease,
-        core::v1::{Event, Namespace, Pod},
+        core::v1::{Event, LimitRange, Namespace, Pod},
     },
     kinds,
     network::{NatGateway, Subnet, Vpc, VpcRoute},
@@ -60,7 +60,12 @@ async fn deleted_namespace_is_emptied_before_it_goes() {
         .await;
     let mut value = deployment(2, "v1");
     value["metadata"]["namespace"] = json!("shop");
-    cluster.create::<Deployment>(value).await;
+    value["metadata"]["finalizers"] = json!(["example.com/wait"]);
+    let held = cluster.create::<Deployment>(value).await.object_name();
+    let limits = json!([{"type": "PersistentVolumeClaim", "max": {"storage": "1Gi"}}]);
+    let range =
+        json!({"metadata": {"name": "own", "namespace": "shop"}, "spec": {"limits": limits}});
+    cluster.create::<LimitRange>(range).await;
     cluster
         .until_with_agents("pods run", || {
             let pods = cluster.list::<Pod>();
@@ -98,6 +103,16 @@ async fn deleted_namespace_is_emptied_before_it_goes() {
         1,
         "the rest stays until pods have stopped"
     );
+    cluster
+        .until_with_agents("only the finalizer holds it", || {
+            let namespace = json!(cluster.writer.get::<Namespace>(&shop).unwrap());
+            let status = namespace["status"].to_string();
+            status.contains("example.com/wait").then_some(())
+        })
+        .await;
+    assert_eq!(cluster.list::<LimitRange>().len(), 1, "limits go last");
+    let released = json!({"metadata": {"finalizers": null}});
+    cluster.patch::<Deployment>(&held, released).await;
     cluster
         .until_with_agents("namespace is gone", || {
             cluster
