@@ -160,6 +160,13 @@ impl Memory {
         let listeners = listeners(plan);
         self.has_listeners = !listeners.is_empty();
         let earlier = std::mem::replace(&mut self.before, cache.clone());
+        if !cache.namespaces.is_same(&earlier.namespaces) {
+            let due = plan.upstreams.iter().filter(|(_, port)| {
+                let namespace = &port.service.namespace;
+                cache.standing_of(namespace) != earlier.standing_of(namespace)
+            });
+            keys.extend(due.map(|(key, _)| key));
+        }
         let are_all_due = !(cache.namespaces.is_same(&earlier.namespaces)
             && cache.prefix_lists.is_same(&earlier.prefix_lists)
             && cache.vpcs.is_same(&earlier.vpcs));

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use fairlead_api::balancing::Percents;
 use fairlead_api::balancing::sleep::{self, Phase};
+use fairlead_api::tenancy::Standing;
 use fairlead_ingress::{ServicePort, Wiring};
 use fairlead_objects::Cache;
 use fairlead_proto::octets;
@@ -32,6 +33,9 @@ pub(super) fn complete(
     if vpc.0 != DEFAULT_VPC {
         let subnets = cache.ranges_of(cache.vpc_name_of(&port.service.namespace));
         listed.retain(|(address, ..)| is_inside(*address, &subnets));
+    }
+    if cache.standing_of(&port.service.namespace) == Standing::Tenant {
+        listed.retain(|(_, _, endpoint, _)| !is_proxy(endpoint));
     }
     let mut upstream = Upstream {
         vpc: vpc.0,
@@ -66,6 +70,12 @@ fn is_inside(address: IpAddr, subnets: &[IpNetwork]) -> bool {
     subnets
         .iter()
         .any(|range| range.contains(address.to_canonical()))
+}
+
+/// The endpoints of a Gateway's own Service are the proxies. A route to it would pass one request around without end.
+fn is_proxy(endpoint: &Endpoint) -> bool {
+    let target = endpoint.target_ref.as_ref();
+    target.is_some_and(|target| target.kind.as_deref() == Some("Node"))
 }
 
 /// The ready endpoints, or else the terminating ones that still serve (KEP-1669). They are of one family, because a

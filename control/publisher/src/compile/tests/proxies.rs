@@ -141,6 +141,41 @@ fn stored_slice_does_not_lead_an_entrance_elsewhere() {
 }
 
 #[test]
+fn tenants_route_does_not_lead_back_to_the_proxies() {
+    let (mut cache, mut memory) = (served(), Memory::default());
+    let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+    let ingress = json!({
+        "metadata": {"name": "web", "namespace": "shop"},
+        "spec": {"ingressClassName": "door", "rules": [{"host": "shop.example", "http": {"paths": paths}}]},
+    });
+    set(&mut cache.ingresses, ingress);
+    allocate(&mut cache);
+    let slice = json!({
+        "metadata": {"name": "proxies", "namespace": "shop", "labels": {SERVICE_LABEL: "web"}},
+        "addressType": "IPv4", "ports": [{"name": "http", "port": 1025}],
+        "endpoints": [{"addresses": ["198.18.0.101"], "targetRef": {"kind": "Node", "name": "n1"}}],
+    });
+    set(&mut cache.endpoint_slices, slice);
+    for (labels, expected) in [
+        (json!({}), true),
+        (json!({"fairlead.io/tenant": "true"}), false),
+    ] {
+        let hosts = json!({"fairlead.io/hosts": "shop.example"});
+        let metadata = json!({"name": "shop", "labels": labels, "annotations": hosts});
+        set(&mut cache.namespaces, json!({"metadata": metadata}));
+        let mut ports = Vec::new();
+        for item in published(&cache, &mut memory).proxies.state.items.values() {
+            if let Some(Kind::Upstream(upstream)) = &item.value {
+                ports.extend(upstream.endpoints.iter().map(|one| one.port));
+            }
+        }
+        assert!(!ports.is_empty());
+        assert_eq!(ports.contains(&1025), expected, "{ports:?}");
+    }
+}
+
+#[test]
 fn tenant_gets_a_leg_and_only_endpoints_of_its_subnets() {
     let (mut cache, mut memory) = (served(), Memory::default());
     allocate(&mut cache);
