@@ -1,13 +1,14 @@
 use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
-    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY, protocol,
+    POLICY_EGRESS, POLICY_PEER_ANY, POLICY_PEER_CLASS, POLICY_PEER_IDENTITY,
+    SUBJECT_ISOLATED_INGRESS, identity_of, protocol,
 };
 use fairlead_proto_node as proto;
 
 use super::identities::identities;
 use super::*;
-use crate::desired::Changes;
+use crate::desired::{Changes, Subject};
 use crate::examples::{own, state};
 
 mod tiered;

@@ -1,5 +1,7 @@
 //! The plans for subjects with tiers. The packet tests check their verdicts.
 
+use std::collections::BTreeSet;
+
 use fairlead_dataplane_common::tiers::{Kind, SUBJECT_AUDITED, SUBJECT_CHECKS_NODE};
 
 use super::*;
