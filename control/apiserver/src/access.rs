@@ -32,11 +32,13 @@ use crate::{
     api::Api,
     audit::Trail,
     front_proxy::Sender,
+    open_requests::ANONYMOUS,
     open_session,
     paths::{LINK_PATH, LIVE_PATH, SESSION_PATH},
     query::Query,
     request::Target,
     response,
+    strangers::Standing,
 };
 
 /// The paths that need no credentials, for the probes of load balancers and supervisors.
@@ -91,6 +93,11 @@ pub(crate) async fn check_request(
         trail.identify(sender.as_ref().ok().map(|one| &one.user), &action, target);
     }
     let mut sender = sender?;
+    if let Some(standing) = head.extensions.get::<Standing>()
+        && sender.user.name != ANONYMOUS
+    {
+        standing.prove();
+    }
     if Impersonation::is_requested(headers) {
         let impersonation = Impersonation::parse(headers)?;
         for objects in impersonation.targets() {

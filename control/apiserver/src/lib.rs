@@ -43,6 +43,7 @@ mod revision;
 mod router;
 mod selection;
 mod server;
+mod strangers;
 mod usage_group;
 mod versions;
 mod whole_body;

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::IpAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -10,13 +11,13 @@ use std::{
 use bytes::Bytes;
 use fairlead_access::User;
 use fairlead_api::status::Status;
-use http::Method;
+use http::{HeaderValue, Method, StatusCode, header::RETRY_AFTER};
 use http_body_util::BodyExt;
-use hyper::body::{Frame, SizeHint};
+use hyper::body::{Body as _, Frame, SizeHint};
 
 use crate::{
     budget::{Budget, Charge, Limits, Payer, SELECTOR_GROWTH},
-    response::{Body, Content, Response},
+    response::{self, Body, Content, Response},
 };
 
 /// In requests. A controller has a watch for each kind that it follows.
@@ -37,10 +38,19 @@ const UNREAD: Limits = Limits {
     assured: 16 << 20,
     describe: |bytes| format!("{} MiB of unread answers", bytes >> 20),
 };
+/// In bytes, for each address: the answers to requests that no user's limit has counted, such as refusals.
+const UNCOUNTED: Limits = Limits {
+    of_one: 32 << 20,
+    of_all: 128 << 20,
+    assured: 16 << 10,
+    describe: UNREAD.describe,
+};
+/// An estimate, both for the task of an answer and for its stream.
+const OVERHEAD_BYTES: usize = 4 << 10;
 /// The limit on requests bounds the answers up to this size.
 pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Probes of health come as this user, and nobody must be able to crowd them out.
-const ANONYMOUS: &str = "system:anonymous";
+pub(crate) const ANONYMOUS: &str = "system:anonymous";
 
 /// Reads, writes and watches count apart, so that a slow list stops neither a Lease's renewal nor a watch.
 pub(crate) struct OpenRequests {
@@ -48,6 +58,7 @@ pub(crate) struct OpenRequests {
     of_reads: Budget,
     of_writes: Budget,
     of_watches: Budget,
+    of_addresses: Budget,
 }
 
 /// Counts until it is dropped.
@@ -72,6 +83,7 @@ impl Default for OpenRequests {
             of_reads: Budget::new(UNREAD),
             of_writes: Budget::new(UNREAD),
             of_watches: Budget::new(UNREAD),
+            of_addresses: Budget::new(UNCOUNTED),
         }
     }
 }
@@ -129,6 +141,39 @@ impl OpenRequests {
             Some(Content::Json(_)) | None => Unread::Little,
         };
         Ok(())
+    }
+
+    /// Charges an answer to its address, if [`admit`](Self::admit) has not counted the request. Beyond the limit, the
+    /// answer is a 429 without a body, but a probe keeps its code.
+    pub(crate) fn follow_uncounted(
+        &self,
+        source: IpAddr,
+        path: &str,
+        response: Response,
+    ) -> Response {
+        if response.body().is_end_stream() {
+            return response;
+        }
+        let (budget, payer) = (&self.of_addresses, Payer::Address(source));
+        if budget.check(&payer).is_err() {
+            let mut bare = Response::new(response::full(Bytes::new()));
+            if matches!(path, "/healthz" | "/livez" | "/readyz") {
+                *bare.status_mut() = response.status();
+            } else {
+                *bare.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+                bare.headers_mut()
+                    .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+            }
+            return bare;
+        }
+        let bytes = response.body().size_hint().lower() as usize + OVERHEAD_BYTES;
+        let request = OpenRequest {
+            unread: Unread::Whole(Arc::new(budget.force(payer.clone(), bytes))),
+            _charge: budget.force(payer.clone(), OVERHEAD_BYTES),
+            is_read: true,
+            payer,
+        };
+        request.follow(response)
     }
 
     /// Charges the objects that a request keeps while it works through them, or answers 429.
@@ -214,7 +259,6 @@ mod tests {
     use futures::stream;
 
     use super::*;
-    use crate::response;
 
     fn watch(open: &OpenRequests, user: &User, event: &Bytes) -> Result<Response, Status> {
         let mut request = open.admit(user, &Method::GET, "", || 2)?.unwrap();
@@ -254,6 +298,22 @@ mod tests {
         assert!(next("bank").await.is_ok());
         unread.pop();
         assert!(next("shop").await.is_ok());
+    }
+
+    #[test]
+    fn address_with_many_unread_refusals_gets_no_bodies_and_its_probes_still_pass() {
+        let (open, body) = (OpenRequests::default(), Bytes::from(vec![0; 1 << 20]));
+        let answer = |host: u8, path: &str| {
+            let response = Response::new(response::full(body.clone()));
+            open.follow_uncounted(IpAddr::from([192, 0, 2, host]), path, response)
+        };
+        let seen = |it: Response| (it.status().as_u16(), it.body().is_end_stream());
+        let mut unread = Vec::from_iter((0..32).map(|_| answer(1, "/version")));
+        assert_eq!(seen(answer(1, "/version")), (429, true));
+        assert_eq!(seen(answer(1, "/readyz")), (200, true));
+        assert_eq!(seen(answer(2, "/version")), (200, false));
+        unread.pop();
+        assert_eq!(seen(answer(1, "/version")), (200, false));
     }
 
     #[test]

@@ -78,9 +78,17 @@ pub(crate) async fn answer(
         request.extensions_mut().insert(session.clone());
     }
     let encoding = Encoding::of(&request);
-    let mut open = None;
+    let (mut open, mut is_exempt) = (None, false);
     let answered = {
-        let answering = pin!(try_answer(&api, peer, source, path, request, &mut open));
+        let answering = pin!(try_answer(
+            &api,
+            peer,
+            source,
+            path,
+            request,
+            &mut open,
+            &mut is_exempt
+        ));
         AssertUnwindSafe(one_request(answering))
             .catch_unwind()
             .await
@@ -113,6 +121,8 @@ pub(crate) async fn answer(
     }
     if let Some(open) = open {
         response = open.follow(response);
+    } else if !is_exempt {
+        response = api.open.follow_uncounted(source, path, response);
     }
     inflight.end(labels, response.status());
     tracing::debug!(
@@ -139,6 +149,7 @@ async fn try_answer(
     raw_path: &str,
     request: http::Request<Incoming>,
     open: &mut Option<OpenRequest>,
+    is_exempt: &mut bool,
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
     if let Some(route) = console::Route::parse(&parts.method, raw_path) {
@@ -155,6 +166,7 @@ async fn try_answer(
     let target = Target::parse(&path);
     let Sender { user, passed_on } =
         access::check_request(api, peer, &parts, target, &query).await?;
+    *is_exempt = user.is_administrator();
     let count_nodes = || {
         api.store
             .snapshot()

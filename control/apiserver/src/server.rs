@@ -2,11 +2,18 @@
 
 mod farewell;
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use fairlead_access::{Authorizer, User};
 use fairlead_admission::Chain;
 use fairlead_aggregator::Aggregator;
+use fairlead_api::shares::Places;
 use fairlead_credentials::{Connection, Gate, Holder, nodes};
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
@@ -39,7 +46,9 @@ use crate::{
     metrics::{Metrics, state::StatePages},
     open_requests::{OpenRequests, SMALL_BYTES_MAX},
     paths::LINK_PATH,
-    router, whole_body,
+    router,
+    strangers::{self, Standing},
+    whole_body,
 };
 
 /// A client that sends no head of a request by then is cut off.
@@ -134,12 +143,14 @@ async fn run(
     let (registry, store) = (api.registry.clone(), api.store.clone());
     let following = async move { registry.follow(&store).await };
     tasks.spawn(stopping.clone().run_until_cancelled_owned(following));
+    let strangers = Arc::new(Places::new(strangers::CONNECTIONS_MAX));
     for listener in config.listeners {
         let (listener, address) = adopt(listener)?;
         tracing::info!(%address, "serving the API");
         let endpoint = Endpoint {
             api: Arc::clone(&api),
             gate: config.gate.clone(),
+            strangers: Arc::clone(&strangers),
             tasks: connections.clone(),
             draining: draining.clone(),
         };
@@ -185,6 +196,7 @@ fn is_revoked(holder: &Holder, store: &Store) -> bool {
 struct Endpoint {
     api: Arc<Api>,
     gate: Gate,
+    strangers: Arc<Places<IpAddr>>,
     tasks: TaskTracker,
     /// Cancelled when the shutdown begins.
     draining: CancellationToken,
@@ -246,6 +258,11 @@ impl Endpoint {
             Arc::new(User::new(identity.user, identity.groups))
         });
 
+        let standing = Standing::default();
+        if holder.is_some() {
+            standing.prove();
+        }
+        let to_prove = standing.clone();
         // A client behind a balancer, such as the Service `kubernetes`, finds another member only on a new connection.
         let mut cut_off = self.api.store.cut_off();
         let (api, draining) = (self.api, self.draining);
@@ -260,6 +277,7 @@ impl Endpoint {
         let service = service_fn(move |mut request: http::Request<Incoming>| {
             let (farewell, version) = (Arc::clone(&of_requests), request.version());
             farewell.see(version);
+            to_prove.attach(request.extensions_mut());
             let is_revoked = holder.as_ref().is_some_and(|it| is_revoked(it, &api.store));
             let identity = identity.clone().filter(|_| !is_revoked);
             // Only a link needs more of the certificate than its user, and an extension costs an allocation.
@@ -292,11 +310,20 @@ impl Endpoint {
         tokio::pin!(connection);
         // This polls `closing` only when it is woken. Each poll takes locks that all connections share.
         let mut closing = FuturesUnordered::from_iter([closing]);
+        let serving = async {
+            tokio::select! {
+                ended = connection.as_mut() => ended,
+                _ = closing.next() => {
+                    connection.as_mut().graceful_shutdown();
+                    connection.as_mut().await
+                }
+            }
+        };
         let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
-            _ = closing.next() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
+            ended = serving => ended,
+            () = standing.displaced(&self.strangers, peer.ip()) => {
+                tracing::debug!(%peer, "a connection without credentials had to give way");
+                return;
             }
         };
         if let Err(error) = ended {
