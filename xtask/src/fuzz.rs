@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: runs the targets of `tests/fuzz/` under libFuzzer.
 
-use std::fs;
+use std::{fs, num::NonZeroU32};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, builder::PossibleValuesParser};
@@ -56,6 +56,9 @@ pub(crate) struct Options {
     /// The number of inputs for each target.
     #[arg(long, default_value_t = 10_000_000)]
     runs: u32,
+    /// Run each target for this many seconds, instead of a number of inputs.
+    #[arg(long, conflicts_with = "runs")]
+    seconds: Option<NonZeroU32>,
 }
 
 /// # Errors
@@ -75,13 +78,16 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     let (_, most) = getrlimit(Resource::RLIMIT_STACK)?;
     setrlimit(Resource::RLIMIT_STACK, STACK_BYTES.min(most), most)?;
     let is_chosen = |name: &str| options.target.as_ref().is_none_or(|target| target == name);
+    let end = match options.seconds {
+        Some(seconds) => format!("-max_total_time={seconds}"),
+        None => format!("-runs={}", options.runs),
+    };
     for (name, length) in TARGETS.into_iter().filter(|(name, _)| is_chosen(name)) {
         progress.step(format!("fuzz: {name}"));
         fs::create_dir_all(folder.join("corpus").join(name)).context("create tests/fuzz/corpus")?;
         let arguments = format!(
-            "fuzz run {BUILD} {name} corpus/{name} seeds/{name} -- {LIMITS} -runs={} \
-             -max_len={length} -dict=dictionaries/{name}.dict -print_final_stats=1",
-            options.runs
+            "fuzz run --fuzz-dir . {BUILD} {name} corpus/{name} seeds/{name} -- {LIMITS} {end} \
+             -max_len={length} -dict=dictionaries/{name}.dict -print_final_stats=1"
         );
         let mut command = cargo::command(workspace, &arguments);
         command.current_dir(&folder);
