@@ -93,8 +93,7 @@ pub fn restrict_write(
             )),
             None => status_change(node, old, new, snapshot),
         },
-        ("", "persistentvolumeclaims") => changed_metadata(old, new)
-            .map(|_| format!("node {node:?} cannot update the metadata of a claim")),
+        ("", "persistentvolumeclaims") => claim_change(node, old, new),
         ("" | "events.k8s.io", "events") => {
             let is_own = |event: &Value| {
                 let about = event.get("involvedObject").unwrap_or(&event["regarding"]);
@@ -209,6 +208,23 @@ fn status_change(node: &str, old: &Value, new: &Value, snapshot: &Snapshot) -> O
     }
 }
 
+/// A node only finishes a volume's expansion. The rest of the status decides about the binding and the quota.
+fn claim_change(node: &str, old: &Value, new: &Value) -> Option<String> {
+    if changed_metadata(old, new).is_some() {
+        return Some(format!(
+            "node {node:?} cannot update the metadata of a claim"
+        ));
+    }
+    let open = ["allocatedResourceStatuses", "capacity", "conditions"];
+    let (old, new) = (&old["status"], &new["status"]);
+    let statuses = [old, new].into_iter().filter_map(Value::as_object);
+    let mut fields = statuses.flat_map(|status| status.keys().map(String::as_str));
+    let field = fields.find(|field| !open.contains(field) && old[*field] != new[*field])?;
+    Some(format!(
+        "node {node:?} cannot update status.{field} of a claim"
+    ))
+}
+
 /// The first changed field of those in the metadata that decide about an object.
 fn changed_metadata(old: &Value, new: &Value) -> Option<&'static str> {
     let fields = ["labels", "annotations", "finalizers", "ownerReferences"];
@@ -232,5 +248,23 @@ mod tests {
         assert_eq!(changed(json!({"status": {"phase": "Bound"}})), None);
         let adopted = json!({"metadata": {"ownerReferences": [{"uid": "gone"}]}});
         assert_eq!(changed(adopted), Some("ownerReferences"));
+    }
+
+    #[test]
+    fn node_changes_neither_the_binding_nor_the_quota_of_a_claim() {
+        let old = json!({"status": {"phase": "Pending"}});
+        let size = json!({"storage": "1Pi"});
+        for (status, is_refused) in [
+            (json!({"phase": "Pending", "capacity": size}), false),
+            (
+                json!({"phase": "Pending", "allocatedResources": size}),
+                true,
+            ),
+            (json!({"phase": "Bound"}), true),
+            (json!({}), true),
+        ] {
+            let refusal = claim_change("n1", &old, &json!({"status": status}));
+            assert_eq!(refusal.is_some(), is_refused, "{status}");
+        }
     }
 }
