@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use fairlead_files::remove_file_if_any;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
-use nix::sys::prctl::set_name;
+use nix::sys::prctl::{set_dumpable, set_name};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Gid, Uid, chdir, pivot_root, setgid, setgroups, setuid};
@@ -157,5 +157,7 @@ fn drop_root_and_privileges(pod_dir: &Path) -> nix::Result<()> {
     chdir("/")?;
     setgroups(&[])?;
     setgid(Gid::from_raw(NOBODY))?;
-    setuid(Uid::from_raw(NOBODY))
+    setuid(Uid::from_raw(NOBODY))?;
+    // A change of ids resets this flag to the node's default. A container of the same user could then trace the process.
+    set_dumpable(false)
 }

@@ -1,6 +1,7 @@
 //! What pods ask of their node beyond running, seen in the kernel.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use fairlead_api::runtime_class::HANDLER_ANNOTATION;
@@ -122,6 +123,9 @@ fn containers_share_the_namespaces_they_ask_for() {
             .collect();
         let first: i32 = first.trim().parse().unwrap();
         assert_eq!(status_line(first, "CapPrm"), "0000000000000000");
+        // These files are root's only if the process's own user cannot trace it (proc_pid(5)).
+        let memory = fs::metadata(format!("/proc/{first}/mem")).unwrap();
+        assert_eq!(memory.uid(), 0);
         assert_eq!(namespace(first, "net"), namespace(a, "net"));
         let root = fs::read_dir(format!("/proc/{first}/root")).unwrap();
         assert_eq!(root.count(), 0);
