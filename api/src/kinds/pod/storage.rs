@@ -36,25 +36,12 @@ pub(super) fn validate(spec: &Value, at: &str) -> Vec<FieldError> {
         errors.extend(devices(&container, list(spec.value, "/volumes")));
         for mount in container.get("volumeMounts").items() {
             let propagation = mount.get("mountPropagation");
-            if propagation.text() != "Bidirectional" {
-                continue;
-            }
-            if container.value["securityContext"]["privileged"] != true {
+            if propagation.text() == "Bidirectional"
+                && container.value["securityContext"]["privileged"] != true
+            {
                 errors.push(propagation.forbidden(
                     "Bidirectional mount propagation is available only to privileged containers",
                 ));
-            }
-            let is_host_path = |volume: &Value| {
-                volume["name"] == mount.value["name"] && !volume["hostPath"].is_null()
-            };
-            if mount.value["readOnly"] == true
-                || !list(spec.value, "/volumes").iter().any(is_host_path)
-            {
-                errors.push(
-                    propagation.forbidden(
-                        "Bidirectional mount propagation needs a writable hostPath volume",
-                    ),
-                );
             }
         }
     }
@@ -115,7 +102,11 @@ mod tests {
             let mount = json!({"name": name, "mountPropagation": "Bidirectional"});
             with(json!({"volumeMounts": [mount], "securityContext": {"privileged": privileged}}))
         };
-        for good in [device("claim", "/dev/a"), shared("host", true)] {
+        for good in [
+            device("claim", "/dev/a"),
+            shared("host", true),
+            shared("claim", true),
+        ] {
             assert_eq!(validate(&good, "spec"), []);
         }
         for (spec, expected) in [
@@ -126,7 +117,6 @@ mod tests {
             (device("host", "/dev/a"), "for block mode"),
             (device("claim", "/dev/../a"), "backsteps"),
             (shared("host", false), "only to privileged containers"),
-            (shared("claim", true), "needs a writable hostPath"),
             (
                 json!({"volumes": [{"ephemeral": {}}]}),
                 "spec.volumes[0].ephemeral.volumeClaimTemplate: Required",
