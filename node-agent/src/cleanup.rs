@@ -12,7 +12,7 @@ use fairlead_files::{remove_pin, remove_tree_if_any};
 use fairlead_pods::{ClusterDns, ClusterService, NetworkError, PodNetwork, Pods};
 use fairlead_proxy_handle::ProxyHandle;
 
-use crate::{config::Layout, legs, log_pipelines::LogPipelines, paths};
+use crate::{config::Layout, kubelet_dir, legs, log_pipelines::LogPipelines, paths};
 
 pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     let layout = Layout::new(data_dir);
@@ -27,6 +27,7 @@ pub(crate) async fn cleanup(data_dir: &Path) -> anyhow::Result<()> {
     Pods::destroy(&config.pods(&layout), &NoNetwork)
         .await
         .context("cannot remove the pods")?;
+    kubelet_dir::unlink(data_dir).context("cannot remove the link /var/lib/kubelet")?;
     DnsHandle::stop(&config.dns(&layout).socket)
         .await
         .context("cannot stop the DNS")?;

@@ -20,6 +20,7 @@ mod health_port;
 mod host_ports;
 mod images;
 mod join;
+mod kubelet_dir;
 mod kubelet_port;
 mod legs;
 mod loads;
@@ -159,7 +160,7 @@ struct Cleanup {
 #[derive(Args)]
 struct DataDir {
     /// Where this node keeps its configuration, certificates, images and state.
-    #[arg(long, default_value = "/var/lib/fairlead/agent")]
+    #[arg(long, default_value = kubelet_dir::DATA_DIR)]
     data_dir: PathBuf,
 }
 

@@ -24,7 +24,7 @@ use crate::{
     flow_history::FlowHistory,
     health,
     health_port::{self, Notifier},
-    kubelet_port,
+    kubelet_dir, kubelet_port,
     legs::Legs,
     log_pipelines::LogPipelines,
     members::Members,
@@ -88,6 +88,8 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     ));
     let (connection, connected) = watch::channel(None);
     let issuer = Arc::new(SessionTokens(connected));
+    // Before any pod, whose `hostPath` would make a directory there.
+    kubelet_dir::link(data_dir);
     let pods = Pods::start(config.pods(&layout), network, issuer, reports)
         .await
         .context("cannot adopt the pods")?;

@@ -13,6 +13,7 @@ const TRACES: &str = "
     grep -lsE '^(fairlead|hello)' /proc/[0-9]*/comm || true
     find /var/lib/fairlead /run /sys/fs/bpf /var/log /etc/systemd/system /root /home -xdev -name cache -prune -o \\
         \\( -path '*fairlead*' ! -name fairlead.lock ! -path /var/log/fairlead -o -path '*/pods*' -o -name config \\) -print | sort
+    find /var/lib -maxdepth 1 -name kubelet
     find /sys/fs/cgroup -type d -name '*pod*' -o -type d -name 'fairlead*'";
 
 const SUDO: &str = "SUDO_UID=$(id -u ann)";
@@ -199,7 +200,8 @@ fn end_the_cluster(a: &Machine) -> Result<()> {
     let foreign_logs = "/var/log/pods/of_kubelet_1";
     a.run(&format!("mkdir {foreign_logs}"))?;
     let running = traces(a)?;
-    has(&running, &["/run/fairlead/pods/"])?;
+    has(&running, &["/run/fairlead/pods/", "/var/lib/kubelet"])?;
+    a.run("test -d /var/lib/kubelet/plugins_registry")?;
     let losses = [
         "END THE CLUSTER",
         "local volume data (16 MiB)",
