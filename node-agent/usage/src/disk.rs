@@ -66,14 +66,17 @@ pub fn tree_size(path: &Path) -> (u64, u64) {
 }
 
 /// A pod may replace a directory by a link during the walk, so each one is opened beneath `path` and without links.
+/// The walk enters no mount, such as a bucket that a privileged container has mounted in an `emptyDir`.
 fn walk(path: &Path, is_wanted: impl Fn() -> bool) -> (u64, u64) {
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
     let Ok(root) = open(path, flags | OFlag::O_NOFOLLOW, Mode::empty()).map(File::from) else {
         return (0, 0);
     };
-    let how = OpenHow::new()
-        .flags(flags)
-        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    let how = OpenHow::new().flags(flags).resolve(
+        ResolveFlag::RESOLVE_BENEATH
+            | ResolveFlag::RESOLVE_NO_SYMLINKS
+            | ResolveFlag::RESOLVE_NO_XDEV,
+    );
     let mut blocks = root.metadata().map_or(0, |metadata| metadata.blocks());
     let mut inodes = 1;
     let mut unread = vec![(Rc::new(root), PathBuf::from("."), 1, None::<fs::ReadDir>)];
@@ -128,6 +131,8 @@ fn walk(path: &Path, is_wanted: impl Fn() -> bool) -> (u64, u64) {
 
 #[cfg(test)]
 mod tests {
+    use nix::mount::{MsFlags, mount};
+
     use super::*;
 
     #[test]
@@ -143,6 +148,21 @@ mod tests {
         assert_eq!(tree_size(&tree).1, 5);
         assert_eq!(tree_bytes(&outside.join("file"), || true) >> 20, 1);
         assert_eq!(tree_bytes(&dir.path().join("absent"), || true), 0);
+    }
+
+    #[test]
+    fn tree_leaves_out_what_is_mounted_in_it() {
+        if testbed::skip_without_root() {
+            return;
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let (point, kind) = (dir.path().join("bucket"), Some("tmpfs"));
+        fs::create_dir(&point).unwrap();
+        mount(kind, &point, kind, MsFlags::empty(), None::<&str>).unwrap();
+        fs::write(point.join("file"), vec![1; 1 << 20]).unwrap();
+        let sizes = [dir.path(), point.as_path()].map(|path| tree_size(path).0 >> 20);
+        testbed::mounts::unmount_below(dir.path()).unwrap();
+        assert_eq!(sizes, [0, 1]);
     }
 
     #[test]

@@ -7,8 +7,10 @@
 
 mod atomic_dir;
 mod host_path;
+mod kubelet_links;
 mod locks;
 mod log_volumes;
+mod privileged;
 mod projection;
 mod secret_dir;
 mod storage;
@@ -34,9 +36,12 @@ use k8s_openapi::api::core::v1::{
     Container, EmptyDirVolumeSource, HostPathVolumeSource, Pod, Volume, VolumeMount,
 };
 
-use self::host_path::{check_host_path, is_on_shared_mount};
+use self::host_path::check_host_path;
+pub use self::kubelet_links::link_volumes;
+use self::kubelet_links::plugin_path;
 pub use self::locks::KeyedLocks;
 pub use self::log_volumes::LogVolumes;
+pub use self::privileged::{is_privileged, unmount_privileged};
 pub use self::secret_dir::SecretDir;
 use self::secret_dir::is_secret;
 pub use self::storage::{DriverInfo, PodDisk, Record, Storage, StorageReport, is_managed};
@@ -144,7 +149,7 @@ pub struct Volumes<'a> {
 }
 
 impl Volumes<'_> {
-    /// Makes what is missing and renews what has changed. Memory volumes are the shim's.
+    /// Makes what is missing and renews what has changed. Memory volumes are mounted later.
     ///
     /// # Errors
     /// The first volume that fails and that a container uses. The others are prepared all the same, or a deleted
@@ -334,15 +339,8 @@ impl Volumes<'_> {
                     .get(&volume.name)
                     .is_some_and(|record| !record.read_only);
             let is_shared = mount.mount_propagation.as_deref() == Some("Bidirectional");
-            let propagates = |_: &str, path: &Path| Ok(is_on_shared_mount(path));
-            if is_shared && !look_up(lookups, &volume.name, root.clone(), propagates).await? {
-                return Err(VolumeError::Unusable {
-                    volume: volume.name.clone(),
-                    why: format!(
-                        "path {} is not on a shared mount: run `mount --make-rshared /` on the node",
-                        root.display()
-                    ),
-                });
+            if is_shared {
+                privileged::check_shared(volume, &root, lookups).await?;
             }
             let mut bind = BindMount {
                 is_shared,

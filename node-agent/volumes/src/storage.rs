@@ -10,6 +10,7 @@ mod iscsi;
 mod loop_holder;
 mod operations;
 mod ownership;
+mod place;
 mod pod_disk;
 mod record;
 mod resolve;
@@ -152,11 +153,12 @@ impl Storage {
                     .to_owned(),
             );
         }
+        let path = self.mount_point(uid, name, &wanted)?;
         let mut record = Record {
             pod: uid.to_owned(),
             volume: name.to_owned(),
             backing,
-            path: self.records.mount_point(uid, name),
+            path,
             is_block: wanted.is_block,
             read_only: wanted.read_only,
         };
@@ -239,7 +241,9 @@ impl Storage {
             }
             Source::Csi(volume) => {
                 let driver = self.drivers.get(&volume.driver)?;
-                record.path = csi::target(&self.root, &record);
+                if wanted.is_block {
+                    record.path = csi::device_target(&self.root, &record);
+                }
                 self.records.put(&record).await?;
                 driver
                     .publish(&self.root, &wanted, volume, &record.path)
@@ -253,6 +257,32 @@ impl Storage {
         };
         let given = blocking(move || ownership::apply(&record.path, group)).await;
         given.map_err(|why| format!("cannot apply fsGroup: {why}"))
+    }
+
+    /// Where the pod's volume `name` is mounted, in a directory that exists. A block volume's path is a placeholder
+    /// until its device is known.
+    fn mount_point(
+        &self,
+        uid: &str,
+        name: &str,
+        wanted: &ResolvedVolume,
+    ) -> Result<PathBuf, String> {
+        if wanted.is_block {
+            return Ok(self.records.placeholder(uid, name));
+        }
+        let mounted = self.of_pod(uid);
+        let path = match mounted.get(name) {
+            // An earlier agent may have chosen another path, and only the record leads to that mount.
+            Some(record) => record.path.clone(),
+            None => {
+                let taken = Vec::from_iter(mounted.values().map(|record| record.path.as_path()));
+                let pod_dir = self.root.join("pods").join(uid);
+                wanted.place.mount_point(&pod_dir, name, &taken)
+            }
+        };
+        let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+        made.map_err(|error| format!("cannot make {}: {error}", path.display()))?;
+        Ok(path)
     }
 
     /// Gives the device of a block volume a [holder](loop_holder), if it is a loop device.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fairlead_files::remove_tree_if_any;
 use fairlead_runtime::{Config, PodNetwork, Runtimes, cni};
 use fairlead_shim::Mounts;
-use fairlead_volumes::{KeyedLocks, PodDisk, SecretDir, Storage, SubPaths};
+use fairlead_volumes::{KeyedLocks, PodDisk, SecretDir, Storage, SubPaths, unmount_privileged};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Error, Pods, open_images, open_storage, unusable};
@@ -37,6 +37,10 @@ impl Pods {
             runtime.remove_sandbox(&uid).await?;
             let sub_paths = SubPaths::of_pod(&config.run_dir, &uid);
             if let Err(why) = sub_paths.release(&KeyedLocks::default()).await {
+                return Err(Error::Volume { uid, why });
+            }
+            let files_dir = PodDisk::of_pod(&config.pod_data_dir(&uid)).files_dir();
+            if let Err(why) = unmount_privileged(&files_dir) {
                 return Err(Error::Volume { uid, why });
             }
             if let Err(why) = SecretDir::of_pod(&config.run_dir, &uid).release() {

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::admission::HOST_PORT_TAKEN;
 use super::network::Network;
 use super::runs::Runs;
-use super::volumes::PodVolumes;
+use super::volumes::{PodVolumes, link};
 use super::{Context, Desired, Shared, disk};
 use crate::names::Names;
 use crate::network_files::{hosts_file, resolv_conf};
@@ -172,7 +172,9 @@ async fn start(
         .runtime
         .run_sandbox(&sandbox, pod, &network.pod_ips)
         .await;
-    ran.map_err(failed)
+    ran.map_err(failed)?;
+    link(cx, pod);
+    Ok(())
 }
 
 /// The pod's sandbox, still without its memory volumes.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use fairlead_api::footprint;
 use fairlead_api::storage::volumes;
-use fairlead_files::Tmpfs;
+use fairlead_files::{Tmpfs, is_mount_point};
 use fairlead_podspec::PodContext;
 use fairlead_runtime::Limits;
 use fairlead_volumes::{
-    LogVolumes, Renewal, SecretDir, SubPaths, VolumeError, Volumes, is_managed,
+    LogVolumes, Renewal, SecretDir, SubPaths, VolumeError, Volumes, is_managed, is_privileged,
+    link_volumes, unmount_privileged,
 };
 use k8s_openapi::api::core::v1::Pod;
 use tokio::task::JoinHandle;
@@ -39,6 +40,8 @@ enum Mounting {
 
 impl PodVolumes {
     pub(super) fn new(cx: &Context, pod: &Pod, is_of_tenant: bool) -> Self {
+        // An earlier agent may have started the pod without links.
+        link(cx, pod);
         let tokens = Renewal::new(pod, &place_of_secrets(cx));
         Self {
             mounting: Mounting::Idle,
@@ -86,7 +89,7 @@ impl PodVolumes {
         mounted
     }
 
-    /// Makes the pod's own volumes. Returns those in memory, which the runtime mounts.
+    /// Makes the pod's own volumes. Returns those in memory that the runtime must mount.
     ///
     /// # Errors
     /// The message of the event `FailedMount`.
@@ -97,7 +100,8 @@ impl PodVolumes {
         pod_context: &PodContext,
     ) -> Result<Vec<Tmpfs>, String> {
         // A shim that lives on keeps the place that it has started with.
-        if !matches!(cx.runtime.mount_namespace(&cx.uid), Ok(Some(_))) {
+        let is_new = !matches!(cx.runtime.mount_namespace(&cx.uid), Ok(Some(_)));
+        if is_new {
             secret_dir(cx).mount(&desired.pod, &cx.files_dir(), desired.is_of_tenant())?;
         }
         let volumes = self.of(cx, desired, pod_context);
@@ -107,8 +111,15 @@ impl PodVolumes {
             .and(checked)
             .and_then(|()| volumes.memory_volumes(memory_bytes_max(cx, &desired.pod)));
         self.has_failed = prepared.is_err();
-        let in_memory =
-            prepared.map_err(|error| format!("MountVolume.SetUp failed for {error}"))?;
+        let failed = |error: VolumeError| format!("MountVolume.SetUp failed for {error}");
+        let mut in_memory = prepared.map_err(failed)?;
+        if is_privileged(&desired.pod) {
+            if is_new {
+                let mounted = volumes.mount_privileged(&in_memory, &cx.shared.lookups);
+                mounted.await.map_err(failed)?;
+            }
+            in_memory.retain(|tmpfs| !is_mount_point(&tmpfs.path));
+        }
         record_tokens(cx, &volumes);
         Ok(in_memory)
     }
@@ -116,6 +127,7 @@ impl PodVolumes {
     /// Updates the volumes of a running pod. A volume that cannot be updated keeps its content.
     pub(super) fn renew(&self, cx: &Context, desired: &Desired, pod_context: &PodContext) {
         let volumes = self.of(cx, desired, pod_context);
+        link(cx, &desired.pod);
         let text = "cannot renew the pod's volumes";
         let Ok(prepared) = cx.in_turn(desired, || volumes.prepare()) else {
             return;
@@ -131,7 +143,7 @@ impl PodVolumes {
         record_tokens(cx, &volumes);
     }
 
-    /// Unmounts the `subPath`s, then the Secrets, the pod's disk, and the persistent and CSI volumes.
+    /// Unmounts the `subPath`s, then a privileged pod's own volumes, the Secrets, the pod's disk, and the persistent and CSI volumes.
     ///
     /// # Errors
     /// What is still mounted, and why; the caller tries again.
@@ -142,6 +154,7 @@ impl PodVolumes {
         self.mounting = Mounting::Idle;
         cx.shared.finish_reading(&cx.uid).await;
         sub_paths(cx).release(&cx.shared.lookups).await?;
+        unmount_privileged(&cx.files_dir())?;
         secret_dir(cx).release()?;
         let taken_back = LogVolumes::of_node(&cx.shared.config.run_dir).release(&cx.uid);
         // The disk waits neither for the shipper nor for the other volumes, and they do not wait for the disk.
@@ -167,6 +180,16 @@ impl PodVolumes {
             secret_dir: place_of_secrets(cx),
             mounted: cx.shared.storage.of_pod(&cx.uid),
         }
+    }
+}
+
+/// Shows the pod's own volumes at kubelet's paths, if it has begun to start. It runs without the links too.
+pub(super) fn link(cx: &Context, pod: &Pod) {
+    let data_dir = cx.data_dir();
+    if data_dir.exists()
+        && let Err(error) = link_volumes(pod, &data_dir, &cx.files_dir(), &place_of_secrets(cx))
+    {
+        tracing::warn!(pod = cx.name, %error, "cannot link the pod's volumes at kubelet's paths");
     }
 }
 

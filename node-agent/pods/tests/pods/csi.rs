@@ -67,6 +67,8 @@ pub(crate) struct Driver {
     dir: PathBuf,
     socket: PathBuf,
     calls: Mutex<Vec<String>>,
+    /// The staging path and the target of each publication.
+    pub(crate) published: Mutex<Vec<[PathBuf; 2]>>,
     /// Staging the volume `slow` waits for a permit.
     brake: Semaphore,
 }
@@ -78,6 +80,7 @@ impl Driver {
             dir: root.join("driver"),
             socket: root.join("plugins/s"),
             calls: Mutex::default(),
+            published: Mutex::default(),
             brake: Semaphore::new(0),
         });
         for socket in [driver.socket.clone(), root.join("plugins_registry/s")] {
@@ -200,6 +203,8 @@ impl Driver {
                 )
             }
             "/csi.v1.Node/NodePublishVolume" => {
+                let paths = [at(&[3]), at(&[4])].map(PathBuf::from);
+                self.published.lock().unwrap().push(paths);
                 let staged = Some(at(&[3])).filter(|path| !path.is_empty());
                 bind(
                     &staged.map_or(self.dir.join("inline"), PathBuf::from),
@@ -232,11 +237,11 @@ impl Driver {
     }
 }
 
-fn driver_object(spec: &Value) -> Value {
+pub(crate) fn driver_object(spec: &Value) -> Value {
     json!({"kind": "CSIDriver", "metadata": {"name": NAME}, "spec": merged(json!({"podInfoOnMount": true}), spec)})
 }
 
-fn volume(handle: &str, patch: &Value) -> [Value; 2] {
+pub(crate) fn volume(handle: &str, patch: &Value) -> [Value; 2] {
     bound(
         handle,
         &merged(

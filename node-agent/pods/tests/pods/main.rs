@@ -8,6 +8,7 @@ mod env_files;
 mod hanging;
 mod images;
 mod isolation;
+mod kubelet_layout;
 mod layers;
 mod lifecycle;
 mod logs;

@@ -45,6 +45,10 @@ pub struct DriverInfo {
 pub(super) struct Driver {
     info: DriverInfo,
     socket: PathBuf,
+    /// The agent's data directory.
+    root: PathBuf,
+    /// The path at which the driver's container has that directory.
+    kubelet_dir: PathBuf,
     capabilities: Vec<Capability>,
 }
 
@@ -56,16 +60,10 @@ pub(super) fn staging(root: &Path, driver: &str, handle: &str) -> PathBuf {
         .join("globalmount")
 }
 
-/// Where a driver puts a volume for one pod.
-pub(super) fn target(root: &Path, record: &Record) -> PathBuf {
+/// Where a driver puts a block volume for one pod.
+pub(super) fn device_target(root: &Path, record: &Record) -> PathBuf {
     let Record { pod, volume, .. } = record;
-    if record.is_block {
-        root.join(format!("{STATE_DIR}/volumeDevices/publish/{pod}_{volume}"))
-    } else {
-        root.join(format!(
-            "pods/{pod}/volumes/kubernetes.io~csi/{volume}/mount"
-        ))
-    }
+    root.join(format!("{STATE_DIR}/volumeDevices/publish/{pod}_{volume}"))
 }
 
 impl Driver {
@@ -95,7 +93,7 @@ impl Driver {
             let request = NodeStageVolumeRequest {
                 volume_id: volume.handle.clone(),
                 publish_context: volume.attachment.clone(),
-                staging_target_path: text(staging),
+                staging_target_path: self.text(staging),
                 volume_capability: Some(self.capability(wanted, volume)),
                 secrets: volume.stage_secrets.clone(),
                 volume_context: volume.attributes.clone(),
@@ -108,8 +106,11 @@ impl Driver {
         let request = NodePublishVolumeRequest {
             volume_id: volume.handle.clone(),
             publish_context: volume.attachment.clone(),
-            staging_target_path: staging.as_deref().map(text).unwrap_or_default(),
-            target_path: text(target),
+            staging_target_path: staging
+                .as_deref()
+                .map(|path| self.text(path))
+                .unwrap_or_default(),
+            target_path: self.text(target),
             volume_capability: Some(self.capability(wanted, volume)),
             readonly: wanted.read_only,
             secrets: volume.publish_secrets.clone(),
@@ -137,7 +138,7 @@ impl Driver {
     ) -> Result<(), String> {
         let request = NodeUnpublishVolumeRequest {
             volume_id: handle.to_owned(),
-            target_path: text(target),
+            target_path: self.text(target),
         };
         self.call(
             "NodeUnpublishVolume",
@@ -152,7 +153,7 @@ impl Driver {
         };
         let request = NodeUnstageVolumeRequest {
             volume_id: handle.to_owned(),
-            staging_target_path: text(staging),
+            staging_target_path: self.text(staging),
         };
         self.call(
             "NodeUnstageVolume",
@@ -178,12 +179,12 @@ impl Driver {
         }
         let request = NodeExpandVolumeRequest {
             volume_id: volume.handle.clone(),
-            volume_path: text(target),
+            volume_path: self.text(target),
             capacity_range: Some(CapacityRange { required_bytes }),
             staging_target_path: self
                 .staging(root, volume)
                 .as_deref()
-                .map(text)
+                .map(|path| self.text(path))
                 .unwrap_or_default(),
             volume_capability: Some(self.capability(wanted, volume)),
             secrets,
@@ -194,6 +195,12 @@ impl Driver {
             |mut node, request| async move { node.node_expand_volume(request).await },
         )
         .await
+    }
+
+    /// A path of the agent's, as the driver knows it.
+    fn text(&self, path: &Path) -> String {
+        let inside = path.strip_prefix(&self.root).unwrap_or(path);
+        self.kubelet_dir.join(inside).to_string_lossy().into_owned()
     }
 
     fn staging(&self, root: &Path, volume: &CsiVolume) -> Option<PathBuf> {
@@ -272,8 +279,4 @@ async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     let response =
         response.unwrap_or_else(|_| Err(format!("no answer within {} s", wait_max.as_secs())));
     response.map_err(|why| format!("{method}: {why}"))
-}
-
-fn text(path: &Path) -> String {
-    path.to_string_lossy().into_owned()
 }

@@ -49,7 +49,7 @@ pub struct Record {
     pub read_only: bool,
 }
 
-/// The directory of the records. The agent's own mount points are there too.
+/// The directory of the records. Agents up to version 0.2 have their mount points there too.
 pub(super) struct Records {
     dir: PathBuf,
     /// By file.
@@ -81,7 +81,8 @@ impl Records {
         })
     }
 
-    pub(super) fn mount_point(&self, pod: &str, volume: &str) -> PathBuf {
+    /// A path at which nothing is.
+    pub(super) fn placeholder(&self, pod: &str, volume: &str) -> PathBuf {
         self.dir.join(format!("{pod}_{volume}"))
     }
 

@@ -13,11 +13,13 @@ use k8s_openapi::api::storage::v1::CSIDriverSpec;
 use super::StringMap;
 use super::iscsi::Disk;
 use super::ownership::Group;
+use super::place::Place;
 use super::record::Backing;
 
 /// A volume that is ready to be mounted.
 pub(super) struct ResolvedVolume {
     pub(super) source: Source,
+    pub(super) place: Place,
     pub(super) is_block: bool,
     pub(super) read_only: bool,
     /// Whether only one pod may use it.
@@ -102,6 +104,7 @@ pub(super) fn volume(
     if let Some(source) = &own.nfs {
         return Ok(ResolvedVolume {
             source: Source::Nfs(export(source)),
+            place: Place::inline(Place::NFS, &own.name),
             is_block: false,
             read_only: source.read_only == Some(true),
             is_exclusive: false,
@@ -222,6 +225,7 @@ pub(super) fn persistent(
     };
     Ok(ResolvedVolume {
         source,
+        place: Place::of(volume),
         is_block: storage::is_block(volume),
         read_only,
         is_exclusive: storage::has_mode(volume, "ReadWriteOncePod"),
@@ -276,6 +280,7 @@ fn inline(
     complete(&mut csi, pod, driver, &mut group)?;
     Ok(ResolvedVolume {
         source: Source::Csi(csi),
+        place: Place::inline(Place::CSI, name),
         is_block: false,
         read_only: source.read_only == Some(true),
         is_exclusive: false,

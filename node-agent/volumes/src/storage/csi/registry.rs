@@ -26,6 +26,7 @@ type Socket = ((i64, i64), u64, PathBuf);
 
 /// The node's drivers.
 pub(in crate::storage) struct Drivers {
+    root: PathBuf,
     dir: PathBuf,
     /// The outcome of each socket's last registration, the oldest socket first.
     known: Mutex<BTreeMap<Socket, Result<Driver, String>>>,
@@ -41,6 +42,7 @@ impl Drivers {
                 .create(dir)?;
         }
         Ok(Self {
+            root: root.to_owned(),
             dir,
             known: Mutex::default(),
         })
@@ -89,7 +91,7 @@ impl Drivers {
             if let Some(Ok(_)) = before {
                 continue;
             }
-            let outcome = register(&socket.2).await;
+            let outcome = register(&socket.2, &self.root).await;
             match &outcome {
                 Ok(driver) => tracing::info!(driver = driver.info.name, "CSI driver registered"),
                 Err(why) if before.and_then(Result::err).as_ref() != Some(why) => {
@@ -102,11 +104,11 @@ impl Drivers {
     }
 }
 
-async fn register(socket: &Path) -> Result<Driver, String> {
+async fn register(socket: &Path, root: &Path) -> Result<Driver, String> {
     let send =
         |channel, request| async move { RegistrationClient::new(channel).get_info(request).await };
     let plugin = call(socket, "GetInfo", InfoRequest {}, CALL_MAX, send).await?;
-    let driver = inspect(plugin, socket).await;
+    let driver = inspect(plugin, socket, root).await;
     let status = RegistrationStatus {
         plugin_registered: driver.is_ok(),
         error: driver.as_ref().err().cloned().unwrap_or_default(),
@@ -120,7 +122,17 @@ async fn register(socket: &Path) -> Result<Driver, String> {
     driver.and_then(|driver| notified.map(|_| driver))
 }
 
-async fn inspect(plugin: PluginInfo, own: &Path) -> Result<Driver, String> {
+/// The name under which a driver knows `root`. Its manifest has one setting for the mounts and for its `endpoint`.
+fn kubelet_dir(endpoint: &Path, root: &Path) -> PathBuf {
+    let identity = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino())).ok();
+    let own = identity(root);
+    let found = endpoint
+        .ancestors()
+        .find(|dir| own.is_some() && identity(dir) == own);
+    found.unwrap_or(root).to_owned()
+}
+
+async fn inspect(plugin: PluginInfo, own: &Path, root: &Path) -> Result<Driver, String> {
     let PluginInfo {
         r#type: kind,
         name,
@@ -183,6 +195,8 @@ async fn inspect(plugin: PluginInfo, own: &Path) -> Result<Driver, String> {
             volumes_max: node.max_volumes_per_node,
             topology: node.accessible_topology.unwrap_or_default().segments,
         },
+        root: root.to_owned(),
+        kubelet_dir: kubelet_dir(&socket, root),
         socket,
         capabilities: offered
             .capabilities
