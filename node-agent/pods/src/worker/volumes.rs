@@ -40,8 +40,6 @@ enum Mounting {
 
 impl PodVolumes {
     pub(super) fn new(cx: &Context, pod: &Pod, is_of_tenant: bool) -> Self {
-        // An earlier agent may have started the pod without links.
-        link(cx, pod);
         let tokens = Renewal::new(pod, &place_of_secrets(cx));
         Self {
             mounting: Mounting::Idle,
@@ -183,12 +181,9 @@ impl PodVolumes {
     }
 }
 
-/// Shows the pod's own volumes at kubelet's paths, if it has begun to start. It runs without the links too.
+/// Shows the pod's own volumes at kubelet's paths. The pod runs without the links too.
 pub(super) fn link(cx: &Context, pod: &Pod) {
-    let data_dir = cx.data_dir();
-    if data_dir.exists()
-        && let Err(error) = link_volumes(pod, &data_dir, &cx.files_dir(), &place_of_secrets(cx))
-    {
+    if let Err(error) = link_volumes(pod, &cx.data_dir(), &cx.files_dir(), &place_of_secrets(cx)) {
         tracing::warn!(pod = cx.name, %error, "cannot link the pod's volumes at kubelet's paths");
     }
 }
