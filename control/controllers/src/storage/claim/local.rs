@@ -1,5 +1,7 @@
 //! The control plane's part in local volumes: it writes the PersistentVolume, and the node follows it.
 
+use std::collections::BTreeMap;
+
 use fairlead_api::storage::{
     self, RESIZE_PENDING, SELECTED_NODE,
     local::{self, CONFIRMED_BYTES, DRIVER},
@@ -16,13 +18,15 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Plan;
 use crate::{
     storage::{PROVISIONED_BY, remove_annotation},
     workload::identity,
 };
+
+const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// Plans the volume of an unbound claim. `pending` is the one that waits for its node.
 pub(super) fn provision(
@@ -58,8 +62,11 @@ pub(super) fn provision(
     {
         return;
     }
-    let on_node =
-        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    let found = cache.nodes.get(&ObjectName::cluster(&node));
+    let on_node = node_term(
+        &node,
+        found.and_then(|found| found.metadata.labels.as_ref()),
+    );
     let volume = json!({
         "metadata": {"name": name, "annotations": {PROVISIONED_BY: DRIVER, CONFIRMED_BYTES: "0"}},
         "spec": {
@@ -80,6 +87,17 @@ pub(super) fn provision(
         plan.claim.object_name()
     );
     plan.tell(EventType::Normal, "Provisioning", message);
+}
+
+/// Selects the node. Kubernetes' scheduler checks a volume only against labels, and a label alone need not be unique.
+fn node_term(node: &str, labels: Option<&BTreeMap<String, String>>) -> Value {
+    let naming = |key: &str| json!([{"key": key, "operator": "In", "values": [node]}]);
+    let mut term = json!({"matchFields": naming("metadata.name")});
+    let label = labels.and_then(|labels| labels.get(HOSTNAME));
+    if label.is_some_and(|value| value == node) {
+        term["matchExpressions"] = naming(HOSTNAME);
+    }
+    term
 }
 
 fn unsupported(spec: &PersistentVolumeClaimSpec) -> Option<&'static str> {
@@ -155,5 +173,26 @@ pub(super) fn expand(
                 last_transition_time: Some(Time(now)),
                 ..PersistentVolumeClaimCondition::default()
             });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volume_names_its_node_by_the_label_if_the_node_has_it() {
+        let by_label = json!([{"key": HOSTNAME, "operator": "In", "values": ["n1"]}]);
+        for (label, expected) in [
+            (Some("n1"), by_label),
+            (Some("other"), Value::Null),
+            (None, Value::Null),
+        ] {
+            let labels =
+                label.map(|value| BTreeMap::from([(HOSTNAME.to_owned(), value.to_owned())]));
+            let term = node_term("n1", labels.as_ref());
+            assert_eq!(term["matchExpressions"], expected, "{label:?}");
+            assert_eq!(term["matchFields"][0]["values"][0], "n1");
+        }
     }
 }
