@@ -19,6 +19,7 @@ mod service;
 mod set_aside;
 mod surroundings;
 mod thresholds;
+mod unlisted;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};

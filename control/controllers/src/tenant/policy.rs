@@ -2,7 +2,11 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-use fairlead_api::{cluster_network_policy::ClusterNetworkPolicy, legs, tenant::policy_name};
+use fairlead_api::{
+    cluster_network_policy::ClusterNetworkPolicy,
+    legs,
+    tenant::{MACHINES_RULE, policy_name},
+};
 use fairlead_objects::Object;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use k8s_openapi::{
@@ -80,7 +84,7 @@ impl Policy {
             json!({"name": "own", "action": "Pass", "to": [own]}),
             json!({"name": "namespaces", "action": "Deny", "to": [{"namespaces": {}}, {"networks": pod_ranges}]}),
             json!({"name": "api-and-proxy", "action": "Pass", "to": open}),
-            json!({"name": "machines", "action": "Deny", "to": [{"nodes": {}}, {"apiServer": {"allPorts": true}}]}),
+            json!({"name": MACHINES_RULE, "action": "Deny", "to": [{"nodes": {}}, {"apiServer": {"allPorts": true}}]}),
         ];
         egress.extend(to_vips);
         let private = json!([{"networks": PRIVATE_RANGES}, {"networks": behind_nat64()}]);

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use fairlead_plan::desired::{Desired, Scope, Touched};
 use fairlead_plan::local::host_ports::{Connected, HostPort};
-use fairlead_plan::policies::LocalPod;
+use fairlead_plan::policies::{Extent, LocalPod};
 use fairlead_types::{NodeName, VpcId};
 
 use super::State;
@@ -50,6 +50,7 @@ impl State {
         // A standalone balancer, which has no pods, keeps its VIPs' other ports closed.
         let has_pods = !self.local.pod_ranges.is_empty();
         desired.set_host_addresses(&self.local.addresses, has_pods);
+        desired.deny_unlisted(&self.local.addresses);
         let Some((node, _)) = desired.own() else {
             return;
         };
@@ -81,6 +82,12 @@ impl State {
         let mut desired = before.clone();
         desired.set_own_services(BTreeMap::new());
         self.add_own(&mut desired);
+        if !desired.subjects.ptr_eq(&before.subjects) {
+            self.enter_policies(&desired, &Extent::Everything)?;
+            if let Some(held) = &mut self.desired {
+                held.subjects.clone_from(&desired.subjects);
+            }
+        }
         let mut touched = Touched::default();
         desired.touch_own_services(&before, &mut touched);
         let scope = if desired.further_addresses() != before.further_addresses() {

@@ -1,5 +1,10 @@
 //! ClusterNetworkPolicies, names and audit mode.
 
+use fairlead_api::NodeName;
+use fairlead_api::tenant::{MACHINES_RULE, policy_name};
+use fairlead_dataplane_common::protocol::TCP;
+use fairlead_plan::desired::{Changes, Connection, Desired};
+
 use super::*;
 
 fn namespace(name: &str) -> Value {
@@ -32,6 +37,31 @@ fn message(compiled: &Policies) -> Option<node::SubjectPolicy> {
 
 fn message_for(policies: &[Value]) -> Option<node::SubjectPolicy> {
     message(&compiled(&cluster(policies), &mut Memory::default()))
+}
+
+#[test]
+fn agent_closes_its_unlisted_address_by_a_tenants_policy() {
+    let connection = Connection {
+        is_egress: true,
+        identity: None,
+        address: IpAddr::from([203, 0, 113, 7]),
+        patterns: &[],
+        protocol: TCP,
+        port: 22,
+    };
+    for (name, is_allowed) in [(policy_name("x"), false), ("guard".to_owned(), true)] {
+        let rule = json!({ "name": MACHINES_RULE, "action": "Deny", "to": [{ "nodes": {} }] });
+        let mut policy = egress(rule);
+        policy["metadata"]["name"] = json!(name);
+        let sent = message_for(&[policy]).unwrap();
+        let identity = sent.identity;
+        let changes = Changes::default().with_policies(vec![sent]);
+        let advanced = Desired::default().advance(&changes, &NodeName::new("n1"));
+        let (mut desired, _) = advanced.unwrap();
+        desired.deny_unlisted(&BTreeSet::from([connection.address]));
+        let decision = desired.subjects[&identity].decide(&connection);
+        assert_eq!(decision.is_allowed, is_allowed, "{name}");
+    }
 }
 
 #[test]
