@@ -47,6 +47,12 @@ checks! {
     BackupFailing,
     /// No member has a schedule of backups.
     BackupsOff,
+    /// No VolumeBackup with a schedule selects a claim.
+    ClaimWithoutBackup,
+    /// A claim's last good backup is older than its schedule allows.
+    ClaimBackupOld,
+    /// A claim's last backup, its last check or its restore has failed.
+    ClaimBackupFailing,
     /// Members and agents run different versions.
     VersionsDiffer,
     /// A machine's clock differs from the others'.

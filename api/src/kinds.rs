@@ -80,6 +80,8 @@ pub mod validating_admission_policy_binding;
 pub mod validating_webhook_configuration;
 pub mod volume_attachment;
 pub mod volume_attributes_class;
+pub mod volume_backup;
+pub mod volume_backup_run;
 pub mod vpc;
 pub mod vpc_peering;
 pub mod vpc_route;

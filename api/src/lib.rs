@@ -56,6 +56,7 @@ pub mod tenant;
 mod tests;
 pub mod traffic_policy;
 pub mod trigger;
+pub mod volume_backup;
 
 pub use fairlead_machinery::object::Encoded;
 pub use fairlead_machinery::ranges::{FamilyRanges, InvalidRanges};

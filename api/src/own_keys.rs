@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::{
     announcement, balancing, bandwidth, decode::REPORTED_FIELDS_MAX, network, traffic_policy,
+    volume_backup,
 };
 
 const PREFIX: &str = "net.fairlead.io/";
@@ -16,6 +17,7 @@ const LABELS: Keys = &[
     network::SUBNET_LABEL,
     network::ENTRANCE_LABEL,
     crate::floods::LIST_LABEL,
+    volume_backup::mover::LABEL,
 ];
 const ANNOTATIONS: Keys = &[
     balancing::SCHEDULER,
@@ -58,6 +60,16 @@ const ANNOTATIONS: Keys = &[
     traffic_policy::MODE,
     traffic_policy::EGRESS_NAMES,
     traffic_policy::EXTRA_RULES,
+    volume_backup::BACKUP,
+    volume_backup::COMMAND,
+    volume_backup::COMMAND_FILE,
+    volume_backup::BEFORE,
+    volume_backup::AFTER,
+    volume_backup::CONTAINER,
+    volume_backup::VOLUME,
+    volume_backup::RESTORE_FROM,
+    volume_backup::RESTORE_BACKUP,
+    volume_backup::RESTORE_AT_ONCE,
 ];
 /// The control plane writes these on the Leases of VIPs. On another kind they are mistakes.
 const OF_LEASES: Keys = &[
@@ -108,12 +120,15 @@ pub(crate) fn warnings(object: &Value) -> Vec<String> {
 fn misplaced(object: &Value) -> impl Iterator<Item = String> {
     const POLICIES: Keys = &["NetworkPolicy", "ClusterNetworkPolicy", "NodePolicy"];
     const POD: &str = "a pod, or on a workload's pod template";
-    const HOMES: [(&str, Keys, &str); 7] = [
+    const HOMES: [(&str, Keys, &str); 10] = [
         (traffic_policy::MODE, POLICIES, "a policy"),
         (traffic_policy::EGRESS_NAMES, POLICIES, "a policy"),
         (traffic_policy::EXTRA_RULES, POLICIES, "a policy"),
         (bandwidth::INGRESS, &["Pod"], POD),
         (bandwidth::EGRESS, &["Pod"], POD),
+        (volume_backup::COMMAND, &["Pod"], POD),
+        (volume_backup::BEFORE, &["Pod"], POD),
+        (volume_backup::AFTER, &["Pod"], POD),
         (balancing::SLOW_START, &["Service"], "the Service"),
         (balancing::sleep::SLEEP_AFTER, &["Service"], "the Service"),
     ];

@@ -69,6 +69,8 @@ const DEFAULT_LIMITS: &[(&str, &str)] = &[
     ("count/resourceclaimtemplates.resource.k8s.io", "50"),
     ("count/logpipelines.net.fairlead.io", "20"),
     ("count/triggers.net.fairlead.io", "200"),
+    ("count/volumebackups.net.fairlead.io", "20"),
+    ("count/volumebackupruns.net.fairlead.io", "1000"),
     (SERVICE_PORTS, "500"),
     (POLICY_ENTRIES, "20k"),
     (STORED_BYTES, "128Mi"),

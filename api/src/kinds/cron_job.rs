@@ -125,14 +125,14 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors
 }
 
-fn schedule_rule(schedule: &str) -> Option<String> {
+pub(super) fn schedule_rule(schedule: &str) -> Option<String> {
     if schedule.contains("TZ") {
         return Some("cannot use TZ or CRON_TZ in schedule, use timeZone field instead".to_owned());
     }
     Schedule::parse(schedule).err()
 }
 
-fn zone_rule(name: &str) -> Option<String> {
+pub(super) fn zone_rule(name: &str) -> Option<String> {
     if name.is_empty() {
         Some("timeZone must be nil or non-empty string".to_owned())
     } else if name.eq_ignore_ascii_case("Local") {

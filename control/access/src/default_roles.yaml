@@ -53,7 +53,8 @@
       resources: [ingresses, ingresses/status, networkpolicies]
     - verbs: [get, list, watch]
       apiGroups: [net.fairlead.io]
-      resources: [addresspools, logpipelines, logpipelines/status, triggers, triggers/status]
+      resources: [addresspools, logpipelines, logpipelines/status, triggers, triggers/status, volumebackups,
+        volumebackups/status, volumebackupruns, volumebackupruns/status]
     - verbs: [get, list, watch]
       apiGroups: [gateway.networking.k8s.io]
       resources: [backendtlspolicies, gateways, grpcroutes, httproutes, listenersets, referencegrants, tcproutes,
@@ -104,7 +105,7 @@
       resources: [ingresses, networkpolicies]
     - verbs: [create, delete, deletecollection, patch, update]
       apiGroups: [net.fairlead.io]
-      resources: [logpipelines, triggers]
+      resources: [logpipelines, triggers, volumebackups, volumebackupruns]
     - verbs: [create]
       apiGroups: [net.fairlead.io]
       resources: [triggers/run]

@@ -73,6 +73,8 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         CarrierLost | RangeOverlaps => 1,
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
         SourcesFiltered => 0,
+        ClaimBackupOld | ClaimBackupFailing => 0,
+        ClaimWithoutBackup => 60,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,
         PortsClosed => 1,
         ClusterUnhardened | SeparationOff => 0,

@@ -18,6 +18,7 @@ use fairlead_api::{
     proxy_settings::ProxySettings,
     resource::Resource,
     storage,
+    volume_backup::{VolumeBackup, VolumeBackupRun},
 };
 use fairlead_store::Key;
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
@@ -375,6 +376,10 @@ cache! {
     csi_nodes: CSINode,
     /// CSIStorageCapacities.
     csi_storage_capacities: CSIStorageCapacity,
+    /// VolumeBackups.
+    volume_backups: VolumeBackup,
+    /// VolumeBackupRuns.
+    volume_backup_runs: VolumeBackupRun,
     /// VPCs.
     vpcs: Vpc,
     /// Their subnets.

@@ -33,6 +33,8 @@ const SOURCES: &[&str] = &[
     "trigger.rs",
     "trigger/status.rs",
     "notifier.rs",
+    "volume_backup.rs",
+    "volume_backup/run.rs",
     "address_pool.rs",
     "bgp.rs",
 ];

@@ -122,3 +122,18 @@
   refused_changes:
     - [{parameters: {b: d}}, 'parameters: Forbidden: updates to parameters are forbidden.']
   row: [a]
+
+- path: /apis/net.fairlead.io/v1alpha1/namespaces/default/volumebackups
+  object: {spec: {secretName: backup, destination: {s3: {url: "https://s3.example/bucket"}}}}
+  invalid:
+    - [{spec: {keep: {last: 0}}}, 'spec.keep.last: Invalid value: 0']
+  status: {claims: [{name: data}]}
+
+- path: /apis/net.fairlead.io/v1alpha1/namespaces/default/volumebackupruns
+  object: {spec: {volumeBackupName: nightly, claimName: data}}
+  row: [data, Backup, Pending, <none>, <none>]
+  invalid:
+    - [{spec: {path: /a}}, 'spec.path: Forbidden']
+  refused_changes:
+    - [{spec: {claimName: other}}, 'spec.claimName: Invalid value']
+  status: {phase: Running}
