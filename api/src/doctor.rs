@@ -97,6 +97,16 @@ checks! {
     PodStuck,
     /// A rollout makes no progress.
     RolloutStuck,
+    /// A node's pool cannot be used, or lacks a module or a package.
+    PoolFailing,
+    /// A node's pool is nearly full.
+    PoolFilling,
+    /// No copy of a volume can be used.
+    VolumeUnavailable,
+    /// A volume has only one of its two copies.
+    VolumeDegraded,
+    /// A comparison has found that a volume's copies differ.
+    VolumeDiverged,
     /// A log pipeline does not deliver.
     LogPipelineFailing,
     /// A notifier does not deliver.

@@ -2,7 +2,10 @@
 //!
 //! Source of the annotations: `k8s.io/component-helpers/storage/volume`.
 
+pub mod copies;
 pub mod local;
+pub mod pool;
+pub mod snapshot;
 
 use std::collections::BTreeMap;
 
@@ -212,7 +215,7 @@ pub fn is_resize_pending(claim: &PersistentVolumeClaim) -> bool {
 /// The source of a volume that a CSI driver serves. The agent's own volumes need none.
 pub fn csi(volume: &PersistentVolume) -> Option<&CSIPersistentVolumeSource> {
     let source = volume.spec.as_ref()?.csi.as_ref();
-    source.filter(|source| source.driver != local::DRIVER)
+    source.filter(|source| !local::is_own(&source.driver))
 }
 
 /// Whether a driver's volumes need a VolumeAttachment. They do if the driver has no object.

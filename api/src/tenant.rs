@@ -8,6 +8,9 @@ use crate::quantity::Quantity;
 pub const OBJECT_NAME: &str = "fairlead-tenant";
 /// A tenant's ClusterNetworkPolicy has this name, followed by that of the namespace.
 pub const POLICY_PREFIX: &str = "fairlead-tenant-";
+/// The name of that policy's rule that denies the nodes. Agents recognise a tenant's pods by this name and
+/// [`POLICY_PREFIX`], and deny them their machine's unlisted addresses too.
+pub const MACHINES_RULE: &str = "machines";
 /// The annotation of a Namespace that changes the limits of its quota, such as `pods=200,secrets=none`.
 pub const QUOTA: &str = "fairlead.io/quota";
 /// As an amount in [`QUOTA`], it removes a limit.
@@ -67,6 +70,7 @@ const DEFAULT_LIMITS: &[(&str, &str)] = &[
     ("count/leases.coordination.k8s.io", "200"),
     ("count/resourceclaims.resource.k8s.io", "100"),
     ("count/resourceclaimtemplates.resource.k8s.io", "50"),
+    ("count/volumesnapshots.snapshot.storage.k8s.io", "100"),
     ("count/logpipelines.net.fairlead.io", "20"),
     ("count/triggers.net.fairlead.io", "200"),
     ("count/volumebackups.net.fairlead.io", "20"),

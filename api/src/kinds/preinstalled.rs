@@ -1,9 +1,10 @@
-//! The kinds of the Gateway API and of the network policy API. They behave as custom kinds whose definitions every
-//! cluster has, and a stored CustomResourceDefinition of the same name replaces one.
+//! The kinds of the Gateway API, the network policy API and volume snapshots. They behave as custom kinds whose
+//! definitions every cluster has, and a stored CustomResourceDefinition of the same name replaces one.
 
 mod gateway_api;
 mod policy;
 mod schema;
+mod snapshot;
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -45,7 +46,7 @@ pub fn preinstalled() -> &'static [Resource] {
     static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| {
         let (patterns, stamp) = (Patterns::of_stored(), schema::stamp());
         let mut resources = Vec::new();
-        for api in [gateway_api::API, policy::API] {
+        for api in [gateway_api::API, policy::API, snapshot::API] {
             for kind in api.kinds {
                 resources.extend(kind.resources(&api, &patterns, stamp));
             }
@@ -85,7 +86,8 @@ impl Kind {
     fn definition(&self, api: &Api, versions: &[(&str, &str)]) -> Value {
         let column = |&(name, kind, path, is_wide): &Column| json!({"name": name, "type": kind, "jsonPath": path, "priority": u8::from(is_wide)});
         let columns: Vec<Value> = self.columns.iter().map(column).collect();
-        let status = (self.name != "ReferenceGrant").then(|| json!({}));
+        let has_status = !matches!(self.name, "ReferenceGrant" | "VolumeSnapshotClass");
+        let status = has_status.then(|| json!({}));
         let version = |&(name, _): &(&str, &str)| {
             json!({
                 "name": name,
@@ -98,6 +100,7 @@ impl Kind {
         let versions: Vec<Value> = versions.iter().map(version).collect();
         let scope = match self.name {
             "GatewayClass" | "ClusterNetworkPolicy" => "Cluster",
+            "VolumeSnapshotClass" | "VolumeSnapshotContent" => "Cluster",
             _ => "Namespaced",
         };
         let names = json!({

@@ -10,11 +10,11 @@ use serde_json::Value;
 use super::columns::{AGE, column, list, text};
 use super::defaults::set;
 use super::definition::{Builtin, builtin};
-use super::validation::{broken_rules, immutable_fields, metadata, one_of};
+use super::validation::{broken_rules, immutable_fields, label_map, metadata, one_of};
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
 use crate::status::FieldError;
-use crate::storage::local;
+use crate::storage::{local, pool};
 
 /// The kind StorageClass.
 pub static STORAGE_CLASS: Builtin = Builtin::new(|| {
@@ -87,13 +87,19 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         &["Immediate", "WaitForFirstConsumer"],
     ));
     errors.extend(topologies(new));
-    if new["provisioner"] == local::DRIVER && old.is_none() {
+    if local::is_own(text(new, "/provisioner")) && old.is_none() {
         if new["volumeBindingMode"] != "WaitForFirstConsumer" {
             let why =
                 "a local volume is made on the node of its first pod: use WaitForFirstConsumer";
             errors.push(FieldError::forbidden("volumeBindingMode", why));
         }
-        if !new["parameters"].is_null() {
+        if new["provisioner"] == pool::DRIVER {
+            let given = label_map(new, "/parameters");
+            if let Err((key, rule)) = pool::Parameters::parse(&given) {
+                let field = format!("parameters[{key}]");
+                errors.push(FieldError::invalid(field, given[key].as_str(), rule));
+            }
+        } else if !new["parameters"].is_null() {
             errors.push(FieldError::forbidden(
                 "parameters",
                 "this provisioner takes no parameters",
@@ -216,6 +222,10 @@ mod tests {
             (
                 json!({"provisioner": local::DRIVER}),
                 "use WaitForFirstConsumer",
+            ),
+            (
+                json!({"provisioner": pool::DRIVER, "volumeBindingMode": "WaitForFirstConsumer", "parameters": {"replicas": "3"}}),
+                r#"parameters[replicas]: Invalid value: "3": must be 1 or 2"#,
             ),
             (json!({"parameters": {"": "a"}}), "field can not be empty."),
             (

@@ -1,4 +1,5 @@
-//! The volumes that agents provision. Their PersistentVolume is the only record of what a node should keep.
+//! The volumes that agents provision. For a file, the PersistentVolume is the only record of what a node should keep.
+//! A volume in a [pool](super::pool) has the same life, but its PoolVolume names the nodes.
 
 use k8s_openapi::api::core::v1::{CSIPersistentVolumeSource, PersistentVolume};
 
@@ -13,15 +14,21 @@ pub const FAILED_NODES: &str = "local.fairlead.io/failed-nodes";
 /// The finalizer that keeps a volume until its node has deleted the data.
 pub const FINALIZER: &str = "local.fairlead.io/reclaim";
 
-/// The source of a local volume; `None` for other volumes.
-pub fn source(volume: &PersistentVolume) -> Option<&CSIPersistentVolumeSource> {
-    let source = volume.spec.as_ref()?.csi.as_ref();
-    source.filter(|source| source.driver == DRIVER)
+/// Whether agents serve a driver themselves.
+pub fn is_own(driver: &str) -> bool {
+    [DRIVER, super::pool::DRIVER].contains(&driver)
 }
 
-/// The node that holds a local volume.
+/// The source of a local volume, in a file or in a pool; `None` for other volumes.
+pub fn source(volume: &PersistentVolume) -> Option<&CSIPersistentVolumeSource> {
+    let source = volume.spec.as_ref()?.csi.as_ref();
+    source.filter(|source| is_own(&source.driver))
+}
+
+/// The node that holds a local volume in a file.
 pub fn node(volume: &PersistentVolume) -> Option<&str> {
-    let attributes = source(volume)?.volume_attributes.as_ref()?;
+    let source = source(volume).filter(|source| source.driver == DRIVER)?;
+    let attributes = source.volume_attributes.as_ref()?;
     attributes.get(NODE).map(String::as_str)
 }
 

@@ -60,6 +60,9 @@
       resources: [backendtlspolicies, gateways, grpcroutes, httproutes, listenersets, referencegrants, tcproutes,
         tlsroutes, udproutes]
     - verbs: [get, list, watch]
+      apiGroups: [snapshot.storage.k8s.io]
+      resources: [volumesnapshots]
+    - verbs: [get, list, watch]
       apiGroups: [resource.k8s.io]
       resources: [resourceclaims, resourceclaims/status, resourceclaimtemplates]
 
@@ -115,6 +118,9 @@
     - verbs: [get, list, watch, create, delete, deletecollection, patch, update]
       apiGroups: [coordination.k8s.io]
       resources: [leases]
+    - verbs: [create, delete, deletecollection, patch, update]
+      apiGroups: [snapshot.storage.k8s.io]
+      resources: [volumesnapshots]
     - verbs: [create, delete, deletecollection, patch, update]
       apiGroups: [resource.k8s.io]
       resources: [resourceclaims, resourceclaimtemplates]

@@ -82,6 +82,9 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         ClockSkewed | NodeNotReady | NodePressure | MtuDiffers => 2,
         BgpFailing | CrashLoop | ServiceWithoutAddress => 2,
         MemberBehind | FlowsUntracked | PacketsDropped | ServiceWithoutPods => 5,
+        PoolFilling | VolumeDiverged => 0,
+        PoolFailing | VolumeUnavailable => 1,
+        VolumeDegraded => 5,
         LogPipelineFailing | NotifierFailing => 5,
         EvenMembers | BackupFailing | PodStuck | RolloutStuck => 10,
     })

@@ -17,7 +17,12 @@ use fairlead_api::{
     prefix_list::PrefixList,
     proxy_settings::ProxySettings,
     resource::Resource,
-    storage,
+    storage::{
+        self,
+        copies::PoolVolume,
+        pool::StoragePool,
+        snapshot::{VolumeSnapshot, VolumeSnapshotClass, VolumeSnapshotContent},
+    },
     volume_backup::{VolumeBackup, VolumeBackupRun},
 };
 use fairlead_store::Key;
@@ -380,6 +385,16 @@ cache! {
     volume_backups: VolumeBackup,
     /// VolumeBackupRuns.
     volume_backup_runs: VolumeBackupRun,
+    /// The nodes' thin pools.
+    storage_pools: StoragePool,
+    /// The volumes and snapshots in them.
+    pool_volumes: PoolVolume,
+    /// VolumeSnapshots.
+    volume_snapshots: VolumeSnapshot,
+    /// VolumeSnapshotContents.
+    volume_snapshot_contents: VolumeSnapshotContent,
+    /// VolumeSnapshotClasses.
+    volume_snapshot_classes: VolumeSnapshotClass,
     /// VPCs.
     vpcs: Vpc,
     /// Their subnets.

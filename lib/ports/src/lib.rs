@@ -57,13 +57,15 @@ pub enum Listener {
     Bfd,
     /// The agent's pages at kubelet's port.
     Kubelet,
+    /// DRBD, with one port for each volume that has two copies.
+    Replication,
     /// The `healthCheckNodePort`s of Services.
     HealthChecks,
 }
 
 impl Listener {
     /// All, in the order of the manual.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Api,
         Self::Sessions,
         Self::Raft,
@@ -74,6 +76,7 @@ impl Listener {
         Self::Proxy,
         Self::Bfd,
         Self::Kubelet,
+        Self::Replication,
         Self::HealthChecks,
     ];
 
@@ -93,6 +96,7 @@ impl Listener {
             Self::Proxy => const { &[Ports::tcp(1025).up_to(2047)] },
             Self::Bfd => const { &[Ports::udp(3784), Ports::udp(4784)] },
             Self::Kubelet => const { &[Ports::tcp(10_250)] },
+            Self::Replication => const { &[Ports::tcp(28_000).up_to(29_999)] },
             Self::HealthChecks => const { &[Ports::tcp(30_000).up_to(32_767)] },
         }
     }
@@ -115,6 +119,7 @@ impl Listener {
             Self::Proxy => "the proxy",
             Self::Bfd => "BFD",
             Self::Kubelet => "metrics",
+            Self::Replication => "the copies of volumes",
             Self::HealthChecks => "health checks",
         }
     }

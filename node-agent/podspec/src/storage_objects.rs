@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fairlead_api::storage::copies::Assignment;
 use k8s_openapi::Metadata;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
@@ -19,6 +20,8 @@ pub struct StorageObjects {
     pub drivers: Named<CSIDriver>,
     /// By name.
     pub attachments: Named<VolumeAttachment>,
+    /// The volumes and snapshots in this node's pool, by name.
+    pub assignments: Named<Assignment>,
     /// This node, by name.
     pub nodes: Named<Node>,
 }
@@ -37,6 +40,14 @@ impl StorageObjects {
             "PersistentVolume" => add(&mut self.volumes, json),
             "CSIDriver" => add(&mut self.drivers, json),
             "VolumeAttachment" => add(&mut self.attachments, json),
+            "PoolVolume" => {
+                let read = serde_json::from_slice::<Assignment>(json);
+                let assignment = read.map_err(|error| error.to_string())?;
+                let name = assignment.volume.metadata.name.clone();
+                self.assignments
+                    .insert(name.unwrap_or_default(), assignment);
+                Ok(())
+            }
             "Node" => add(&mut self.nodes, json),
             _ => Err("no pod refers to this kind".to_owned()),
         }

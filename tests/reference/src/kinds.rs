@@ -37,6 +37,8 @@ const SOURCES: &[&str] = &[
     "volume_backup/run.rs",
     "address_pool.rs",
     "bgp.rs",
+    "storage/pool.rs",
+    "storage/copies.rs",
 ];
 
 const REGENERATE: &str = "FAIRLEAD_BLESS=1 cargo nextest run -p reference-page";

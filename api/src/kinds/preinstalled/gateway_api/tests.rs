@@ -25,8 +25,8 @@ fn every_schema_would_pass_as_a_definition() {
         };
         assert_eq!(structural::check(schema, "", &patterns).err(), None);
         assert!(schema["description"].is_string(), "{resource:?}");
-        let is_gateways = resource.group == super::GROUP;
-        assert_eq!(resource.stored().version == "v1", is_gateways);
+        let is_policy = resource.kind == "ClusterNetworkPolicy";
+        assert_eq!(resource.stored().version != "v1", is_policy);
         assert_eq!(
             resource.has_status(),
             schema["properties"]["status"].is_object()

@@ -131,9 +131,23 @@
 
 - path: /apis/net.fairlead.io/v1alpha1/namespaces/default/volumebackupruns
   object: {spec: {volumeBackupName: nightly, claimName: data}}
-  row: [data, Backup, Pending, <none>, <none>]
+  row: [data, Backup, Running, <none>, <none>]
   invalid:
     - [{spec: {path: /a}}, 'spec.path: Forbidden']
   refused_changes:
     - [{spec: {claimName: other}}, 'spec.claimName: Invalid value']
   status: {phase: Running}
+
+- path: /apis/net.fairlead.io/v1alpha1/storagepools
+  object: {spec: {overcommitPercent: 150}}
+  invalid:
+    - [{spec: {overcommitPercent: 0}}, 'spec.overcommitPercent: Invalid value: 0']
+  status: {sizeBytes: 1024}
+
+- path: /apis/net.fairlead.io/v1alpha1/poolvolumes
+  object: {spec: {nodes: [a, b], sizeBytes: 1024, port: 28000}}
+  invalid:
+    - [{spec: {nodes: [a]}}, 'spec.nodes: Invalid value']
+  refused_changes:
+    - [{spec: {port: 28001}}, 'spec.port']
+  status: {epoch: 1}

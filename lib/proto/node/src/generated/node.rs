@@ -40,7 +40,7 @@ pub struct TokenResponse {
 pub struct AgentMessage {
     #[prost(
         oneof = "agent_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 40, 30, 70, 60, 85"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 40, 30, 70, 60, 85"
     )]
     pub message: ::core::option::Option<agent_message::Message>,
 }
@@ -73,6 +73,8 @@ pub mod agent_message {
         StaticPods(super::StaticPods),
         #[prost(message, tag = "23")]
         ProxyStatus(super::ProxyStatus),
+        #[prost(message, tag = "24")]
+        PoolReport(super::PoolReport),
         #[prost(message, tag = "40")]
         Vitals(super::Vitals),
         #[prost(message, tag = "30")]
@@ -314,6 +316,14 @@ pub struct VolumeStatus {
     /// Why the work failed. The size means nothing then.
     #[prost(string, tag = "4")]
     pub error: ::prost::alloc::string::String,
+}
+/// The state of the node's thin pool, or of one copy in it. A node without a pool sends none.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PoolReport {
+    /// `fairlead_api::storage::copies::Report` as JSON.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub json: ::prost::bytes::Bytes,
 }
 /// The node's CSI drivers, and their volumes that must stay attached.
 #[allow(clippy::all)]

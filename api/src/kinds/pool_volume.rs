@@ -1,0 +1,92 @@
+//! The record of a volume or a snapshot in the nodes' pools.
+
+use serde_json::Value;
+
+use super::columns::{AGE, NAME, column, or_none, text, wide};
+use super::definition::{ALL_METADATA, Builtin, builtin};
+use super::network::{fixed, texts, through};
+use super::part::Part;
+use super::storage_pool::size;
+use super::validation::metadata;
+use crate::field::at;
+use crate::resource::{Column, Definition, Resource, Subresource};
+use crate::status::FieldError;
+use crate::storage::copies::{PORTS, PoolVolume, PoolVolumeSpec};
+use crate::{generation, names};
+
+/// The kind PoolVolume.
+pub static POOL_VOLUME: Builtin = Builtin::new(|| {
+    Resource::new(Definition {
+        subresources: vec![Subresource::Status],
+        status_keeps: ALL_METADATA,
+        generation: Some(generation::content),
+        columns: COLUMNS.to_vec(),
+        normalize: Box::new(through::<PoolVolume>),
+        validate: Box::new(validate),
+        ..builtin::<PoolVolume>()
+    })
+});
+
+const COLUMNS: &[Column] = &[
+    NAME,
+    column("Size", |it, _| size(&it["spec"]["sizeBytes"])),
+    column("State", |it, _| or_none(text(it, "/status/state"))),
+    column("Nodes", |it, _| texts(it, "/spec/nodes")),
+    column("Primary", |it, _| or_none(text(it, "/status/primary"))),
+    column("Current", |it, _| texts(it, "/status/current")),
+    AGE,
+    wide("Message", |it, _| or_none(text(it, "/status/message"))),
+];
+
+fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    // The names are those of logical volumes too.
+    let mut errors = metadata(new, old, names::dns_1123_label);
+    let spec = Part::<PoolVolumeSpec>::spec(new);
+    let (nodes, port, bytes) = (at!(spec.nodes), at!(spec.port), at!(spec.size_bytes));
+    match (&nodes.items()[..], port.is_set()) {
+        ([], _) => errors.push(nodes.required("name the nodes of the copies")),
+        ([one, other], true) if one.text() == other.text() => errors.push(other.duplicate()),
+        ([_], false) | ([_, _], true) => {}
+        _ => errors.push(nodes.invalid("must be two nodes with a port, and one without")),
+    }
+    errors.extend(port.between((*PORTS.start()).into(), (*PORTS.end()).into()));
+    if bytes.number().unwrap_or_default() <= 0 {
+        errors.push(bytes.required("a size above 0"));
+    }
+    let source = at!(spec.source);
+    errors.extend(source.optional_name(names::dns_1123_label));
+    let primary = old.map_or("", |old| text(old, "/status/primary"));
+    if !primary.is_empty() && nodes.items().iter().all(|node| node.text() != primary) {
+        let why = format!("the copy on {primary} is the primary: move its pods first");
+        errors.push(nodes.forbidden(&why));
+    }
+    let (is_block, is_snapshot) = (at!(spec.is_block), at!(spec.is_snapshot));
+    let places = [port.place, source.place, is_block.place, is_snapshot.place];
+    errors.extend(fixed(new, old, &places));
+    errors
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::network::check;
+    use super::*;
+
+    #[test]
+    fn two_copies_have_two_nodes_and_a_port() {
+        let spec =
+            |nodes: &[&str], port: u32| json!({"nodes": nodes, "sizeBytes": 1, "port": port});
+        check(
+            &POOL_VOLUME,
+            &[
+                (json!({"nodes": ["a"], "sizeBytes": 1}), &[]),
+                (spec(&["a", "b"], 28_000), &[]),
+                (spec(&["a"], 28_000), &["spec.nodes: Invalid value"]),
+                (spec(&["a", "a"], 28_000), &["spec.nodes[1]: Duplicate"]),
+                (spec(&["a", "b"], 22), &["spec.port: Invalid value"]),
+                (json!({"nodes": ["a"]}), &["spec.sizeBytes: Required"]),
+            ],
+        );
+    }
+}
