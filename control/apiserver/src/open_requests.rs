@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use fairlead_access::User;
 use fairlead_api::status::Status;
-use http::{HeaderValue, Method, StatusCode, header::RETRY_AFTER};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header::RETRY_AFTER};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, SizeHint};
 
@@ -31,6 +31,8 @@ const REQUESTS: Limits = Limits {
 const REQUESTS_PER_NODE: usize = 32;
 /// A request counts once more for each such part of its query. A watch keeps its selectors, and tests each event with them.
 const QUERY_BYTES_PER_REQUEST: usize = (32 << 10) / SELECTOR_GROWTH;
+/// A request counts once more for each such part of its answer's head.
+const HEAD_BYTES_PER_REQUEST: usize = 16 << 10;
 /// In bytes. A sender that is within its limit gets one more answer of any size.
 const UNREAD: Limits = Limits {
     of_one: 256 << 20,
@@ -61,12 +63,12 @@ pub(crate) struct OpenRequests {
     of_addresses: Budget,
 }
 
-/// Counts until it is dropped.
+/// Counts until it is dropped, and until the connection has sent what it has queued of the answer.
 pub(crate) struct OpenRequest {
     payer: Payer,
     is_read: bool,
     unread: Unread,
-    _charge: Charge,
+    charge: Arc<Charge>,
 }
 
 enum Unread {
@@ -117,7 +119,7 @@ impl OpenRequests {
             payer,
             is_read,
             unread: Unread::Little,
-            _charge: charge,
+            charge: Arc::new(charge),
         }))
     }
 
@@ -141,6 +143,24 @@ impl OpenRequests {
             Some(Content::Json(_)) | None => Unread::Little,
         };
         Ok(())
+    }
+
+    /// Makes `value`, which must become one of the answer's headers, keep the request open until the head is sent. A
+    /// large `head`, such as a pod's behind a proxy, counts as further requests.
+    pub(crate) fn follow_head(
+        &self,
+        request: &OpenRequest,
+        head: &HeaderMap,
+        value: Bytes,
+    ) -> Bytes {
+        let value = Arc::clone(&request.charge).attach(value);
+        let fields = head
+            .iter()
+            .map(|(name, text)| name.as_str().len() + text.len());
+        match fields.sum::<usize>() / HEAD_BYTES_PER_REQUEST {
+            0 => value,
+            count => Arc::new(self.requests.force(request.payer.clone(), count)).attach(value),
+        }
     }
 
     /// Charges an answer to its address, if [`admit`](Self::admit) has not counted the request. Beyond the limit, the
@@ -169,7 +189,7 @@ impl OpenRequests {
         let bytes = response.body().size_hint().lower() as usize + OVERHEAD_BYTES;
         let request = OpenRequest {
             unread: Unread::Whole(Arc::new(budget.force(payer.clone(), bytes))),
-            _charge: budget.force(payer.clone(), OVERHEAD_BYTES),
+            charge: Arc::new(budget.force(payer.clone(), OVERHEAD_BYTES)),
             is_read: true,
             payer,
         };
@@ -219,7 +239,7 @@ impl OpenRequest {
                 checked.map_err(|status| io::Error::other(status.message))?;
                 Arc::new(budget.force(self.payer.clone(), bytes.len()))
             }
-            Unread::Events(_) | Unread::Little => return Ok(bytes),
+            Unread::Events(_) | Unread::Little => Arc::clone(&self.charge),
         };
         Ok(charge.attach(bytes))
     }
@@ -314,6 +334,30 @@ mod tests {
         assert_eq!(seen(answer(2, "/version")), (200, false));
         unread.pop();
         assert_eq!(seen(answer(1, "/version")), (200, false));
+    }
+
+    #[tokio::test]
+    async fn request_counts_while_its_connection_queues_the_answer() {
+        let (open, user) = (OpenRequests::default(), User::service_account("shop", "r"));
+        let admit = || open.admit(&user, &Method::GET, "", || 0).ok().flatten();
+        let _others = open.requests.force(Payer::of(&user).unwrap(), 8190);
+        let room = || Vec::from_iter(std::iter::from_fn(admit)).len();
+
+        let response = Response::new(response::full(Bytes::from_static(b"small")));
+        let mut body = admit().unwrap().follow(response).into_body();
+        let queued = body.frame().await;
+        drop(body);
+        assert_eq!(room(), 1);
+        drop(queued);
+
+        for (bytes, expected) in [(10, 1), (20_000, 0)] {
+            let text = HeaderValue::try_from("a".repeat(bytes)).unwrap();
+            let head = HeaderMap::from_iter([(http::header::WARNING, text)]);
+            let id = open.follow_head(&admit().unwrap(), &head, Bytes::from_static(b"id"));
+            let _queued = HeaderValue::from_maybe_shared(id).unwrap();
+            assert_eq!(room(), expected);
+        }
+        assert_eq!(room(), 2);
     }
 
     #[test]

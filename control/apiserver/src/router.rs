@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Instant};
 
+use bytes::Bytes;
 use fairlead_access::User;
 use fairlead_admission::Notes;
 use fairlead_api::{
@@ -119,7 +120,9 @@ pub(crate) async fn answer(
     if let Some(session) = session {
         response = session.limit(response);
     }
+    let mut id = Bytes::copy_from_slice(audit_id.as_bytes());
     if let Some(open) = open {
+        id = api.open.follow_head(&open, response.headers(), id);
         response = open.follow(response);
     } else if !is_exempt {
         response = api.open.follow_uncounted(source, path, response);
@@ -134,7 +137,9 @@ pub(crate) async fn answer(
         ms = begun.elapsed().as_millis() as u64,
         "answered"
     );
-    if let Ok(value) = HeaderValue::try_from(audit_id) {
+    if let Ok(mut value) = HeaderValue::from_maybe_shared(id) {
+        // HPACK's table would otherwise keep the value, and with it the request's charge.
+        value.set_sensitive(true);
         response.headers_mut().insert(AUDIT_ID, value);
     }
     response
