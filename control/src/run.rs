@@ -210,6 +210,7 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
         }),
         informer: Some(informer),
         findings: Box::new(move |namespace| asked.answer(namespace)),
+        connections_max: fairlead_apiserver::CONNECTIONS_MAX,
         kind_in_list_items: options.has_kind_in_list_items(),
         audit,
         oidc,

@@ -91,6 +91,7 @@ async fn main() -> anyhow::Result<()> {
         write_metrics: Box::new(|_| {}),
         informer: None,
         version: concat!("1.37.0+fairlead-", env!("CARGO_PKG_VERSION")).to_owned(),
+        connections_max: fairlead_apiserver::CONNECTIONS_MAX,
         kind_in_list_items: false,
         audit: None,
         forecaster: None,

@@ -31,20 +31,19 @@ use self::impersonation::Impersonation;
 use crate::{
     api::Api,
     audit::Trail,
+    connections::Standing,
     front_proxy::Sender,
-    open_requests::ANONYMOUS,
     open_session,
     paths::{LINK_PATH, LIVE_PATH, SESSION_PATH},
     query::Query,
     request::Target,
     response,
-    strangers::Standing,
 };
 
 /// The paths that need no credentials, for the probes of load balancers and supervisors.
 const PUBLIC: &[&str] = &["/healthz", "/livez", "/readyz", "/version"];
 
-/// Returns the user that a request acts as, or answers 401 or 403. `peer` is the user of the connection's
+/// Returns the user that a request acts as, or answers 401, 403 or 429. `peer` is the user of the connection's
 /// certificate. A console's session takes precedence over it, and it takes precedence over a token.
 pub(crate) async fn check_request(
     api: &Api,
@@ -93,10 +92,8 @@ pub(crate) async fn check_request(
         trail.identify(sender.as_ref().ok().map(|one| &one.user), &action, target);
     }
     let mut sender = sender?;
-    if let Some(standing) = head.extensions.get::<Standing>()
-        && sender.user.name != ANONYMOUS
-    {
-        standing.prove();
+    if let Some(standing) = head.extensions.get::<Standing>() {
+        api.connections.admit(standing, &sender.user)?;
     }
     if Impersonation::is_requested(headers) {
         let impersonation = Impersonation::parse(headers)?;

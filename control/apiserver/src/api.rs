@@ -16,6 +16,7 @@ use crate::{
     aggregation::Aggregation,
     authenticator::Authenticator,
     budget::Budget,
+    connections::Connections,
     discovery::Discovery,
     live_seats::Seats,
     metrics::{Metrics, state::StatePages},
@@ -56,6 +57,7 @@ pub(crate) struct Api {
     pub(crate) decoded: Budget,
     /// The bytes of live lists.
     pub(crate) live_lists: Budget,
+    pub(crate) connections: Connections,
     pub(crate) open: OpenRequests,
     /// The requests that another server or a node answers.
     pub(crate) passed_on: Budget,

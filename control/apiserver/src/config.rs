@@ -26,6 +26,9 @@ pub struct Config {
     pub listeners: Vec<TcpListener>,
     /// Identifies a client by its certificate. Without one, or with a foreign one, the client is anonymous.
     pub gate: Gate,
+    /// How many connections one user or tenant may have, and all clients without credentials together. The other
+    /// limits on connections follow from it.
+    pub connections_max: usize,
     /// The authorities that the first rotation starts from. Without them, they cannot be rotated.
     pub trust: Option<Arc<Trust>>,
     /// The kinds to serve. Changes take effect while the server runs.

@@ -2,18 +2,11 @@
 
 mod farewell;
 
-use std::{
-    convert::Infallible,
-    io,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use fairlead_access::{Authorizer, User};
 use fairlead_admission::Chain;
 use fairlead_aggregator::Aggregator;
-use fairlead_api::shares::Places;
 use fairlead_credentials::{Connection, Gate, Holder, nodes};
 use fairlead_fairness::Fairness;
 use fairlead_store::Store;
@@ -39,6 +32,7 @@ use crate::{
     api::Api,
     authenticator::Authenticator,
     budget::Budget,
+    connections::{Connections, Standing},
     discovery::Discovery,
     fairness::decoding,
     forwarding, live,
@@ -46,9 +40,7 @@ use crate::{
     metrics::{Metrics, state::StatePages},
     open_requests::{OpenRequests, SMALL_BYTES_MAX},
     paths::LINK_PATH,
-    router,
-    strangers::{self, Standing},
-    whole_body,
+    router, whole_body,
 };
 
 /// A client that sends no head of a request by then is cut off.
@@ -115,6 +107,7 @@ async fn run(
         fairness: Fairness::new(store.clone()),
         bodies: Budget::new(whole_body::LIMITS),
         decoded: Budget::new(decoding::LIMITS),
+        connections: Connections::new(config.connections_max, store.clone()),
         open: OpenRequests::default(),
         passed_on: Budget::new(forwarding::LIMITS),
         buffers: Budget::new(forwarding::BUFFERS),
@@ -143,14 +136,12 @@ async fn run(
     let (registry, store) = (api.registry.clone(), api.store.clone());
     let following = async move { registry.follow(&store).await };
     tasks.spawn(stopping.clone().run_until_cancelled_owned(following));
-    let strangers = Arc::new(Places::new(strangers::CONNECTIONS_MAX));
     for listener in config.listeners {
         let (listener, address) = adopt(listener)?;
         tracing::info!(%address, "serving the API");
         let endpoint = Endpoint {
             api: Arc::clone(&api),
             gate: config.gate.clone(),
-            strangers: Arc::clone(&strangers),
             tasks: connections.clone(),
             draining: draining.clone(),
         };
@@ -196,7 +187,6 @@ fn is_revoked(holder: &Holder, store: &Store) -> bool {
 struct Endpoint {
     api: Arc<Api>,
     gate: Gate,
-    strangers: Arc<Places<IpAddr>>,
     tasks: TaskTracker,
     /// Cancelled when the shutdown begins.
     draining: CancellationToken,
@@ -259,13 +249,13 @@ impl Endpoint {
         });
 
         let standing = Standing::default();
-        if holder.is_some() {
-            standing.prove();
+        if let Some(user) = &identity {
+            let _its_requests_get_the_refusal = self.api.connections.admit(&standing, user);
         }
         let to_prove = standing.clone();
         // A client behind a balancer, such as the Service `kubernetes`, finds another member only on a new connection.
         let mut cut_off = self.api.store.cut_off();
-        let (api, draining) = (self.api, self.draining);
+        let (api, draining) = (Arc::clone(&self.api), self.draining);
         let farewell = Arc::new(Farewell::default());
         let of_requests = Arc::clone(&farewell);
         let closing = async move {
@@ -321,7 +311,7 @@ impl Endpoint {
         };
         let ended = tokio::select! {
             ended = serving => ended,
-            () = standing.displaced(&self.strangers, peer.ip()) => {
+            () = self.api.connections.displaced(&standing, peer.ip()) => {
                 tracing::debug!(%peer, "a connection without credentials had to give way");
                 return;
             }

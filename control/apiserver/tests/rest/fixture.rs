@@ -133,6 +133,7 @@ pub(crate) struct Setting {
     pub(crate) service_cidr: &'static str,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
+    pub(crate) connections_max: usize,
     pub(crate) kind_in_list_items: bool,
     pub(crate) audit: Option<AuditLog>,
     pub(crate) oidc: Option<Provider>,
@@ -150,6 +151,7 @@ impl Default for Setting {
                 ..Timing::default()
             },
             limits: Limits::default(),
+            connections_max: fairlead_apiserver::CONNECTIONS_MAX,
             kind_in_list_items: false,
             audit: None,
             oidc: None,
@@ -262,6 +264,7 @@ impl Server {
             informer: None,
             version: "1.37.0+fairlead-test".to_owned(),
             outbound: outbound.clone(),
+            connections_max: setting.connections_max,
             kind_in_list_items: setting.kind_in_list_items,
             audit: setting.audit,
             oidc: setting.oidc,

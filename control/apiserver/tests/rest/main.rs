@@ -7,6 +7,7 @@ mod audit;
 mod backend;
 mod certificates;
 mod connect;
+mod connections;
 mod console;
 mod custom_resources;
 mod discovery;
