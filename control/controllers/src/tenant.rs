@@ -12,7 +12,6 @@ use fairlead_api::{
 use fairlead_objects::{
     Cache, Change, Changed, Grace, Object, ObjectName, WriteError, Writer, annotation,
 };
-use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{LimitRange, Namespace, ResourceQuota, Service};
 
 use self::{plan::Tenant, policy::Policy};
@@ -38,7 +37,7 @@ impl Controller for TenantController {
                 Vec::from_iter(name.strip_prefix(POLICY_PREFIX).map(ObjectName::cluster))
             }
             // Each new pod changes the status.
-            Changed::ResourceQuota(delta) if name == OBJECT_NAME => {
+            Changed::ResourceQuota(delta) if name == OBJECT_NAME || is_in_tenant() => {
                 match (&delta.previous, &delta.current) {
                     (Some(previous), Some(current)) if previous.spec == current.spec => Vec::new(),
                     _ => home(),
@@ -54,9 +53,7 @@ impl Controller for TenantController {
                     Vec::new()
                 }
             }
-            _ if change.resource.is::<LimitRange>() && (name == OBJECT_NAME || is_in_tenant()) => {
-                home()
-            }
+            _ if change.resource.is::<LimitRange>() && name == OBJECT_NAME => home(),
             _ => Vec::new(),
         }
     }
@@ -68,7 +65,7 @@ impl Controller for TenantController {
             name: &name.name,
             is_in_default_vpc: cache.vpc_name_of(&name.name) == DEFAULT_VPC,
             quota_changes: annotation(&**namespace, QUOTA).unwrap_or_default(),
-            defaulted_elsewhere: defaulted_elsewhere(writer, &name.name),
+            quotas: quotas(&cache, &name.name),
             entrances: entrances(&cache, &name.name),
             pod_ranges: context.config.cluster_cidr.iter().collect(),
         });
@@ -131,20 +128,7 @@ fn entrances<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a Service> {
     entrances.map(|service| &**service).collect()
 }
 
-/// A stored range has a `defaultRequest` for each resource that has a `default`, a `min` or a `max`.
-fn defaulted_elsewhere(writer: &Writer, namespace: &str) -> Vec<String> {
-    let snapshot = writer.store().snapshot();
-    let prefix = Key::prefix("", "limitranges", Some(namespace));
-    snapshot
-        .range(&prefix, None)
-        .filter(|entry| entry.key.name() != OBJECT_NAME)
-        .filter_map(|entry| {
-            serde_json::from_slice::<LimitRange>(&entry.value)
-                .ok()?
-                .spec
-        })
-        .flat_map(|spec| spec.limits)
-        .filter(|item| item.type_ == "Container")
-        .flat_map(|item| item.default_request.unwrap_or_default().into_keys())
-        .collect()
+fn quotas<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a ResourceQuota> {
+    let quotas = cache.resource_quotas.in_namespace(namespace);
+    quotas.map(|quota| &**quota).collect()
 }

@@ -1,5 +1,7 @@
 //! LimitRanger: applies the defaults and the bounds of a namespace's LimitRanges to new and resized pods, and to claims.
 
+mod fit;
+
 use fairlead_api::{
     footprint::{self, Side},
     json::{items, list, text},
@@ -10,6 +12,7 @@ use fairlead_api::{
 };
 use serde_json::Value;
 
+use self::fit::Fit;
 use crate::{
     Write,
     amounts::{self, Amounts},
@@ -30,8 +33,13 @@ struct Demand {
 /// Fills in missing requests and limits, and lists them in an annotation of a new pod.
 pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
     let mut notes = Vec::new();
-    for range in write.list(RANGES, write.namespace) {
-        let mut limits = list(&range, "/spec/limits").iter();
+    let is_tenants = |range: &Value| range["metadata"]["name"] == tenant::OBJECT_NAME;
+    let mut ranges = write.list(RANGES, write.namespace);
+    // A tenant's range fills in only what the administrator's own ranges leave open.
+    ranges.sort_by_key(is_tenants);
+    for range in &ranges {
+        let mut fit = is_tenants(range).then(|| Fit::new(pod, &ranges));
+        let mut limits = list(range, "/spec/limits").iter();
         let Some(limit) = limits.find(|limit| limit["type"] == "Container") else {
             continue;
         };
@@ -39,8 +47,10 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) {
             for container in items(&mut pod["spec"], key) {
                 for (side, defaults) in [("request", "defaultRequest"), ("limit", "default")] {
                     let added = fill(container, &format!("{side}s"), &limit[defaults]);
-                    if side == "limit" && range["metadata"]["name"] == tenant::OBJECT_NAME {
-                        raise_to_requests(container, &added);
+                    if side == "limit"
+                        && let Some(fit) = &mut fit
+                    {
+                        fit.apply(container, &added);
                     }
                     if !added.is_empty() {
                         let name = text(container, "/name");
@@ -107,18 +117,6 @@ fn fill(container: &mut Value, side: &str, defaults: &Value) -> Vec<String> {
         container["resources"][side][name] = amount.to_string().into();
     }
     missing.into_keys().collect()
-}
-
-/// Many charts state only requests. A tenant's default limits must not refuse those: its quota is the bound.
-fn raise_to_requests(container: &mut Value, names: &[String]) {
-    let requests = amounts::read(&container["resources"]["requests"]);
-    let limits = amounts::read(&container["resources"]["limits"]);
-    for name in names {
-        let request = amounts::of(&requests, name);
-        if request > amounts::of(&limits, name) {
-            container["resources"]["limits"][name] = request.to_string().into();
-        }
-    }
 }
 
 /// Reports all bounds of the first range that the object breaks. `demands` takes the type of a limit.
@@ -250,16 +248,68 @@ mod tests {
         );
     }
 
-    #[test]
-    fn tenants_default_limit_rises_to_the_request() {
-        let limit = json!({"type": "Container", "default": {"memory": "512Mi"}});
+    fn with_tenants_range(world: World) -> World {
+        let limit = json!({
+            "type": "Container", "default": {"memory": "512Mi", "ephemeral-storage": "2Gi"},
+            "defaultRequest": {"memory": "64Mi", "ephemeral-storage": "64Mi"},
+        });
         let range = json!({"spec": {"limits": [limit]}});
-        let world = World::default().with("limitranges", tenant::OBJECT_NAME, range);
-        for (request, limit) in [("1Gi", "1Gi"), ("100Mi", "512Mi")] {
-            let spec = needing(json!({"requests": {"memory": request}}));
-            let pod = world.create_pod(spec).unwrap();
-            let resources = &pod["spec"]["containers"][0]["resources"];
-            assert_eq!(resources["limits"]["memory"], limit);
+        world.with("limitranges", tenant::OBJECT_NAME, range)
+    }
+
+    #[test]
+    fn tenants_default_limit_fits_the_pod() {
+        let world = with_tenants_range(World::default());
+        let requesting = |memory: &str| needing(json!({"requests": {"memory": memory}}));
+        let scratch = |volume: Value| json!({"volumes": [{"name": "v", "emptyDir": volume}]});
+        let pod_level = json!({"resources": {"limits": {"memory": "256Mi"}}});
+        let in_memory = json!({"sizeLimit": "10Gi", "medium": "Memory"});
+        for (spec, memory, disk) in [
+            (requesting("1Gi"), "1Gi", "2Gi"),
+            (requesting("100Mi"), "512Mi", "2Gi"),
+            (scratch(json!({"sizeLimit": "10Gi"})), "512Mi", "10Gi"),
+            (scratch(json!({"sizeLimit": "1Gi"})), "512Mi", "2Gi"),
+            (scratch(in_memory), "512Mi", "2Gi"),
+            (pod_level, "256Mi", "2Gi"),
+        ] {
+            let mut pod = fixture::pod(spec);
+            mutate(&world.write(&POD, None), &mut pod);
+            assert_eq!(
+                pod["spec"]["containers"][0]["resources"]["limits"],
+                json!({"memory": memory, "ephemeral-storage": disk})
+            );
+        }
+    }
+
+    #[test]
+    fn plain_pod_of_a_tenant_passes_another_range() {
+        let (small, large) = (json!({"memory": "256Mi"}), json!({"memory": "1Gi"}));
+        let ratio = json!({"memory": "2"});
+        for (other, limit) in [
+            (
+                json!({"type": "Container", "default": small, "defaultRequest": small}),
+                "256Mi",
+            ),
+            (
+                json!({"type": "Container", "min": small, "defaultRequest": small}),
+                "512Mi",
+            ),
+            (
+                json!({"type": "Container", "min": large, "defaultRequest": large}),
+                "1Gi",
+            ),
+            (
+                json!({"type": "Container", "maxLimitRequestRatio": ratio}),
+                "128Mi",
+            ),
+            (json!({"type": "Pod", "max": small}), "128Mi"),
+        ] {
+            let other = json!({"spec": {"limits": [other]}});
+            let world = with_tenants_range(World::default()).with("limitranges", "own", other);
+            let containers = json!([{"name": "a", "image": "b"}, {"name": "c", "image": "b"}]);
+            let pod = world.create_pod(json!({"containers": containers})).unwrap();
+            let limits = Side::Limits.of_json(&pod["spec"]["containers"][1]);
+            assert_eq!(limits["memory"], Quantity::parse(limit).unwrap());
         }
     }
 

@@ -13,13 +13,15 @@ use k8s_openapi::{
 
 use super::policy::Policy;
 
+const CPU_LIMITS: &str = "limits.cpu";
+
 pub(super) struct Tenant<'a> {
     pub(super) name: &'a str,
     pub(super) is_in_default_vpc: bool,
     /// The value of the annotation [`tenant::QUOTA`].
     pub(super) quota_changes: &'a str,
-    /// The resources for which the administrator's own LimitRanges give containers a default.
-    pub(super) defaulted_elsewhere: Vec<String>,
+    /// The namespace's ResourceQuotas.
+    pub(super) quotas: Vec<&'a ResourceQuota>,
     /// The Services at which its pods may reach the proxy.
     pub(super) entrances: Vec<&'a Service>,
     /// The ranges of the default VPC's pods.
@@ -38,7 +40,7 @@ pub(super) fn plan(tenant: &Tenant<'_>) -> Wanted {
     let limits = changed_limits(tenant.quota_changes);
     Wanted {
         policy: Some(Policy::of(tenant)),
-        range: range(tenant, &limits),
+        range: Some(range(tenant, &limits)),
         quota: Some(quota(tenant.name, limits)),
     }
 }
@@ -74,17 +76,14 @@ fn quota(namespace: &str, mut limits: Limits) -> ResourceQuota {
     }
 }
 
-/// Gives containers each request and limit that the quota demands of them, unless another range does.
-fn range(tenant: &Tenant<'_>, limits: &Limits) -> Option<LimitRange> {
-    let remaining = |all: &[(&str, &str)]| {
+/// Gives containers each request and limit that a quota demands of them. Admission applies it after all other ranges.
+fn range(tenant: &Tenant<'_>, limits: &Limits) -> LimitRange {
+    let amounts = |all: &[(&str, &str)]| {
         let mut amounts = BTreeMap::new();
         for &(name, amount) in all {
             amounts.insert(name.to_owned(), Quantity(amount.to_owned()));
         }
-        for name in &tenant.defaulted_elsewhere {
-            amounts.remove(name);
-        }
-        (!amounts.is_empty()).then_some(amounts)
+        amounts
     };
     let requests = [
         ("cpu", "50m"),
@@ -92,19 +91,35 @@ fn range(tenant: &Tenant<'_>, limits: &Limits) -> Option<LimitRange> {
         ("ephemeral-storage", "64Mi"),
     ];
     let mut defaults = vec![("memory", "512Mi"), ("ephemeral-storage", "2Gi")];
-    if limits.contains_key("limits.cpu") {
+    if limits.contains_key(CPU_LIMITS)
+        || tenant.quotas.iter().any(|quota| is_other_cpu_quota(quota))
+    {
         defaults.push(("cpu", "500m"));
     }
     let item = LimitRangeItem {
         type_: "Container".to_owned(),
-        default_request: Some(remaining(&requests)?),
-        default: remaining(&defaults),
+        default_request: Some(amounts(&requests)),
+        default: Some(amounts(&defaults)),
         ..LimitRangeItem::default()
     };
-    Some(LimitRange {
+    LimitRange {
         metadata: metadata(tenant.name),
         spec: Some(LimitRangeSpec { limits: vec![item] }),
-    })
+    }
+}
+
+/// Whether an administrator's own quota demands a limit of CPU of all pods. One with scopes must not slow the others.
+fn is_other_cpu_quota(quota: &ResourceQuota) -> bool {
+    let Some(spec) = &quota.spec else {
+        return false;
+    };
+    quota.metadata.name.as_deref() != Some(OBJECT_NAME)
+        && spec.scopes.as_ref().is_none_or(Vec::is_empty)
+        && spec.scope_selector.is_none()
+        && spec
+            .hard
+            .as_ref()
+            .is_some_and(|hard| hard.contains_key(CPU_LIMITS))
 }
 
 fn metadata(namespace: &str) -> ObjectMeta {
@@ -127,26 +142,30 @@ mod tests {
             name: "shop",
             is_in_default_vpc: true,
             quota_changes,
-            defaulted_elsewhere: Vec::new(),
+            quotas: Vec::new(),
             entrances: Vec::new(),
             pod_ranges: vec!["203.0.113.0/24".parse().unwrap()],
         }
     }
 
     #[test]
-    fn range_yields_only_the_resources_that_another_has() {
-        let beside = |names: &str| {
+    fn containers_get_what_another_quota_demands() {
+        for (name, scopes, cpu_limit) in [
+            ("team", json!([]), Some("500m")),
+            ("team", json!(["Terminating"]), None),
+            (OBJECT_NAME, json!([]), None),
+        ] {
+            let spec = json!({"hard": {"limits.cpu": "4"}, "scopes": scopes});
+            let quota = json!({"metadata": {"name": name}, "spec": spec});
+            let quota: ResourceQuota = serde_json::from_value(quota).unwrap();
             let tenant = Tenant {
-                defaulted_elsewhere: names.split(',').map(str::to_owned).collect(),
+                quotas: vec![&quota],
                 ..shop("")
             };
-            plan(&tenant).range
-        };
-        let range = json!(beside("cpu,memory"));
-        let item = &range["spec"]["limits"][0];
-        assert_eq!(item["default"], json!({"ephemeral-storage": "2Gi"}));
-        assert_eq!(item["defaultRequest"], json!({"ephemeral-storage": "64Mi"}));
-        assert!(beside("cpu,memory,ephemeral-storage").is_none());
+            let range = json!(plan(&tenant).range);
+            let defaults = &range["spec"]["limits"][0]["default"];
+            assert_eq!(defaults["cpu"].as_str(), cpu_limit);
+        }
     }
 
     #[test]
