@@ -20,7 +20,7 @@ pub use own_node::{
 };
 pub use own_pods::{may_tell_of, restrict_pod_status};
 pub use references::images_of;
-pub use restriction::{restrict_action, restrict_token, restrict_write};
+pub use restriction::{restrict_action, restrict_deletion, restrict_token, restrict_write};
 pub use values::value_fault;
 
 use crate::{Action, Objects, action::items, defaults};

@@ -139,6 +139,18 @@ pub(crate) fn check_create(api: &Api, user: &User, subject: Subject<'_>) -> Resu
         .authorize(user, &action, None, &api.store.snapshot())
 }
 
+/// Checks that the user may delete the object that is stored now. A slow body can delay a request for a minute.
+pub(crate) fn check_deletion(
+    user: &User,
+    subject: Subject<'_>,
+    stored: &Value,
+) -> Result<(), Status> {
+    match user.node_name() {
+        Some(name) if !user.is_administrator() => node::restrict_deletion(name, subject, stored),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Checks that the outcome of a write grants no more than the user holds, and is one that this user may cause.
 pub(crate) fn check_write(
     api: &Api,

@@ -200,7 +200,12 @@ pub(crate) async fn delete(
         force: false,
         admission: request.map(|request| admission::request(request, "", dry_run)),
     };
-    let written = change(api, subject, options, |_| Ok(Intent::Delete(deletion)));
+    let written = change(api, subject, options, |stored| {
+        if let Some((request, (current, _))) = request.zip(stored) {
+            access::check_deletion(&request.user, *subject, current)?;
+        }
+        Ok(Intent::Delete(deletion))
+    });
     Ok(written.await?.outcome)
 }
 

@@ -28,15 +28,13 @@ pub fn restrict_action(node: &str, action: &Action<'_>, snapshot: &Snapshot) -> 
         return Ok(());
     }
     let name = objects.name;
-    // The handler answers 404 for a missing pod.
+    // The handler answers 404 for a missing pod, and `restrict_deletion` protects one that appears meanwhile.
     let is_own_pod = || {
         !name.is_empty()
             && pod(snapshot, objects.namespace, name).is_none_or(|pod| is_on(pod, node))
     };
     let why = match (objects.group, objects.resource, objects.subresource, verb) {
-        ("", "pods", "", "delete" | "deletecollection") if !is_own_pod() => {
-            format!("node {node:?} can only delete pods with spec.nodeName set to itself")
-        }
+        ("", "pods", "", "delete" | "deletecollection") if !is_own_pod() => foreign_deletion(node),
         ("", "pods", "eviction", _) if !is_own_pod() => {
             format!("node {node} can only evict pods with spec.nodeName set to itself")
         }
@@ -118,6 +116,19 @@ pub fn restrict_write(
     refusal.map_or(Ok(()), |why| Err(resource.forbidden_because(name, &why)))
 }
 
+/// Refuses a deletion or an eviction by the stored object, which may be newer than the request's authorisation.
+///
+/// # Errors
+/// 403.
+pub fn restrict_deletion(node: &str, subject: Subject<'_>, stored: &Value) -> Result<(), Status> {
+    let Subject { resource, name, .. } = subject;
+    let is_pod = resource.group.is_empty() && resource.plural == "pods";
+    if is_pod && stored["spec"]["nodeName"] != node {
+        return Err(resource.forbidden_because(name, &foreign_deletion(node)));
+    }
+    Ok(())
+}
+
 /// Refuses the spec of a TokenRequest unless it asks for a token that a pod of the node mounts.
 ///
 /// # Errors
@@ -157,6 +168,10 @@ pub fn restrict_token(
     refuse(&format!(
         "audience {audience:?} not found in pod spec volume"
     ))
+}
+
+fn foreign_deletion(node: &str) -> String {
+    format!("node {node:?} can only delete pods with spec.nodeName set to itself")
 }
 
 fn foreign_status(node: &str) -> String {

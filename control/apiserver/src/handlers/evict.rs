@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::delete::DeleteOptions;
 use crate::{
-    admission,
+    access, admission,
     api::Api,
     body,
     request::Request,
@@ -58,6 +58,7 @@ pub(crate) async fn evict(
             .ok_or_else(|| subject.not_found())?
             .value,
     )?;
+    access::check_deletion(&request.user, subject, &pod)?;
     let prefix = Key::prefix(
         &POD_DISRUPTION_BUDGET.group,
         &POD_DISRUPTION_BUDGET.plural,

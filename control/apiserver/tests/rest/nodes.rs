@@ -1,9 +1,13 @@
 //! What the user of a node's certificate may do.
 
 use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    time::timeout,
+};
 
 use crate::{
-    fixture::{Client, Server, Setting},
+    fixture::{Client, Server, Setting, TIMEOUT},
     objects::pod,
     rbac::{assert_refused, grant},
 };
@@ -187,6 +191,40 @@ async fn node_writes_only_its_own_objects_whatever_its_roles() {
     }
     for (name, code) in [("", 403), ("/b", 403), ("/a", 200)] {
         node.delete(&format!("{pods}{name}")).await.expect(code);
+    }
+}
+
+#[tokio::test]
+async fn node_cannot_remove_a_foreign_pod_that_appears_during_its_request() {
+    let server = Server::start().await;
+    let (node, admin) = (two_nodes(&server).await, server.admin());
+    let pods = format!("{DEFAULT}/pods");
+    for (method, name, subresource) in [("DELETE", "c", ""), ("POST", "d", "/eviction")] {
+        let head = format!(
+            "{method} {pods}/{name}{subresource} HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\n\
+             Content-Type: application/json\r\nContent-Length: 2\r\n\r\n"
+        );
+        let mut stream = BufReader::new(node.connect().await);
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.flush().await.unwrap();
+        let mut answer = String::new();
+        while !answer.ends_with("\r\n\r\n") {
+            let read = timeout(TIMEOUT, stream.read_line(&mut answer)).await;
+            assert_ne!(read.unwrap().unwrap(), 0, "{answer}");
+        }
+        assert!(answer.contains(" 100 "), "{answer}");
+
+        let mut foreign = pod(name);
+        foreign["spec"]["nodeName"] = "b".into();
+        admin.post(&pods, &foreign).await.expect(201);
+        stream.write_all(b"{}").await.unwrap();
+        stream.flush().await.unwrap();
+        answer.clear();
+        let read = timeout(TIMEOUT, stream.read_line(&mut answer)).await;
+        read.unwrap().unwrap();
+        assert!(answer.contains(" 403 "), "{method}: {answer}");
+        let stored = admin.get(&format!("{pods}/{name}")).await.expect(200);
+        assert!(stored["metadata"]["deletionTimestamp"].is_null());
     }
 }
 
