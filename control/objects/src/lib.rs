@@ -19,6 +19,7 @@ mod network;
 mod others;
 pub mod panic;
 pub mod pod_state;
+pub mod pools;
 mod secret;
 pub mod volume_matching;
 mod write;

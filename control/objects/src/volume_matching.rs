@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairlead_api::{selector::LabelSelector, storage};
 use k8s_openapi::api::{
-    core::v1::{ObjectReference, PersistentVolume, PersistentVolumeClaim},
+    core::v1::{Node, ObjectReference, PersistentVolume, PersistentVolumeClaim},
     storage::v1::StorageClass,
 };
 
@@ -35,6 +35,17 @@ pub fn class<'a>(claim: &PersistentVolumeClaim, cache: &'a Cache) -> Option<&'a 
 /// Whether the scheduler chooses the claim's volume.
 pub fn is_delayed(class: &StorageClass) -> bool {
     class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer")
+}
+
+/// Whether a class's `allowedTopologies` allow a node.
+pub fn allows(class: &StorageClass, node: &Node) -> bool {
+    let label = |key: &str| node.metadata.labels.as_ref()?.get(key);
+    let terms = class.allowed_topologies.as_deref().unwrap_or_default();
+    let is_allowed = terms.iter().any(|term| {
+        let mut rules = term.match_label_expressions.iter().flatten();
+        rules.all(|rule| label(&rule.key).is_some_and(|value| rule.values.contains(value)))
+    });
+    terms.is_empty() || is_allowed
 }
 
 /// Whether a volume is bound to this claim, or reserved for a claim of its name.

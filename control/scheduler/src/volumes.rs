@@ -251,13 +251,7 @@ impl Needs {
 }
 
 fn provisions_on(class: &StorageClass, node: &Node) -> bool {
-    let label = |key: &str| node.metadata.labels.as_ref()?.get(key);
-    let terms = class.allowed_topologies.as_deref().unwrap_or_default();
-    let is_allowed = terms.iter().any(|term| {
-        let mut rules = term.match_label_expressions.iter().flatten();
-        rules.all(|rule| label(&rule.key).is_some_and(|value| rule.values.contains(value)))
-    });
-    class.provisioner != volume_matching::NO_PROVISIONER && (terms.is_empty() || is_allowed)
+    class.provisioner != volume_matching::NO_PROVISIONER && volume_matching::allows(class, node)
 }
 
 #[cfg(test)]
