@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use fairlead_api::storage::copies;
 use fairlead_proto_node::{
     Acknowledgement, AgentMessage, EncryptionReport, Event, LogReport, NodeStatus, NodeStorage,
-    PodGone, PodStatus, ProxyStatus, StaticPods, UplinkReport, VolumeStatus, Wake,
+    PodGone, PodStatus, PoolReport, ProxyStatus, StaticPods, UplinkReport, VolumeStatus, Wake,
     agent_message::Message,
 };
 
@@ -54,6 +55,9 @@ pub(crate) struct Outbox {
     volumes: BTreeMap<String, VolumeStatus>,
     /// Sent once, before all else, and put again while packets wait.
     wake: Option<Wake>,
+    /// By the volume's name; the pool's has none. Sent once and early, because writes may wait for one. They are put
+    /// again until the control plane has them.
+    pool_reports: BTreeMap<String, PoolReport>,
     acknowledgement: Option<Acknowledgement>,
     events: VecDeque<Event>,
     /// What the current session has not been told.
@@ -146,6 +150,17 @@ impl Outbox {
         self.volumes.insert(status.uid.clone(), status);
     }
 
+    /// The latest state of the pool, or of a copy in it.
+    pub(crate) fn put_pool_report(&mut self, report: &copies::Report) {
+        let name = match report {
+            copies::Report::Pool(_) => String::new(),
+            copies::Report::Copy { name, .. } => name.clone(),
+        };
+        let json = serde_json::to_vec(report).expect("a report has no map");
+        let json = json.into();
+        self.pool_reports.insert(name, PoolReport { json });
+    }
+
     /// The latest acknowledgement.
     pub(crate) fn put_acknowledgement(&mut self, acknowledgement: Acknowledgement) {
         self.acknowledgement = Some(acknowledgement);
@@ -202,6 +217,10 @@ impl Outbox {
     pub(crate) fn take(&mut self) -> Option<AgentMessage> {
         if let Some(wake) = self.wake.take() {
             let message = Some(Message::Wake(wake));
+            return Some(AgentMessage { message });
+        }
+        if let Some((_, report)) = self.pool_reports.pop_first() {
+            let message = Some(Message::PoolReport(report));
             return Some(AgentMessage { message });
         }
         while let Some(unsent) = self.unsent.pop_front() {
@@ -275,6 +294,12 @@ mod tests {
                 Some(Message::PodGone(gone)) => format!("{} gone", gone.uid),
                 Some(Message::Event(event)) => format!("event {}", event.reason),
                 Some(Message::Acknowledgement(ack)) => format!("ack {}", ack.generation),
+                Some(Message::PoolReport(report)) => {
+                    match serde_json::from_slice(&report.json).unwrap() {
+                        copies::Report::Pool(_) => "pool".to_owned(),
+                        copies::Report::Copy { name, uid, .. } => format!("{name} {uid}"),
+                    }
+                }
                 other => format!("{other:?}"),
             })
             .collect()
@@ -324,6 +349,21 @@ mod tests {
         outbox.retain_pods(|_| false);
         outbox.begin_session();
         assert!(drain(&mut outbox).is_empty());
+    }
+
+    #[test]
+    fn latest_report_of_each_copy_overtakes_the_pods() {
+        let mut outbox = Outbox::default();
+        outbox.put_status(status("1", "Running"));
+        for (name, uid) in [("a", "old"), ("b", "only"), ("a", "new")] {
+            outbox.put_pool_report(&copies::Report::Copy {
+                name: name.into(),
+                uid: uid.into(),
+                copy: copies::CopyStatus::default(),
+                request: None,
+            });
+        }
+        assert_eq!(drain(&mut outbox), ["a new", "b only", "1 Running"]);
     }
 
     #[test]

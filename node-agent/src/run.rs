@@ -258,6 +258,7 @@ async fn forward(node: &Node, mut reported: mpsc::Receiver<Report>) {
                 };
                 node.tell(|outbox| outbox.put_node_storage(storage));
             }
+            Report::Pool(report) => node.tell(|outbox| outbox.put_pool_report(&report)),
             Report::Event(event) => {
                 let event = Event {
                     kind: "Pod".to_owned(),

@@ -1,5 +1,6 @@
 //! What this crate tells the agent.
 
+use fairlead_api::storage::copies;
 use fairlead_volumes::{DriverInfo, StorageReport};
 use k8s_openapi::api::core::v1::PodStatus;
 
@@ -51,6 +52,8 @@ pub enum Report {
         /// As in a Node's `status.volumesInUse`.
         volumes_in_use: Vec<String>,
     },
+    /// The state of the node's pool, or of a copy in it. Repeated until the control plane has it.
+    Pool(Box<copies::Report>),
     /// Something worth an Event.
     Event(Event),
 }
@@ -59,6 +62,7 @@ impl From<StorageReport> for Report {
     fn from(report: StorageReport) -> Self {
         match report {
             StorageReport::Volume { name, uid, outcome } => Self::Volume { name, uid, outcome },
+            StorageReport::Pool(report) => Self::Pool(report),
             StorageReport::Drivers {
                 drivers,
                 volumes_in_use,

@@ -12,6 +12,7 @@ mod operations;
 mod ownership;
 mod place;
 mod pod_disk;
+mod pool;
 mod record;
 mod resolve;
 mod tool;
@@ -33,6 +34,7 @@ use self::csi::Drivers;
 use self::image::{Image, Threshold};
 pub use self::operations::StorageReport;
 pub use self::pod_disk::PodDisk;
+use self::pool::Pool;
 pub use self::record::Record;
 use self::record::{Backing, Records};
 pub use self::resolve::is_managed;
@@ -52,6 +54,7 @@ pub struct Storage {
     node: String,
     records: Records,
     drivers: Drivers,
+    pool: Pool,
     threshold: Threshold,
     /// One operation at a time for each volume.
     locks: KeyedLocks<Backing>,
@@ -67,6 +70,7 @@ impl Storage {
             node: node.to_owned(),
             records: Records::open(root.join("mounts"))?,
             drivers: Drivers::open(root)?,
+            pool: Pool::new(root, node),
             threshold: Threshold {
                 device: root.metadata()?.dev(),
                 percent: eviction_percent,
@@ -192,6 +196,18 @@ impl Storage {
                     .await?;
                 }
             }
+            Source::Pool { assignment, .. } => {
+                let device = self.pool.device(assignment).await?;
+                if wanted.is_block {
+                    record.path.clone_from(&device);
+                }
+                self.records.put(&record).await?;
+                self.pool.wake();
+                if !wanted.is_block {
+                    let kind = Some(image::FILESYSTEM);
+                    filesystem::mount(&device, &record.path, kind, None, &wanted.options).await?;
+                }
+            }
             Source::Path { path, .. } if wanted.is_block => {
                 record.path.clone_from(path);
                 self.records.put(&record).await?;
@@ -291,6 +307,7 @@ impl Storage {
             _ if !record.is_block => None,
             // The record's path may be from before a reboot.
             Backing::Image(handle) => Image::at(&self.root, handle)?.device().await?,
+            Backing::Pool(_) => None,
             _ => loop_holder::loop_device(&record.path).await?,
         };
         match device {
@@ -342,8 +359,8 @@ impl Storage {
             Backing::Image(handle) if record.is_block && is_last => {
                 Image::at(&self.root, handle)?.detach().await?
             }
-            Backing::Image(_) | Backing::Path(_) if record.is_block => {}
-            Backing::Image(_) | Backing::Path(_) | Backing::Nfs(_) => {
+            Backing::Image(_) | Backing::Pool(_) | Backing::Path(_) if record.is_block => {}
+            Backing::Image(_) | Backing::Pool(_) | Backing::Path(_) | Backing::Nfs(_) => {
                 filesystem::remove(&record.path).await?
             }
             Backing::Iscsi { target, .. } => {
@@ -379,7 +396,11 @@ impl Storage {
                 }
             }
         }
-        self.records.remove(record)
+        self.records.remove(record)?;
+        if matches!(record.backing, Backing::Pool(_)) {
+            self.pool.wake();
+        }
+        Ok(())
     }
 
     async fn lock(&self, backing: &Backing) -> Result<OwnedMutexGuard<()>, String> {
@@ -398,7 +419,7 @@ impl Storage {
 
 /// Detaches the holder of a loop device that an administrator or a CSI driver has attached.
 async fn release_foreign_device(record: &Record) -> Result<(), String> {
-    if matches!(record.backing, Backing::Image(_)) {
+    if matches!(record.backing, Backing::Image(_) | Backing::Pool(_)) {
         return Ok(());
     }
     let Some(device) = loop_holder::loop_device(&record.path).await? else {

@@ -322,7 +322,9 @@ impl Node {
             Report::Gone { uid, .. } => {
                 self.statuses.insert(uid, None);
             }
-            report @ (Report::Volume { .. } | Report::Storage { .. }) => self.storage.push(report),
+            report @ (Report::Volume { .. } | Report::Storage { .. } | Report::Pool(_)) => {
+                self.storage.push(report)
+            }
             Report::Event(event) => self.events.push((event.reason, event.message)),
         }
     }

@@ -1,4 +1,4 @@
-//! Mounts and unmounts, and formats blank devices.
+//! Mounts and unmounts, formats blank devices, and grows ext4.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -75,6 +75,25 @@ async fn format_if_blank(device: &Path, filesystem: &str) -> Result<(), String> 
         .map(drop),
         _ => Err(tool::failure("blkid", &probed)),
     }
+}
+
+/// Grows a mounted ext4 to the end of its device.
+pub(super) async fn grow_mounted(device: &Path) -> Result<(), String> {
+    let grown = tool::run("resize2fs", &[], &[device.as_os_str()]).await;
+    grown
+        .map(drop)
+        .map_err(|why| format!("{why}; restart the pod to grow the volume while it is not mounted"))
+}
+
+/// Checks an ext4 that is not mounted, and grows it to the end of its device or file.
+pub(super) async fn grow_unmounted(device: &Path) -> Result<(), String> {
+    let checked = tool::output("e2fsck", &["-f", "-p"], &[device.as_os_str()]).await?;
+    // 1 means that errors were corrected.
+    if !matches!(checked.status.code(), Some(0 | 1)) {
+        return Err(tool::failure("e2fsck", &checked));
+    }
+    let grown = tool::run("resize2fs", &[], &[device.as_os_str()]).await;
+    grown.map(drop)
 }
 
 /// Mounts `source` in place of whatever an earlier attempt left at `target`.

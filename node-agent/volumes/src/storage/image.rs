@@ -11,7 +11,7 @@ use fairlead_files::remove_file_if_any;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::fstatvfs;
 
-use super::{blocking, locked, loop_holder, tool};
+use super::{blocking, filesystem, locked, loop_holder, tool};
 
 pub(super) const FILESYSTEM: &str = "ext4";
 /// Holds the local volumes, in the agent's data directory.
@@ -182,20 +182,10 @@ impl Image {
         if is_block {
             return Ok(());
         }
-        if let Some(device) = device {
-            let grown = tool::run("resize2fs", &[], &[device.as_os_str()]).await;
-            return grown.map(drop).map_err(|why| {
-                format!("{why}; restart the pod to grow the volume while it is not mounted")
-            });
+        match device {
+            Some(device) => filesystem::grow_mounted(&device).await,
+            None => filesystem::grow_unmounted(&self.path).await,
         }
-        let checked = tool::output("e2fsck", &["-f", "-p"], &[self.path.as_os_str()]).await?;
-        // 1 means that errors were corrected.
-        if !matches!(checked.status.code(), Some(0 | 1)) {
-            return Err(tool::failure("e2fsck", &checked));
-        }
-        tool::run("resize2fs", &[], &[self.path.as_os_str()])
-            .await
-            .map(drop)
     }
 
     pub(super) async fn delete(&self) -> Result<(), String> {

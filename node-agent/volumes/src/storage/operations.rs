@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairlead_api::BackOff;
-use fairlead_api::storage::{self, local};
+use fairlead_api::storage::{self, copies, local};
 use fairlead_podspec::{Objects, StorageObjects};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use tokio::sync::{mpsc, watch};
@@ -40,6 +40,8 @@ pub enum StorageReport {
         /// As in a Node's `status.volumesInUse`.
         volumes_in_use: Vec<String>,
     },
+    /// The state of the node's pool, or of a copy in it. Repeated until the control plane has it.
+    Pool(Box<copies::Report>),
 }
 
 /// Sizes are in bytes.
@@ -91,6 +93,7 @@ impl Storage {
         tokio::join!(
             self.hold_all(),
             self.follow_drivers(&reports),
+            Arc::clone(&self).follow_pool(objects.clone(), &reports),
             Arc::clone(&self).follow_volumes(objects, &reports)
         );
     }

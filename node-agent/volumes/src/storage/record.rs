@@ -18,6 +18,8 @@ use super::{blocking, locked};
 pub(crate) enum Backing {
     /// A local volume, by its handle.
     Image(String),
+    /// A volume in the node's pool, by the name of its PoolVolume.
+    Pool(String),
     /// A directory or a device of the node.
     Path(PathBuf),
     /// `SERVER:PATH`.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use fairlead_api::storage::{self, local};
+use fairlead_api::storage::{self, copies::Assignment, local, pool};
 use fairlead_podspec::Objects;
 use k8s_openapi::api::core::v1::{
     CSIVolumeSource, HostPathVolumeSource, NFSVolumeSource, PersistentVolume, Pod, SecretReference,
@@ -14,6 +14,7 @@ use super::StringMap;
 use super::iscsi::Disk;
 use super::ownership::Group;
 use super::place::Place;
+use super::pool::check_mount;
 use super::record::Backing;
 
 /// A volume that is ready to be mounted.
@@ -33,6 +34,11 @@ pub(super) enum Source {
     Image {
         handle: String,
         grow_to_bytes: Option<i64>,
+    },
+    Pool {
+        name: String,
+        /// Empty until [`volume`] has found it.
+        assignment: Box<Assignment>,
     },
     Path {
         path: PathBuf,
@@ -67,6 +73,7 @@ impl Source {
     pub(super) fn backing(&self) -> Backing {
         match self {
             Self::Image { handle, .. } => Backing::Image(handle.clone()),
+            Self::Pool { name, .. } => Backing::Pool(name.clone()),
             Self::Path { path, .. } => Backing::Path(path.clone()),
             Self::Nfs(export) => Backing::Nfs(export.clone()),
             Self::Iscsi(disk) => Backing::Iscsi {
@@ -125,7 +132,8 @@ pub(super) fn volume(
         .nodes
         .get(node)
         .is_some_and(|node| storage::reaches(volume, node));
-    if !is_here || (local::source(volume).is_some() && local::node(volume) != Some(node)) {
+    let is_file = local::source(volume).is_some() && pool::handle(volume).is_none();
+    if !is_here || (is_file && local::node(volume) != Some(node)) {
         return Err("the node does not match the volume's node affinity".to_owned());
     }
     let mut wanted = persistent(volume, fs_group(pod))?;
@@ -134,6 +142,13 @@ pub(super) fn volume(
         .persistent_volume_claim
         .as_ref()
         .is_some_and(|source| source.read_only == Some(true));
+    if let Source::Pool { name, assignment } = &mut wanted.source {
+        let found = known.assignments.get(name.as_str()).ok_or_else(|| {
+            format!("the node has no copy of PoolVolume {name}: see `netctl volume copies`")
+        })?;
+        check_mount(&found.volume, node, wanted.is_block)?;
+        **assignment = found.clone();
+    }
     let target = volume.spec.as_ref().and_then(|spec| spec.iscsi.as_ref());
     if let (Some(source), Source::Iscsi(disk)) = (target, &mut wanted.source) {
         disk.secrets = secrets(objects, source.secret_ref.as_ref())?;
@@ -183,7 +198,15 @@ pub(super) fn persistent(
         spec.iscsi.as_ref().and_then(|source| source.read_only),
     ];
     let read_only = read_only.contains(&Some(true));
-    let source = if let Some(source) = local::source(volume) {
+    let mut options = spec.mount_options.unwrap_or_default();
+    let source = if let Some(name) = pool::handle(volume) {
+        // Another node may have written the superblock, which can tell the kernel to panic at an error.
+        options.insert(0, "errors=remount-ro".to_owned());
+        Source::Pool {
+            name: name.to_owned(),
+            assignment: Box::default(),
+        }
+    } else if let Some(source) = local::source(volume) {
         let bytes = storage::capacity_bytes(volume);
         let is_behind = local::confirmed_bytes(volume).is_some_and(|confirmed| confirmed < bytes);
         Source::Image {
@@ -229,7 +252,7 @@ pub(super) fn persistent(
         is_block: storage::is_block(volume),
         read_only,
         is_exclusive: storage::has_mode(volume, "ReadWriteOncePod"),
-        options: spec.mount_options.unwrap_or_default(),
+        options,
         group,
     })
 }
@@ -409,4 +432,25 @@ fn check_usage(pod: &Pod, name: &str, is_block: bool) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn superblock_in_a_pool_does_not_choose_what_an_error_does() {
+        for (driver, expected) in [
+            (pool::DRIVER, "errors=remount-ro,noatime"),
+            ("csi.example.com", "noatime"),
+        ] {
+            let csi = json!({"driver": driver, "volumeHandle": "v"});
+            let volume = json!({"spec": {"csi": csi, "mountOptions": ["noatime"]}});
+            let volume: PersistentVolume = serde_json::from_value(volume).unwrap();
+            let options = persistent(&volume, None).unwrap().options;
+            assert_eq!(options.join(","), expected, "{driver}");
+        }
+    }
 }

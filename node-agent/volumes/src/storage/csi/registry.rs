@@ -145,7 +145,7 @@ async fn inspect(plugin: PluginInfo, own: &Path, root: &Path) -> Result<Driver, 
         ));
     }
     if name.is_empty()
-        || name == local::DRIVER
+        || local::is_own(&name)
         || names::dns_1123_subdomain(&name.to_lowercase()).is_some()
     {
         return Err(format!("a driver cannot have the name {name:?}"));
