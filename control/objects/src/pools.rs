@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_api::network::SILENT_SINCE;
 use fairlead_api::storage::{
     self, SELECTED_NODE,
     copies::{self, PORTS, PoolVolume},
@@ -154,7 +155,8 @@ fn takes_copies(node: &Node) -> bool {
     let mut conditions = status.flat_map(|status| status.conditions.iter().flatten());
     let is_cordoned = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
     let is_down = conditions.any(|it| it.type_ == "Ready" && it.status != "True");
-    !is_cordoned && !is_down && !node.is_terminating()
+    let is_silent = annotation(node, SILENT_SINCE).is_some();
+    !is_cordoned && !is_down && !is_silent && !node.is_terminating()
 }
 
 /// A port that is free on these nodes. It prefers one that no volume has, so that a copy can move to any node.

@@ -15,6 +15,7 @@ use crate::{
     peers::Peers,
     pod_affinity::PodAffinity,
     pod_queue::Causes,
+    pools::NO_COPY,
     profile::Profile,
     spread::Spread,
     supply::Supply,
@@ -93,11 +94,26 @@ impl Cluster {
             })
         });
         let obstacle = needs.obstacle.as_deref().or(is_in_use.then_some(IN_USE));
+        let with_copies = needs.pools.nodes_with_copies(|claim, node| {
+            let mut others = self
+                .nodes
+                .get(node)
+                .into_iter()
+                .flat_map(NodeInfo::pod_infos);
+            others.any(|other| {
+                other.claims.contains(claim) && other.standing.uid != pod_info.standing.uid
+            })
+        });
         move |info: &'a NodeInfo| {
             if let Some(refusal) = filter::refusal(pod, pod_info, info) {
                 Some(refusal)
             } else if let Some(message) = obstacle.or_else(|| needs.refusal(info)) {
                 Some(Refusal::Plain(Causes::STORAGE, message))
+            } else if with_copies
+                .as_ref()
+                .is_some_and(|nodes| !nodes.contains(info.name.as_str()))
+            {
+                Some(Refusal::Plain(Causes::STORAGE, NO_COPY))
             } else if let Some(message) = spread.refusal(info).or_else(|| affinity.refusal(info)) {
                 Some(Refusal::Plain(Causes::PEERS, message))
             } else {

@@ -24,6 +24,7 @@ mod peers;
 mod pending;
 mod pod_affinity;
 mod pod_queue;
+mod pools;
 mod preemption;
 mod profile;
 mod requests;

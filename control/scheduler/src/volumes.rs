@@ -18,14 +18,14 @@ use k8s_openapi::api::{
     storage::v1::StorageClass,
 };
 
-use crate::node_info::NodeInfo;
+use crate::{node_info::NodeInfo, pools::PoolNeeds};
 
 /// For each claim. Its author can write any number of names into the annotation.
 const AVOIDED_MAX: usize = 256;
 
 const AFFINITY: &str = "node(s) didn't match PersistentVolume's node affinity";
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
-const NO_SPACE: &str = "node(s) did not have enough free storage";
+pub(crate) const NO_SPACE: &str = "node(s) did not have enough free storage";
 const TOO_MANY: &str = "node(s) exceed max volume count";
 const NO_DRIVER: &str = "node(s) didn't have the volume's CSI driver";
 pub(crate) const IN_USE: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
@@ -40,6 +40,7 @@ pub(crate) struct Needs {
     pub(crate) exclusive: Vec<ObjectName>,
     /// The nodes that have failed to provision one of the claims.
     pub(crate) avoided: BTreeSet<String>,
+    pub(crate) pools: PoolNeeds,
     claims: Vec<ObjectName>,
     bound: Vec<Arc<PersistentVolume>>,
     waiting: Vec<Waiting>,
@@ -104,6 +105,7 @@ impl Needs {
                 };
                 self.bound
                     .push(cache.volume_of(claim).ok_or_else(lost)?.clone());
+                self.pools.add_bound(claim, cache);
                 continue;
             }
             let class = volume_matching::class(claim, cache)
@@ -120,6 +122,9 @@ impl Needs {
                 || volume_matching::available(claim, cache),
                 |volume| vec![volume],
             );
+            if reserved.is_none() {
+                self.pools.add_waiting(claim, &class, cache)?;
+            }
             self.waiting.push(Waiting {
                 claim: claim.clone(),
                 class,
@@ -183,6 +188,10 @@ impl Needs {
             };
             choices.push((claim.clone(), volume));
         }
+        let new = choices.iter().filter(|(_, volume)| volume.is_none());
+        let name = node.metadata.name.as_deref().unwrap_or_default();
+        self.pools
+            .check_new(new.map(|(claim, _)| claim.uid()), name, &self.cache)?;
         Ok(choices)
     }
 
@@ -342,6 +351,56 @@ mod tests {
             put(&mut cache.persistent_volumes, volume("v", &offered));
             let placed = place(&cache, &["a"]);
             assert!(placed.ends_with(expected), "{own:?}: {placed}");
+        }
+    }
+
+    #[test]
+    fn new_volume_goes_to_a_pool_with_room() {
+        for (sizes, class, expected) in [
+            (&[][..], "pool", "had no pool (see `fairlead disk add`)."),
+            (&[0, 1][..], "pool", "n2"),
+            (&[1, 0][..], "pool", "did not have enough free storage."),
+            (&[3, 2][..], "replicated", "n1"),
+            (&[3, 1][..], "replicated", "with room for a copy."),
+        ] {
+            let mut cache = with_pools(sizes);
+            let rival = json!({"metadata": {"name": "rival", "uid": "c2", "annotations": {SELECTED_NODE: "n1"}}});
+            let claims = &mut cache.persistent_volume_claims;
+            put(claims, claim(&[of_class("pool"), rival]));
+            put(claims, claim(&[of_class(class)]));
+            let placed = place(&cache, &["a"]);
+            assert!(placed.ends_with(expected), "{sizes:?}: {placed}");
+        }
+    }
+
+    #[test]
+    fn restore_waits_for_its_snapshot_and_begins_on_its_node() {
+        let mut cache = with_pools(&[4, 4]);
+        let own = claim(&[of_class("pool"), from_snapshot()]);
+        put(&mut cache.persistent_volume_claims, own);
+        assert!(place(&cache, &["a"]).ends_with("\"own\" does not exist."));
+        add_snapshot(&mut cache, "n2");
+        assert_eq!(place(&cache, &["a"]), "n2");
+    }
+
+    #[test]
+    fn pods_of_two_copies_share_one_node_with_a_current_copy() {
+        for (status, expected) in [
+            (json!({}), "n1 n1"),
+            (json!({"primary": "n2", "current": ["n2"]}), "n2 n2"),
+            (json!({"primary": "n2", "previous": "n1"}), "n2 n2"),
+        ] {
+            let mut cache = with_pools(&[4, 4, 4]);
+            put(&mut cache.persistent_volume_claims, claim(&[bound()]));
+            put(
+                &mut cache.persistent_volumes,
+                volume("v", &[taken(), in_pool()]),
+            );
+            put(
+                &mut cache.pool_volumes,
+                two_copies(&[json!({"status": status})]),
+            );
+            assert_eq!(place(&cache, &["a", "b"]), expected);
         }
     }
 

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use fairlead_objects::{Change, Changed, Delta, Object, ObjectName, pod_state};
+use fairlead_objects::{
+    Change, Changed, Delta, Object, ObjectName, pod_state, pools::changes_room,
+};
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 
 use super::Scheduler;
 use crate::{
     pending::{nominated_node, wants_node},
     pod_queue::Causes,
-    requests,
+    pools, requests,
 };
 
 impl Scheduler {
@@ -38,6 +40,9 @@ impl Scheduler {
                 self.storage.send_replace(());
                 Some(Causes::STORAGE)
             }
+            Changed::VolumeSnapshot(_) | Changed::VolumeSnapshotContent(_) => Some(Causes::STORAGE),
+            Changed::StoragePool(delta) => changes_room(delta).then_some(Causes::STORAGE),
+            Changed::PoolVolume(delta) => pools::matters(delta).then_some(Causes::STORAGE),
             Changed::Subnet(_) => Some(Causes::ADDRESSES),
             _ => None,
         };
