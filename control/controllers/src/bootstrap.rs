@@ -200,7 +200,7 @@ fn default_vpc(context: &Context) -> Vpc {
     }
 }
 
-fn existing_is_fine<T>(result: Result<T, WriteError>) -> Result<(), WriteError> {
+pub(crate) fn existing_is_fine<T>(result: Result<T, WriteError>) -> Result<(), WriteError> {
     match result {
         Ok(_) | Err(WriteError::Exists(_)) => Ok(()),
         Err(cause) => Err(cause),

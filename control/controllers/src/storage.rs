@@ -6,6 +6,7 @@ mod attachment;
 mod binder;
 mod claim;
 mod ephemeral;
+mod pool_volume;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -14,6 +15,7 @@ use fairlead_objects::Object;
 
 pub(crate) use self::{
     attachment::AttachmentController, binder::Binder, ephemeral::EphemeralController,
+    pool_volume::PoolVolumeController,
 };
 
 /// Names the provisioner that made a volume, and will delete it.

@@ -47,7 +47,7 @@ use crate::{
     signer::Signer,
     sleep::SleepController,
     stateful_set::StatefulSetController,
-    storage::{AttachmentController, Binder, EphemeralController},
+    storage::{AttachmentController, Binder, EphemeralController, PoolVolumeController},
     tenant::TenantController,
     tokens::{self, TokenSecrets},
 };
@@ -73,6 +73,7 @@ pub(crate) async fn run(
         start(StatefulSetController, &context, &mut tasks),
         start(DaemonSetController::default(), &context, &mut tasks),
         start(Binder, &context, &mut tasks),
+        start(PoolVolumeController, &context, &mut tasks),
         start(EphemeralController, &context, &mut tasks),
         start(AttachmentController, &context, &mut tasks),
         start(JobController::default(), &context, &mut tasks),

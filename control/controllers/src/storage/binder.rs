@@ -140,7 +140,7 @@ impl Controller for Binder {
 }
 
 /// Writes an object that was planned from `seen`. If it has changed since, asks for another plan and returns false.
-async fn replace<K: Object + PartialEq>(
+pub(super) async fn replace<K: Object + PartialEq>(
     context: &Context,
     seen: &K,
     planned: &K,
@@ -170,7 +170,7 @@ async fn replace<K: Object + PartialEq>(
     Ok(is_current)
 }
 
-async fn record(
+pub(super) async fn record(
     context: &Context,
     object: &impl Object,
     events: impl IntoIterator<Item = PlannedEvent, IntoIter: Send>,

@@ -138,7 +138,7 @@ impl Plan {
             };
         };
         let provisioner = class.provisioner.as_str();
-        if provisioner == storage::local::DRIVER {
+        if storage::local::is_own(provisioner) {
             local::provision(self, class, found.map(AsRef::as_ref), cache);
         }
         if is_delayed && annotation(claim, SELECTED_NODE).is_none() {
@@ -158,7 +158,7 @@ impl Plan {
         for key in PROVISIONER {
             annotate(&mut self.claim, key, provisioner);
         }
-        if provisioner != storage::local::DRIVER {
+        if !storage::local::is_own(provisioner) {
             let message = format!(
                 "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the \
                  system administrator. If volume creation is delayed, please verify that the provisioner is running and \

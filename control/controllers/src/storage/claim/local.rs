@@ -1,12 +1,14 @@
-//! The control plane's part in local volumes: it writes the PersistentVolume, and the node follows it.
+//! The control plane's part in local volumes: it writes the PersistentVolume, and the node follows it. For a
+//! volume in a pool, `pool_volume` goes on from there.
 
 use std::collections::BTreeMap;
 
 use fairlead_api::storage::{
     self, RESIZE_PENDING, SELECTED_NODE,
     local::{self, CONFIRMED_BYTES, DRIVER},
+    pool::Parameters,
 };
-use fairlead_objects::{Cache, EventType, Object, ObjectName, annotation, volume_matching};
+use fairlead_objects::{Cache, EventType, Object, ObjectName, annotation, pools, volume_matching};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
@@ -22,7 +24,7 @@ use serde_json::{Value, json};
 
 use super::Plan;
 use crate::{
-    storage::{PROVISIONED_BY, remove_annotation},
+    storage::{PROVISIONED_BY, pool_volume::check_room, remove_annotation},
     workload::identity,
 };
 
@@ -41,18 +43,28 @@ pub(super) fn provision(
         remove_annotation(&mut plan.claim, SELECTED_NODE);
     }
     if let Some(volume) = pending {
-        plan.abandon = (local::node(volume) != node.as_deref()).then(|| identity(volume));
+        let is_misplaced = class.provisioner == DRIVER && local::node(volume) != node.as_deref();
+        plan.abandon = is_misplaced.then(|| identity(volume));
         return;
     }
-    let Some(node) = node else { return };
     let spec = plan.claim.spec.clone().unwrap_or_default();
-    if let Some(why) = unsupported(&spec) {
+    let in_pool = pools::parameters(class);
+    let obstacle = match (&node, in_pool) {
+        (Some(_), _) => {
+            let takes_source = in_pool.is_some() && !pools::is_populated(&plan.claim);
+            unsupported(&spec, takes_source).map(str::to_owned)
+        }
+        (None, Some(parameters)) => check_source(&plan.claim, parameters, cache).err(),
+        (None, None) => None,
+    };
+    if let Some(why) = obstacle {
         let message = format!(
             "failed to provision volume with StorageClass {:?}: {why}",
             class.object_name().name
         );
         return plan.tell(EventType::Warning, "ProvisioningFailed", message);
     }
+    let Some(node) = node else { return };
     let name = format!("pvc-{}", plan.claim.uid());
     // An abandoned volume of that name must go first.
     if cache
@@ -67,15 +79,19 @@ pub(super) fn provision(
         &node,
         found.and_then(|found| found.metadata.labels.as_ref()),
     );
+    let driver = &class.provisioner;
+    let attributes = (driver == DRIVER).then(|| json!({local::NODE: node}));
+    let has_one_copy = in_pool.is_none_or(|parameters| parameters.replicas == 1);
+    let affinity = has_one_copy.then(|| json!({"required": {"nodeSelectorTerms": [on_node]}}));
     let volume = json!({
-        "metadata": {"name": name, "annotations": {PROVISIONED_BY: DRIVER, CONFIRMED_BYTES: "0"}},
+        "metadata": {"name": name, "annotations": {PROVISIONED_BY: driver, CONFIRMED_BYTES: "0"}},
         "spec": {
             "accessModes": spec.access_modes,
             "capacity": {"storage": spec.resources.and_then(|resources| resources.requests?.remove("storage"))},
             "claimRef": volume_matching::reference(&plan.claim),
-            "csi": {"driver": DRIVER, "volumeHandle": name, "volumeAttributes": {local::NODE: node}},
+            "csi": {"driver": driver, "volumeHandle": name, "volumeAttributes": attributes},
             "mountOptions": class.mount_options,
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [on_node]}},
+            "nodeAffinity": affinity,
             "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),
             "storageClassName": class.metadata.name,
             "volumeMode": spec.volume_mode,
@@ -100,7 +116,20 @@ fn node_term(node: &str, labels: Option<&BTreeMap<String, String>>) -> Value {
     term
 }
 
-fn unsupported(spec: &PersistentVolumeClaimSpec) -> Option<&'static str> {
+/// The scheduler selects no node for a claim that fails this check, and tells only its pods why.
+fn check_source(
+    claim: &PersistentVolumeClaim,
+    parameters: Parameters,
+    cache: &Cache,
+) -> Result<(), String> {
+    let bytes = pools::footprint_bytes(claim, parameters);
+    match pools::source(claim, cache)? {
+        Some(source) => check_room(cache, &source.status.primary, bytes),
+        None => Ok(()),
+    }
+}
+
+fn unsupported(spec: &PersistentVolumeClaimSpec, takes_source: bool) -> Option<&'static str> {
     if spec
         .access_modes
         .iter()
@@ -112,8 +141,10 @@ fn unsupported(spec: &PersistentVolumeClaimSpec) -> Option<&'static str> {
         )
     } else if spec.selector.is_some() {
         Some("spec.selector: a new volume has no labels")
-    } else if spec.data_source.is_some() || spec.data_source_ref.is_some() {
-        Some("spec.dataSource: a local volume starts empty")
+    } else if !takes_source && (spec.data_source.is_some() || spec.data_source_ref.is_some()) {
+        Some(
+            "spec.dataSource: a local volume starts empty; one in a pool can start from a claim or a snapshot",
+        )
     } else {
         let attributes = spec
             .volume_attributes_class_name

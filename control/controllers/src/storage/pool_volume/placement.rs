@@ -1,0 +1,112 @@
+//! The record of a new volume: its nodes and its port.
+
+use std::collections::BTreeSet;
+
+use fairlead_api::storage::{
+    self,
+    copies::{self, PoolVolume},
+    local::FAILED_NODES,
+    pool,
+};
+use fairlead_objects::{Cache, Object, ObjectName, annotation, pools, volume_matching};
+use k8s_openapi::api::{
+    core::v1::{PersistentVolume, PersistentVolumeClaim},
+    storage::v1::StorageClass,
+};
+
+/// # Errors
+/// Why the volume cannot begin on `node`.
+pub(super) fn place(
+    volume: &PersistentVolume,
+    claim: &PersistentVolumeClaim,
+    node: &str,
+    cache: &Cache,
+) -> Result<PoolVolume, String> {
+    let class = volume_matching::class(claim, cache).ok_or("its StorageClass is gone")?;
+    let parameters = pools::parameters(class).ok_or("its StorageClass is not one of pools")?;
+    let source = pools::source(claim, cache)?;
+    if let Some(home) = source.map(|it| &it.status.primary).filter(|it| *it != node) {
+        return Err(format!("its data source is on node {home}"));
+    }
+    let (bytes, is_replicated) = (storage::capacity_bytes(volume), parameters.replicas == 2);
+    check_room(cache, node, copies::footprint_bytes(bytes, is_replicated))?;
+    let mut record = PoolVolume::default();
+    record.metadata.name = pool::handle(volume).map(str::to_owned);
+    record.metadata.finalizers = Some(vec![pool::FINALIZER.to_owned()]);
+    let spec = &mut record.spec;
+    spec.nodes = vec![node.to_owned()];
+    spec.size_bytes = bytes;
+    spec.namespace = claim.namespace_name().to_owned();
+    spec.is_block = storage::is_block(volume);
+    spec.source = source.map(|it| it.object_name().name).unwrap_or_default();
+    if is_replicated {
+        spec.nodes.push(second(claim, class, bytes, node, cache)?);
+        let port = pools::free_port(cache, &spec.nodes);
+        spec.port = Some(port.ok_or("its nodes use all ports of replication")?);
+        spec.rebuild_after_seconds = parameters.rebuild_after_seconds;
+        spec.verify_every_seconds = parameters.verify_every_seconds;
+    }
+    Ok(record)
+}
+
+/// # Errors
+/// Why a node's pool cannot promise `bytes` more, and what to do.
+pub(in crate::storage) fn check_room(cache: &Cache, node: &str, bytes: i64) -> Result<(), String> {
+    let room = pools::room_bytes(cache, node);
+    match cache.storage_pools.get(&ObjectName::cluster(node)) {
+        None => Err(format!(
+            "node {node} has no pool: run `fairlead disk add` there"
+        )),
+        Some(found) if !found.status.problem.is_empty() => Err(format!(
+            "the pool of node {node} fails: {}",
+            found.status.problem
+        )),
+        Some(_) if room < bytes => Err(format!(
+            "the pool of node {node} lacks {} MiB: delete volumes or snapshots, or add a disk",
+            (bytes - room).unsigned_abs().div_ceil(1 << 20)
+        )),
+        Some(_) => Ok(()),
+    }
+}
+
+fn second(
+    claim: &PersistentVolumeClaim,
+    class: &StorageClass,
+    bytes: i64,
+    first: &str,
+    cache: &Cache,
+) -> Result<String, String> {
+    if !pools::can_replicate(cache, first) {
+        return Err(format!(
+            "node {first} cannot replicate: see `kubectl describe storagepool {first}`"
+        ));
+    }
+    let failed = annotation(claim, FAILED_NODES).unwrap_or_default();
+    let shared = nodes_of_siblings(claim, cache);
+    let nodes = pools::second_nodes(cache, Some(class), bytes, None, &[first.to_owned()]);
+    let rank = |node: &String| {
+        (
+            failed.split(',').any(|it| it == node),
+            !shared.contains(node),
+        )
+    };
+    let best = nodes.into_iter().min_by_key(rank);
+    best.ok_or_else(|| "no other ready node has a pool with room for the second copy".to_owned())
+}
+
+/// The nodes with copies of the other claims of the claim's pods. A pod can only fail over to a node that has all.
+fn nodes_of_siblings(claim: &PersistentVolumeClaim, cache: &Cache) -> BTreeSet<String> {
+    let name = claim.object_name();
+    let pods = cache.pods_using(&name);
+    let siblings = pods.flat_map(|pod| storage::claim_names(pod));
+    let records = siblings.filter_map(|sibling| {
+        let key = ObjectName::new(&name.namespace, sibling);
+        let sibling = cache.persistent_volume_claims.get(&key)?;
+        let unbound = || ObjectName::cluster(format!("pvc-{}", sibling.uid()));
+        match cache.volume_of(sibling) {
+            Some(volume) => pools::record(volume, cache),
+            None => cache.pool_volumes.get(&unbound()),
+        }
+    });
+    records.flat_map(|it| it.spec.nodes.clone()).collect()
+}
