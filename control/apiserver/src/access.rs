@@ -4,6 +4,7 @@ mod action;
 mod external_ips;
 mod hosts;
 mod impersonation;
+mod movers;
 mod namespace_settings;
 mod priority_classes;
 mod senders;
@@ -15,7 +16,7 @@ use fairlead_access::{Action, Authorizer, Objects, User, check_grant, node, toke
 use fairlead_api::{
     kinds::{
         BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, INGRESS, LOG_PIPELINE,
-        NAMESPACE, NOTIFIER, SERVICE, TRIGGER,
+        NAMESPACE, NOTIFIER, SERVICE, TRIGGER, VOLUME_BACKUP,
     },
     resource::Resource,
     status::Status,
@@ -26,8 +27,8 @@ use fairlead_store::Snapshot;
 use http::{HeaderMap, Method, header::AUTHORIZATION, request::Parts};
 use serde_json::Value;
 
-pub(crate) use self::action::on_path;
 use self::impersonation::Impersonation;
+pub(crate) use self::{action::on_path, movers::check_propagation};
 use crate::{
     api::Api,
     audit::Trail,
@@ -164,6 +165,9 @@ pub(crate) fn check_write(
     if *context.subject.resource == *INGRESS && decision.effect == Effect::Put {
         hosts::check_write(api, user, context, decision)?;
     }
+    if decision.effect == Effect::Put {
+        movers::check_write(context, &decision.object)?;
+    }
     let is_signing_request = *context.subject.resource == *CERTIFICATE_SIGNING_REQUEST;
     if (user.is_administrator() && !is_signing_request) || decision.effect != Effect::Put {
         return Ok(());
@@ -216,6 +220,8 @@ pub(crate) fn check_write(
         senders::check_notifier(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *TRIGGER {
         senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *VOLUME_BACKUP {
+        senders::check_backup(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *NAMESPACE {
         namespace_settings::check_write(may, context.subject, &old()?, &decision.object)?;
     }

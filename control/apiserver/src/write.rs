@@ -191,6 +191,7 @@ pub(crate) async fn delete(
     dry_run: bool,
     request: Option<&Request>,
 ) -> Result<Outcome, Status> {
+    access::check_propagation(subject, deletion)?;
     // A deletion changes no owners, so it needs no manager.
     let options = Options {
         grantor: None,

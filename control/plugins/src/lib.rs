@@ -24,6 +24,7 @@ mod fixture;
 mod futile;
 mod ingress;
 mod limit_ranger;
+pub mod movers;
 mod node_capacity;
 mod pod;
 mod pod_affinity;
@@ -102,6 +103,9 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
 pub fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
     let forbidden = |why: String| write.forbidden(object, &why);
     let mut warnings = Vec::new();
+    if write.kind() == ("", "pods") {
+        movers::validate(write, object).map_err(forbidden)?;
+    }
     match (write.kind(), write.old) {
         (("", "pods"), None) => {
             limit_ranger::validate_pod(write, object)?;

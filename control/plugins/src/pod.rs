@@ -19,6 +19,11 @@ pub(crate) fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
     lists.into_iter().flat_map(|at| list(pod, at))
 }
 
+/// The images of all containers.
+pub(crate) fn images(pod: &Value) -> impl Iterator<Item = &Value> {
+    containers(pod).map(|container| &container["image"])
+}
+
 /// Appends to the list `key` of a spec or a container, and creates the list if it is absent.
 pub(crate) fn push(parent: &mut Value, key: &str, item: Value) {
     match &mut parent[key] {

@@ -17,7 +17,7 @@ use self::{
     policy::{LABEL_PREFIX, Level, Policy, Standard},
 };
 use crate::{
-    Remarks, Write, pod,
+    Remarks, Write, movers, pod,
     write::{Kind, decode},
 };
 
@@ -27,7 +27,13 @@ const EXISTING_PODS_MAX: usize = 3000;
 pub(crate) fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Status> {
     match write.kind() {
         ("", "namespaces") => validate_namespace(write, object),
-        ("", "pods") if write.old.is_some_and(|old| images(old).eq(images(object))) => {
+        ("", "pods") if movers::is_genuine(object) => Ok(Remarks::default()),
+        // An update that keeps the images runs no new code, so a pod that predates the level can still be changed.
+        ("", "pods")
+            if write
+                .old
+                .is_some_and(|old| pod::images(old).eq(pod::images(object))) =>
+        {
             Ok(Remarks::default())
         }
         ("", "pods") => {
@@ -50,11 +56,6 @@ pub(crate) fn validate(write: &Write<'_>, object: &Value) -> Result<Remarks, Sta
             }))
         }
     }
-}
-
-/// An update that keeps the images runs no new code, so a pod that predates the level can still be changed.
-fn images(pod: &Value) -> impl Iterator<Item = &Value> {
-    pod::containers(pod).map(|container| &container["image"])
 }
 
 fn template_pointer(kind: Kind<'_>) -> Option<&'static str> {
@@ -129,7 +130,7 @@ fn existing_violations(write: &Write<'_>, standard: Standard) -> Vec<String> {
             .iter()
             .map(|found| found.reason)
             .collect();
-        if !reasons.is_empty() {
+        if !reasons.is_empty() && !movers::is_genuine(&pod) {
             groups
                 .entry(reasons.join(", "))
                 .and_modify(|(_, others)| *others += 1)

@@ -8,6 +8,7 @@ use fairlead_api::{
     notifier::NotifierSpec,
     status::Status,
     trigger::TriggerSpec,
+    volume_backup::VolumeBackupSpec,
 };
 use fairlead_registry::Subject;
 use serde::de::DeserializeOwned;
@@ -122,6 +123,33 @@ pub(super) fn check_trigger(
     check(may, subject, needs)
 }
 
+/// As [`check_pipeline`]. Whoever may create pods can read the namespace's claims.
+pub(super) fn check_backup(
+    may: impl Fn(&Action<'_>) -> bool,
+    subject: Subject<'_>,
+    old: &Value,
+    new: &Value,
+) -> Result<(), Status> {
+    let Some(spec) = changed_spec::<VolumeBackupSpec>(old, new)? else {
+        return Ok(());
+    };
+    let pods = Objects {
+        resource: "pods",
+        namespace: subject.namespace.unwrap_or_default(),
+        ..Objects::default()
+    };
+    let secret = Objects {
+        resource: "secrets",
+        name: &spec.secret_name,
+        ..pods
+    };
+    let needs = vec![
+        ("spec.secretName".to_owned(), "get", secret),
+        ("spec".to_owned(), "create", pods),
+    ];
+    check(may, subject, needs)
+}
+
 fn changed_spec<S: DeserializeOwned + PartialEq>(
     old: &Value,
     new: &Value,
@@ -189,7 +217,7 @@ fn check(
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::kinds::{BGP_PEER, LOG_PIPELINE, NOTIFIER};
+    use fairlead_api::kinds::{BGP_PEER, LOG_PIPELINE, NOTIFIER, VOLUME_BACKUP};
     use serde_json::json;
 
     use super::*;
@@ -207,6 +235,24 @@ mod tests {
         assert!(check_peer(|_| false, subject, &old, &new).is_err());
         assert!(check_peer(|_| true, subject, &old, &new).is_ok());
         assert!(check_peer(|_| false, subject, &new, &new).is_ok());
+    }
+
+    #[test]
+    fn writer_of_a_backup_must_be_allowed_to_read_its_secret_and_the_claims() {
+        let new = json!({"spec": {"secretName": "restic"}});
+        let subject = Subject {
+            resource: &VOLUME_BACKUP,
+            namespace: Some("shop"),
+            name: "all",
+        };
+        for (lacking, is_allowed) in [("", true), ("secrets", false), ("pods", false)] {
+            let may = |action: &Action<'_>| matches!(action, Action::Resource(_, it) if it.resource != lacking);
+            assert_eq!(
+                check_backup(may, subject, &Value::Null, &new).is_ok(),
+                is_allowed
+            );
+            assert!(check_backup(may, subject, &new, &new).is_ok());
+        }
     }
 
     #[test]

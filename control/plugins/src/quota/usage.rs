@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::{
     amounts::{self, Amounts},
     default_class::STORAGE_CLASS_ANNOTATION,
-    pod,
+    movers, pod,
     write::Kind,
 };
 
@@ -82,6 +82,10 @@ pub(super) fn of_objects((group, plural): Kind<'_>, count: usize) -> Amounts {
 }
 
 pub(super) fn of(kind: Kind<'_>, object: &Value, now: Timestamp) -> Amounts {
+    // Otherwise a namespace that uses half of its storage could not restore. Only two runs have a claim at a time.
+    if kind == CLAIMS && movers::is_owned_by_run(object) {
+        return Amounts::new();
+    }
     let mut usage = of_objects(kind, 1);
     match kind {
         PODS if holds_resources(object, now) => add_pod(&mut usage, object),
@@ -260,6 +264,18 @@ mod tests {
         ] {
             let usage = of(POLICIES, &json!({"spec": spec}), Timestamp::UNIX_EPOCH);
             assert_eq!(usage[POLICY_ENTRIES], Quantity::count(entries), "{spec}");
+        }
+    }
+
+    #[test]
+    fn temporary_claim_of_a_run_counts_nothing() {
+        for (kind, is_free) in [("VolumeBackupRun", true), ("VolumeBackup", false)] {
+            let owner = json!({"apiVersion": "net.fairlead.io/v1alpha1", "kind": kind, "name": "a", "uid": "u", "controller": true});
+            let claim = json!({"metadata": {"ownerReferences": [owner]}});
+            assert_eq!(
+                of(CLAIMS, &claim, Timestamp::UNIX_EPOCH).is_empty(),
+                is_free
+            );
         }
     }
 
