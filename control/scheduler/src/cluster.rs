@@ -87,12 +87,15 @@ impl Cluster {
         let spread = Spread::new(pod, &pod_info.peer, &self.peers, &self.nodes);
         let affinity = PodAffinity::new(&pod_info.peer, &self.peers, &self.nodes, namespaces);
         let has_address = supply.map(|supply| supply.reach(self.addressed_pods(supply)));
-        let is_in_use = needs.exclusive.iter().any(|claim| {
-            let mut others = self.nodes.iter().flat_map(NodeInfo::pod_infos);
-            others.any(|other| {
-                other.claims.contains(claim) && other.standing.uid != pod_info.standing.uid
-            })
-        });
+        let is_in_use = !pod_info.is_mover
+            && needs.exclusive.iter().any(|claim| {
+                let mut others = self.nodes.iter().flat_map(NodeInfo::pod_infos);
+                others.any(|other| {
+                    other.claims.contains(claim)
+                        && !other.is_mover
+                        && other.standing.uid != pod_info.standing.uid
+                })
+            });
         let obstacle = needs.obstacle.as_deref().or(is_in_use.then_some(IN_USE));
         let with_copies = needs.pools.nodes_with_copies(|claim, node| {
             let mut others = self

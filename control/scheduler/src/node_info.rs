@@ -1,6 +1,6 @@
 use std::{collections::HashMap, sync::Arc};
 
-use fairlead_api::{placement, storage};
+use fairlead_api::{placement, storage, volume_backup::mover};
 use fairlead_objects::{Object, ObjectName, any_controller, has_own_address};
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 
@@ -18,6 +18,8 @@ pub(crate) struct PodInfo {
     pub(crate) scored: Amounts,
     pub(crate) ports: Vec<HostPort>,
     pub(crate) claims: Vec<ObjectName>,
+    /// A backup's pod shares even a claim that is for one pod.
+    pub(crate) is_mover: bool,
     /// Whether it has a node selector or a required node affinity.
     pub(crate) picks_nodes: bool,
     /// The uid of its controller.
@@ -37,6 +39,7 @@ impl PodInfo {
             claims: storage::claim_names(pod)
                 .map(|name| ObjectName::new(pod.object_name().namespace, name))
                 .collect(),
+            is_mover: mover::is_mover(pod),
             picks_nodes: placement::picks_nodes(pod),
             owner: any_controller(pod).map(|owner| owner.uid.clone()),
             addressed_in: has_own_address(pod).then(|| pod.object_name().namespace),

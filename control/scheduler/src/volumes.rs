@@ -416,6 +416,14 @@ mod tests {
             place(&cache, &["a", "b"]),
             format!("n1 0/2 nodes are available: 2 {IN_USE}.")
         );
+        let state = State::default();
+        state.set_node("n1", cache.nodes.iter().next().cloned());
+        let mover = fairlead_api::volume_backup::mover::IMAGE;
+        for (name, image) in [("a", mover), ("b", "db"), ("c", mover)] {
+            let own = json!({"nodeName": null, "containers": [{"name": "c", "image": image}]});
+            let placed = state.try_place_in(&user(name, spec(own)), &cache);
+            assert_eq!(placed.as_deref(), Ok("n1"), "{name}");
+        }
     }
 
     #[test]
