@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use fairlead_api::{selector::LabelSelector, storage};
+use fairlead_api::{
+    selector::LabelSelector,
+    storage::{self, pool},
+    volume_backup::{is_owned_by_run, restore_source},
+};
 use k8s_openapi::api::{
     core::v1::{Node, ObjectReference, PersistentVolume, PersistentVolumeClaim},
     storage::v1::StorageClass,
@@ -83,22 +87,35 @@ pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Opt
 
 const OTHER_CLASS: &str = "storageClassName does not match";
 
-/// The volume that is reserved for a claim, whatever its class and labels.
+/// The volume that is reserved for a claim, whatever its class and labels. A claim that restores a backup takes only
+/// one that names its uid.
 pub fn reserved<'a>(
     claim: &PersistentVolumeClaim,
     cache: &'a Cache,
 ) -> Option<&'a Arc<PersistentVolume>> {
     let mut volumes = cache.persistent_volumes.iter();
     volumes.find(|volume| {
-        is_reserved(volume, claim) && matches!(mismatch(volume, claim), None | Some(OTHER_CLASS))
+        is_reserved(volume, claim)
+            && (storage::claim_uid(volume).is_some() || restore_source(claim).is_none())
+            && matches!(mismatch(volume, claim), None | Some(OTHER_CLASS))
     })
 }
 
-/// The free volumes that suit a claim: first those with the fewest access modes, then the smallest.
+/// The free volumes that suit a claim: first those with the fewest access modes, then the smallest. None suits a claim
+/// that restores a backup, nor one that a backup or a pool fills from its data source.
 pub fn available<'a>(
     claim: &PersistentVolumeClaim,
     cache: &'a Cache,
 ) -> Vec<&'a Arc<PersistentVolume>> {
+    let has_source = claim
+        .spec
+        .iter()
+        .any(|it| it.data_source.is_some() || it.data_source_ref.is_some());
+    let is_in_pool = class(claim, cache).is_some_and(|it| it.provisioner == pool::DRIVER);
+    let is_copy = has_source && (is_in_pool || is_owned_by_run(&claim.metadata));
+    if is_copy || restore_source(claim).is_some() {
+        return Vec::new();
+    }
     let selector = claim.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let Ok(selector) = selector.map(LabelSelector::from_object).transpose() else {
         return Vec::new();

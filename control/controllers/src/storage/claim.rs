@@ -5,6 +5,7 @@ mod local;
 use fairlead_api::{
     kinds::storage_class,
     storage::{self, CLAIM_PROTECTION, SELECTED_NODE},
+    volume_backup::{RESTORE_AT_ONCE, restore_source},
 };
 use fairlead_objects::{
     Cache,
@@ -15,7 +16,7 @@ use fairlead_objects::{
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 
-use super::{set_finalizer, volume::set_phase};
+use super::{remove_annotation, set_finalizer, volume::set_phase};
 use crate::workload::{Identity, PlannedEvent, created, planned_event};
 
 /// The annotations that tell a provisioner that a claim is for it.
@@ -137,6 +138,9 @@ impl Plan {
                 ),
             };
         };
+        if restore_source(claim).is_some() {
+            return self.await_restore(claim, is_delayed, cache);
+        }
         let provisioner = class.provisioner.as_str();
         if storage::local::is_own(provisioner) {
             local::provision(self, class, found.map(AsRef::as_ref), cache);
@@ -168,6 +172,19 @@ impl Plan {
         }
     }
 
+    /// Nothing is provisioned for such a claim. Its restore reserves a volume for it, once that is full.
+    fn await_restore(&mut self, claim: &PersistentVolumeClaim, is_delayed: bool, cache: &Cache) {
+        let selected = annotation(claim, SELECTED_NODE);
+        if selected.is_some_and(|node| cache.nodes.get(&ObjectName::cluster(node)).is_some()) {
+            return;
+        }
+        remove_annotation(&mut self.claim, SELECTED_NODE);
+        if is_delayed && annotation(claim, RESTORE_AT_ONCE) != Some("true") {
+            let message = "waiting for first consumer to be created before restoring";
+            self.tell(Normal, "WaitForFirstConsumer", message);
+        }
+    }
+
     /// For a claim whose author has named a volume.
     fn request(
         &mut self,
@@ -176,7 +193,13 @@ impl Plan {
         now: Timestamp,
     ) {
         let name = volume.object_name().name;
-        if volume_matching::is_reserved(volume, claim) {
+        if restore_source(claim).is_some() && storage::claim_uid(volume) != Some(claim.uid()) {
+            self.tell(
+                Warning,
+                "FailedBinding",
+                "spec.volumeName: a restore fills a new volume: create the claim without volumeName, or without its data source",
+            );
+        } else if volume_matching::is_reserved(volume, claim) {
             self.bind(volume, now);
         } else if storage::claim_of(volume).is_some() {
             self.tell(

@@ -267,3 +267,25 @@ fn volume_moves_only_after_its_node_has_let_go() {
     put(&mut cache.csi_drivers, patched(driver, &[]));
     assert!(attachment::plan("v", &cache, now()).create.is_empty());
 }
+
+#[test]
+fn claim_that_restores_gets_only_the_volume_that_is_reserved_for_its_uid() {
+    let source = json!({"apiGroup": "net.fairlead.io", "kind": "VolumeBackup", "name": "all"});
+    let by_name = spec(json!({"claimRef": {"namespace": "shop", "name": "data"}}));
+    for (own, offered, is_bound) in [
+        (of_class("now"), of_class("now"), false),
+        (of_class("now"), by_name, false),
+        (of_class("local"), of_class("local"), false),
+        (spec(json!({"volumeName": "v"})), json!({}), false),
+        (of_class("local"), taken(), true),
+    ] {
+        let restoring = spec(json!({"dataSourceRef": source}));
+        let seen = claim(&[own, restoring, selected("n1")]);
+        let plan = claim::plan(&seen, &with(&[("v", offered)]), now());
+        assert_eq!(plan.volume.is_some(), is_bound, "{seen:?}");
+        assert_eq!(
+            plan.claim.metadata.annotations == seen.metadata.annotations,
+            !is_bound
+        );
+    }
+}
