@@ -48,6 +48,7 @@ mod storage;
 mod tenant;
 mod term;
 mod tokens;
+mod volume_backup;
 mod workload;
 
 use std::{sync::Arc, time::Duration};

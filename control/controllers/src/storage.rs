@@ -19,7 +19,7 @@ pub(crate) use self::{
 };
 
 /// Names the provisioner that made a volume, and will delete it.
-const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+pub(crate) const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
 fn remove_annotation(object: &mut impl Object, key: &str) {
     if let Some(annotations) = &mut object.metadata_mut().annotations {

@@ -50,6 +50,7 @@ use crate::{
     storage::{AttachmentController, Binder, EphemeralController, PoolVolumeController},
     tenant::TenantController,
     tokens::{self, TokenSecrets},
+    volume_backup::VolumeBackupController,
 };
 
 /// How long a loop that has panicked stays down.
@@ -76,6 +77,7 @@ pub(crate) async fn run(
         start(PoolVolumeController, &context, &mut tasks),
         start(EphemeralController, &context, &mut tasks),
         start(AttachmentController, &context, &mut tasks),
+        start(VolumeBackupController, &context, &mut tasks),
         start(JobController::default(), &context, &mut tasks),
         start(JobPodCleanup, &context, &mut tasks),
         start(CronJobController, &context, &mut tasks),

@@ -1,0 +1,90 @@
+//! The commands that a claim's pods ask for in their annotations.
+
+use fairlead_api::{
+    storage,
+    volume_backup::{
+        AFTER, BEFORE, COMMAND, COMMAND_FILE, CONTAINER, DEFAULT_COMMAND_FILE, VOLUME,
+        inner_path_rule,
+        mover::{Hooks, is_mover},
+    },
+};
+use fairlead_objects::{Cache, Object, annotation, pod_state};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+
+/// The first running pod that has commands for a claim, and those commands.
+///
+/// # Errors
+/// If an annotation is wrong, or if no such pod runs. To save the bare files instead would hide that.
+pub(super) fn find<'a>(
+    claim: &PersistentVolumeClaim,
+    cache: &'a Cache,
+) -> Result<Option<(&'a Pod, Hooks)>, String> {
+    let (claim, mut idle) = (claim.object_name(), None);
+    for pod in cache.pods_using(&claim).map(|pod| &**pod) {
+        let name = pod.object_name().name;
+        let of_pod = |why: String| format!("pod {name}: {why}");
+        let mut keys = [COMMAND, BEFORE, AFTER].into_iter();
+        let has_commands = keys.any(|key| annotation(pod, key).is_some());
+        if !has_commands || is_mover(pod) || !are_for(pod, &claim.name).map_err(of_pod)? {
+            continue;
+        }
+        if pod_state::phase(pod) == "Running" && !pod.is_terminating() {
+            return Ok(Some((pod, read(pod).map_err(of_pod)?)));
+        }
+        idle = idle.or(Some(name));
+    }
+    match idle {
+        None => Ok(None),
+        Some(name) => Err(format!(
+            "the pod {name} has commands for the claim's backup, but it is not running: start it, or delete it to \
+             save the files as they are"
+        )),
+    }
+}
+
+fn are_for(pod: &Pod, claim: &str) -> Result<bool, String> {
+    let Some(name) = annotation(pod, VOLUME) else {
+        return Ok(true);
+    };
+    let volume = storage::volumes(pod).find(|volume| volume.name == name);
+    let own = volume.and_then(|volume| storage::claim_name(pod, volume));
+    own.map(|own| own == claim)
+        .ok_or_else(|| format!("annotation {VOLUME}: {name:?} is no volume with a claim"))
+}
+
+fn read(pod: &Pod) -> Result<Hooks, String> {
+    let mut containers = pod.spec.iter().flat_map(|spec| {
+        let first = spec.init_containers.iter().flatten();
+        spec.containers.iter().chain(first)
+    });
+    let named = annotation(pod, CONTAINER);
+    let container = containers.find(|it| named.is_none_or(|name| it.name == name));
+    let container = container.ok_or_else(|| {
+        let name = named.unwrap_or_default();
+        format!("annotation {CONTAINER}: the pod has no container {name:?}")
+    })?;
+    let file = annotation(pod, COMMAND_FILE).unwrap_or(DEFAULT_COMMAND_FILE);
+    if let Some(why) = inner_path_rule(file) {
+        return Err(format!("annotation {COMMAND_FILE}: {why}"));
+    }
+    Ok(Hooks {
+        pod: pod.object_name().name,
+        pod_uid: pod.uid().to_owned(),
+        container: container.name.clone(),
+        before: arguments(pod, BEFORE)?,
+        after: arguments(pod, AFTER)?,
+        dump: arguments(pod, COMMAND)?,
+        dump_file: file.to_owned(),
+    })
+}
+
+/// Empty without the annotation.
+fn arguments(pod: &Pod, key: &str) -> Result<Vec<String>, String> {
+    match annotation(pod, key).map(str::trim) {
+        None => Ok(Vec::new()),
+        Some("") => Err(format!("annotation {key}: give a command, or remove it")),
+        Some(list) if list.starts_with("[\"") => serde_json::from_str(list)
+            .map_err(|why| format!("annotation {key}: must be a JSON array of strings: {why}")),
+        Some(script) => Ok(["sh", "-c", script].map(str::to_owned).into()),
+    }
+}
