@@ -1,6 +1,7 @@
 //! The checks, which are pure, and how long their findings linger.
 
 mod bgp;
+mod claims;
 mod encryption;
 mod machines;
 mod members;
@@ -24,7 +25,7 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 14] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 15] = [
         members::check,
         machines::check,
         versions::check,
@@ -36,6 +37,7 @@ pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
         segments::check,
         pods::check,
         rollouts::check,
+        claims::check,
         senders::check,
         tenants::check,
         separation::check,
