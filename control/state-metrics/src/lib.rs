@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backups;
 mod jobs;
 mod kept;
 mod namespaces;
@@ -35,5 +36,6 @@ pub fn write(cache: &Cache, kept: &Kept, page: &mut Page) {
     jobs::write(cache, page);
     networks::write(cache, page);
     volumes::write(cache, page);
+    backups::write(cache, page);
     kept.write(&Vec::from_iter(cache.pods.iter()), page);
 }

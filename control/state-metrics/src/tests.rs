@@ -331,3 +331,28 @@ fn networks_name_their_vpcs_and_services_their_addresses() {
         fairlead_nat_gateway_info{nat_gateway="a",vpc="red",node="n1"} 1"#,
     );
 }
+
+#[test]
+fn each_saved_claim_has_its_last_results() {
+    let claims = json!([
+        {"name": "a", "lastBackupTime": "1970-01-01T00:01:00Z", "bytes": 7, "checkError": "damaged"},
+        {"name": "b", "backupError": "full"},
+    ]);
+    let backup =
+        json!({"metadata": {"namespace": "shop", "name": "all"}, "status": {"claims": claims}});
+    let mut cache = Cache::default();
+    put(&mut cache.volume_backups, patched(backup, &[]));
+    let page = page(&cache).replace(
+        r#"namespace="shop",volumebackup="all",persistentvolumeclaim="#,
+        "",
+    );
+    check_has(
+        &Vec::from_iter(page.lines().map(str::to_owned)),
+        r#"fairlead_volume_backup_last_success_timestamp_seconds{"a"} 60
+        fairlead_volume_backup_last_success_timestamp_seconds{"b"} 0
+        fairlead_volume_backup_size_bytes{"a"} 7
+        fairlead_volume_backup_failing{"a"} 0
+        fairlead_volume_backup_failing{"b"} 1
+        fairlead_volume_backup_check_failing{"a"} 1"#,
+    );
+}
