@@ -7,6 +7,7 @@
 
 mod api;
 mod checks;
+mod disk;
 mod firewall;
 mod goal;
 mod installed;
@@ -25,6 +26,7 @@ use std::{
     fs::{File, TryLockError},
     net::{IpAddr, SocketAddr},
     os::unix::fs::OpenOptionsExt,
+    path::PathBuf,
     process::ExitCode,
 };
 
@@ -53,8 +55,26 @@ enum Command {
     Join(Join),
     /// On a member: make a token, and print the command that joins another machine.
     JoinCommand(JoinCommand),
-    /// Leave the cluster, and delete this machine's pods, volumes and data.
+    /// Leave the cluster, and delete this machine's pods, local volumes and data. A pool keeps its volumes.
     Reset(Reset),
+    /// Manage the disks of this node's pool of volumes.
+    #[command(subcommand)]
+    Disk(DiskCommand),
+}
+
+#[derive(Subcommand)]
+enum DiskCommand {
+    /// Give an empty disk to this node's pool. The first disk creates the pool. A second run only does what is missing.
+    Add(AddDisk),
+}
+
+#[derive(Args)]
+struct AddDisk {
+    /// A disk or a partition that holds nothing, such as /dev/sdb.
+    device: PathBuf,
+    /// The agent's data directory.
+    #[arg(long, value_name = "DIR", default_value = installed::NODE_DIR)]
+    data_dir: PathBuf,
 }
 
 #[derive(Args)]
@@ -203,6 +223,7 @@ async fn run(command: Command) -> Result<()> {
             println!("{}", setup::join_command(&own, member, &ttl, reusable)?);
             Ok(())
         }
+        Command::Disk(DiskCommand::Add(add)) => disk::add(&add),
         Command::Reset(reset) => reset::run(&reset, &installed).await,
     }
 }

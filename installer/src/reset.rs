@@ -16,7 +16,7 @@ use fairlead_files::remove_file_if_any;
 
 use self::{data::Directory, departure::Departure};
 use crate::{
-    Reset,
+    Reset, disk,
     firewall::{self, Step},
     installed::{Installed, MEMBER_DIR, MEMBER_FILE, NODE_DIR, NODE_FILE},
     kubeconfig::Home,
@@ -44,6 +44,7 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
     let departure = Departure::survey(installed, reset.force).await?;
     let cluster = installed.member.as_ref().map(|member| &member.cluster.id);
     let homes = Home::of_callers();
+    let has_pool = Path::new(NODE_DIR).join(disk::MARKER_FILE).exists();
 
     let mut losses = departure.consequences();
     losses.extend(node_losses(installed, &node_dir));
@@ -89,6 +90,11 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
     println!(
         "This machine is in no cluster now. The packages, /etc/fairlead and /var/log/fairlead are as they were."
     );
+    if has_pool {
+        println!(
+            "The pool keeps its volumes. To use it again, run `fairlead disk add` with one of its disks. To delete them, run:\n    vgremove fairlead"
+        );
+    }
     if let Some(name) = left_node {
         println!(
             "The cluster still lists this node. Where you use kubectl, run:\n    kubectl delete node {name}"
