@@ -7,6 +7,7 @@ mod binder;
 mod claim;
 mod ephemeral;
 mod pool_volume;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -15,7 +16,7 @@ use fairlead_objects::Object;
 
 pub(crate) use self::{
     attachment::AttachmentController, binder::Binder, ephemeral::EphemeralController,
-    pool_volume::PoolVolumeController,
+    pool_volume::PoolVolumeController, snapshot::SnapshotController,
 };
 
 /// Names the provisioner that made a volume, and will delete it.

@@ -47,7 +47,9 @@ use crate::{
     signer::Signer,
     sleep::SleepController,
     stateful_set::StatefulSetController,
-    storage::{AttachmentController, Binder, EphemeralController, PoolVolumeController},
+    storage::{
+        AttachmentController, Binder, EphemeralController, PoolVolumeController, SnapshotController,
+    },
     tenant::TenantController,
     tokens::{self, TokenSecrets},
     volume_backup::VolumeBackupController,
@@ -78,6 +80,7 @@ pub(crate) async fn run(
         start(EphemeralController, &context, &mut tasks),
         start(AttachmentController, &context, &mut tasks),
         start(VolumeBackupController, &context, &mut tasks),
+        start(SnapshotController, &context, &mut tasks),
         start(JobController::default(), &context, &mut tasks),
         start(JobPodCleanup, &context, &mut tasks),
         start(CronJobController, &context, &mut tasks),

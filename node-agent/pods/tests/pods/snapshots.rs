@@ -1,5 +1,5 @@
 //! VolumeSnapshots in a whole cluster. The test's CSI driver holds the data, and the test does what the driver's
-//! sidecars and the snapshot controller do: they use nothing but the API.
+//! sidecars do: they use nothing but the API.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -25,8 +25,8 @@ fn cluster_restores_a_claim_from_the_drivers_snapshot() -> Result<()> {
                "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"})
     };
     api.create(&[
-        definition("VolumeSnapshot", "Namespaced"),
-        definition("VolumeSnapshotContent", "Cluster"),
+        json!({"apiVersion": format!("{GROUP}/v1"), "kind": "VolumeSnapshotClass", "metadata": {"name": "driver"},
+               "driver": NAME, "deletionPolicy": "Delete"}),
         json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": NAME}, "spec": {"attachRequired": false}}),
         class("driver", NAME),
         class("local", "local.fairlead.io"),
@@ -39,8 +39,7 @@ fn cluster_restores_a_claim_from_the_drivers_snapshot() -> Result<()> {
     let written = || api.0.ok("exec writer -- /bin/cat /data/file");
     Deadline::seconds(30).wait_for("the file", || Ok((written()? == "before\n").then_some(())))?;
 
-    api.0.ok("wait --for=condition=Established crd --all")?;
-    let spec = json!({"source": {"persistentVolumeClaimName": "original"}});
+    let spec = json!({"volumeSnapshotClassName": "driver", "source": {"persistentVolumeClaimName": "original"}});
     api.create(&[json!({"apiVersion": format!("{GROUP}/v1"), "kind": "VolumeSnapshot", "metadata": {"name": "backup"}, "spec": spec})])?;
     api.take_snapshot(&driver, "backup")?;
     api.0
@@ -122,49 +121,23 @@ impl Api {
         self.create(&[json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec})])
     }
 
-    /// As the snapshot controller and external-snapshotter.
+    /// As external-snapshotter: takes the snapshot that the control plane's content asks for.
     fn take_snapshot(&self, driver: &Driver, name: &str) -> Result<()> {
-        let claim = self.text(
-            &format!("volumesnapshot {name}"),
-            "/spec/source/persistentVolumeClaimName",
-        )?;
-        let volume = self.text(&format!("pvc {claim}"), "/spec/volumeName")?;
-        let handle = self.text(&format!("pv {volume}"), "/spec/csi/volumeHandle")?;
+        let snapshot = format!("volumesnapshot {name}");
+        let content = Deadline::seconds(30).wait_for("the snapshot has a content", || {
+            Ok(self
+                .text(&snapshot, "/status/boundVolumeSnapshotContentName")
+                .ok())
+        })?;
+        let content = format!("volumesnapshotcontent {content}");
+        let handle = self.text(&content, "/spec/source/volumeHandle")?;
         driver.create("snapshot-1", Some(&handle));
-        let spec = json!({"driver": NAME, "source": {"volumeHandle": handle}});
-        self.create(&[json!({"apiVersion": format!("{GROUP}/v1"), "kind": "VolumeSnapshotContent", "metadata": {"name": "content"}, "spec": spec})])?;
-        for (object, status) in [
-            (
-                "volumesnapshotcontent/content",
-                json!({"snapshotHandle": "snapshot-1"}),
-            ),
-            (
-                &format!("volumesnapshot/{name}"),
-                json!({"boundVolumeSnapshotContentName": "content", "readyToUse": true}),
-            ),
-        ] {
-            let patch = json!({"status": status});
-            self.0.ok(&format!(
-                "patch {object} --subresource=status --type=merge -p {patch}"
-            ))?;
-        }
+        let patch = json!({"status": {"snapshotHandle": "snapshot-1", "readyToUse": true}});
+        self.0.ok(&format!(
+            "patch {content} --subresource=status --type=merge -p {patch}"
+        ))?;
         Ok(())
     }
-}
-
-/// The definition of one of external-snapshotter's kinds, without its schema.
-fn definition(kind: &str, scope: &str) -> Value {
-    let plural = format!("{}s", kind.to_lowercase());
-    let approved = json!({"api-approved.kubernetes.io": "https://github.com/kubernetes-csi/external-snapshotter"});
-    let version = json!({
-        "name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
-        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}},
-    });
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": format!("{plural}.{GROUP}"), "annotations": approved},
-        "spec": {"group": GROUP, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]},
-    })
 }
 
 fn claim(name: &str, class: &str, source: &Value) -> Value {
