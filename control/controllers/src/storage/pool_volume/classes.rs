@@ -1,6 +1,9 @@
 //! The classes that come with the first pool. From then on they are the user's, who may change or delete them.
 
-use fairlead_api::storage::{pool::DRIVER, snapshot::VolumeSnapshotClass};
+use fairlead_api::storage::{
+    pool::DRIVER,
+    snapshot::{IS_DEFAULT_CLASS, VolumeSnapshotClass},
+};
 use fairlead_objects::{Cache, ObjectName, WriteError, annotate, annotation};
 use k8s_openapi::{
     api::{core::v1::Namespace, storage::v1::StorageClass},
@@ -38,12 +41,14 @@ pub(super) async fn offer(
         };
         existing_is_fine(context.writer.create(class).await)?;
     }
-    let class = VolumeSnapshotClass {
+    let mut class = VolumeSnapshotClass {
         metadata: named("pool"),
         driver: DRIVER.to_owned(),
         deletion_policy: "Delete".to_owned(),
         ..VolumeSnapshotClass::default()
     };
+    // Each driver has its own default, so this changes nothing for others.
+    annotate(&mut class, IS_DEFAULT_CLASS, "true");
     existing_is_fine(context.writer.create(class).await)?;
     let mark = |stored: &mut Namespace| annotate(stored, CREATED, "true");
     outcome.wrote(context.writer.update_uncounted(&system, None, mark).await?);
