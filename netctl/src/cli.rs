@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::{
     commands::{
         console, doctor, flows, images, import, logs, lvs, observe, suggest, tenants, trace,
-        triggers, upgrade,
+        triggers, upgrade, volumes,
     },
     global::Global,
 };
@@ -45,6 +45,8 @@ pub(crate) enum Command {
     /// Tenants: make a namespace fit for a stranger, list such namespaces, or issue a kubeconfig for one.
     #[command(subcommand)]
     Tenant(tenants::Command),
+    /// Claims: list them, save them, and restore them from their backups. The default verb is `ls`.
+    Volume(Box<volumes::Options>),
     /// Read the pools, BGP objects and policies of MetalLB, Cilium or Calico, and print Fairlead's. Warns of each setting that is lost.
     Import(import::Options),
     /// Print a shell completion script: `source <(netctl completion bash)`.

@@ -23,3 +23,4 @@ pub(crate) mod tenants;
 pub(crate) mod trace;
 pub(crate) mod triggers;
 pub(crate) mod upgrade;
+pub(crate) mod volumes;

@@ -30,6 +30,7 @@ use crate::{
     commands::{
         backends, bgp, console, dns, doctor, drops, flows, http, images, import, logs, lvs,
         networks, nodes, observe, policies, services, suggest, tenants, trace, triggers, upgrade,
+        volumes,
     },
     global::Global,
     source::Source,
@@ -66,6 +67,7 @@ async fn run(Cli { global, command }: Cli) -> anyhow::Result<()> {
         Command::Prefixes(command) => commands::prefixes::run(&global, command).await,
         Command::Trigger(command) => triggers::run(&global, command).await,
         Command::Tenant(command) => tenants::run(&global, command).await,
+        Command::Volume(options) => volumes::run(&global, *options).await,
         Command::Import(options) => import::run(&options, global.output),
         Command::Completion { shell } => manual::complete(shell),
         Command::ManualPages { folder } => manual::write_pages(&folder),

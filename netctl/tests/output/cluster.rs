@@ -96,12 +96,16 @@ fn listen_for_https() -> (Listener, Kubeconfig) {
     (listener, kubeconfig)
 }
 
-/// `replies` are by path. If none has the request's query string, the server ignores it.
+/// `replies` are by path, perhaps after a method. If none has the request's query string, the server ignores it. A
+/// text is sent as it is, and a number is a refusal's status.
 fn serve(listener: Listener, prefix: String, replies: Arc<Value>) -> Server {
     listener.serve(move |request| {
         let target = format!("{prefix}{}", request.uri());
         let path = format!("{prefix}{}", request.uri().path());
-        match replies.get(&target).or(replies.get(&path)) {
+        let by_method = replies.get(format!("{} {path}", request.method()));
+        match by_method.or(replies.get(&target)).or(replies.get(&path)) {
+            Some(Value::String(text)) => reply(200, text.clone()),
+            Some(Value::Number(status)) => reply(status.as_u64().unwrap() as u16, ""),
             Some(body) => reply(200, body.to_string()),
             None => reply(404, ""),
         }

@@ -16,7 +16,8 @@ const KEPT: &str = "\
     minAvailable mountPath name namespace nodeName operator osImage pathType phase podCIDR podCIDRs podIP pods \
     policyTypes port priorityClassName protocol provisioner qosClass reason resourceVersion restartPolicy \
     runtimeClassName schedule schedulerName secretName serviceAccountName sessionAffinity startedAt startTime \
-    status storage storageClassName targetPort topologyKey type uid values volumeName vpc whenUnsatisfiable";
+    status storage storageClassName targetPort topologyKey type uid values volumeName vpc whenUnsatisfiable \
+    backupTime checkSchedule endTime lastAttemptTime lastBackupTime lastCheckTime operation volumeBackupName";
 /// Keys whose values are labels.
 const LABELS: [&str; 4] = ["labels", "matchLabels", "nodeSelector", "selector"];
 /// Maps whose own keys are a user's, and could equal a kept key.

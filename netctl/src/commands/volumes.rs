@@ -1,0 +1,100 @@
+//! `netctl volume`: claims, and their backups.
+
+mod api;
+mod backup;
+mod browse;
+mod list;
+mod restore;
+mod runs;
+
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+use fairlead_api::volume_backup::BackupOperation;
+
+use self::api::Api;
+use crate::{global::Global, source::Source};
+
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// The namespace. Defaults to the context's.
+    #[arg(long, short, global = true)]
+    namespace: Option<String>,
+    #[command(flatten)]
+    scope: list::Scope,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// List the claims with their node, their use and their last backup.
+    #[command(alias = "list")]
+    Ls(list::Scope),
+    /// Save a claim now, and print the backup's id.
+    Backup(backup::Options),
+    /// Read a claim's backups back. Exits with 1 if they are damaged.
+    Check(backup::Options),
+    /// List a claim's backups.
+    Backups(runs::Saved),
+    /// List a directory of a backup.
+    Browse(browse::Options),
+    /// Create a claim from a backup. Never overwrites a claim.
+    Restore(restore::Options),
+}
+
+pub(crate) async fn run(global: &Global, options: Options) -> anyhow::Result<()> {
+    ensure!(
+        global.socket.is_none(),
+        "claims are objects of a cluster: leave out --socket"
+    );
+    let command = options.command.unwrap_or(Command::Ls(options.scope));
+    ensure!(
+        !options.scope.all_namespaces || matches!(command, Command::Ls(_)),
+        "only the list of claims takes -A: name the namespace by -n"
+    );
+    let source = Source::new(global)?;
+    let namespace = options.namespace.as_deref().or(source.namespace());
+    let api = &Api {
+        client: source.control_plane()?,
+        namespace: namespace.unwrap_or("default"),
+    };
+    match command {
+        Command::Ls(scope) => {
+            let is_all = scope.all_namespaces || options.scope.all_namespaces;
+            if !is_all {
+                source.ensure_exists("namespace", api.namespace).await?;
+            }
+            list::run(api, is_all, global).await
+        }
+        Command::Backup(options) => {
+            backup::run(api, BackupOperation::Backup, &options, global).await
+        }
+        Command::Check(options) => backup::run(api, BackupOperation::Check, &options, global).await,
+        Command::Backups(saved) => browse::backups(api, &saved, global).await,
+        Command::Browse(options) => browse::entries(api, &options, global).await,
+        Command::Restore(options) => restore::run(api, &options, global).await,
+    }
+}
+
+/// Formats a size with the units of a claim's request.
+fn size(bytes: u64) -> String {
+    let (mut amount, mut unit) = (bytes as f64, "");
+    for larger in ["Ki", "Mi", "Gi", "Ti"] {
+        if amount >= 1024.0 {
+            (amount, unit) = (amount / 1024.0, larger);
+        }
+    }
+    let amount = format!("{amount:.1}");
+    format!("{}{unit}", amount.trim_end_matches(".0"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_one_decimal_at_most() {
+        let sizes = [0, 100, 1536, 10 << 30, 2048 << 40].map(size);
+        assert_eq!(sizes, ["0", "100", "1.5Ki", "10Gi", "2048Ti"]);
+    }
+}

@@ -1,0 +1,80 @@
+//! Reads and creates typed objects.
+
+use anyhow::Context;
+use fairlead_api::k8s_openapi::Resource;
+use fairlead_client::{Client, Error};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::{objects::List, source::decode};
+
+/// The control plane, and the namespace that a command works in.
+#[derive(Clone, Copy)]
+pub(super) struct Api<'a> {
+    pub(super) client: &'a Client,
+    pub(super) namespace: &'a str,
+}
+
+impl Api<'_> {
+    /// The objects of a namespace, or of the whole cluster.
+    pub(super) async fn list<K: Resource + DeserializeOwned>(
+        &self,
+        namespace: Option<&str>,
+    ) -> anyhow::Result<Vec<K>> {
+        let list = self.client.get(&collection::<K>(namespace)).await;
+        let list = list.with_context(|| format!("ask for {}", K::URL_PATH_SEGMENT))?;
+        Ok(decode::<List<K>>(list)?.items)
+    }
+
+    /// An object of the namespace, if it exists.
+    pub(super) async fn get<K: Resource + DeserializeOwned>(
+        &self,
+        name: &str,
+    ) -> anyhow::Result<Option<K>> {
+        match self.client.get(&self.path::<K>(name)).await {
+            Ok(object) => decode(object).map(Some),
+            Err(Error::Refused { code, .. }) if code == 404 => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("ask for the {} {name}", K::KIND)),
+        }
+    }
+
+    /// Creates an object in the namespace. It needs no `apiVersion` and no `kind`.
+    pub(super) async fn create<K: Resource + DeserializeOwned>(
+        &self,
+        mut object: Value,
+    ) -> anyhow::Result<K> {
+        object["apiVersion"] = json!(K::API_VERSION);
+        object["kind"] = json!(K::KIND);
+        let path = collection::<K>(Some(self.namespace));
+        let created = self.client.post(&path, &object).await;
+        decode(created.with_context(|| format!("create a {}", K::KIND))?)
+    }
+
+    /// The path of an object of the namespace.
+    pub(super) fn path<K: Resource>(&self, name: &str) -> String {
+        format!("{}/{name}", collection::<K>(Some(self.namespace)))
+    }
+}
+
+/// The HTTP status, if the server has refused the request.
+pub(super) fn refusal(error: &anyhow::Error) -> Option<u16> {
+    match error.downcast_ref() {
+        Some(Error::Refused { code, .. }) => Some(code.as_u16()),
+        _ => None,
+    }
+}
+
+/// Takes what the user may not read as missing.
+pub(super) fn if_allowed<T: Default>(answer: anyhow::Result<T>) -> anyhow::Result<T> {
+    match answer {
+        Err(error) if refusal(&error) == Some(403) => Ok(T::default()),
+        answer => answer,
+    }
+}
+
+fn collection<K: Resource>(namespace: Option<&str>) -> String {
+    let root = if K::GROUP.is_empty() { "api" } else { "apis" };
+    let scope = namespace.map(|name| format!("/namespaces/{name}"));
+    let scope = scope.unwrap_or_default();
+    format!("/{root}/{}{scope}/{}", K::API_VERSION, K::URL_PATH_SEGMENT)
+}
