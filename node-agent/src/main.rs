@@ -241,6 +241,12 @@ fn main() -> ExitCode {
             u8::try_from(fairlead_pods::shim_main(&arguments[2..])).unwrap_or(1),
         );
     }
+    if arguments
+        .get(1)
+        .is_some_and(|argument| argument == fairlead_backups::PROCESS_ARGUMENT)
+    {
+        return fairlead_backups::main();
+    }
     if fairlead_pods::is_cni_call() {
         return ExitCode::from(u8::try_from(fairlead_pods::cni_main()).unwrap_or(1));
     }

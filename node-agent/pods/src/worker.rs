@@ -12,6 +12,7 @@ mod events;
 mod eviction;
 mod images;
 mod log_links;
+mod mover;
 mod network;
 mod post_start;
 mod resize;
@@ -42,6 +43,7 @@ use self::creation::Creation;
 pub(crate) use self::desired::{Desired, Termination};
 use self::eviction::Eviction;
 use self::log_links::LogLinks;
+use self::mover::HookServer;
 use self::network::Network;
 use self::post_start::PostStarts;
 use self::resize::Resizing;
@@ -73,6 +75,7 @@ pub(crate) struct Worker {
     volumes: PodVolumes,
     starts: Starts,
     post_starts: PostStarts,
+    hook_server: HookServer,
     stops: Stops,
     superseded: Superseded,
     probes: Probes,
@@ -118,6 +121,7 @@ impl Worker {
             volumes: PodVolumes::new(&cx, &pod, is_of_tenant),
             starts: Starts::default(),
             post_starts: PostStarts::default(),
+            hook_server: HookServer::default(),
             stops: Stops::default(),
             superseded: Superseded::load(&cx),
             probes: Probes::new(
@@ -224,6 +228,9 @@ impl Worker {
                 .get_or_insert_with(|| termination.failure.clone());
         }
         let state = self.observe(&desired).await;
+        self.hook_server
+            .follow(&self.cx, &desired.pod, &state)
+            .await;
         let logs = &self.cx.shared.logs;
         logs.note(&self.cx.log_dir(), &desired.pod, &state.containers);
         let was_over = self.status.is_over(&desired.pod);
@@ -445,6 +452,7 @@ impl Worker {
         let cx = &self.cx;
         let stopped = cx.runtime.stop_sandbox(&cx.uid).await;
         stopped.map_err(|error| error_chain(&error))?;
+        self.hook_server.finish(cx).await;
         Network::detach(cx).await?;
         let removed = cx.runtime.remove_sandbox(&cx.uid).await;
         removed.map_err(|error| error_chain(&error))?;

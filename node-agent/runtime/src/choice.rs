@@ -5,6 +5,7 @@ use std::fs;
 use std::sync::Arc;
 
 use fairlead_api::runtime_class::{EMBEDDED_HANDLERS, HANDLER_ANNOTATION};
+use fairlead_api::volume_backup::mover::is_mover;
 use fairlead_images::Images;
 use futures::future::{join, join_all};
 use k8s_openapi::api::core::v1::Pod;
@@ -45,7 +46,8 @@ impl Runtimes {
         let asked = annotations.and_then(|all| all.get(HANDLER_ANNOTATION));
         let is_embedded = super::read_sandbox(&self.config.pod_run_dir(uid)).is_ok();
         let name = match &recorded {
-            None if is_embedded => None,
+            // No other runtime can start a container without an image.
+            None if is_embedded || is_mover(pod) => None,
             recorded => recorded.as_ref().or(asked).or(self
                 .config
                 .settings

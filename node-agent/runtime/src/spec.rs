@@ -15,6 +15,7 @@ mod user;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use fairlead_api::volume_backup::mover::{DATA_DIR, DESTINATION_DIR, is_mover};
 use fairlead_images::Image;
 use fairlead_podspec::{BindMount, Device, Environment, ReferenceError};
 use fairlead_shim::{IDS, PodCgroups, Users, image_volumes};
@@ -409,6 +410,11 @@ fn mounts(from: &ContainerInputs<'_>, privileged: bool) -> Vec<Value> {
         };
         let mut options = vec!["rbind", propagation, access];
         options.extend(mount.restrictions.iter().map(String::as_str));
+        // A mover is root, and other pods can put links into its claims, also while it works. Through `/proc`, a link
+        // would lead to its own memory, and to files whose modes the whole node shares.
+        if is_mover(from.pod) && [DATA_DIR, DESTINATION_DIR].contains(&mount.target.as_str()) {
+            options.push("nosymfollow");
+        }
         json!({
             "destination": mount.target,
             "type": "bind",

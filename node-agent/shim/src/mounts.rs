@@ -140,6 +140,7 @@ pub(super) fn apply_options(tree: BorrowedFd<'_>, options: &[String]) -> io::Res
         ("nosuid", libc::MOUNT_ATTR_NOSUID),
         ("nodev", libc::MOUNT_ATTR_NODEV),
         ("noexec", libc::MOUNT_ATTR_NOEXEC),
+        ("nosymfollow", libc::MOUNT_ATTR_NOSYMFOLLOW),
     ];
     let attributes = attributes.iter().filter(|(name, _)| has(name));
     sys::restrict_mount(tree, attributes.map(|(_, bit)| bit).sum(), false)?;

@@ -25,6 +25,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairlead_api::storage;
+use fairlead_api::volume_backup::mover::is_mover;
 use fairlead_podspec::LatestObjects;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::OwnedMutexGuard;
@@ -151,7 +152,7 @@ impl Storage {
         let users = self
             .records
             .matching(|other| other.backing == backing && other.pod != uid);
-        if wanted.is_exclusive && !users.is_empty() {
+        if wanted.is_exclusive && !is_mover(pod) && users.iter().any(|other| !other.is_of_mover) {
             return Err(
                 "volume uses the ReadWriteOncePod access mode and is already in use by another pod"
                     .to_owned(),
@@ -165,6 +166,7 @@ impl Storage {
             path,
             is_block: wanted.is_block,
             read_only: wanted.read_only,
+            is_of_mover: is_mover(pod),
         };
         let mut group = wanted.group;
         match &wanted.source {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fairlead_api::volume_backup::mover::is_mover;
 use fairlead_runtime::{PodState, Runtime, port, read_sandbox};
 use fairlead_shim::protocol::Phase;
 use fairlead_stream::Stream;
@@ -91,6 +92,11 @@ impl Pods {
     async fn running_pod(&self, pod: &PodId) -> Result<(Arc<dyn Runtime>, PodState), String> {
         let roster = self.roster.lock().await;
         let entry = roster.workers.get(&pod.uid).filter(|entry| entry.is(pod));
+        if entry.is_some_and(|entry| is_mover(&entry.desired.borrow().pod)) {
+            return Err(
+                "nobody may enter a backup's mover, which runs as root: read its log".to_owned(),
+            );
+        }
         let found = entry.map(|entry| (Arc::clone(&entry.runtime), entry.state.borrow().clone()));
         found
             .filter(|(_, state)| state.alive)

@@ -22,7 +22,7 @@ use super::network::Network;
 use super::runs::Runs;
 use super::volumes::{PodVolumes, sub_paths};
 use super::waits::StartFailure;
-use super::{Context, Desired, disk, env_files};
+use super::{Context, Desired, disk, env_files, mover};
 use crate::logs;
 use crate::pod::WaitReason;
 
@@ -143,6 +143,9 @@ impl Creation<'_> {
         };
         for allocation in grant.allocations {
             add_allocation(allocation, &mut hardware, &mut mounts);
+        }
+        if mover::is_moving(&desired.pod, container) {
+            mounts.extend(mover::mounts(cx));
         }
         make_empty_file(&record.termination_message).map_err(unusable)?;
         self.add_own_mounts(container, record, &mut mounts);

@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 
 use super::events::Events;
 use super::waits::{StartFailure, Waits};
-use super::{Context, Desired};
+use super::{Context, Desired, mover};
 use crate::pod::{BACK_OFF, Wait, WaitReason, next_backoff_s};
 use crate::report::{MESSAGE_BYTES_MAX, shorten};
 use crate::reserve;
@@ -115,6 +115,13 @@ impl Pulls {
         desired: &Desired,
         container: &Container,
     ) -> Result<Option<Arc<Image>>, StartFailure> {
+        if mover::is_moving(&desired.pod, container) {
+            let made = mover::image(cx, container).map_err(|error| StartFailure {
+                reason: WaitReason::NotCreated,
+                message: format!("cannot make the mover's image: {error}"),
+            });
+            return made.map(Some);
+        }
         for mount in container.volume_mounts.as_deref().unwrap_or_default() {
             let spec = desired.pod.spec.as_ref();
             let volumes = spec.and_then(|spec| spec.volumes.as_deref());

@@ -126,6 +126,28 @@ fn bind_mount_options_can_only_restrict() {
 }
 
 #[test]
+fn mover_follows_no_link_in_its_claims() {
+    let mover = fairlead_api::volume_backup::mover::IMAGE;
+    for (image, target, follows_links) in [
+        (mover, "/data", false),
+        (mover, "/destination", false),
+        (mover, "/secret", true),
+        ("shop", "/data", true),
+    ] {
+        let node = Node {
+            binds: vec![BindMount {
+                target: target.to_owned(),
+                ..BindMount::default()
+            }],
+            ..Node::default()
+        };
+        let spec = node.spec(json!({"containers": [{"name": "c", "image": image}]}));
+        let is_barred = spec.unwrap()["mounts"].to_string().contains("nosymfollow");
+        assert_eq!(!is_barred, follows_links, "{image} {target}");
+    }
+}
+
+#[test]
 fn oom_scores_are_kubelets() {
     let asking = |name: &str, memory: &str| json!({"name": name, "resources": {"requests": {"memory": memory}}});
     let of_class = |name: &str| json!({"priorityClassName": name, "priority": 2_000_001_000, "containers": [{"name": "c"}]});

@@ -49,6 +49,9 @@ pub struct Record {
     pub is_block: bool,
     /// Whether containers cannot write to it.
     pub read_only: bool,
+    /// Whether the pod is a backup's mover, which `ReadWriteOncePod` does not count.
+    #[serde(default)]
+    pub(super) is_of_mover: bool,
 }
 
 /// The directory of the records. Agents up to version 0.2 have their mount points there too.

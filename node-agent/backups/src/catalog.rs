@@ -1,0 +1,163 @@
+//! The backups of a repository, and the tags that say what they hold.
+
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use crate::restic::Restic;
+
+/// The name of a block volume's content within its backup.
+pub(crate) const IMAGE_FILE: &str = "volume.img";
+
+/// What a backup holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// A volume's files. So does a backup that a person has made with restic.
+    Files,
+    /// A volume without files. restic refuses to save nothing, so the backup has one file, which is never restored.
+    Empty,
+    /// A device, as [`IMAGE_FILE`].
+    Block,
+    /// A command's output, which belongs at this path within the volume.
+    Output(String),
+}
+
+impl Content {
+    pub(crate) fn tag(&self) -> String {
+        match self {
+            Self::Files => "files".to_owned(),
+            Self::Empty => "empty".to_owned(),
+            Self::Block => "block".to_owned(),
+            Self::Output(path) => format!("file={path}"),
+        }
+    }
+
+    /// The name of the backup's only file, if restic reads it from its input.
+    pub(crate) fn file_name(&self) -> Option<&str> {
+        match self {
+            Self::Files => None,
+            Self::Empty => Some("empty"),
+            Self::Block => Some(IMAGE_FILE),
+            Self::Output(path) => path.rsplit('/').next(),
+        }
+    }
+}
+
+/// The owner and the mode of a volume's root, which restic does not save.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Root {
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) mode: u32,
+}
+
+impl Root {
+    pub(crate) fn tag(self) -> String {
+        format!("root={}:{}:{:o}", self.uid, self.gid, self.mode)
+    }
+
+    fn of_tag(tag: &str) -> Option<Self> {
+        let mut parts = tag.strip_prefix("root=")?.split(':');
+        Some(Self {
+            uid: parts.next()?.parse().ok()?,
+            gid: parts.next()?.parse().ok()?,
+            mode: u32::from_str_radix(parts.next()?, 8).ok()?,
+        })
+    }
+}
+
+/// One backup, as `restic snapshots` lists it.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Backup {
+    pub(crate) id: String,
+    pub(crate) short_id: String,
+    pub(crate) time: Timestamp,
+    tags: Option<Vec<String>>,
+}
+
+impl Backup {
+    /// All backups, the oldest first.
+    pub(crate) async fn list(restic: &Restic) -> Result<Vec<Self>, String> {
+        restic.open().await?;
+        let listed: Option<Vec<Self>> = restic.ask(&["snapshots", "--json", "--no-lock"]).await?;
+        let mut all = listed.unwrap_or_default();
+        all.sort_by_key(|backup| backup.time);
+        Ok(all)
+    }
+
+    /// `wanted` is an id, a time, or empty for the newest.
+    pub(crate) async fn find(restic: &Restic, wanted: &str) -> Result<Self, String> {
+        choose(Self::list(restic).await?, wanted)
+    }
+
+    pub(crate) fn content(&self) -> Content {
+        let mut tags = self.tags.iter().flatten();
+        let content = tags.find_map(|tag| match tag.as_str() {
+            "empty" => Some(Content::Empty),
+            "block" => Some(Content::Block),
+            tag => Some(Content::Output(tag.strip_prefix("file=")?.to_owned())),
+        });
+        content.unwrap_or(Content::Files)
+    }
+
+    pub(crate) fn root(&self) -> Option<Root> {
+        self.tags.iter().flatten().find_map(|tag| Root::of_tag(tag))
+    }
+}
+
+fn choose(oldest_first: Vec<Backup>, wanted: &str) -> Result<Backup, String> {
+    let until = wanted.parse::<Timestamp>().ok();
+    let chosen = oldest_first.into_iter().rfind(|backup| match until {
+        // Lists show whole seconds.
+        Some(until) => backup.time.as_second() <= until.as_second(),
+        None => backup.id.starts_with(wanted),
+    });
+    chosen.ok_or_else(|| {
+        let which = match until {
+            Some(until) => format!("from {until} or earlier"),
+            None if wanted.is_empty() => "yet".to_owned(),
+            None => wanted.to_owned(),
+        };
+        format!("the repository has no backup {which}: `netctl volume backups` lists them")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn backup(id: &str, time: &str, tags: &[String]) -> Backup {
+        from_value(json!({"id": id, "short_id": &id[..8], "time": time, "tags": tags})).unwrap()
+    }
+
+    #[test]
+    fn backup_is_chosen_by_id_or_time() {
+        for (wanted, expected) in [
+            ("", Some("bbbbbbbb")),
+            ("aaaaaaaa", Some("aaaaaaaa")),
+            ("2030-01-01T12:00:00Z", Some("aaaaaaaa")),
+            ("2030-01-01T11:59:59Z", None),
+            ("cccccccc", None),
+        ] {
+            let all = vec![
+                backup("aaaaaaaa11", "2030-01-01T13:00:00.661866258+01:00", &[]),
+                backup("bbbbbbbb22", "2030-01-02T12:00:00Z", &[]),
+            ];
+            let chosen = choose(all, wanted).ok().map(|backup| backup.short_id);
+            assert_eq!(chosen.as_deref(), expected, "{wanted}");
+        }
+    }
+
+    #[test]
+    fn tags_bring_back_the_content_and_the_root() {
+        let (uid, gid, mode) = (999, 7, 0o2750);
+        let root = Root { uid, gid, mode };
+        let output = Content::Output("restore/dump.sql".to_owned());
+        for content in [Content::Files, Content::Empty, Content::Block, output] {
+            let tags = ["series=a".to_owned(), content.tag(), root.tag()];
+            let listed = backup("aaaaaaaa", "2030-01-01T12:00:00Z", &tags);
+            assert_eq!((listed.content(), listed.root()), (content, Some(root)));
+        }
+    }
+}

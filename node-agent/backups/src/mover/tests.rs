@@ -1,0 +1,188 @@
+//! The mover with the real restic, and a directory as its destination. Each of restic's commands takes half a second to
+//! derive its key, so these tests belong to the long suite.
+
+use std::future::pending;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use fairlead_api::volume_backup::mover::{Hooks, Line};
+use serde_json::{Value, from_value, json};
+use tempfile::TempDir;
+use tokio::net::UnixListener;
+
+use super::*;
+use crate::hook::{SOCKET, send_end, send_output};
+
+/// The volumes of a mover's pod.
+struct Pod {
+    places: Places,
+    _root: TempDir,
+}
+
+impl Pod {
+    fn new() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let places = Places::below(root.path().to_str().unwrap());
+        for dir in ["data/lost+found", "dev", "secret", "tmp", "run/hooks"] {
+            fs::create_dir_all(root.path().join(dir)).unwrap();
+        }
+        fs::write(root.path().join("secret/RESTIC_PASSWORD"), "right").unwrap();
+        Self {
+            places,
+            _root: root,
+        }
+    }
+
+    fn file(&self, path: &str) -> PathBuf {
+        Path::new(&self.places.data).join(path)
+    }
+
+    fn in_repository(&self, path: &str) -> Vec<PathBuf> {
+        let dir = Path::new(&self.places.destination).join("shop/data");
+        let entries = fs::read_dir(dir.join(path)).unwrap();
+        entries.map(|entry| entry.unwrap().path()).collect()
+    }
+
+    fn replace_volume(&self) {
+        fs::remove_dir_all(&self.places.data).unwrap();
+        fs::create_dir(&self.places.data).unwrap();
+    }
+
+    async fn perform(&self, task: &Task) -> Result<Outcome, String> {
+        perform(task, &self.places, pending()).await
+    }
+}
+
+fn task(work: Value) -> Task {
+    let destination = json!({"directory": {"claimName": "nas"}});
+    let task = json!({"destination": destination, "repository": "shop/data", "isBlock": false, "work": work});
+    from_value(task).unwrap()
+}
+
+fn backup(series: &str) -> Task {
+    task(json!({"Backup": {"series": series, "exclude": ["data", "/top"], "keep": {"last": 1}}}))
+}
+
+fn restore(backup: &str) -> Task {
+    task(json!({"Restore": {"backup": backup}}))
+}
+
+fn check_error(result: Result<Outcome, String>, expected: &str) {
+    let error = result.unwrap_err();
+    assert!(error.contains(expected), "{error}");
+}
+
+#[test]
+fn any_error_fits_into_a_termination_message() {
+    for piece in ["\"", "\u{1}", "é", "€a"] {
+        let error = piece.repeat(5000);
+        let written = message(Outcome {
+            error,
+            ..Outcome::default()
+        });
+        assert!(written.len() <= 4096, "{piece}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
+async fn files_come_back_and_an_empty_successor_displaces_none() {
+    let pod = Pod::new();
+    check_error(pod.perform(&restore("")).await, "there is no backup at");
+    fs::create_dir(pod.file("sub")).unwrap();
+    for path in ["top", "sub/top", "sub/data"] {
+        fs::write(pod.file(path), path).unwrap();
+    }
+    chown(pod.file("sub/top"), Some(7), Some(8)).unwrap();
+    chown(pod.file(""), Some(9), Some(9)).unwrap();
+    fs::set_permissions(pod.file(""), fs::Permissions::from_mode(0o2750)).unwrap();
+    pod.perform(&backup("old")).await.unwrap();
+    let saved = pod.perform(&backup("old")).await.unwrap();
+    assert_eq!((saved.bytes, saved.warning.as_str()), (7, ""));
+
+    pod.replace_volume();
+    assert_eq!(pod.perform(&backup("new")).await.unwrap().warning, "");
+    assert_eq!(pod.in_repository("snapshots").len(), 2);
+    pod.perform(&restore("")).await.unwrap();
+    assert_eq!(fs::read_dir(pod.file("")).unwrap().count(), 0);
+
+    let time = saved.backup_time.unwrap().0.to_string();
+    let restored = pod.perform(&restore(&time)).await.unwrap();
+    assert_eq!(restored.backup, saved.backup);
+    let [root, file] = ["", "sub/top"].map(|path| pod.file(path).metadata().unwrap());
+    assert_eq!((root.uid(), root.mode() & 0o7777), (9, 0o2750));
+    assert_eq!((file.uid(), file.gid()), (7, 8));
+    assert!(!pod.file("top").exists() && !pod.file("sub/data").exists());
+
+    let restic = Restic::new(&restore(""), &pod.places).unwrap();
+    let mut paths = Vec::new();
+    let note = |line: &Line| {
+        if let Line::Entry { path, .. } = line {
+            paths.push(path.clone());
+        }
+    };
+    let browsed = answer::browse(&restic, &saved.backup, "sub/", note).await;
+    browsed.unwrap();
+    assert_eq!(paths, ["/sub/top"]);
+    let absent = task(json!({"Browse": {"backup": saved.backup, "path": "/top"}}));
+    check_error(pod.perform(&absent).await, "has no /top");
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
+async fn dump_is_saved_only_if_it_is_whole() {
+    let pod = Pod::new();
+    let listener = UnixListener::bind(Path::new(&pod.places.hooks).join(SOCKET)).unwrap();
+    let mut dump = backup("a");
+    dump.hooks = Some(Hooks {
+        dump: vec!["pg_dump".to_owned()],
+        dump_file: "restore/dump.sql".to_owned(),
+        ..Hooks::default()
+    });
+    // More than a pipe holds, so that restic has begun when the command fails.
+    let rows = vec![b'r'; 1 << 20];
+    for (output, end, expected) in [
+        (&rows[..], Some(Ok(())), ""),
+        (&rows[1..], Some(Err("code 1".to_owned())), "code 1"),
+        (&rows[1..], None, "may have restarted"),
+        (&rows[..0], Some(Ok(())), "nothing to save"),
+    ] {
+        let node = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            assert_eq!(Hook::receive(&mut socket).await.unwrap(), Hook::Dump);
+            send_output(&mut socket, output).await.unwrap();
+            if let Some(end) = end {
+                send_end(&mut socket, end).await.unwrap();
+            }
+        };
+        let (result, ()) = tokio::join!(pod.perform(&dump), node);
+        if expected.is_empty() {
+            result.unwrap();
+        } else {
+            check_error(result, expected);
+        }
+        assert_eq!(pod.in_repository("snapshots").len(), 1, "{expected}");
+        assert!(pod.in_repository("locks").is_empty(), "{expected}");
+    }
+    let restored = pod.perform(&restore("")).await.unwrap();
+    assert!(restored.warning.contains("must load"));
+    assert!(fs::read(pod.file("restore/dump.sql")).unwrap() == rows);
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
+async fn device_comes_back_only_onto_one_that_is_large_enough() {
+    let pod = Pod::new();
+    let content = Vec::from_iter((0..3_000_000_u32).map(|index| (index % 251) as u8));
+    fs::write(&pod.places.device, &content).unwrap();
+    let (mut save, mut fill) = (backup("a"), restore(""));
+    save.is_block = true;
+    pod.perform(&save).await.unwrap();
+    check_error(pod.perform(&fill).await, "volumeMode: Block");
+    fill.is_block = true;
+    fs::write(&pod.places.device, "small").unwrap();
+    check_error(pod.perform(&fill).await, "use a larger claim");
+    fs::write(&pod.places.device, vec![1; content.len()]).unwrap();
+    pod.perform(&fill).await.unwrap();
+    assert!(fs::read(&pod.places.device).unwrap() == content);
+}
