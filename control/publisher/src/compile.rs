@@ -6,6 +6,7 @@ mod endpoints;
 mod fitting;
 mod input;
 mod manual_slices;
+mod pools;
 mod ports;
 mod referrers;
 mod sctp;

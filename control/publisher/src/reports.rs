@@ -3,6 +3,7 @@
 
 mod encryption;
 mod mirrors;
+mod pools;
 mod proxy;
 mod storage;
 mod uplinks;

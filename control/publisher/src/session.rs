@@ -279,6 +279,7 @@ async fn write(
         Message::PodStatus(status) => reports.pod_status(&status).await,
         Message::PodGone(gone) => reports.pod_gone(&gone).await,
         Message::VolumeStatus(status) => reports.volume_status(&status).await,
+        Message::PoolReport(report) => reports.pool_report(&report.json).await,
         Message::NodeStorage(storage) => reports.node_storage(&storage).await,
         Message::StaticPods(pods) => reports.static_pods(&pods).await,
         Message::ProxyStatus(status) => reports.proxy_status(shared, status).await,

@@ -306,6 +306,11 @@ fn concerns_nodes(change: &Change) -> bool {
         | Changed::VpcPeering(_)
         | Changed::NatGateway(_)
         | Changed::FloatingIp(_) => true,
+        Changed::PoolVolume(_) => true,
+        Changed::StoragePool(delta) => {
+            let (before, now) = (delta.previous.as_ref(), delta.current.as_ref());
+            before.map(|pool| &pool.spec) != now.map(|pool| &pool.spec)
+        }
         Changed::Lease(delta) => delta
             .sides()
             .any(|lease| announcements::is_announcement(lease)),

@@ -11,7 +11,7 @@ use fairlead_proto::octets;
 use fairlead_store::Key;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 
-use super::{fitting, input::Input, storage};
+use super::{fitting, input::Input, pools, storage};
 use crate::{
     keys::{PodAddress, PodKey},
     networks::Networks,
@@ -46,6 +46,7 @@ pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String
         .filter_map(|pod| pod.spec.as_ref()?.node_name.clone());
     nodes
         .chain(storage::nodes_with_changes(before, now))
+        .chain(pools::nodes_with_changes(before, now))
         .collect()
 }
 
@@ -97,6 +98,12 @@ pub(super) fn compile_node(
     // Inserting sorted keys one by one would leave the tree's nodes half empty.
     workload.pods = BTreeMap::from_iter(pods);
     let mut references = BTreeSet::new();
+    let assignments = pools::assignments(input.cache, &name);
+    if !assignments.is_empty() {
+        // The node gets only what is derived from the key.
+        references.insert(pools::key_place());
+        workload.objects.extend(assignments);
+    }
     for object in referenced {
         let key = references::store_key(&object);
         if let Some(json) = input.cache.others.get(&key) {

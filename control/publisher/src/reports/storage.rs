@@ -35,7 +35,7 @@ impl Reports {
     }
 
     /// A refused write must not end the session: the next one would repeat it.
-    fn done_or_refused(&self, written: Result<(), WriteError>) -> Result<(), Error> {
+    pub(super) fn done_or_refused(&self, written: Result<(), WriteError>) -> Result<(), Error> {
         if let Err(WriteError::Refused(status)) = &written {
             warn!(
                 node = self.node,
