@@ -125,7 +125,7 @@ impl Mover<'_> {
             "name": CONTAINER, "image": IMAGE, "env": [{"name": TASK_VARIABLE, "value": task}],
             "terminationMessagePolicy": "FallbackToLogsOnError", "resources": resources(settings),
             "securityContext": {
-                "runAsUser": 0, "runAsGroup": 0, "allowPrivilegeEscalation": false,
+                "runAsUser": 0, "runAsGroup": 0, "allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
                 "seccompProfile": {"type": "RuntimeDefault"}, "capabilities": {"drop": ["ALL"], "add": rights},
             },
         })

@@ -367,6 +367,7 @@ fn mover_of_live_files_runs_beside_the_application_and_only_reads() {
     let written = json!(pod.spec);
     let container = &written["containers"][0];
     assert_eq!(written["nodeName"], "n1");
+    assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], true);
     assert_eq!(
         container["volumeMounts"][2],
         json!({"name": "data", "mountPath": "/data", "readOnly": true})
