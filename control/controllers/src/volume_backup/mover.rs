@@ -6,11 +6,11 @@ use fairlead_api::{
         DEFAULT_MEMORY_LIMIT, VolumeBackup, VolumeBackupRun,
         mover::{
             CONTAINER, DATA_DEVICE, DATA_DIR, DESTINATION_DIR, Hooks, IMAGE, LABEL, Outcome,
-            SCRATCH_DIR, SECRET_DIR, TASK_VARIABLE, Task, Work,
+            SCRATCH_DIR, SECRET_DIR, TASK_VARIABLE, Task, Work, is_mover,
         },
     },
 };
-use fairlead_objects::{Cache, Object, StoredSpec, pod_state};
+use fairlead_objects::{Cache, Object, ObjectName, StoredSpec, pod_state};
 use k8s_openapi::api::core::v1::{ContainerState, PersistentVolumeClaim, Pod};
 use serde_json::{Value, json};
 
@@ -18,6 +18,7 @@ use super::{
     parts,
     plan::{Plan, Write},
 };
+use crate::tenant::is_tenant;
 
 /// Why a run has failed whose pod is gone, or is going.
 pub(super) const DELETED: &str = "its pod was deleted or evicted before the work was done";
@@ -35,7 +36,7 @@ pub(super) struct Mover<'a> {
     pub(super) place: Place<'a>,
 }
 
-/// A mover that has no choice of nodes tolerates the taints that keep new pods away.
+/// A mover that has no choice of nodes gets [`tolerations`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place<'a> {
     Anywhere,
@@ -64,7 +65,14 @@ impl Mover<'_> {
         run: &VolumeBackupRun,
         settings: &VolumeBackup,
     ) -> Result<(), String> {
-        let (mut spec, mut container) = (self.bare_spec(), self.bare_container(run, settings));
+        let mut spec = json!({
+            "restartPolicy": "Never", "terminationGracePeriodSeconds": GRACE_SECONDS,
+            "automountServiceAccountToken": false, "enableServiceLinks": false,
+        });
+        if self.place != Place::Anywhere {
+            spec["tolerations"] = tolerations(plan, run);
+        }
+        let mut container = self.bare_container(run, settings);
         let is_hold = self.work == Work::Hold;
         if is_hold {
             container["readinessProbe"] =
@@ -94,17 +102,6 @@ impl Mover<'_> {
         let pod = pod.expect("it has the fields of a pod");
         plan.writes.push(Write::CreatePod(pod));
         Ok(())
-    }
-
-    fn bare_spec(&self) -> Value {
-        let mut spec = json!({
-            "restartPolicy": "Never", "terminationGracePeriodSeconds": GRACE_SECONDS,
-            "automountServiceAccountToken": false, "enableServiceLinks": false,
-        });
-        if self.place != Place::Anywhere {
-            spec["tolerations"] = json!([{"operator": "Exists", "effect": "NoSchedule"}]);
-        }
-        spec
     }
 
     fn bare_container(&self, run: &VolumeBackupRun, settings: &VolumeBackup) -> Value {
@@ -241,6 +238,18 @@ fn state(pod: &Pod) -> Option<&ContainerState> {
         .find(|it| it.name == CONTAINER)?
         .state
         .as_ref()
+}
+
+/// A tenant can name any node in its claim. So its mover tolerates only what admission has allowed a pod of that claim.
+fn tolerations(plan: &Plan<'_>, run: &VolumeBackupRun) -> Value {
+    let cache = plan.cache;
+    let home = cache.namespaces.get(&ObjectName::cluster(plan.namespace));
+    if home.is_none_or(|home| !is_tenant(home)) {
+        return json!([{"operator": "Exists", "effect": "NoSchedule"}]);
+    }
+    let claim = ObjectName::new(plan.namespace, &run.spec.claim_name);
+    let user = cache.pods_using(&claim).find(|pod| !is_mover(pod));
+    json!(user.and_then(|pod| pod.spec.as_ref()?.tolerations.as_ref()))
 }
 
 fn is_block(claim: &PersistentVolumeClaim) -> bool {

@@ -7,6 +7,7 @@ use control_fixtures::{
 };
 use fairlead_api::{
     storage::{self, SELECTED_NODE, local::FAILED_NODES},
+    tenancy::TENANT,
     volume_backup::{
         AFTER, BEFORE, COMMAND, COMMAND_FILE, CONTAINER, ClaimBackups, RESTORE_AT_ONCE,
         RESTORE_BACKUP, VOLUME, VolumeBackupRun, mover::Work,
@@ -505,6 +506,30 @@ fn claim_gets_its_volume_only_when_it_is_full() {
         &shop.events,
         "Restored: restored the backup 0123abcd of shop/data",
     );
+}
+
+#[test]
+fn tenants_mover_tolerates_no_more_than_the_claims_pod() {
+    let own = json!([{"key": "shop", "operator": "Exists"}]);
+    let all = json!([{"operator": "Exists", "effect": "NoSchedule"}]);
+    for (tenant, has_pod, expected) in [
+        ("false", false, all),
+        ("true", false, Value::Null),
+        ("true", true, own.clone()),
+    ] {
+        let mut shop = Shop::restoring(json!({}));
+        let home = json!({"metadata": {"name": "shop", "labels": {TENANT: tenant}}});
+        put(&mut shop.cache.namespaces, patched(home, &[]));
+        if has_pod {
+            shop.add_application(spec(json!({"tolerations": own})));
+        }
+        let selected = annotated(json!({SELECTED_NODE: "n2"}));
+        patch(&mut shop.cache.persistent_volume_claims, "data", selected);
+        shop.settle();
+        let mover = shop.pod(&format!("mover-{}", shop.only_open_run()));
+        let written = json!(mover.unwrap().spec);
+        assert_eq!(written["tolerations"], expected);
+    }
 }
 
 #[test]
