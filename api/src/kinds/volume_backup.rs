@@ -64,7 +64,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let mut errors = metadata(new, old, names::dns_1123_label);
     let spec = Part::<VolumeBackupSpec>::spec(new);
     at!(spec.claim_selector).selector(&mut errors);
-    errors.extend(at!(spec.schedule).follows(schedule_rule));
+    errors.extend(at!(spec.schedule).follows(short_schedule_rule));
     errors.extend(at!(spec.time_zone).follows(zone_rule));
     check_destination(&at!(spec.destination), &mut errors);
     errors.extend(at!(spec.secret_name).required_name(names::dns_1123_subdomain));
@@ -74,7 +74,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     for pattern in exclude.items() {
         errors.extend(pattern.required_name(line_rule));
     }
-    errors.extend(at!(spec.check_schedule).follows(schedule_rule));
+    errors.extend(at!(spec.check_schedule).follows(short_schedule_rule));
     errors.extend(at!(spec.check_percent).between(0, 100));
     errors.extend(at!(spec.timeout_seconds).between(1, 30 * 86_400));
     for limit in given(each!(spec: memory_limit, cpu_limit)) {
@@ -114,6 +114,11 @@ fn check_retention(keep: &Part<'_, BackupRetention>, errors: &mut Vec<FieldError
         errors.push(keep.required("set a rule such as daily: 7, or leave keep out to keep all"));
     }
     errors.extend(rules.iter().filter_map(|rule| rule.between(1, 10_000)));
+}
+
+/// The leader parses it for each claim, whenever one of the namespace changes.
+fn short_schedule_rule(schedule: &str) -> Option<String> {
+    line_rule(schedule).or_else(|| schedule_rule(schedule))
 }
 
 fn bucket_rule(url: &str) -> Option<String> {
@@ -159,6 +164,7 @@ mod tests {
             (json!({}), ""),
             (json!({"schedule": "@daily", "timeZone": "Europe/Rome", "keep": {"daily": 7}, "cpuLimit": "500m"}), ""),
             (json!({"schedule": "daily", "timeZone": "Mars", "checkSchedule": "* *"}), "schedule timeZone checkSchedule"),
+            (json!({"schedule": format!("{}0 * * * *", "0,".repeat(512))}), "schedule"),
             (json!({"destination": null, "secretName": null}), "destination secretName"),
             (json!({"destination": both}), "destination.directory"),
             (json!({"destination": {"s3": {"url": "https://b.s3.example"}}}), "destination.s3.url"),
