@@ -1,6 +1,7 @@
 //! `fairlead-control backup`, and a running member's part in backups.
 
 mod kit;
+mod lost_site;
 mod restore;
 mod schedule;
 mod service;
@@ -68,6 +69,9 @@ pub(crate) struct Restore {
     /// If the data directory holds a stopped member of the same cluster, move that member's files aside.
     #[arg(long)]
     replace: bool,
+    /// All nodes are gone, with their disks: forget them, and restore the claims from their VolumeBackups.
+    #[arg(long)]
+    lost_site: bool,
 }
 
 /// A backup that was read to its end.

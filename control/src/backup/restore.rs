@@ -11,7 +11,7 @@ use fairlead_store::{Limits, MemberId, Timing};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Restore, Settings, Verified};
+use super::{Restore, Settings, Verified, lost_site};
 use crate::{
     certificates::Authorities,
     config::{API_PORT, Config, Layout, Member},
@@ -59,6 +59,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
         fs::remove_dir_all(&staged)
             .with_context(|| format!("cannot remove {}", staged.display()))?;
     }
+    let losses = restore.lost_site.then(|| lost_site::rewrite(&mut entries));
     let revision = head.restored_revision(Timestamp::now());
     fairlead_store::restore(store, keys, entries, revision).await?;
 
@@ -76,6 +77,9 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
     authorities.write_admin(&layout.admin_kubeconfig(), &server)?;
     layout.save_config(config)?;
 
+    for loss in losses.iter().flatten() {
+        eprintln!("The claim {loss}");
+    }
     eprintln!(
         "The cluster is restored to {:.0}, with {} objects. Stop all its former members for good. Then start this one:\n\
          \x20   fairlead-control run --data-dir {}",
@@ -83,6 +87,9 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
         head.objects,
         data_dir.display(),
     );
+    if restore.lost_site {
+        eprintln!("It has no nodes. Join new ones, and follow the claims by `netctl volume -A`.");
+    }
     if let Err(error) = Settings::of(&config.options, &config.member, data_dir) {
         let file = layout.config();
         eprintln!("First fix the options in {}: {error:#}", file.display());
@@ -222,7 +229,9 @@ mod tests {
         assert_eq!(read(&layout.config()).unwrap(), foreign);
 
         fs::write(layout.config(), &first).unwrap();
-        restore_sample(data_dir, "--replace").await.unwrap();
+        restore_sample(data_dir, "--replace --lost-site")
+            .await
+            .unwrap();
         let second = layout.load_config().unwrap().cluster.id;
         assert!(second.starts_with("sample+") && !first.contains(&second));
         let mut files = data_dir.read_dir().unwrap().map(|file| file.unwrap());
