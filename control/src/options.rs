@@ -118,6 +118,9 @@ options! {
         /// The bucket's region [default: us-east-1].
         #[arg(long, value_name = "REGION")]
         backup_s3_region: Option<String>,
+        /// Send requests to BUCKET.HOST, for a server that takes no bucket in the path [default: false].
+        #[arg(long, value_name = "BOOL")]
+        backup_s3_virtual_hosted: Option<bool>,
         /// The authority that signs the S3 server's certificate [default: the machine's authorities].
         #[arg(long, value_name = "FILE")]
         backup_s3_ca_file: Option<PathBuf>,

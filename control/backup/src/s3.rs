@@ -2,7 +2,9 @@
 
 mod signature;
 
-use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs::File, io, net::IpAddr, os::unix::fs::FileExt, path::Path, sync::Arc, time::Duration,
+};
 
 use bytes::Bytes;
 use fairlead_outbound::{Destination, Endpoint, Outbound, Target, Tls, Trust};
@@ -44,12 +46,24 @@ pub enum UploadError {
     },
 }
 
+impl UploadError {
+    /// Whether Object Lock has refused. Its code is that of a missing right, so only the server's words tell.
+    fn is_lock(&self) -> bool {
+        let Self::Request { why, .. } = self else {
+            return false;
+        };
+        let why = why.to_lowercase();
+        let signs = ["object lock", "objectlock", "worm protected"];
+        signs.iter().any(|sign| why.contains(sign))
+    }
+}
+
 /// A folder in a bucket.
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    /// Its path is `/BUCKET`.
+    /// Its path is `/BUCKET`, or empty if the host names the bucket.
     target: Target,
-    /// As in the URL. The signature covers it.
+    /// The header `host`. The signature covers it.
     host: String,
     /// Empty, or ends in `/`.
     folder: String,
@@ -64,22 +78,35 @@ struct Session<'a> {
 }
 
 impl Bucket {
-    /// Reads `http[s]://HOST[:PORT]/BUCKET[/FOLDER]`.
+    /// Reads `http[s]://HOST[:PORT]/BUCKET[/FOLDER]`. With `is_virtual_hosted`, requests go to `BUCKET.HOST`.
     ///
     /// # Errors
     /// A sentence that says what the URL must be.
-    pub fn parse(url: &str, region: &str, trust: Trust) -> Result<Self, &'static str> {
+    pub fn parse(
+        url: &str,
+        region: &str,
+        trust: Trust,
+        is_virtual_hosted: bool,
+    ) -> Result<Self, &'static str> {
         const FORM: &str = "must be https://HOST[:PORT]/BUCKET[/FOLDER]";
         let url: Uri = url.parse().map_err(|_| FORM)?;
         let authority = url.authority().ok_or(FORM)?;
-        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        let path = url.path().trim_matches('/');
+        let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
+        let server = authority.host().trim_matches(['[', ']']);
+        let (subdomain, root) = match is_virtual_hosted {
+            true if server.parse::<IpAddr>().is_ok() => {
+                return Err("must have a host name, if requests name the bucket there");
+            }
+            true => (format!("{bucket}."), String::new()),
+            false => (String::new(), format!("/{bucket}")),
+        };
+        let host = format!("{subdomain}{server}");
         let (tls, port) = match url.scheme_str() {
             Some("https") => (Some(Tls::new(host.clone(), trust)), 443),
             Some("http") => (None, 80),
             _ => return Err(FORM),
         };
-        let path = url.path().trim_matches('/');
-        let (bucket, folder) = path.split_once('/').unwrap_or((path, ""));
         if bucket.is_empty() || url.query().is_some() || authority.as_str().contains('@') {
             return Err(FORM);
         }
@@ -93,9 +120,9 @@ impl Bucket {
             target: Target {
                 destination: Destination::Endpoint(Endpoint::Direct { host, port }),
                 tls,
-                path: format!("/{bucket}"),
+                path: root,
             },
-            host: authority.to_string(),
+            host: format!("{subdomain}{authority}"),
             folder: match folder {
                 "" => String::new(),
                 folder => format!("{folder}/"),
@@ -110,9 +137,10 @@ impl Bucket {
     }
 
     /// Uploads the backup `name` of a directory, and then removes the series' expired backups from the bucket.
+    /// Returns the error of a removal that Object Lock has refused. The next upload tries again.
     ///
     /// # Errors
-    /// A request fails. Repeating the call is safe.
+    /// Another request fails. Repeating the call is safe.
     pub fn upload<'a>(
         &'a self,
         outbound: &'a Outbound,
@@ -120,7 +148,7 @@ impl Bucket {
         series: &'a Series,
         directory: &'a Path,
         name: &'a str,
-    ) -> BoxFuture<'a, Result<(), UploadError>> {
+    ) -> BoxFuture<'a, Result<Option<UploadError>, UploadError>> {
         let session = Session {
             bucket: self,
             outbound,
@@ -131,11 +159,16 @@ impl Bucket {
             let file = in_background(move || opener::open(&path)).await?;
             session.put(name, Arc::new(file)).await?;
             let names = session.list(series.prefix()).await?;
+            let mut locked = None;
             for old in series.expired(&names, name) {
                 let none = Payload::default();
-                session.call(Method::DELETE, Some(old), &[], none).await?;
+                match session.call(Method::DELETE, Some(old), &[], none).await {
+                    Ok(_) => {}
+                    Err(error) if error.is_lock() => locked = Some(error),
+                    Err(error) => return Err(error),
+                }
             }
-            Ok(())
+            Ok(locked)
         })
     }
 }
@@ -205,6 +238,8 @@ impl Session<'_> {
         let mut target = self.bucket.target.clone();
         if let Some(name) = name {
             target.path += &format!("/{}{name}", self.bucket.folder);
+        } else if target.path.is_empty() {
+            target.path.push('/');
         }
         let query = signature::query(query);
         let unsigned = Unsigned {
@@ -276,7 +311,7 @@ mod tests {
 
     #[test]
     fn url_names_server_bucket_and_folder() {
-        let parse = |url| Bucket::parse(url, "r", Trust::System);
+        let parse = |url| Bucket::parse(url, "r", Trust::System, false);
         for (url, expected) in [
             (
                 "https://s3.test/b",
@@ -302,8 +337,42 @@ mod tests {
     }
 
     #[test]
+    fn virtual_host_has_the_bucket_and_the_path_does_not() {
+        let parse = |url| Bucket::parse(url, "r", Trust::System, true);
+        let bucket = parse("https://s3.test/b/x").unwrap();
+        assert_eq!(
+            [bucket.target.url(), bucket.host, bucket.folder],
+            ["https://b.s3.test:443", "b.s3.test", "x/"]
+        );
+        assert!(parse("http://[::1]:9/b").is_err());
+    }
+
+    #[test]
     fn elements_are_found_by_their_whole_name() {
         let page = "<R><KeyCount>2</KeyCount><C><Key>a</Key></C><C><Key>b/c</Key></C></R>";
         assert!(elements(page, "Key").eq(["a", "b/c"]));
+    }
+
+    #[test]
+    fn only_a_lock_excuses_a_failed_removal() {
+        for (why, expected) in [
+            (
+                "403: AccessDenied: Access Denied because object protected by object lock.",
+                true,
+            ),
+            (
+                "400: InvalidRequest: Object is WORM protected and cannot be overwritten",
+                true,
+            ),
+            ("403: AccessDenied: Access Denied", false),
+            ("no answer in time", false),
+        ] {
+            let error = UploadError::Request {
+                method: Method::DELETE,
+                url: String::new(),
+                why: why.to_owned(),
+            };
+            assert_eq!(error.is_lock(), expected, "{why}");
+        }
     }
 }

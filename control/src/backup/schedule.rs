@@ -126,7 +126,10 @@ async fn upload_until(
         let attempt = async {
             let (bucket, credentials) = (&upload.bucket, upload.credentials()?);
             let uploaded = bucket.upload(outbound, &credentials, series, directory, name);
-            anyhow::Ok(uploaded.await?)
+            if let Some(error) = uploaded.await? {
+                warn!(%error, "Object Lock keeps an expired backup in the bucket");
+            }
+            anyhow::Ok(())
         };
         let Err(error) = attempt.await else {
             info!(backup = name, "backup uploaded");

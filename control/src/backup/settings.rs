@@ -83,9 +83,12 @@ impl Settings {
 impl Upload {
     fn of(options: &Options) -> anyhow::Result<Option<Self>> {
         let (region, ca_file) = (&options.backup_s3_region, &options.backup_s3_ca_file);
+        let is_virtual_hosted = options.backup_s3_virtual_hosted.unwrap_or_default();
         let (url, file) = match (&options.backup_s3_url, &options.backup_s3_credentials_file) {
             (Some(url), Some(file)) => (url, file),
-            (None, None) if region.is_none() && ca_file.is_none() => return Ok(None),
+            (None, None) if region.is_none() && ca_file.is_none() && !is_virtual_hosted => {
+                return Ok(None);
+            }
             _ => bail!("uploads need both --backup-s3-url and --backup-s3-credentials-file"),
         };
         let mut trust = Trust::System;
@@ -95,7 +98,8 @@ impl Upload {
                 .map_err(|why| anyhow!("{}: {why}", file.display()))?;
             trust = Trust::Bundle(pem.into());
         }
-        let bucket = Bucket::parse(url, region.as_deref().unwrap_or(REGION_DEFAULT), trust);
+        let region = region.as_deref().unwrap_or(REGION_DEFAULT);
+        let bucket = Bucket::parse(url, region, trust, is_virtual_hosted);
         let bucket = bucket.map_err(|why| anyhow!("--backup-s3-url: {why}"))?;
         ensure!(
             ca_file.is_none() || bucket.has_tls(),
@@ -172,6 +176,7 @@ mod tests {
             ("--backup-keep 0", "--backup-keep must"),
             ("--backup-key-file @/s3", "--backup-key-file: "),
             ("--backup-s3-region r", "need both"),
+            ("--backup-s3-virtual-hosted true", "need both"),
             (&format!("{url} s3://b"), "--backup-s3-url: must"),
             (&format!("{url} http://127.0.0.1/b"), "use https"),
         ] {

@@ -8,8 +8,10 @@
 //! - `rusty-s3` 0.12 only presigns URLs. It leaves the body unsigned, and puts a usable signature into the URL.
 //! - `aws-sign-v4` 0.3 hashes the body as it signs and takes no finished hash, so each part would be hashed twice.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use jiff::Timestamp;
+use md5::{Digest as _, Md5};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::{digest, hmac};
 
@@ -32,6 +34,8 @@ pub struct Credentials {
 pub(super) struct Payload {
     bytes: Bytes,
     sha256: String,
+    /// A bucket with Object Lock takes no object and no part without it.
+    md5: String,
 }
 
 /// What a signature covers.
@@ -71,7 +75,8 @@ impl Credentials {
 impl Payload {
     pub(super) fn new(bytes: Bytes) -> Self {
         let sha256 = sha256(&bytes);
-        Self { bytes, sha256 }
+        let md5 = STANDARD.encode(Md5::digest(&bytes));
+        Self { bytes, sha256, md5 }
     }
 
     pub(super) fn into_bytes(self) -> Bytes {
@@ -100,6 +105,9 @@ impl Unsigned<'_> {
             ("x-amz-content-sha256", self.payload.sha256.clone()),
             ("x-amz-date", time.clone()),
         ];
+        if self.method == "PUT" {
+            headers.insert(0, ("content-md5", self.payload.md5.clone()));
+        }
         let token = credentials.session_token.clone();
         headers.extend(token.map(|token| ("x-amz-security-token", token)));
         let names = Vec::from_iter(headers.iter().map(|(name, _)| *name)).join(";");
@@ -179,6 +187,23 @@ mod tests {
             assert!(header.ends_with(signature), "{header}");
         }
         assert_eq!(query(&[("prefix", "a/b+c-d")]), "prefix=a%2Fb%2Bc-d");
+    }
+
+    #[test]
+    fn put_has_a_signed_md5() {
+        let request = Unsigned {
+            method: "PUT",
+            host: "s3.test",
+            path: "/b/a",
+            query: "",
+            payload: &Payload::new("abc".into()),
+        };
+        let credentials = Credentials::parse(EXAMPLE).unwrap();
+        let headers = request.sign(&credentials, "r", Timestamp::UNIX_EPOCH);
+        let md5 = "kAFQmDzST7DWlj99KOF/cg==".to_owned();
+        assert_eq!(headers[0], ("content-md5", md5));
+        let (_, authorization) = headers.last().unwrap();
+        assert!(authorization.contains("SignedHeaders=content-md5;host;"));
     }
 
     #[test]
