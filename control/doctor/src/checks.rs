@@ -7,6 +7,7 @@ mod machines;
 mod members;
 mod nodes;
 mod pods;
+mod pools;
 mod rollouts;
 mod segments;
 mod senders;
@@ -36,6 +37,7 @@ pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
         services::check,
         segments::check,
         pods::check,
+        pools::check,
         rollouts::check,
         claims::check,
         senders::check,
