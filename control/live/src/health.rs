@@ -52,6 +52,11 @@ impl Health {
             ("batch", "Job") => workload::job(object),
             ("batch", "CronJob") => workload::cron_job(object),
             ("", "Node") => node(object),
+            ("net.fairlead.io", "StoragePool") => storage_pool(object),
+            ("net.fairlead.io", "PoolVolume") => pool_volume(object),
+            ("snapshot.storage.k8s.io", "VolumeSnapshot" | "VolumeSnapshotContent") => {
+                snapshot(object)
+            }
             ("" | "events.k8s.io", "Event") => event(object),
             ("", "Service") if object["spec"]["type"] == "LoadBalancer" => {
                 match list(object, "/status/loadBalancer/ingress") {
@@ -143,6 +148,32 @@ fn node(node: &Value) -> Health {
         }
         None if node["spec"]["unschedulable"] == true => Health::new(State::Paused, "Cordoned"),
         None => Health::new(State::Ok, "Ready"),
+    }
+}
+
+fn storage_pool(pool: &Value) -> Health {
+    match ["/status/problem", "/status/replicationProblem"].map(|pointer| text(pool, pointer)) {
+        ["", ""] => Health::new(State::Ok, "Ready"),
+        ["", why] => Health::new(State::Warning, "CannotReplicate").with_error(why),
+        [why, _] => Health::new(State::Failing, "Failing").with_error(why),
+    }
+}
+
+fn pool_volume(record: &Value) -> Health {
+    let message = text(record, "/status/message");
+    match text(record, "/status/state") {
+        state @ "Healthy" => Health::new(State::Ok, state),
+        state @ "Degraded" => Health::new(State::Warning, state).with_error(message),
+        state @ "Unavailable" => Health::new(State::Failing, state).with_error(message),
+        state => Health::new(State::Progressing, state).waiting_for(message),
+    }
+}
+
+fn snapshot(snapshot: &Value) -> Health {
+    match text(snapshot, "/status/error/message") {
+        "" if snapshot["status"]["readyToUse"] == true => Health::new(State::Ok, "Ready"),
+        "" => Health::new(State::Progressing, "Pending").waiting_for("its driver"),
+        error => Health::new(State::Failing, "Failed").with_error(error),
     }
 }
 

@@ -16,6 +16,7 @@ mod networks;
 mod nodes;
 mod objects;
 mod pods;
+mod pools;
 mod resources;
 mod targets;
 #[cfg(test)]
@@ -37,5 +38,6 @@ pub fn write(cache: &Cache, kept: &Kept, page: &mut Page) {
     networks::write(cache, page);
     volumes::write(cache, page);
     backups::write(cache, page);
+    pools::write(cache, page);
     kept.write(&Vec::from_iter(cache.pods.iter()), page);
 }

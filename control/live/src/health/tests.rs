@@ -174,3 +174,16 @@ fn other_kinds_show_their_state_and_their_wait() {
 fn long_message_is_cut_between_characters() {
     assert_eq!(cut(&"€".repeat(400)).len(), 498);
 }
+
+#[test]
+fn pools_and_their_volumes_show_their_faults() {
+    let of =
+        |judge: fn(&Value) -> Health, status: Value| summary(&judge(&json!({"status": status})));
+    let degraded = json!({"state": "Degraded", "message": "why"});
+    assert_eq!(of(pool_volume, degraded), "Warning|Degraded|why|");
+    assert_eq!(
+        of(storage_pool, json!({"problem": "why"})),
+        "Failing|Failing|why|"
+    );
+    assert_eq!(of(snapshot, json!({"readyToUse": true})), "Ok|Ready||");
+}
