@@ -31,6 +31,8 @@ fn follow_the_guide() -> Result<()> {
     }
     machine.put(&workspace.tools().join("kubectl"), "/usr/local/bin")?;
 
+    // The machine reaches no mirror with the recommended packages.
+    machine.run("echo 'APT::Install-Recommends false;' > /etc/apt/apt.conf.d/offline")?;
     machine.run(&guide.command("apt install ./")?)?;
     machine.run("hostname a")?;
     machine.run(&guide.command("fairlead init")?)?;

@@ -22,6 +22,8 @@ struct Package {
     summary: &'static str,
     /// Packages of ours that it needs, in its own version or a later one.
     needs: &'static [&'static str],
+    /// Debian's packages that only some of its features need.
+    recommends: &'static [&'static str],
     /// Of systemd; they are neither enabled nor started, for they need `init` or `join` first.
     units: &'static [&'static str],
     /// Files of the dist folder, and where they go.
@@ -33,6 +35,7 @@ const PACKAGES: [Package; 4] = [
         name: "fairlead",
         summary: "sets up a machine of a Fairlead cluster with one command, and resets it",
         needs: &["fairlead-control", "fairlead-agent"],
+        recommends: &[],
         units: &[],
         files: &[],
     },
@@ -40,6 +43,7 @@ const PACKAGES: [Package; 4] = [
         name: "fairlead-control",
         summary: "control plane of Fairlead clusters: the Kubernetes API on a raft log",
         needs: &[],
+        recommends: &[],
         units: &["fairlead-control.service", "fairlead-control.socket"],
         files: &[
             ("deploy.md", "usr/share/doc/fairlead-control/deploy.md"),
@@ -62,6 +66,7 @@ const PACKAGES: [Package; 4] = [
         name: "fairlead-agent",
         summary: "node of a Fairlead cluster, or a load balancer by itself: pods and eBPF packet path",
         needs: &[],
+        recommends: &["ca-certificates", "openssh-client", "restic"],
         units: &[
             "fairlead-agent.service",
             "fairlead-registry.service",
@@ -80,6 +85,7 @@ const PACKAGES: [Package; 4] = [
         name: "netctl",
         summary: "looks into the packet path of Fairlead nodes",
         needs: &[],
+        recommends: &[],
         units: &[],
         files: &[],
     },
@@ -185,10 +191,14 @@ fn describe(package: &Package, tree: &Path, version: &str, architecture: &str) -
     let control = tree.join("DEBIAN");
     let needs = package.needs.iter();
     let needs = String::from_iter(needs.map(|name| format!(", {name} (>= {version})")));
+    let recommends = match package.recommends {
+        [] => String::new(),
+        names => format!("Recommends: {}\n", names.join(", ")),
+    };
     let text = format!(
         "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\n\
          Maintainer: Fairlead\nSection: net\nPriority: optional\n\
-         Depends: libc6 (>= 2.{glibc}), libgcc-s1{needs}\nDescription: {summary}\n",
+         Depends: libc6 (>= 2.{glibc}), libgcc-s1{needs}\n{recommends}Description: {summary}\n",
         name = package.name,
         glibc = glibc(&versions),
         summary = package.summary,

@@ -15,6 +15,8 @@ const AUTHORITY: &str = "/etc/fairlead/registry.pem";
 pub(super) fn packages(server: &mut Server) -> Result<()> {
     let system = server.run("cat /proc/1/comm; stat --file-system --format=%T /sys/fs/cgroup")?;
     ensure!(system == "systemd\ncgroup2fs", "{system}");
+    // The machine reaches no mirror with the recommended packages.
+    server.run("echo 'APT::Install-Recommends false;' > /etc/apt/apt.conf.d/offline")?;
     server.follow("apt install ./")?;
     server.run("ln -s /root/kubectl /usr/local/bin/").map(drop)
 }
