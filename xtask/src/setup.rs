@@ -23,6 +23,7 @@ mod registry;
 mod routers;
 mod seaweedfs;
 pub(crate) mod server;
+mod sshd;
 mod tools;
 mod trixie;
 
@@ -58,7 +59,7 @@ const NETWORK_TOOLS: &[&str] = &[
 ];
 
 /// In the order of installing: later ones are installed with the help of earlier ones.
-const NEEDS: [Need; 7] = [
+const NEEDS: [Need; 8] = [
     Need {
         name: "BPF compiler",
         purpose: "a rustc with the sources of core, to compile the packet path",
@@ -88,6 +89,12 @@ const NEEDS: [Need; 7] = [
         purpose: "mkfs.ext4, resize2fs, mount, losetup: the agent's local volumes",
         find: |_| packages::find(&["e2fsprogs", "mount"]),
         install: |_| packages::install(&["e2fsprogs", "mount"]),
+    },
+    Need {
+        name: "restic",
+        purpose: "with ssh: nodes run it for backups of claims",
+        find: |_| packages::find(&["restic", "openssh-client"]),
+        install: |_| packages::install(&["restic", "openssh-client"]),
     },
     Need {
         name: "libfaketime",
@@ -141,6 +148,14 @@ const NEED_OF_ARM64: Need = Need {
     install: |_| packages::install(CROSS_TOOLS),
 };
 
+/// The database of the checks that keep data.
+const NEED_OF_POSTGRES: Need = Need {
+    name: "PostgreSQL",
+    purpose: "the files of an image, in target/tools/postgres",
+    find: server::find_postgres,
+    install: server::install_postgres,
+};
+
 /// The tools that only the check of a whole Debian machine needs.
 const NEEDS_OF_SERVER: [Need; 2] = [
     Need {
@@ -149,12 +164,7 @@ const NEEDS_OF_SERVER: [Need; 2] = [
         find: server::find,
         install: server::install,
     },
-    Need {
-        name: "PostgreSQL",
-        purpose: "the files of an image, in target/tools/postgres",
-        find: server::find_postgres,
-        install: server::install_postgres,
-    },
+    NEED_OF_POSTGRES,
 ];
 
 /// The tools that only the comparison with Kubernetes needs.
@@ -209,13 +219,22 @@ const NEEDS_OF_BENCH_PROXY: [Need; 3] = [
     },
 ];
 
-/// The tool that only the upload of backups needs.
-const NEED_OF_BACKUPS: Need = Need {
-    name: "seaweedfs",
-    purpose: "an S3 server, in target/tools/bin/weed",
-    find: seaweedfs::find,
-    install: seaweedfs::install,
-};
+/// The tools that only the long tests of backups need.
+const NEEDS_OF_BACKUPS: [Need; 3] = [
+    Need {
+        name: "seaweedfs",
+        purpose: "an S3 server, in target/tools/bin/weed",
+        find: seaweedfs::find,
+        install: seaweedfs::install,
+    },
+    Need {
+        name: "sshd",
+        purpose: "an SFTP server, in target/tools/bin/sshd",
+        find: sshd::find,
+        install: sshd::install,
+    },
+    NEED_OF_POSTGRES,
+];
 
 /// The receiver that only the long tests of log pipelines need.
 const NEED_OF_LOGS: Need = Need {
@@ -457,12 +476,12 @@ pub(crate) fn ensure_proxies(
     )
 }
 
-/// Finds or installs the S3 server for the upload of backups, and reports only what changed.
+/// Finds or installs the servers for the tests of backups, and reports only what changed.
 ///
 /// # Errors
-/// It could not be installed; the error says what to do.
-pub(crate) fn ensure_s3(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    provide([&NEED_OF_BACKUPS], workspace, progress, false)
+/// One could not be installed; the error says what to do.
+pub(crate) fn ensure_backups(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide(&NEEDS_OF_BACKUPS, workspace, progress, false)
 }
 
 /// Finds or installs the tools of the example pipeline, and reports only what changed.

@@ -47,4 +47,5 @@ mod tenants;
 mod three_controls;
 mod triggers;
 mod upgrade;
+mod volume_backups;
 mod vpc;

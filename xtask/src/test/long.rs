@@ -107,8 +107,10 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
             at_full_size("package(kubernetes-tests)")
         }
         Part::Backups => {
-            setup::ensure_s3(workspace, progress)?;
-            at_full_size("package(cluster-tests) & test(/^backups::/)")
+            setup::ensure_backups(workspace, progress)?;
+            at_full_size(
+                "package(fairlead-backups) | (package(cluster-tests) & test(/^(volume_)?backups::/))",
+            )
         }
         Part::Logs => {
             setup::ensure_receivers(workspace, progress)?;

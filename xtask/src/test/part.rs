@@ -27,7 +27,7 @@ pub(super) enum Part {
     Failover,
     /// The same pods and objects on Fairlead and on Kubernetes, and the move from one to the other.
     Kubernetes,
-    /// Backups, with their upload to an S3 server.
+    /// Backups of the control plane and of claims: uploads to S3 and SFTP, their failures, and a lost site.
     Backups,
     /// 5 million lines through a log pipeline to OpenSearch, while the follower, the agent and the receiver fail.
     Logs,
@@ -115,7 +115,11 @@ impl Part {
                 "api deploy/moving node-agent/pods node-agent/podspec node-agent/runtime node-agent/shim \
              node-agent/volumes tests/kubernetes"
             }
-            Self::Backups => "control/backup control/src/backup* tests/cluster/tests/backups.rs",
+            Self::Backups => {
+                "control/backup control/controllers/src/volume_backup* control/src/backup* netctl/src/commands/volumes* \
+             node-agent/backups node-agent/pods/src/worker/mover* tests/cluster/tests/backups.rs \
+             tests/cluster/tests/volume_backups*"
+            }
             Self::Logs => {
                 "control/publisher/src/log_pipelines* follower lib/privileges lib/proto/follower node-agent/pods/src/logs* \
              node-agent/src/log_pipelines* tests/cluster/tests/log_load*"
