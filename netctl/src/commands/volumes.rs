@@ -1,9 +1,12 @@
-//! `netctl volume`: claims, and their backups.
+//! `netctl volume`: claims, their backups, and their copies in pools.
 
 mod api;
 mod backup;
 mod browse;
+mod copies;
 mod list;
+mod record;
+mod relocate;
 mod restore;
 mod runs;
 
@@ -40,6 +43,22 @@ enum Command {
     Browse(browse::Options),
     /// Create a claim from a backup. Never overwrites a claim.
     Restore(restore::Options),
+    /// List the nodes' storage pools with their room and their faults.
+    Pools,
+    /// Show where the copies of claims in pools are, and which have every write.
+    Copies {
+        /// The claim. Defaults to all of the namespace.
+        claim: Option<String>,
+    },
+    /// Compare a claim's two copies. Exits with 1 if they differ.
+    Verify {
+        /// The claim.
+        claim: String,
+    },
+    /// Move a claim, or one of its two copies, to --node, or a claim to another class.
+    Move(relocate::Options),
+    /// Go on with the copy on --node, although it may lack writes.
+    Promote(record::Promotion),
 }
 
 pub(crate) async fn run(global: &Global, options: Options) -> anyhow::Result<()> {
@@ -73,6 +92,11 @@ pub(crate) async fn run(global: &Global, options: Options) -> anyhow::Result<()>
         Command::Backups(saved) => browse::backups(api, &saved, global).await,
         Command::Browse(options) => browse::entries(api, &options, global).await,
         Command::Restore(options) => restore::run(api, &options, global).await,
+        Command::Pools => copies::pools(api, global).await,
+        Command::Copies { claim } => copies::copies(api, claim.as_deref(), global).await,
+        Command::Verify { claim } => record::verify(api, &claim, global).await,
+        Command::Move(options) => relocate::run(api, &options, global).await,
+        Command::Promote(options) => record::promote(api, &options, global).await,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads and creates typed objects.
+//! Reads and writes typed objects.
 
 use anyhow::Context;
 use fairlead_api::k8s_openapi::Resource;
@@ -16,6 +16,14 @@ pub(super) struct Api<'a> {
 }
 
 impl Api<'_> {
+    /// The same for the kinds that have no namespace.
+    pub(super) fn cluster(&self) -> Self {
+        Self {
+            namespace: "",
+            ..*self
+        }
+    }
+
     /// The objects of a namespace, or of the whole cluster.
     pub(super) async fn list<K: Resource + DeserializeOwned>(
         &self,
@@ -50,6 +58,37 @@ impl Api<'_> {
         decode(created.with_context(|| format!("create a {}", K::KIND))?)
     }
 
+    /// Changes an object by a merge patch.
+    pub(super) async fn patch<K: Resource>(&self, name: &str, patch: &Value) -> anyhow::Result<()> {
+        let patched = self.client.patch(&self.path::<K>(name), patch).await;
+        patched
+            .map(drop)
+            .with_context(|| format!("change the {} {name}", K::KIND))
+    }
+
+    /// Deletes an object, if it exists.
+    pub(super) async fn delete<K: Resource>(&self, name: &str) -> anyhow::Result<()> {
+        self.delete_with::<K>(name, "").await
+    }
+
+    /// The same, but it fails if the object of that name has another uid.
+    pub(super) async fn delete_exactly<K: Resource>(
+        &self,
+        name: &str,
+        uid: &str,
+    ) -> anyhow::Result<()> {
+        self.delete_with::<K>(name, &format!("?uid={uid}")).await
+    }
+
+    async fn delete_with<K: Resource>(&self, name: &str, query: &str) -> anyhow::Result<()> {
+        match self.client.delete(&(self.path::<K>(name) + query)).await {
+            Err(Error::Refused { code, .. }) if code == 404 => Ok(()),
+            deleted => deleted
+                .map(drop)
+                .with_context(|| format!("delete the {} {name}", K::KIND)),
+        }
+    }
+
     /// The path of an object of the namespace.
     pub(super) fn path<K: Resource>(&self, name: &str) -> String {
         format!("{}/{name}", collection::<K>(Some(self.namespace)))
@@ -74,6 +113,7 @@ pub(super) fn if_allowed<T: Default>(answer: anyhow::Result<T>) -> anyhow::Resul
 
 fn collection<K: Resource>(namespace: Option<&str>) -> String {
     let root = if K::GROUP.is_empty() { "api" } else { "apis" };
+    let namespace = namespace.filter(|name| !name.is_empty());
     let scope = namespace.map(|name| format!("/namespaces/{name}"));
     let scope = scope.unwrap_or_default();
     format!("/{root}/{}{scope}/{}", K::API_VERSION, K::URL_PATH_SEGMENT)

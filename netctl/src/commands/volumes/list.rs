@@ -22,11 +22,11 @@ use serde::Serialize;
 
 use super::{
     api::{Api, if_allowed},
-    size,
+    record, size,
 };
 use crate::{
     global::Global,
-    table::{Column, cell, column, print_rows, wide},
+    table::{Column, cell, column, print_rows, sparse, wide},
 };
 
 /// A node gives each of its claims 2 s to answer.
@@ -40,6 +40,9 @@ const COLUMNS: &[Column<Row>] = &[
     column("STATUS", |row| cell(&row.status)),
     column("CLASS", |row| cell(&row.class)),
     column("NODE", |row| cell(&row.node)),
+    sparse("COPIES", |row| {
+        cell(&row.copies.map(|it| format!("{}/{}", it.current, it.wanted)))
+    }),
     column("SIZE", |row| size(row.size_bytes)),
     column("USED", |row| cell(&row.used_bytes.map(size))),
     column("LAST BACKUP", |row| row.last_backup(Timestamp::now())),
@@ -61,11 +64,19 @@ struct Row {
     status: String,
     class: Option<String>,
     node: Option<String>,
+    copies: Option<Copies>,
     size_bytes: u64,
     used_bytes: Option<u64>,
     last_backup_time: Option<Time>,
     /// Of the last backup, or of the last check.
     backup_error: Option<String>,
+}
+
+/// Of a volume in a pool.
+#[derive(Clone, Copy, Serialize)]
+struct Copies {
+    current: usize,
+    wanted: usize,
 }
 
 /// A claim's namespace and name.
@@ -77,6 +88,8 @@ struct Facts {
     mounted_on: BTreeMap<ClaimName, String>,
     /// The node with a volume's data, by the volume's name. A volume that lies elsewhere has `None`.
     stored_on: BTreeMap<String, Option<String>>,
+    /// By the volume's name.
+    copies: BTreeMap<String, Copies>,
     backups: Vec<VolumeBackup>,
 }
 
@@ -89,9 +102,15 @@ pub(super) async fn run(api: &Api<'_>, is_all: bool, global: &Global) -> anyhow:
         api.list::<PoolVolume>(None),
         api.list::<VolumeBackup>(namespace),
     );
+    let records = if_allowed(records)?;
+    let copies = records.iter().map(|it| {
+        let (current, wanted) = (it.status.current.len(), it.spec.nodes.len());
+        (record::name(it).to_owned(), Copies { current, wanted })
+    });
     let facts = Facts {
         mounted_on: mounts(&if_allowed(pods)?),
-        stored_on: places(&if_allowed(volumes)?, &if_allowed(records)?),
+        stored_on: places(&if_allowed(volumes)?, &records),
+        copies: copies.collect(),
         backups: backups?,
     };
     let claims = claims.iter().filter(|it| !is_owned_by_run(&it.metadata));
@@ -129,6 +148,9 @@ impl Facts {
             name: metadata.name.clone().unwrap_or_default(),
             status: status.to_owned(),
             class: spec.and_then(|spec| spec.storage_class_name.clone()),
+            copies: storage::volume_name(claim)
+                .and_then(|name| self.copies.get(name))
+                .copied(),
             size_bytes: bytes.unsigned_abs(),
             last_backup_time: times.max_by_key(|time| time.0),
             backup_error: errors.find(|error| !error.is_empty()).cloned(),

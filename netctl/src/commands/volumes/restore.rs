@@ -124,7 +124,7 @@ fn new_claim(name: &str, options: &Options, found: &Found) -> anyhow::Result<Val
     Ok(json!({"metadata": metadata, "spec": spec}))
 }
 
-async fn first_run(
+pub(super) async fn first_run(
     api: &Api<'_>,
     name: &str,
     claim: &PersistentVolumeClaim,

@@ -77,7 +77,7 @@ pub(super) fn id_or_time(text: &str) -> Result<String, String> {
 }
 
 /// The name of the one VolumeBackup that fits. If none selects the claim, each may still have backups of it.
-fn choose<'a>(
+pub(super) fn choose<'a>(
     all: &'a [VolumeBackup],
     claim: Option<&PersistentVolumeClaim>,
     wanted: Option<&str>,
@@ -182,7 +182,7 @@ fn is_passing(error: &anyhow::Error) -> bool {
 }
 
 /// Prints `text` unless it was the last one.
-fn tell(last: &mut String, text: String) {
+pub(super) fn tell(last: &mut String, text: String) {
     if !text.is_empty() && text != *last {
         eprintln!("{}", escape(&text));
         *last = text;
