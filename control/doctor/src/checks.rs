@@ -26,7 +26,7 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 15] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 16] = [
         members::check,
         machines::check,
         versions::check,
