@@ -24,7 +24,7 @@ const BYTES_PER_BITMAP_BYTE: i64 = 32 << 10;
 
 kind! {
     /// The record of a volume or a snapshot in the nodes' pools: where its copies are, and which of them have every
-    /// write. The control plane writes it. [topic: pools.md]
+    /// write. The control plane writes it. [topic: storage-pools.md]
     PoolVolume, "poolvolumes", PoolVolumeSpec, PoolVolumeStatus
 }
 

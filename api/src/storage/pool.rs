@@ -26,7 +26,7 @@ pub const MARKER_FILE: &str = "pool";
 const MINUTE: Duration = Duration::from_secs(60);
 
 kind! {
-    /// The thin pool of the node of the same name. It appears after `fairlead disk add`. [topic: pools.md]
+    /// The thin pool of the node of the same name. It appears after `fairlead disk add`. [topic: storage-pools.md]
     StoragePool, "storagepools", StoragePoolSpec, StoragePoolStatus
 }
 
