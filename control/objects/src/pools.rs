@@ -6,7 +6,9 @@ use std::{
     sync::Arc,
 };
 
+use fairlead_access::node::is_restricted_label;
 use fairlead_api::network::SILENT_SINCE;
+use fairlead_api::placement;
 use fairlead_api::storage::{
     self, SELECTED_NODE,
     copies::{self, PORTS, PoolVolume},
@@ -14,7 +16,7 @@ use fairlead_api::storage::{
     snapshot,
 };
 use k8s_openapi::api::{
-    core::v1::{Node, PersistentVolume, PersistentVolumeClaim},
+    core::v1::{Node, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim, Pod},
     storage::v1::StorageClass,
 };
 
@@ -142,6 +144,43 @@ pub fn second_nodes(
     }
     ranked.sort();
     ranked.into_iter().map(|(.., name)| name).collect()
+}
+
+/// Keeps the nodes that a pod selects by the labels that no node can give itself. Any node can report a pool, and a copy
+/// shows it all data. The pod's other labels say only where it runs now.
+pub fn keep_trusted(nodes: &mut Vec<String>, pod: &Pod, cache: &Cache) {
+    let Some(spec) = &pod.spec else { return };
+    let selector = spec.node_selector.iter().flatten();
+    let wanted = Vec::from_iter(selector.filter(|(key, _)| is_restricted_label(key)));
+    let affinity = spec
+        .affinity
+        .as_ref()
+        .and_then(|it| it.node_affinity.as_ref());
+    let required = affinity.and_then(|it| {
+        it.required_during_scheduling_ignored_during_execution
+            .as_ref()
+    });
+    let terms = required.into_iter().flat_map(|it| &it.node_selector_terms);
+    // One term without such a label lets the pod run on untrusted nodes.
+    let terms: Option<Vec<NodeSelectorTerm>> = terms.map(restricted_part).collect();
+    let terms = terms.unwrap_or_default();
+    nodes.retain(|name| {
+        let Some(node) = cache.nodes.get(&ObjectName::cluster(name)) else {
+            return false;
+        };
+        let label = |key: &str| node.metadata.labels.as_ref()?.get(key);
+        wanted.iter().all(|&(key, value)| label(key) == Some(value))
+            && (terms.is_empty() || terms.iter().any(|term| placement::is_met(term, node)))
+    });
+}
+
+fn restricted_part(term: &NodeSelectorTerm) -> Option<NodeSelectorTerm> {
+    let rules = term.match_expressions.iter().flatten();
+    let rules = Vec::from_iter(rules.filter(|it| is_restricted_label(&it.key)).cloned());
+    (!rules.is_empty()).then_some(NodeSelectorTerm {
+        match_expressions: Some(rules),
+        match_fields: None,
+    })
 }
 
 /// Whether a node's pool can hold one of two copies.

@@ -7,7 +7,10 @@ use std::{
 
 use fairlead_api::storage::{self, SELECTED_NODE, copies::PoolVolume};
 use fairlead_objects::{Cache, Delta, Object, ObjectName, annotation, pools};
-use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
+use k8s_openapi::api::{
+    core::v1::{PersistentVolumeClaim, Pod},
+    storage::v1::StorageClass,
+};
 
 use crate::volumes::NO_SPACE;
 
@@ -49,6 +52,7 @@ impl PoolNeeds {
     /// Why the claim's data source cannot be used.
     pub(crate) fn add_waiting(
         &mut self,
+        pod: &Pod,
         claim: &PersistentVolumeClaim,
         class: &StorageClass,
         cache: &Cache,
@@ -64,7 +68,11 @@ impl PoolNeeds {
             self.rooms = pools::rooms_after_selected(cache);
         }
         let bytes = storage::requested_bytes(claim);
-        let seconds = || pools::second_nodes(cache, Some(class), bytes, None, &[]);
+        let seconds = || {
+            let mut nodes = pools::second_nodes(cache, Some(class), bytes, None, &[]);
+            pools::keep_trusted(&mut nodes, pod, cache);
+            nodes
+        };
         let volume = NewVolume {
             footprint_bytes: pools::footprint_bytes(claim, parameters),
             home: source.map(|source| source.status.primary.clone()),

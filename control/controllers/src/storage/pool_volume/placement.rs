@@ -83,7 +83,10 @@ fn second(
     }
     let failed = annotation(claim, FAILED_NODES).unwrap_or_default();
     let shared = nodes_of_siblings(claim, cache);
-    let nodes = pools::second_nodes(cache, Some(class), bytes, None, &[first.to_owned()]);
+    let mut nodes = pools::second_nodes(cache, Some(class), bytes, None, &[first.to_owned()]);
+    for pod in cache.pods_using(&claim.object_name()) {
+        pools::keep_trusted(&mut nodes, pod, cache);
+    }
     let rank = |node: &String| {
         (
             failed.split(',').any(|it| it == node),

@@ -196,6 +196,32 @@ fn second_copy_goes_to_another_zone_then_to_most_room() {
 }
 
 #[test]
+fn second_copy_stays_on_the_nodes_that_its_pod_trusts() {
+    const TRUSTED: &str = "node-restriction.kubernetes.io/trusted";
+    let affinity = |keys: &[&str]| {
+        let terms = keys
+            .iter()
+            .map(|key| json!({"matchExpressions": [{"key": key, "operator": "Exists"}]}));
+        let required = json!({"nodeSelectorTerms": Value::from_iter(terms)});
+        json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}})
+    };
+    for (wish, expected) in [
+        (json!({"nodeSelector": {TRUSTED: "yes"}}), "n2"),
+        (json!({"nodeSelector": {"zone": "n1"}}), "n3"),
+        (affinity(&[TRUSTED]), "n2"),
+        (affinity(&[TRUSTED, "zone"]), "n3"),
+    ] {
+        let mut cache = with_pools(&[4, 4, 8]);
+        let trusted = json!({"metadata": {"name": "n2", "labels": {TRUSTED: "yes"}}});
+        put(&mut cache.nodes, patched(trusted, &[]));
+        put(&mut cache.pods, user("a", spec(wish)));
+        let mut cache = begun(cache, "replicated", json!({}));
+        step(&mut cache);
+        assert_eq!(record(&cache).unwrap().spec.nodes, ["n1", expected]);
+    }
+}
+
+#[test]
 fn claims_of_one_pod_get_the_same_two_nodes() {
     let mut cache = with_pools(&[4, 4, 8]);
     let logs = claim(&[json!({"metadata": {"name": "logs", "uid": "c2"}})]);
