@@ -39,6 +39,10 @@ use self::{
 
 /// A client that does not finish its handshake by then is cut off.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
+/// Each can hold about 128 KiB. When a leader dies, all nodes connect at once.
+const HANDSHAKES_MAX: usize = 8192;
+/// The connections that [`Gate::incoming_apart`] finds no owner for. Each can hold about 256 KiB.
+const NEWCOMERS_MAX: usize = 2048;
 /// The pause after a failed accept, which most likely ran out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -56,6 +60,8 @@ struct State {
     open: HashMap<u64, Arc<Pass>>,
     count: u64,
     room: Arc<Room>,
+    handshakes: Arc<Room>,
+    newcomers: Arc<Room>,
 }
 
 struct Settings {
@@ -98,6 +104,8 @@ impl Gate {
             open: HashMap::new(),
             count: 0,
             room: Arc::new(Room::new(usize::MAX)),
+            handshakes: Room::of_strangers(HANDSHAKES_MAX),
+            newcomers: Room::of_strangers(NEWCOMERS_MAX),
         }))))
     }
 
@@ -142,18 +150,23 @@ impl Gate {
     /// The handshake has failed or took too long, or the connection had to give way.
     pub fn accept(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Connection>> {
         let (gate, room) = (self.clone(), Arc::clone(&self.state().room));
+        let handshakes = Arc::clone(&self.state().handshakes);
         let entered = stream.peer_addr().and_then(|peer| {
+            let turn = handshakes.enter(peer.ip())?;
             let entry = room.enter(peer.ip())?;
-            Ok((peer.ip(), entry, stream))
+            Ok((peer.ip(), turn, entry, stream))
         });
         Box::pin(async move {
-            let (address, entry, stream) = entered?;
-            let shaken = entry.place.hold(gate.shake_hands(stream)).await;
+            let (address, turn, entry, stream) = entered?;
+            let shaking = Box::pin(entry.place.hold(gate.shake_hands(stream)));
+            let shaken = turn.place.hold(shaking).await;
+            drop(turn);
+            let shaken = shaken.ok_or_else(|| handshakes.overflow(&Source::of(address)))?;
             let mut connection = shaken.ok_or_else(|| room.overflow(&Source::of(address)))??;
             let holder = connection.caller().holder();
             let user = holder.map(|holder| holder.identity.user.clone());
             let switch = Arc::clone(&connection.switch);
-            connection._stay = Some(room.stay(entry, address, user, switch)?);
+            connection.keep(room.stay(entry, address, user, switch)?);
             Ok(connection)
         })
     }
@@ -209,8 +222,8 @@ impl Gate {
     }
 
     /// The connections at `listener` for two gRPC servers: those to which `owner` gives an owner, and all others. An
-    /// owner keeps only its newest `connections_max`. The second stream moves only while the first is polled, and ends
-    /// with it.
+    /// owner keeps only its newest `connections_max`, and all others share one limit. The second stream moves only while
+    /// the first is polled, and ends with it.
     pub fn incoming_apart(
         &self,
         listener: TcpListener,
@@ -218,18 +231,21 @@ impl Gate {
         connections_max: usize,
     ) -> (Incoming, Incoming) {
         let mut newest = Newest::new(connections_max);
-        // The room bounds this queue.
+        let newcomers = Arc::clone(&self.state().newcomers);
+        // That room bounds this queue.
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let first = self
             .incoming(listener, |_| true)
             .filter_map(move |accepted| {
-                let Ok(connection) = accepted;
+                let Ok(mut connection) = accepted;
                 if let Some(owner) = connection.caller().holder().and_then(|it| owner(it)) {
                     newest.add(owner, &connection.switch);
                     return std::future::ready(Some(Ok(connection)));
                 }
-                // Without the second server, the connection ends.
-                let _ = sender.send(connection);
+                if connection.enter(Arc::clone(&newcomers)).is_ok() {
+                    // Without the second server, the connection ends.
+                    let _ = sender.send(connection);
+                }
                 std::future::ready(None)
             });
         let others = stream::poll_fn(move |context| receiver.poll_recv(context));
@@ -360,6 +376,37 @@ mod tests {
             kept.push(server.read_u8().await.is_ok());
         }
         assert_eq!(kept, [false, true, true]);
+    }
+
+    #[tokio::test]
+    async fn handshakes_and_newcomers_give_way_before_the_port_is_full() {
+        let trust = &steps(0)[0];
+        let trusted = trust.cluster.trusted_pem();
+        let gate = Gate::new(&leaf(trust), &trusted).unwrap();
+        gate.state().handshakes = Room::of_strangers(1);
+        gate.state().newcomers = Room::of_strangers(1);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (mut owned, mut others) = gate.incoming_apart(listener, |_: &Holder| None, 2);
+        tokio::spawn(async move { owned.next().await.is_some() });
+
+        let mut silent = TcpStream::connect(address).await.unwrap();
+        let mut open = Vec::new();
+        for _ in 0..2 {
+            let tls = fairlead_pki::client_config(None, &trusted).unwrap();
+            let stream = TcpStream::connect(address).await.unwrap();
+            let name = "localhost".try_into().unwrap();
+            let client = TlsConnector::from(Arc::new(tls)).connect(name, stream);
+            let (client, server) = tokio::join!(client, others.next());
+            open.push((client.unwrap(), server.unwrap().unwrap()));
+        }
+        let patience = HANDSHAKE_WAIT / 2;
+        assert!(timeout(patience, silent.read_u8()).await.unwrap().is_err());
+        let (_, older) = &mut open[0];
+        assert!(timeout(patience, older.read_u8()).await.unwrap().is_err());
+        let (client, newer) = &mut open[1];
+        client.write_u8(7).await.unwrap();
+        assert_eq!(newer.read_u8().await.unwrap(), 7);
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ use tonic::transport::server::Connected;
 use super::{
     Caller, Gate, Holder,
     inbox::{Inbox, Scanner},
-    room::Stay,
+    room::{Room, Stay},
 };
 
 /// A TLS stream that fails once its [`Gate`] has cut it.
@@ -30,7 +30,8 @@ pub struct Connection {
     scanner: Scanner,
     pass: Option<(Gate, Arc<Pass>)>,
     pub(super) switch: Arc<Switch>,
-    pub(super) _stay: Option<Stay>,
+    /// One for each room in which it counts.
+    stays: Vec<Stay>,
 }
 
 /// What a gate keeps of an open connection.
@@ -87,7 +88,7 @@ impl Connection {
             scanner: Scanner::default(),
             pass: None,
             switch: Arc::default(),
-            _stay: None,
+            stays: Vec::new(),
         }
     }
 
@@ -99,8 +100,21 @@ impl Connection {
             scanner: Scanner::default(),
             switch: Arc::clone(&pass.switch),
             pass: Some((gate, pass)),
-            _stay: None,
+            stays: Vec::new(),
         }
+    }
+
+    pub(super) fn keep(&mut self, stay: Stay) {
+        self.stays.push(stay);
+    }
+
+    /// Also counts in `room` from now on, for its address.
+    pub(super) fn enter(&mut self, room: Arc<Room>) -> io::Result<()> {
+        let address = self.tls.get_ref().0.peer_addr()?.ip();
+        let entry = room.enter(address)?;
+        let stay = room.stay(entry, address, None, Arc::clone(&self.switch))?;
+        self.keep(stay);
+        Ok(())
     }
 
     fn uncut(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {

@@ -24,6 +24,8 @@ const SLACK_MIN: usize = 16;
 /// own, because any number of clients may be behind one address.
 pub(super) struct Room {
     capacity: usize,
+    /// Follows the capacity in a message.
+    advice: &'static str,
     places: Places<Source>,
     descriptors: Arc<Semaphore>,
     warned: Mutex<Option<Instant>>,
@@ -54,10 +56,19 @@ impl Room {
         let descriptors = capacity.saturating_add(SLACK_MIN.max(capacity / 16));
         Self {
             capacity,
+            advice: "connections: find the client that opens so many, or raise LimitNOFILE of its unit",
             places: Places::new(capacity),
             descriptors: Arc::new(Semaphore::new(descriptors.min(Semaphore::MAX_PERMITS))),
             warned: Mutex::default(),
         }
+    }
+
+    /// A smaller room, which bounds the memory of clients that are not known yet.
+    pub(super) fn of_strangers(capacity: usize) -> Arc<Self> {
+        Arc::new(Self {
+            advice: "connections of this kind without credentials: find the client that opens so many",
+            ..Self::new(capacity)
+        })
     }
 
     pub(super) fn enter(&self, address: IpAddr) -> io::Result<Entry> {
@@ -96,10 +107,7 @@ impl Room {
 
     /// Tells the log now and then that a connection of `source` had no room, and returns the error.
     pub(super) fn overflow(&self, source: &Source) -> io::Error {
-        let message = format!(
-            "the member holds at most {} connections: find the client that opens so many, or raise LimitNOFILE of its unit",
-            self.capacity
-        );
+        let message = format!("the member holds at most {} {}", self.capacity, self.advice);
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
         if warned.is_none_or(|at| at.elapsed() >= WARNING_PERIOD) {
             *warned = Some(Instant::now());
