@@ -21,6 +21,7 @@ use crate::{
     FRONT_PROXY_USER,
     budget::{Budget, Charge, Limits, Payer},
     open_requests::ANONYMOUS,
+    response::{Response, too_many_requests},
 };
 
 /// The usual value of [`Config::connections_max`](crate::Config::connections_max).
@@ -31,6 +32,8 @@ const CONNECTIONS_PER_POD: usize = 2;
 /// The connections of one member.
 pub(crate) struct Connections {
     of_strangers: Places<IpAddr>,
+    /// The requests on those connections that have no answer yet.
+    strangers_requests: Places<IpAddr>,
     of_senders: Budget,
     store: Store,
 }
@@ -52,6 +55,7 @@ impl Connections {
         };
         Self {
             of_strangers: Places::new(connections_max),
+            strangers_requests: Places::new(connections_max * 2),
             of_senders: Budget::new(limits),
             store,
         }
@@ -73,6 +77,21 @@ impl Connections {
     /// Completes if a connection has to give way before it is admitted.
     pub(crate) async fn displaced(&self, standing: &Standing, source: IpAddr) {
         standing.displaced(&self.of_strangers, source).await;
+    }
+
+    /// Awaits a request's answer. Until its connection is admitted, the request may have to give way, with 429.
+    pub(crate) async fn await_answer(
+        &self,
+        standing: Option<Standing>,
+        source: IpAddr,
+        answering: impl Future<Output = Result<Response, Status>>,
+    ) -> Result<Response, Status> {
+        let Some(standing) = standing else {
+            return answering.await;
+        };
+        // The box keeps this out of the futures of all other requests.
+        let holding = Box::pin(standing.hold(&self.strangers_requests, source, answering));
+        holding.await.unwrap_or_else(|| Err(too_many_requests()))
     }
 
     /// `None` for a user without a limit.
@@ -107,6 +126,20 @@ impl Standing {
         }
     }
 
+    /// Runs `work`, which takes one of `places` if it has to wait before the proof. `None` if it loses that place.
+    async fn hold<T>(
+        &self,
+        places: &Places<IpAddr>,
+        source: IpAddr,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.displaced(places, source) => None,
+        }
+    }
+
     /// Holds one of `places` until the proof. Completes if the connection loses that place.
     async fn displaced(&self, places: &Places<IpAddr>, source: IpAddr) {
         if !self.proof.is_cancelled() {
@@ -128,6 +161,21 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn waiting_requests_without_credentials_give_way_even_on_one_connection() {
+        let (places, source) = (Places::new(1), IpAddr::from([192, 0, 2, 1]));
+        let standing = Standing::default();
+        let [mut first, mut second] =
+            [(); 2].map(|()| Box::pin(standing.hold(&places, source, pending::<()>())));
+        assert_eq!(first.as_mut().now_or_never(), None);
+        let at_once = standing.hold(&places, source, std::future::ready(()));
+        assert_eq!(at_once.now_or_never(), Some(Some(())));
+        assert_eq!(first.as_mut().now_or_never(), None);
+
+        assert_eq!(second.as_mut().now_or_never(), None);
+        assert_eq!(first.now_or_never(), Some(None));
+    }
 
     #[test]
     fn only_connections_without_credentials_give_way() {

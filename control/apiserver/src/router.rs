@@ -22,7 +22,9 @@ use crate::{
     api::{Api, one_request},
     audit::Trail,
     budget::Payer,
-    catalog, console,
+    catalog,
+    connections::Standing,
+    console,
     encoding::{self, Encoding},
     fairness, forecast,
     forecaster::DryRuns,
@@ -79,6 +81,7 @@ pub(crate) async fn answer(
         request.extensions_mut().insert(session.clone());
     }
     let encoding = Encoding::of(&request);
+    let standing = request.extensions().get::<Standing>().cloned();
     let (mut open, mut is_exempt) = (None, false);
     let answered = {
         let answering = pin!(try_answer(
@@ -90,6 +93,7 @@ pub(crate) async fn answer(
             &mut open,
             &mut is_exempt
         ));
+        let answering = api.connections.await_answer(standing, source, answering);
         AssertUnwindSafe(one_request(answering))
             .catch_unwind()
             .await
