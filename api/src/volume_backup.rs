@@ -3,6 +3,8 @@
 pub mod mover;
 mod run;
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::{
     NamespaceResourceScope,
     api::core::v1::{PersistentVolumeClaim, TypedObjectReference},
@@ -105,6 +107,10 @@ pub struct VolumeBackupSpec {
     /// Their CPU limit. Defaults to that of the namespace's LimitRange.
     #[serde(skip_serializing_if = "is_default")]
     pub cpu_limit: String,
+    /// The labels that their nodes must have, because those see the data and the Secret. No node can give itself a label
+    /// below `node-restriction.kubernetes.io`. Defaults to all nodes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub node_selector: BTreeMap<String, String>,
 }
 
 /// Whether a backup reads a snapshot.

@@ -82,6 +82,12 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
             errors.push(limit.invalid("must be a positive quantity, such as 2 or 512Mi"));
         }
     }
+    let nodes = at!(spec.node_selector);
+    for (key, value) in nodes.entries() {
+        let broken = names::qualified_name(key).into_iter();
+        errors.extend(broken.map(|rule| FieldError::invalid(&nodes.path, key, &rule)));
+        errors.extend(value.follows(names::label_value));
+    }
     errors
 }
 
@@ -176,6 +182,8 @@ mod tests {
             (json!({"keep": {"last": 0}}), "keep.last"),
             (json!({"exclude": ["/cache", ""]}), "exclude[1]"),
             (json!({"checkPercent": 101, "memoryLimit": "much"}), "checkPercent memoryLimit"),
+            (json!({"nodeSelector": {"node-restriction.kubernetes.io/trusted": "yes"}}), ""),
+            (json!({"nodeSelector": {"a b": "yes"}}), "nodeSelector"),
         ];
         for (changes, expected) in cases {
             let mut spec = json!({"secretName": "s", "destination": {"s3": {"url": "https://s3.example/b/f"}}});

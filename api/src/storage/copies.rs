@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, ops::RangeInclusive};
 
 use k8s_openapi::{
     ClusterResourceScope,
+    api::core::v1::NodeSelectorTerm,
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
 use serde::{Deserialize, Serialize};
@@ -51,6 +52,10 @@ pub struct PoolVolumeSpec {
     /// The TCP port at which two copies meet.
     #[serde(skip_serializing_if = "is_default")]
     pub port: Option<u32>,
+    /// A node gets a new copy only if it meets one of these terms, or if there are none. They are the rules of the
+    /// volume's last pods about labels below `node-restriction.kubernetes.io`, or else those of its source.
+    #[serde(skip_serializing_if = "is_default")]
+    pub trusted_nodes: Vec<NodeSelectorTerm>,
     /// How long a copy may stay away before another is made. With 0, none is made.
     #[serde(skip_serializing_if = "is_default")]
     pub rebuild_after_seconds: u64,

@@ -7,8 +7,9 @@ use crate::sentence;
 use crate::source::{documentation, has_word, items, parts, words};
 
 /// Kubernetes' types that our fields hold, by their names in `types.txt`.
-const UPSTREAM: [&str; 5] = [
+const UPSTREAM: [&str; 6] = [
     "batch.v1.JobTemplateSpec",
+    "core.v1.NodeSelectorTerm",
     CONDITION,
     "meta.v1.LabelSelector",
     "networking.v1.NetworkPolicyEgressRule",

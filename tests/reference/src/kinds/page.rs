@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "\
 These kinds have the `apiVersion` `net.fairlead.io/v1alpha1`. `kubectl explain KIND.spec` prints the same descriptions.
 
 A field inside an optional object is required only if you set that object. `[]` marks the items of a list. Fairlead
-writes the `status`. `LabelSelector`, `Condition`, `JobTemplateSpec` and the rules of a NetworkPolicy are Kubernetes' types.
+writes the `status`. `LabelSelector`, `NodeSelectorTerm`, `Condition`, `JobTemplateSpec` and the rules of a NetworkPolicy are Kubernetes' types.
 ";
 
 /// A field, and its path from the object.
