@@ -51,7 +51,7 @@ use crate::state::State;
 use crate::state::pods::recover_pods;
 use crate::state::shared::{apply, lock, settle_soon, with_state};
 use crate::tasks::announce::Announcer;
-use crate::tasks::encryption::{self, EncryptionStatus, Keeper};
+use crate::tasks::encryption::{self, EncryptionStatus, Keeper, ReplicationPath};
 use crate::tasks::follow::{
     follow_addresses, follow_neighbours, follow_sources, follow_uplinks, keep_up,
 };
@@ -179,6 +179,7 @@ pub struct Dataplane {
     /// Wakes the encryption task when the phase or a node has changed.
     to_encrypt: Arc<Notify>,
     encryption_status: watch::Receiver<EncryptionStatus>,
+    replication: Arc<ReplicationPath>,
     uplinks: JoinHandle<()>,
     addresses: JoinHandle<()>,
     sources: JoinHandle<()>,
@@ -311,12 +312,15 @@ impl Dataplane {
         };
         let upkeep = tokio::spawn(keep_up(upkeep, monitor));
         let (status, encryption_status) = watch::channel(EncryptionStatus::default());
+        let replication = Arc::<ReplicationPath>::default();
         let keeper = Keeper {
             netlink: netlink.clone(),
             state: Arc::clone(&state),
             pods: Arc::clone(&pods),
             pod_changes: Arc::clone(&pod_changes),
             underlay: (config.address, mtu),
+            uplinks: config.uplinks.clone(),
+            replication: Arc::clone(&replication),
             status,
             unanswered_since: None,
         };
@@ -361,6 +365,7 @@ impl Dataplane {
             encryption,
             to_encrypt,
             encryption_status,
+            replication,
             uplinks,
             addresses,
             sources,
@@ -434,6 +439,11 @@ impl Dataplane {
     /// Subscribes to this node's part in the encryption between nodes.
     pub fn encryption(&self) -> watch::Receiver<EncryptionStatus> {
         self.encryption_status.clone()
+    }
+
+    /// The way by which this node's volumes reach their other copies.
+    pub fn replication_path(&self) -> Arc<ReplicationPath> {
+        Arc::clone(&self.replication)
     }
 
     /// Subscribes to the generation of the applied state.

@@ -52,5 +52,5 @@ pub use state::bandwidth::NotLimited;
 pub use state::source_filter::SourceFilter;
 pub use state::traits::PodTraits;
 pub use tasks::announce::announcement;
-pub use tasks::encryption::{EncryptionFault, EncryptionStatus};
+pub use tasks::encryption::{EncryptionFault, EncryptionStatus, ReplicationPath};
 pub use view::gauges::Gauges;

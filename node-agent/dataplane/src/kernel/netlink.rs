@@ -8,6 +8,7 @@ mod neighbours;
 mod routes;
 mod rules;
 mod sources;
+mod tunnel_routes;
 mod vip_routes;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub use links::{Framing, Link, link_changes};
 pub use neighbours::{Neighbour, neighbour_changes};
 pub use routes::{NextHop, ROUTE_PROTOCOL, Route};
 pub use rules::{Rule, Rules};
+pub use tunnel_routes::TunnelRoute;
 
 /// The maximum number of attempts at a consistent dump. After `EBUSY`, the next attempt waits for
 /// [`BUSY_PAUSE`].

@@ -3,6 +3,7 @@
 //! The maps do not wait for this task. If they must encrypt and lack a device or a key, they drop.
 
 mod device;
+mod replication;
 mod status;
 
 use std::net::IpAddr;
@@ -15,6 +16,7 @@ use fairlead_types::{NodeName, error_chain};
 use tokio::sync::{Notify, watch};
 
 pub(crate) use self::device::{adopt, remove_all};
+pub use self::replication::ReplicationPath;
 pub use self::status::{EncryptionFault, EncryptionStatus};
 use crate::Error;
 use crate::kernel::netlink::Netlink;
@@ -37,6 +39,8 @@ pub(crate) struct Keeper {
     pub(crate) pod_changes: Arc<tokio::sync::Mutex<()>>,
     /// The node's address, and the least MTU of its uplinks.
     pub(crate) underlay: (IpAddr, u32),
+    pub(crate) uplinks: Vec<String>,
+    pub(crate) replication: Arc<ReplicationPath>,
     pub(crate) status: watch::Sender<EncryptionStatus>,
     /// Since when some handshake has been missing.
     pub(crate) unanswered_since: Option<Instant>,
@@ -68,6 +72,9 @@ impl Keeper {
         let pod_mtu = pod_mtu(mtu, address, desired.encryption.is_some());
         let has_devices = !before.is_empty() || self.status.borrow().is_wanted;
         if desired.encryption.is_none() && !has_devices && self.pods.mtu() == pod_mtu {
+            if !self.replication.is_plain() {
+                self.route_replication(&desired, &before).await;
+            }
             return Ok(None);
         }
         if self.pods.mtu() != pod_mtu {
@@ -75,6 +82,7 @@ impl Keeper {
             self.pods.set_mtu(pod_mtu).await?;
         }
         let (tunnels, unanswered, failure) = self.keep_devices(&desired, &before).await?;
+        self.route_replication(&desired, &tunnels).await;
         let encryption = desired.encryption.as_ref();
         let is_greeting =
             !unanswered.is_empty() && encryption.is_some_and(|it| it.greeting.is_some());

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use futures::TryStreamExt;
 use ipnetwork::IpNetwork;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+    RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::RouteMessageBuilder;
@@ -75,11 +75,24 @@ impl Netlink {
         self.routes_of(ROUTE_PROTOCOL).await
     }
 
+    /// Only the unicast routes of the main table.
     pub(super) async fn routes_of(&self, protocol: RouteProtocol) -> Result<Vec<Route>, Error> {
+        self.routes_in(libc::RT_TABLE_MAIN, RouteType::Unicast, protocol)
+            .await
+    }
+
+    /// An unspecified table or kind stands for all.
+    pub(super) async fn routes_in(
+        &self,
+        table: u8,
+        kind: RouteType,
+        protocol: RouteProtocol,
+    ) -> Result<Vec<Route>, Error> {
         let mut own = Vec::new();
         let v4 = RouteMessageBuilder::<Ipv4Addr>::new().protocol(protocol);
         let v6 = RouteMessageBuilder::<Ipv6Addr>::new().protocol(protocol);
-        for every in [v4.build(), v6.build()] {
+        for mut every in [v4.build(), v6.build()] {
+            (every.header.table, every.header.kind) = (table, kind);
             let message = RouteNetlinkMessage::GetRoute(every);
             let listed = self.list(&self.strict, message).await;
             for message in listed.map_err(Error::of("list routes"))? {

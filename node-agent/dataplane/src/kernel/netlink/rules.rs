@@ -6,7 +6,7 @@ use ipnetwork::IpNetwork;
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
-use super::{Error, Netlink, ROUTE_PROTOCOL, absent_is_fine, is};
+use super::{Error, Netlink, ROUTE_PROTOCOL, absent_is_fine, is, tunnel_routes};
 
 /// A rule of the agent. It looks a range up in the main table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +37,10 @@ impl Netlink {
             let RouteNetlinkMessage::NewRule(message) = message else {
                 continue;
             };
+            let of_tunnel = RuleAttribute::Protocol(tunnel_routes::PROTOCOL);
+            if message.attributes.contains(&of_tunnel) {
+                continue;
+            }
             let (mut priority, mut range, mut is_own) = (0, None, false);
             for attribute in message.attributes {
                 match attribute {
@@ -90,7 +94,7 @@ impl Rule {
     }
 }
 
-fn family(is_ipv4: bool) -> AddressFamily {
+pub(super) fn family(is_ipv4: bool) -> AddressFamily {
     if is_ipv4 {
         AddressFamily::Inet
     } else {

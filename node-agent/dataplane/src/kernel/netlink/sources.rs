@@ -36,7 +36,9 @@ impl Netlink {
         let mut found = Destinations::default();
         for message in routes.iter().chain(&rules) {
             match message {
-                RouteNetlinkMessage::NewRoute(route) => {
+                RouteNetlinkMessage::NewRoute(route)
+                    if route.header.protocol != super::tunnel_routes::PROTOCOL =>
+                {
                     let is_here = route.header.protocol == ROUTE_PROTOCOL
                         || matches!(route.header.kind, RouteType::Local | RouteType::Broadcast);
                     match Route::read(route).map(|route| route.destination) {

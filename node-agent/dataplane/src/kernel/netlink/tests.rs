@@ -45,3 +45,58 @@ fn links_are_listed_whole_by_many_while_others_go() {
     });
     listed.unwrap();
 }
+
+#[test]
+fn only_the_ports_of_a_node_go_into_the_tunnel_and_never_around_it() {
+    if skip_without_root() {
+        return;
+    }
+    let netns = NetNs::unique("tunnel-routes").unwrap();
+    for name in ["wire", "first", "second"] {
+        let pair = format!("link add {name} up type veth peer name {name}-end");
+        netns.ip(&pair).unwrap();
+        netns.ip(&format!("link set {name}-end up")).unwrap();
+    }
+    netns.ip("address add 192.0.2.1/24 dev wire").unwrap();
+    let lead = |device: Option<&'static str>| {
+        let done = netns.run(|| {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            runtime.enable_all().build().unwrap().block_on(async {
+                let (netlink, node) = (Netlink::open().unwrap(), [192, 0, 2, 2].into());
+                let mut wanted = std::collections::BTreeSet::new();
+                if let Some(name) = device {
+                    let link = netlink.link(name).await.unwrap().unwrap();
+                    wanted.extend([(node, None), (node, Some(link.index))]);
+                }
+                let (ports, held) = (28_000..=29_999, netlink.tunnel_routes().await.unwrap());
+                let set = netlink.set_tunnel_routes(&ports, &held, &wanted);
+                set.await.unwrap();
+                assert_eq!(netlink.tunnel_routes().await.unwrap(), wanted);
+                assert!(!netlink.rules(true).await.others.contains(&1));
+            });
+        });
+        done.unwrap();
+    };
+    let device = |packet: &str| {
+        let route = netns.ip(&format!("route get {packet}")).ok()?;
+        route.split_whitespace().nth(2).map(str::to_owned)
+    };
+    let replication = "192.0.2.2 ipproto tcp dport 28000";
+    for name in ["first", "second"] {
+        lead(Some(name));
+        for (packet, expected) in [
+            (replication, name),
+            ("192.0.2.2 ipproto tcp sport 29999", name),
+            ("192.0.2.2 ipproto tcp dport 6444", "wire"),
+            ("192.0.2.2 ipproto udp dport 28000", "wire"),
+            ("192.0.2.3 ipproto tcp dport 28000", "wire"),
+        ] {
+            assert_eq!(device(packet).as_deref(), Some(expected), "{packet}");
+        }
+    }
+    netns.ip("link delete second").unwrap();
+    assert_eq!(device(replication), None);
+    lead(None);
+    assert_eq!(device(replication).as_deref(), Some("wire"));
+    assert!(!netns.ip("rule").unwrap().contains("28000"));
+}

@@ -10,7 +10,7 @@ use fairlead_plan::desired::Desired;
 use fairlead_plan::encryption::{Tunnel, Tunnels, plan_peers, port};
 use fairlead_types::NodeName;
 
-use super::Keeper;
+use super::{Keeper, replication};
 use crate::Error;
 use crate::kernel::netlink::{Link, Netlink};
 use crate::kernel::wireguard::{PREFIX, WireGuard};
@@ -43,8 +43,9 @@ pub(crate) async fn adopt(netlink: &Netlink) -> Result<Tunnels, Error> {
     Ok(list(netlink).await?.into_iter().filter_map(read).collect())
 }
 
-/// Removes all devices, and with them the keys.
+/// Removes all devices, and with them the keys and the routes.
 pub(crate) async fn remove_all(netlink: &Netlink) -> Result<(), Error> {
+    replication::remove_routes(netlink).await?;
     for link in list(netlink).await?.values() {
         netlink.delete_link(link.index).await?;
     }
