@@ -20,6 +20,8 @@ const OF_NODE: [Listener; 3] = [Listener::WireGuard, Listener::Proxy, Listener::
 /// What a machine's firewall must admit, besides all input from the interfaces of its own pods.
 pub(crate) struct Needs {
     pub(crate) is_member: bool,
+    /// Whether it can get one of two copies of a volume.
+    pub(crate) has_pool: bool,
     /// Pods of other nodes keep their addresses on the way to this machine.
     pub(crate) pod_ranges: Vec<IpNetwork>,
     pub(crate) uplinks: Vec<String>,
@@ -82,7 +84,9 @@ pub(crate) fn lines(steps: &[Step]) -> String {
 impl Needs {
     fn ports(&self) -> impl Iterator<Item = Ports> {
         let of_member = Listener::OF_MEMBER.into_iter().filter(|_| self.is_member);
-        (of_member.chain(OF_NODE)).flat_map(|listener| listener.ports().iter().copied())
+        let of_pool = self.has_pool.then_some(Listener::Replication);
+        (of_member.chain(OF_NODE).chain(of_pool))
+            .flat_map(|listener| listener.ports().iter().copied())
     }
 }
 
@@ -222,6 +226,7 @@ mod tests {
     fn needs(is_member: bool) -> Needs {
         Needs {
             is_member,
+            has_pool: false,
             pod_ranges: vec!["10.244.0.0/16".parse().unwrap()],
             uplinks: Vec::new(),
         }
@@ -242,6 +247,12 @@ mod tests {
         assert_eq!(texts(&open_ufw(ADDED, &needs(false))), expected);
         let of_member = open_ufw(ADDED, &needs(true));
         assert_eq!(texts(&of_member)[0], "ufw allow 6443/tcp comment fairlead");
+        let with_pool = Needs {
+            has_pool: true,
+            ..needs(false)
+        };
+        let steps = open_ufw(ADDED, &with_pool);
+        assert!(texts(&steps).contains(&"ufw allow 28000:29999/tcp comment fairlead"));
     }
 
     #[test]

@@ -94,6 +94,7 @@ impl<'a> Goal<'a> {
         });
         Needs {
             is_member: installed.member.is_some() || self.lacks_member(installed),
+            has_pool: installed.has_pool,
             pod_ranges: pod_ranges.collect(),
             uplinks: place.uplinks.clone(),
         }
@@ -198,7 +199,9 @@ pub(crate) mod tests {
         match Cli::parse_from(words).command {
             Command::Init(init) => with(Goal::Init(&init)),
             Command::Join(join) => with(Goal::Join(&join)),
-            Command::JoinCommand(_) | Command::Reset(_) => panic!("{line} has no goal"),
+            Command::Disk(_) | Command::JoinCommand(_) | Command::Reset(_) => {
+                panic!("{line} has no goal")
+            }
         }
     }
 

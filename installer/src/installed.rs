@@ -30,6 +30,8 @@ pub(crate) struct Installed {
     pub(crate) authorities: Option<String>,
     /// A member has run here, whether or not its `control.toml` is left.
     pub(crate) has_store: bool,
+    /// `fairlead disk add` has run here.
+    pub(crate) has_pool: bool,
     /// The addresses of the members that the files name. Some may be outdated.
     pub(crate) known_members: Vec<IpAddr>,
 }
@@ -114,6 +116,7 @@ impl Installed {
             node,
             authorities,
             has_store: store.flatten().any(|it| it.file_name() != "lost+found"),
+            has_pool: node_dir.join(crate::disk::MARKER_FILE).exists(),
             known_members,
         })
     }

@@ -87,6 +87,7 @@ impl Node {
             pod: self.dataplane.any_pods_addresses(),
             routers: routers.collect(),
             is_encrypting,
+            is_replicating: self.dataplane.replication_path().is_used(),
             is_guarded,
             proxy: proxy.collect(),
             kubelet: self.config.kubelet_port,

@@ -39,6 +39,8 @@ pub(super) struct Uses {
     /// Those whose BFD session is not up.
     pub(super) routers: Vec<IpAddr>,
     pub(super) is_encrypting: bool,
+    /// Whether it has one of two copies of a volume.
+    pub(super) is_replicating: bool,
     /// Whether the node's own guard may drop a stranger's knock.
     pub(super) is_guarded: bool,
     pub(super) proxy: Vec<u16>,
@@ -82,6 +84,14 @@ impl Uses {
             Listener::WireGuard => return listener.ports().to_vec(),
             Listener::Proxy => tcp(&self.proxy),
             Listener::Kubelet => tcp(&[self.kubelet]),
+            Listener::Replication if !self.is_replicating => return Vec::new(),
+            // DRBD listens only until it is connected, so a closed port is always among these.
+            Listener::Replication => {
+                let range = listener.ports()[0];
+                let ports = self.listening.iter().map(|(_, port)| *port);
+                let ports = ports.filter(|port| (range.first..=range.last).contains(port));
+                ports.map(Ports::tcp).collect()
+            }
             Listener::HealthChecks => tcp(&self.health_checks),
             _ => listener.ports().to_vec(),
         };
@@ -149,7 +159,7 @@ impl Closed {
             let ports = match listener {
                 Listener::Dns => Vec::new(),
                 // The next listener would get another port of the range.
-                Listener::Proxy => listener.ports().to_vec(),
+                Listener::Proxy | Listener::Replication => listener.ports().to_vec(),
                 Listener::HealthChecks if ports.len() > PORTS_NAMED_MAX => {
                     listener.ports().to_vec()
                 }
@@ -204,7 +214,7 @@ mod tests {
 
     /// Node 1, beside node 2 and the member 9. Other programs hold the ports of a member.
     fn node() -> Uses {
-        let tcp = [1025, 6443, 6444, 6445, 6453, 10_250].map(|port| (true, port));
+        let tcp = [1025, 6443, 6444, 6445, 6453, 10_250, 28_015].map(|port| (true, port));
         Uses {
             addresses: vec![ip(1)],
             listening: [&tcp[..], &[(false, 6453), (false, 3784)]].concat(),
@@ -230,13 +240,14 @@ mod tests {
     #[test]
     fn only_ports_in_use_are_tried_and_only_by_their_clients() {
         type Change = fn(&mut Uses);
-        let cases: [(Change, &str); 8] = [
+        let cases: [(Change, &str); 9] = [
             (|_| {}, ""),
             (|it| it.kubelet = 10_250, "2>10250"),
             (|it| (it.kubelet, it.nodes) = (10_250, Vec::new()), ""),
             (|it| it.proxy = vec![1025], "2>1025 254>1025"),
             (|it| it.members.push(ip(1)), "2>6443 2>6444 9>6445"),
             (|it| it.is_encrypting = true, "2>6447 2>6448"),
+            (|it| it.is_replicating = true, "2>28015"),
             (|it| it.routers = vec![ip(5)], "5>3784"),
             (|it| it.pod = vec![ip(7), STRANGERS[1]], "7>6453 7>6453"),
         ];
