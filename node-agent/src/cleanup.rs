@@ -1,5 +1,5 @@
 //! `fairlead-agent cleanup`: the node as it was before the agent first ran, but for its
-//! configuration, images and the data of local volumes.
+//! configuration, images and the data of volumes.
 
 use std::{net::IpAddr, path::Path};
 

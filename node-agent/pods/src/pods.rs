@@ -83,6 +83,9 @@ pub enum Error {
         /// Why.
         why: String,
     },
+    /// A volume with two copies cannot be taken out of DRBD.
+    #[error("cannot stop the replication of volumes: {0}")]
+    Replication(String),
     /// A pod's network cannot be removed.
     #[error("cannot detach pod {uid} from the network")]
     Network {

@@ -4,6 +4,7 @@
 //! any mount without the pod's objects, and a pod's directory is never removed with a volume still in it.
 
 mod csi;
+mod drbd;
 mod filesystem;
 mod image;
 mod iscsi;

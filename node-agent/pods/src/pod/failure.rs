@@ -29,7 +29,7 @@ enum Cause {
 impl Failure {
     /// The reason of a pod that used too much, or whose node ran short.
     pub(crate) const EVICTED: &str = "Evicted";
-    /// The reason of a pod whose node has shut down.
+    /// The reason of a pod whose node has shut down, or has lost its volume.
     pub(crate) const TERMINATED: &str = "Terminated";
     /// The reason of a pod that has outlived its `activeDeadlineSeconds`.
     pub(crate) const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
@@ -84,6 +84,14 @@ impl Failure {
         Self {
             reason: Self::TERMINATED,
             message: "Pod was terminated in response to imminent node shutdown.".to_owned(),
+            cause: Cause::Node,
+        }
+    }
+
+    pub(crate) fn lost_volume() -> Self {
+        Self {
+            reason: Self::TERMINATED,
+            message: "Pod was terminated because its volume may be in use on another node: see `netctl volume copies`.".to_owned(),
             cause: Cause::Node,
         }
     }

@@ -27,6 +27,8 @@ impl Pods {
         let storage = open_storage(&config)?;
         let runtimes = Runtimes::new(&config, &open_images(&config)?)?;
         let links_dir = config.log_links_dir();
+        let failed = storage.fail_frozen_writes().await;
+        failed.map_err(Error::Replication)?;
         for (uid, pod) in find(&config, &storage)? {
             let (runtime, _) = runtimes.of(&pod);
             runtime.stop_sandbox(&uid).await?;
@@ -62,6 +64,8 @@ impl Pods {
             let path = config.pod_data_dir(&uid);
             remove_tree_if_any(&path).map_err(unusable(&path))?;
         }
+        let stopped = storage.stop_replication().await;
+        stopped.map_err(Error::Replication)?;
         for logs in recorded_dirs(&config.log_dir) {
             remove_tree_if_any(&logs).map_err(unusable(&logs))?;
         }

@@ -43,6 +43,7 @@ impl Pods {
             self.relieve_pressure(),
             self.keep_reserve(),
             self.renew_shares(),
+            self.end_pods_without_volume(),
             self.watch_volumes()
         );
     }
@@ -104,6 +105,19 @@ impl Pods {
                 .write(&mut family, &entry.desired.borrow().pod);
         }
         page.finish()
+    }
+
+    /// Kills the pods whose volume another node may have taken over. They could still serve what they have read.
+    async fn end_pods_without_volume(&self) {
+        let mut doomed = self.shared.storage.pods_to_end();
+        doomed.mark_changed();
+        while doomed.changed().await.is_ok() {
+            let roster = self.roster.lock().await;
+            let uids = doomed.borrow_and_update().clone();
+            for entry in uids.iter().filter_map(|uid| roster.workers.get(uid)) {
+                entry.end(Failure::lost_volume(), 0);
+            }
+        }
     }
 
     /// Ends all pods because the machine shuts down: ordinary ones first, then critical ones.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,14 @@ impl Pods {
         finish: impl Fn(&str) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) {
         let _has_one = self.shared.volume_reader.set(Box::new(finish));
+    }
+
+    /// The two copies of a volume connect only if `check` allows that for the peer's address.
+    pub fn guard_replication(
+        &self,
+        check: impl Fn(IpAddr) -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        self.shared.storage.guard_replication(check);
     }
 
     /// Shows a pod's emptyDir or mounted volume among the [`LogVolumes`], and returns its folder there. That is absent

@@ -23,18 +23,16 @@ use tokio::time::{Instant, sleep};
 use self::keeper::Keeper;
 use self::lvm::Lvm;
 pub(super) use self::plan::check_mount;
-use super::drbd::Replication;
+use super::drbd::{NO_FENCING_FILE, Replication};
 use super::{Storage, StorageReport, locked, tool};
 
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 const SURVEY_PERIOD: Duration = Duration::from_secs(10);
-/// With this file in the data directory, a primary goes on without asking. It shows that tests notice that.
-const NO_FENCING_FILE: &str = "unsafe-no-fencing";
 
 /// What the keepers share.
 pub(super) struct Pool {
     lvm: Lvm,
-    replication: Replication,
+    pub(super) replication: Replication,
     /// What DRBD has last said of each volume with two copies, by name.
     live: Mutex<BTreeMap<String, Live>>,
     pods_to_end: watch::Sender<BTreeSet<String>>,

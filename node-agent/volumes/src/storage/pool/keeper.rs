@@ -205,6 +205,12 @@ impl Keeper {
     }
 
     async fn delete(&self, volume: &PoolVolume) -> Result<(), String> {
+        if !volume.spec.is_deleted && self.storage.pool.replication.has_seen_later(volume) {
+            return Err(
+                "the control plane was restored, and this replaced copy may be the newest"
+                    .to_owned(),
+            );
+        }
         let _guard = self.storage.lock(&Backing::Pool(self.name.clone())).await?;
         if !self.users_of(&self.name).is_empty() {
             return Err("a pod still has the volume mounted".to_owned());
