@@ -4,23 +4,31 @@ use fairlead_api::{duration, status::Status};
 
 /// A request's query parameters, decoded, in their order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Query(Vec<(String, String)>);
+pub(crate) struct Query {
+    /// All names and values. Anybody can send 32,000 parameters, so they share one allocation.
+    text: String,
+    /// Where each parameter's name and its value end in `text`.
+    ends: Vec<(u32, u32)>,
+}
 
 impl Query {
     pub(crate) fn parse(query: Option<&str>) -> Self {
-        Self(
-            form_urlencoded::parse(query.unwrap_or_default().as_bytes())
-                .into_owned()
-                .collect(),
-        )
+        let query = query.unwrap_or_default();
+        let (mut text, mut ends) = (String::with_capacity(query.len()), Vec::new());
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            text.push_str(&name);
+            let name_end = text.len() as u32;
+            text.push_str(&value);
+            ends.push((name_end, text.len() as u32));
+        }
+        Self { text, ends }
     }
 
     /// The first value of a parameter; an empty one counts as absent.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        self.0
-            .iter()
-            .find(|(key, _)| key == name)
-            .map(|(_, value)| value.as_str())
+        self.iter()
+            .find(|(key, _)| *key == name)
+            .map(|(_, value)| value)
             .filter(|value| !value.is_empty())
     }
 
@@ -32,7 +40,7 @@ impl Query {
 
     /// Whether a parameter is present at all, even empty (as `?watch`).
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(key, _)| key == name)
+        self.iter().any(|(key, _)| key == name)
     }
 
     /// A boolean: absent is `None`; present without a value is true.
@@ -75,9 +83,13 @@ impl Query {
 
     /// All parameters, as they came.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0
-            .iter()
-            .map(|(key, value)| (key.as_str(), value.as_str()))
+        let mut start = 0;
+        self.ends.iter().map(move |&(name_end, end)| {
+            let (name_end, end) = (name_end as usize, end as usize);
+            let parameter = (&self.text[start..name_end], &self.text[name_end..end]);
+            start = end;
+            parameter
+        })
     }
 }
 
@@ -91,6 +103,15 @@ mod tests {
         assert_eq!(query.get("labelSelector"), Some("app=web,tier in (a)"));
         assert_eq!(query.flag("watch").unwrap(), Some(true));
         assert_eq!(query.flag("absent").unwrap(), None);
+    }
+
+    #[test]
+    fn query_of_many_parameters_takes_little_memory() {
+        let sent = "a&".repeat(32_000) + "=%C3%A4&b=c";
+        let query = Query::parse(Some(&sent));
+        let last = Vec::from_iter(query.iter().skip(31_999));
+        assert_eq!(last, [("a", ""), ("", "ä"), ("b", "c")]);
+        assert!(query.text.capacity() + size_of_val(query.ends.as_slice()) < 6 * sent.len());
     }
 
     #[test]
