@@ -22,6 +22,8 @@ const REQUEST_MAX: Duration = Duration::from_secs(5);
 const CONNECTION_MAX: Duration = Duration::from_secs(30);
 /// Connections of one port. A further one ends the oldest of the address that has the most.
 const CLIENTS_MAX: usize = 128;
+/// A node may have hundreds of these ports, and anybody may connect to them.
+const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Never returns. Dropping the future closes the port and its connections.
 pub(crate) async fn serve<A, F>(listener: TcpListener, answer: A)
@@ -52,6 +54,7 @@ where
         let connection = hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(REQUEST_MAX)
+            .max_buf_size(HEAD_BYTES_MAX)
             .keep_alive(false)
             .serve_connection(TokioIo::new(stream), service);
         connections.spawn(async move {
@@ -70,6 +73,19 @@ mod tests {
     };
 
     use super::*;
+
+    #[tokio::test]
+    async fn large_head_is_refused() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener, |_| async { Response::default() }));
+        let mut client = TcpStream::connect(address).await.unwrap();
+        let head = format!("GET / HTTP/1.0\r\nx: {}\r\n\r\n", "x".repeat(128 << 10));
+        let mut answer = String::new();
+        let _may_be_reset = client.write_all(head.as_bytes()).await;
+        let _may_be_reset = client.read_to_string(&mut answer).await;
+        assert!(!answer.contains(" 200 "), "{answer}");
+    }
 
     #[tokio::test]
     async fn silent_clients_keep_no_other_address_waiting() {
