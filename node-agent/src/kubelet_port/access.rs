@@ -5,6 +5,7 @@ use std::time::Duration;
 use fairlead_pki::Identity;
 use http::{HeaderMap, Method, StatusCode, header::AUTHORIZATION, request::Parts};
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 use super::{cache::Cache, route};
 use crate::{
@@ -16,6 +17,8 @@ use crate::{
 const TOKEN_LIFETIME: Duration = Duration::from_mins(2);
 const ALLOWED_LIFETIME: Duration = Duration::from_mins(5);
 const DENIED_LIFETIME: Duration = Duration::from_secs(30);
+/// Anybody can cause a review, and a member counts its connection and its request as the node's own.
+pub(super) const REVIEWS_MAX: usize = 8;
 
 /// The status and the body of the response to a request that is not let in.
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);
@@ -24,6 +27,7 @@ pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);
 pub(super) struct Access {
     node: String,
     api: ApiClient,
+    reviews: Semaphore,
     /// Each accepted token's user, as a UserInfo.
     users: Cache<Value>,
     /// By the spec of the review.
@@ -35,6 +39,7 @@ impl Access {
         Self {
             node: node.to_owned(),
             api: ApiClient::new(members, layout),
+            reviews: Semaphore::new(REVIEWS_MAX),
             users: Cache::default(),
             decisions: Cache::default(),
         }
@@ -121,6 +126,7 @@ impl Access {
     async fn review(&self, api_version: &str, kind: &str, spec: Value) -> Result<Value, Refusal> {
         let path = format!("/apis/{api_version}/{}s", kind.to_lowercase());
         let review = json!({"apiVersion": api_version, "kind": kind, "spec": spec});
+        let _turn = self.reviews.acquire().await;
         let failure = match self.api.post(&path, &review).await {
             Ok(mut answer) => return Ok(answer["status"].take()),
             Err(failure) => failure,

@@ -2,6 +2,7 @@ use std::sync::Mutex;
 
 use fairlead_config::write_private;
 use fairlead_pki::{Authority, Subject, Usage};
+use futures::FutureExt as _;
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
 
@@ -14,7 +15,7 @@ struct Site {
     /// The specs of all reviews so far.
     reviews: Arc<Mutex<Vec<Value>>>,
     api: tokio::task::JoinHandle<()>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 fn issue(authority: &Authority, name: &str, group: &str) -> Leaf {
@@ -107,7 +108,7 @@ impl Site {
             address,
             reviews,
             api,
-            _dir: dir,
+            dir,
         }
     }
 
@@ -257,4 +258,22 @@ async fn silent_strangers_do_not_keep_a_scraper_out() {
     // Once their handshakes have timed out, anybody gets in.
     let (code, _) = timeout(HANDSHAKE_MAX / 2, scrape).await.unwrap();
     assert_eq!(code, 200);
+}
+
+#[tokio::test]
+async fn wrong_tokens_open_few_connections_to_a_member() {
+    let site = Site::start().await;
+    let (_silent, member) = listen().await;
+    let (asking, asked) = std::sync::mpsc::channel();
+    let members = move || {
+        asking.send(()).unwrap();
+        vec![member]
+    };
+    let layout = Layout::new(&site.dir.path().join("node"));
+    let guard = Access::new("n", Box::new(members), layout);
+    let request = Request::builder().header("authorization", "Bearer wrong");
+    let (head, ()) = request.body(()).unwrap().into_parts();
+    let checks = (0..=access::REVIEWS_MAX).map(|_| guard.check(None, &head));
+    assert!(join_all(checks).now_or_never().is_none());
+    assert_eq!(asked.try_iter().count(), access::REVIEWS_MAX);
 }
