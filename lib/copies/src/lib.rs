@@ -10,3 +10,8 @@
 
 pub mod node;
 pub mod record;
+
+#[cfg(test)]
+mod explorer;
+#[cfg(test)]
+mod fixture;

@@ -307,3 +307,6 @@ fn decline(view: &View<'_>, kernel: Kernel) -> Option<Step> {
     let is_report_old = volume.copy(peer)?.is_connected && !kernel.is_connected();
     (!is_report_old || !volume.is_settled()).then_some(Step::Ask(Request::Decline { epoch }))
 }
+
+#[cfg(test)]
+mod tests;

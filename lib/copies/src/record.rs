@@ -144,3 +144,6 @@ fn raise(volume: &mut PoolVolume) -> bool {
     volume.status.epoch = volume.status.epoch.saturating_add(1);
     true
 }
+
+#[cfg(test)]
+mod tests;
