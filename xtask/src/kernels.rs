@@ -11,6 +11,7 @@ mod control;
 mod debian;
 mod encryption;
 mod guest;
+mod host;
 mod initramfs;
 mod layouts;
 mod machine;

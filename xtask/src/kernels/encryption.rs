@@ -18,10 +18,10 @@ use testbed::traffic::Report;
 use testbed::{Deadline, NetNs, Progress, Workspace};
 
 use self::load::{Client, Tallies};
-use self::nodes::Parts;
 use self::wire::{Capture, OUTSIDE_MAC, Seen};
 use super::control::{Control, VIPS};
 use super::guest::Guest;
+use super::host::Parts;
 use super::wiring;
 use crate::cards::WIRES;
 use crate::setup::kernels::SERIES;
@@ -54,10 +54,14 @@ pub(super) fn check(workspace: &Workspace, progress: &Progress, family: Family) 
     ));
     let files = tempfile::tempdir().context("make a folder for the nodes")?;
     let files = files.path();
-    let parts = [
-        Parts::make(workspace, ("a", 1), first, files)?,
-        Parts::make(workspace, ("b", 2), second, files)?,
+    let hello = workspace.hello_image();
+    let mut parts = [
+        Parts::make(workspace, ("a", 1), first, &hello, files)?,
+        Parts::make(workspace, ("b", 2), second, &hello, files)?,
     ];
+    for parts in &mut parts {
+        parts.pack(workspace, |_, _| Ok(()))?;
+    }
     let netns = wiring::build(&[(0, WIRES[0])], 1500)?;
     netns.ip(&format!("link set b0 address {OUTSIDE_MAC}"))?;
     netns.ip(&format!("route add {VIPS} via {}", parts[0].address()))?;

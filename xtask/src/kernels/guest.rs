@@ -154,11 +154,15 @@ impl Guest {
     }
 
     pub(super) fn start_agent(&mut self) -> Result<()> {
-        let script = format!(
+        self.start(&format!(
             "echo $$ > {AGENT_PID}; exec fairlead-agent run --data-dir {DATA} >> {AGENT_LOG} 2>&1"
-        );
+        ))
+    }
+
+    /// Starts a script, and does not wait for its end.
+    pub(super) fn start(&mut self, script: &str) -> Result<()> {
         self.ask(Request {
-            command: ["sh", "-ec", &script].map(str::to_owned).to_vec(),
+            command: ["sh", "-ec", script].map(str::to_owned).to_vec(),
             log: Some("/dev/null".into()),
             ..Request::default()
         })
@@ -168,6 +172,24 @@ impl Guest {
     pub(super) fn kill_agent(&mut self) -> Result<()> {
         self.shell(&format!("read pid < {AGENT_PID}; kill -9 $pid"))
             .map(drop)
+    }
+
+    /// Sends the agent a signal, such as `TERM`, and waits for its end. The machine needs `sleep`.
+    pub(super) fn stop_agent(&mut self, signal: &str) -> Result<()> {
+        // Nobody collects it, so its folder in /proc stays.
+        self.shell(&format!(
+            "read pid < {AGENT_PID}; kill -s {signal} $pid; tries=0
+             while [ -e /proc/$pid/exe ]; do [ $((tries += 1)) -lt 300 ]; sleep 0.2; done"
+        ))
+        .map(drop)
+    }
+
+    /// What the agent and the kernel have said since the last call. The machine needs busybox.
+    pub(super) fn take_logs(&mut self) -> Result<[String; 2]> {
+        let agent = self.shell(&format!(
+            ": >> {AGENT_LOG}; tail -n 3000 {AGENT_LOG}; : > {AGENT_LOG}"
+        ))?;
+        Ok([agent, self.run("busybox dmesg -c")?])
     }
 
     /// Runs netctl against the agent's socket.

@@ -95,16 +95,10 @@ impl Parts {
         memory.file(Path::new("/usr/bin/busybox"), &busybox)?;
         volumes::equip(&mut memory, &root(workspace))?;
 
-        let (tree, data) = (files.join("tree"), files.join("data"));
-        fs::create_dir(&tree)?;
+        let data = files.join("data");
         fs::create_dir_all(data.join("images"))?;
-        fs::copy(busybox, tree.join("busybox"))?;
         fs::copy(workspace.hello_image(), data.join("images/hello.tar"))?;
-        let recipe = Recipe {
-            name: IMAGE.to_owned(),
-            ..Recipe::default()
-        };
-        fairlead_oci::pack(&tree, &recipe, &data.join("images/busybox.tar"))?;
+        pack_busybox(workspace, &data.join("images/busybox.tar"))?;
         let disks = ["disk", "swap"].map(|name| files.join(name));
         for disk in &disks {
             File::create(disk)?.set_len(DISK_BYTES)?;
@@ -135,6 +129,21 @@ impl Parts {
         ))?;
         Ok(node)
     }
+}
+
+/// Writes the image of each [`pod`] to `archive`.
+pub(super) fn pack_busybox(workspace: &Workspace, archive: &Path) -> Result<()> {
+    let tree = tempfile::tempdir().context("make a folder for the image")?;
+    fs::copy(
+        root(workspace).join("bin/busybox"),
+        tree.path().join("busybox"),
+    )?;
+    let recipe = Recipe {
+        name: IMAGE.to_owned(),
+        ..Recipe::default()
+    };
+    fairlead_oci::pack(tree.path(), &recipe, archive)?;
+    Ok(())
 }
 
 /// The cluster's pods. Each runs a script in busybox.
@@ -198,7 +207,7 @@ impl Pods<'_> {
 }
 
 /// A pod that runs `script` once. The members of `container` and `spec` are added to its own.
-fn pod(name: &str, script: &str, mut container: Value, mut spec: Value) -> Value {
+pub(super) fn pod(name: &str, script: &str, mut container: Value, mut spec: Value) -> Value {
     container["name"] = "a".into();
     container["image"] = IMAGE.into();
     container["command"] = json!(["/busybox", "sh", "-ec", script]);
@@ -211,17 +220,17 @@ fn pod(name: &str, script: &str, mut container: Value, mut spec: Value) -> Value
 }
 
 /// A claim of 32 MiB.
-fn claim(name: &str, class: &str) -> Value {
+pub(super) fn claim(name: &str, class: &str) -> Value {
     let spec = json!({"storageClassName": class, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "32Mi"}}});
     json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec})
 }
 
 /// A container's mount of the volume `v` at `/data`.
-fn at_data() -> Value {
+pub(super) fn at_data() -> Value {
     json!({"volumeMounts": [{"name": "v", "mountPath": "/data"}]})
 }
 
 /// A pod's volume `v`, from a claim.
-fn from_claim(name: &str) -> Value {
+pub(super) fn from_claim(name: &str) -> Value {
     json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}]})
 }
