@@ -3,6 +3,7 @@
 mod machine;
 mod network;
 mod pods;
+mod volumes;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -79,6 +80,9 @@ pub(crate) enum Subject {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Under qemu: synced writes to two copies beside DRBD set up by hand, a backup beside plain restic, and the memory
+    /// for each volume.
+    Volumes(volumes::Options),
     /// Packets a second and latencies on real network cards: bench/nic.md.
     Nic {
         /// `--iface NAME --role gen|lb|sink`, what the role needs, and what is to be measured and
@@ -154,6 +158,7 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
         }
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
         Subject::Pods(options) => pods::run(options, workspace, progress),
+        Subject::Volumes(options) => volumes::run(options, workspace, progress),
         Subject::Proxy { arguments } => proxy(workspace, progress, arguments),
         Subject::Signals { arguments } => signals(workspace, progress, arguments),
         Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),

@@ -4,7 +4,7 @@
 //! `tests/packets`: it loads the eBPF object as the agent would, and sends a packet through each
 //! program. Then it boots as a whole [`node`]. One kernel also runs [`pods`] through a loss of power.
 //! Two nodes, one of each kernel, prove the [`encryption`] between them. Whole clusters run in the [`layouts`] with bonds,
-//! VLANs and WireGuard.
+//! VLANs and WireGuard. Nodes with LVM and DRBD prove the [`volumes`].
 //! Nothing of the kernels is installed on this machine, whose own may lack [`sctp`].
 
 mod control;
@@ -18,6 +18,7 @@ mod machine;
 mod node;
 mod pods;
 mod sctp;
+pub(crate) mod volumes;
 mod wiring;
 
 use std::thread;
@@ -72,6 +73,8 @@ pub(crate) struct Options {
     /// Only run the table of paths in this layout of the network, such as `bonded` or `wireguard`.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian", "encryption", "sctp", "programs"])]
     layout: Option<NetworkLayout>,
+    #[command(flatten)]
+    choice: volumes::Choice,
     /// Use the programs as they were last built.
     #[arg(long)]
     no_build: bool,
@@ -82,8 +85,21 @@ pub(crate) struct Options {
 /// # Errors
 /// Something does not build, or a check failed.
 pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress) -> Result<()> {
+    if let Some(told) = options.choice.tell(workspace) {
+        return told;
+    }
     setup::ensure(workspace, progress)?;
     setup::ensure_kernels(workspace, progress)?;
+    if options.choice.volumes {
+        if !options.no_build {
+            build::ebpf(workspace, progress)?;
+            cargo::run(
+                workspace,
+                &format!("build --workspace {}", volumes::PROGRAMS),
+            )?;
+        }
+        return volumes::check(&options.choice, workspace, progress);
+    }
     if !options.no_build {
         build_programs(workspace, progress)?;
     }
@@ -140,6 +156,15 @@ fn build_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
 /// A step fails.
 pub(crate) fn check_debian(workspace: &Workspace, progress: &Progress) -> Result<()> {
     debian::check("", workspace, progress)
+}
+
+/// Runs all steps of the proof of [`volumes`]. The programs must be built.
+///
+/// # Errors
+/// A step fails.
+pub(crate) fn check_volumes(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    setup::ensure_kernels(workspace, progress)?;
+    volumes::check(&volumes::Choice::default(), workspace, progress)
 }
 
 fn check_nodes(workspace: &Workspace, progress: &Progress, nodes: &[(&str, u32)]) -> Result<()> {

@@ -125,7 +125,7 @@ const NEEDS_OF_KERNELS: [Need; 3] = [
         install: kernels::install,
     },
     Need {
-        name: "NFS and iSCSI tools",
+        name: "NFS, iSCSI, LVM and DRBD tools",
         purpose: "serve and mount volumes in a virtual machine, in target/tools/guest",
         find: guest::find,
         install: guest::install,

@@ -28,7 +28,7 @@ mod sys;
 pub mod traffic;
 mod workspace;
 
-pub use bench_figures::{Output, table};
+pub use bench_figures::{Output, percentile, table};
 pub use containerd::Containerd;
 pub use guide::Guide;
 pub use kubectl::{Kubectl, Outcome};

@@ -1,4 +1,5 @@
-//! Debian's tools for NFS and iSCSI, and busybox, unpacked for virtual machines. Installing them would start services.
+//! Debian's tools for NFS, iSCSI, LVM and DRBD, restic and busybox, unpacked for virtual machines. Installing them would
+//! start services.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,18 +10,27 @@ use testbed::Workspace;
 use super::packages;
 
 const LIBRARIES: &[&str] = &[
+    "dmsetup",
+    "libaio1",
+    "libdevmapper-event1.02.1",
+    "libedit2",
+    "libexpat1",
     "libisns0",
     "libkmod2",
     "libopeniscsiusr",
     "libtirpc3",
     "libwrap0",
 ];
-/// busybox comes last, because it is what `find` looks for.
-const PACKAGES: [&str; 4] = [
+/// restic comes last, because it is what `find` looks for.
+const PACKAGES: [&str; 8] = [
     "nfs-common",
     "nfs-kernel-server",
     "open-iscsi",
     "busybox-static",
+    "lvm2",
+    "thin-provisioning-tools",
+    "drbd-utils",
+    "restic",
 ];
 
 /// Where the packages are unpacked.
@@ -30,7 +40,7 @@ pub(crate) fn root(workspace: &Workspace) -> PathBuf {
 
 /// The versions of their libraries.
 pub(super) fn find(workspace: &Workspace) -> Option<String> {
-    packages::find(LIBRARIES).filter(|_| root(workspace).join("bin/busybox").is_file())
+    packages::find(LIBRARIES).filter(|_| root(workspace).join("usr/bin/restic").is_file())
 }
 
 /// # Errors

@@ -37,6 +37,10 @@ pub(crate) const STORAGE_MODULES: &str = "virtio_blk ext4 jbd2 mbcache crc16 loo
     t10-pi crc-t10dif crct10dif_common crct10dif_generic crc64 crc64-rocksoft crc64_rocksoft_generic \
     iscsi_target_mod target_core_mod target_core_file configfs";
 
+/// Thin pools, DRBD and loop devices, with the modules that they need beside those of every node.
+pub(crate) const POOL_MODULES: &str =
+    "dm-mod dm-bufio dm-bio-prison dm-persistent-data dm-thin-pool drbd lru_cache loop";
+
 /// WireGuard, with the modules that it needs.
 pub(crate) const WIREGUARD_MODULES: &str = "wireguard udp_tunnel ip6_udp_tunnel libchacha20poly1305 libchacha \
     chacha-x86_64 poly1305-x86_64 curve25519-x86_64 libcurve25519-generic";
@@ -107,6 +111,7 @@ fn install_series(workspace: &Workspace, series: &str) -> Result<()> {
 fn wanted() -> Vec<&'static str> {
     let mut modules = cards::all_modules();
     modules.extend(LAYOUT_MODULES.split(' '));
+    modules.extend(POOL_MODULES.split(' '));
     modules.extend(SCTP_MODULES.split(' '));
     modules.extend(STORAGE_MODULES.split(' '));
     modules.extend(WIREGUARD_MODULES.split(' '));

@@ -136,6 +136,9 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         Part::Kernels => runner.times.phase(name, || {
             kernels::run(&kernels::Options::default(), workspace, progress)
         }),
+        Part::Volumes => runner
+            .times
+            .phase(name, || kernels::check_volumes(workspace, progress)),
         Part::Debian => runner
             .times
             .phase(name, || kernels::check_debian(workspace, progress)),

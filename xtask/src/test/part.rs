@@ -45,6 +45,8 @@ pub(super) enum Part {
     Benchmarks,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI, WireGuard and a loss of power.
     Kernels,
+    /// Pools, snapshots and two copies under qemu, with one fault of each kind.
+    Volumes,
     /// Debian 12 under qemu with systemd: the packages, the guide, restarts, memory pressure and a reboot.
     Debian,
     /// An upgrade from the last release, under load.
@@ -66,8 +68,11 @@ impl Part {
 
     /// Whether the part runs as a whole, and not as tests of nextest.
     pub(super) fn is_one_program(self) -> bool {
-        use Part::{Arm64, Chaos, Churn, Debian, Kernels, Skew};
-        matches!(self, Kernels | Debian | Skew | Chaos | Churn | Arm64)
+        use Part::{Arm64, Chaos, Churn, Debian, Kernels, Skew, Volumes};
+        matches!(
+            self,
+            Kernels | Volumes | Debian | Skew | Chaos | Churn | Arm64
+        )
     }
 
     /// The code that a part tests, and its own tests, as git's pathspecs. A `*` also matches `/`.
@@ -145,6 +150,10 @@ impl Part {
             Self::Kernels => {
                 "dataplane-ebpf node-agent/dataplane node-agent/runtime node-agent/shim node-agent/volumes \
              xtask/src/kernels*"
+            }
+            Self::Volumes => {
+                "control/controllers/src/storage* installer/src/disk* node-agent/volumes xtask/src/kernels/volumes* \
+             lib/copies"
             }
             Self::Debian => {
                 "deploy/systemd docs/deploy.md installer node-agent/runtime node-agent/shim node-agent/src/shutdown.rs \
