@@ -3,6 +3,7 @@
 mod backup;
 mod hooks;
 mod mover;
+mod nodes;
 mod parts;
 mod plan;
 mod queue;
@@ -23,7 +24,7 @@ use fairlead_objects::{
     any_controller, volume_matching,
 };
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use tracing::info;
 
 use self::plan::{Plan, Write};
@@ -124,6 +125,12 @@ async fn apply(writer: &Writer, write: &Write) -> Result<Option<Revision>, Write
             };
             update(writer, &**claim, copy).await
         }
+        Write::Deadline(pod) => {
+            let seconds = pod.spec.as_ref().and_then(|it| it.active_deadline_seconds);
+            let copy =
+                |to: &mut Pod| to.spec.get_or_insert_default().active_deadline_seconds = seconds;
+            update(writer, &**pod, copy).await
+        }
         Write::CreateRun(run) => create(writer, &**run).await,
         Write::CreatePod(pod) => create(writer, &**pod).await,
         Write::CreateClaim(claim) => create(writer, &**claim).await,
@@ -178,6 +185,7 @@ async fn report(
         | Write::RunStatus(_)
         | Write::Volume(_)
         | Write::Annotations(_)
+        | Write::Deadline(_)
         | Write::Delete(..) => return None,
     };
     let message = plan::cut(&cause, plan::MESSAGE_CHARS_MAX);

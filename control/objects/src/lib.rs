@@ -21,6 +21,7 @@ pub mod panic;
 pub mod pod_state;
 pub mod pools;
 mod secret;
+pub mod trusted;
 pub mod volume_matching;
 mod write;
 

@@ -6,9 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_access::node::is_restricted_label;
 use fairlead_api::network::SILENT_SINCE;
-use fairlead_api::placement;
 use fairlead_api::storage::{
     self, SELECTED_NODE,
     copies::{self, PORTS, PoolVolume},
@@ -16,11 +14,11 @@ use fairlead_api::storage::{
     snapshot,
 };
 use k8s_openapi::api::{
-    core::v1::{Node, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim, Pod},
+    core::v1::{Node, NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim},
     storage::v1::StorageClass,
 };
 
-use crate::{Cache, Delta, Object, ObjectName, annotation, volume_matching};
+use crate::{Cache, Delta, Object, ObjectName, annotation, trusted, volume_matching};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const CLAIM: (&str, &str) = ("", "PersistentVolumeClaim");
@@ -115,6 +113,7 @@ pub fn second_node(
 }
 
 /// All nodes that can take such a copy: first those without taints, then those in another zone, then by their room.
+/// A volume that exists is known by its port and `except`, and gets only the nodes that it trusts.
 pub fn second_nodes(
     cache: &Cache,
     class: Option<&StorageClass>,
@@ -126,6 +125,8 @@ pub fn second_nodes(
     let zone = |name: &str| node(name)?.metadata.labels.as_ref()?.get(ZONE);
     let records = cache.pool_volumes.iter();
     let rivals = Vec::from_iter(records.filter(|it| port.is_some() && it.spec.port == port));
+    let mut same_port = rivals.iter();
+    let own = same_port.find(|it| except.iter().any(|node| it.spec.nodes.contains(node)));
     let mut ranked = Vec::new();
     for (name, room) in rooms(cache, &promises(cache)) {
         if let Some(found) = node(&name)
@@ -133,6 +134,7 @@ pub fn second_nodes(
             && takes_copies(found)
             && can_replicate(cache, &name)
             && class.is_none_or(|class| volume_matching::allows(class, found))
+            && own.is_none_or(|own| trusted::allows(&own.spec.trusted_nodes, found))
             && !except.contains(&name)
             && !rivals.iter().any(|rival| rival.concerns(&name))
         {
@@ -146,41 +148,12 @@ pub fn second_nodes(
     ranked.into_iter().map(|(.., name)| name).collect()
 }
 
-/// Keeps the nodes that a pod selects by the labels that no node can give itself. Any node can report a pool, and a copy
-/// shows it all data. The pod's other labels say only where it runs now.
-pub fn keep_trusted(nodes: &mut Vec<String>, pod: &Pod, cache: &Cache) {
-    let Some(spec) = &pod.spec else { return };
-    let selector = spec.node_selector.iter().flatten();
-    let wanted = Vec::from_iter(selector.filter(|(key, _)| is_restricted_label(key)));
-    let affinity = spec
-        .affinity
-        .as_ref()
-        .and_then(|it| it.node_affinity.as_ref());
-    let required = affinity.and_then(|it| {
-        it.required_during_scheduling_ignored_during_execution
-            .as_ref()
-    });
-    let terms = required.into_iter().flat_map(|it| &it.node_selector_terms);
-    // One term without such a label lets the pod run on untrusted nodes.
-    let terms: Option<Vec<NodeSelectorTerm>> = terms.map(restricted_part).collect();
-    let terms = terms.unwrap_or_default();
+/// Keeps the nodes that [`trusted`] terms allow. Any node can report a pool, and a copy shows it all data.
+pub fn keep_trusted(nodes: &mut Vec<String>, terms: &[NodeSelectorTerm], cache: &Cache) {
     nodes.retain(|name| {
-        let Some(node) = cache.nodes.get(&ObjectName::cluster(name)) else {
-            return false;
-        };
-        let label = |key: &str| node.metadata.labels.as_ref()?.get(key);
-        wanted.iter().all(|&(key, value)| label(key) == Some(value))
-            && (terms.is_empty() || terms.iter().any(|term| placement::is_met(term, node)))
+        let node = cache.nodes.get(&ObjectName::cluster(name));
+        node.is_some_and(|node| trusted::allows(terms, node))
     });
-}
-
-fn restricted_part(term: &NodeSelectorTerm) -> Option<NodeSelectorTerm> {
-    let rules = term.match_expressions.iter().flatten();
-    let rules = Vec::from_iter(rules.filter(|it| is_restricted_label(&it.key)).cloned());
-    (!rules.is_empty()).then_some(NodeSelectorTerm {
-        match_expressions: Some(rules),
-        match_fields: None,
-    })
 }
 
 /// Whether a node's pool can hold one of two copies.

@@ -6,11 +6,8 @@ use std::{
 };
 
 use fairlead_api::storage::{self, SELECTED_NODE, copies::PoolVolume};
-use fairlead_objects::{Cache, Delta, Object, ObjectName, annotation, pools};
-use k8s_openapi::api::{
-    core::v1::{PersistentVolumeClaim, Pod},
-    storage::v1::StorageClass,
-};
+use fairlead_objects::{Cache, Delta, Object, ObjectName, annotation, pools, trusted};
+use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
 
 use crate::volumes::NO_SPACE;
 
@@ -52,7 +49,6 @@ impl PoolNeeds {
     /// Why the claim's data source cannot be used.
     pub(crate) fn add_waiting(
         &mut self,
-        pod: &Pod,
         claim: &PersistentVolumeClaim,
         class: &StorageClass,
         cache: &Cache,
@@ -70,7 +66,8 @@ impl PoolNeeds {
         let bytes = storage::requested_bytes(claim);
         let seconds = || {
             let mut nodes = pools::second_nodes(cache, Some(class), bytes, None, &[]);
-            pools::keep_trusted(&mut nodes, pod, cache);
+            let terms = trusted::of_new_volume(claim, source.map(Arc::as_ref), cache);
+            pools::keep_trusted(&mut nodes, &terms, cache);
             nodes
         };
         let volume = NewVolume {

@@ -123,7 +123,7 @@ impl Needs {
                 |volume| vec![volume],
             );
             if reserved.is_none() {
-                self.pools.add_waiting(pod, claim, &class, cache)?;
+                self.pools.add_waiting(claim, &class, cache)?;
             }
             self.waiting.push(Waiting {
                 claim: claim.clone(),

@@ -13,8 +13,10 @@ use fairlead_api::storage::{
     copies::PoolVolume,
     pool::{self, StoragePool},
 };
-use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError, pools};
-use k8s_openapi::api::core::v1::PersistentVolume;
+use fairlead_objects::{
+    Cache, Change, Changed, Grace, Object, ObjectName, WriteError, pools, trusted,
+};
+use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 
 pub(super) use self::placement::check_room;
 use self::plan::{Plan, Seen};
@@ -38,6 +40,20 @@ impl Controller for PoolVolumeController {
                 let volumes = &cache.persistent_volumes;
                 let found = names.filter_map(|name| volumes.get(&ObjectName::cluster(name)));
                 found.filter_map(key).collect()
+            }
+            Changed::Pod(delta) => {
+                let terms = |side: &Option<Arc<Pod>>| {
+                    side.as_deref().map(trusted::of_pod).unwrap_or_default()
+                };
+                if terms(&delta.previous) == terms(&delta.current) {
+                    return Vec::new();
+                }
+                let claims = delta.sides().flat_map(|pod| storage::claim_names(pod));
+                let keys = claims.filter_map(|name| {
+                    let name = ObjectName::new(&change.name.namespace, name);
+                    key(cache.volume_of(cache.persistent_volume_claims.get(&name)?)?)
+                });
+                keys.collect()
             }
             Changed::PoolVolume(delta) => {
                 let sources = delta.sides().map(|side| side.spec.source.as_str());

@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::{ContainerState, PersistentVolumeClaim, Pod};
 use serde_json::{Value, json};
 
 use super::{
-    parts,
+    nodes, parts,
     plan::{Plan, Write},
 };
 use crate::tenant::is_tenant;
@@ -86,20 +86,13 @@ impl Mover<'_> {
             }
             self.mount(&mut spec, &mut container, settings, store);
         }
-        match self.place {
-            Place::Anywhere | Place::AtVolume => {}
-            Place::Beside(node) => spec["nodeName"] = node.into(),
-            Place::Scheduled(node) => {
-                let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
-                spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                    json!({"nodeSelectorTerms": [term]});
-            }
-        }
+        nodes::confine(&mut spec, self.place, run, settings, plan.cache);
         spec["containers"] = json!([container]);
         let mut metadata = parts::metadata(run, if is_hold { parts::HOLD } else { parts::MOVER });
         metadata.labels = Some([(LABEL.to_owned(), "true".to_owned())].into());
         let pod = serde_json::from_value(json!({"metadata": metadata, "spec": spec}));
-        let pod = pod.expect("it has the fields of a pod");
+        let pod: Box<Pod> = pod.expect("it has the fields of a pod");
+        nodes::check(&pod, self.place, self.data, settings, plan.cache)?;
         plan.writes.push(Write::CreatePod(pod));
         Ok(())
     }

@@ -22,6 +22,7 @@ use k8s_openapi::{
 
 use super::{
     mover::{Mover, Place},
+    nodes,
     parts::{self, Parts},
     plan::{Plan, Write},
     rebind,
@@ -111,8 +112,7 @@ pub(super) fn check(
     parts: Parts<'_>,
 ) -> Result<(), String> {
     unfilled_target(plan, run)?;
-    let mut specs = parts.mover.iter().flat_map(|pod| &pod.spec);
-    let has_no_choice = specs.any(|spec| spec.affinity.is_some());
+    let has_no_choice = parts.mover.is_some_and(nodes::is_pinned);
     match parts
         .claim
         .and_then(|claim| annotation(claim, FAILED_NODES))

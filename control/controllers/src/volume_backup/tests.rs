@@ -6,6 +6,7 @@ use control_fixtures::{
     terminating,
 };
 use fairlead_api::{
+    placement,
     storage::{self, SELECTED_NODE, local::FAILED_NODES},
     tenancy::TENANT,
     volume_backup::{
@@ -117,6 +118,7 @@ impl Shop {
             Write::RunStatus(it) => put(&mut cache.volume_backup_runs, *it),
             Write::Volume(it) => put(&mut cache.persistent_volumes, *it),
             Write::Annotations(it) => put(&mut cache.persistent_volume_claims, *it),
+            Write::Deadline(it) => put(&mut cache.pods, *it),
             Write::CreateRun(it) => create(&mut cache.volume_backup_runs, *it, now),
             Write::CreatePod(it) => create(&mut cache.pods, *it, now),
             Write::CreateClaim(it) => create(&mut cache.persistent_volume_claims, *it, now),
@@ -433,7 +435,10 @@ fn snapshot_is_taken_between_the_hooks_and_leaves_nothing_behind() {
             json!({"status": status}),
         );
         shop.settle();
-        assert!(shop.pod("hold-a").is_none());
+        assert_eq!(
+            json!(shop.pod("hold-a"))["spec"]["activeDeadlineSeconds"],
+            1
+        );
     }
     let copy = shop.cache.persistent_volume_claims.get(&key("backup-a"));
     assert_eq!(storage::requested_bytes(copy.unwrap()), 2 << 30);
@@ -448,6 +453,12 @@ fn snapshot_is_taken_between_the_hooks_and_leaves_nothing_behind() {
     let named = spec(json!({"volumeName": "w"}));
     patch(&mut shop.cache.persistent_volume_claims, "backup-a", named);
     shop.end("a", 0, good());
+    check_has(&shop.state("a"), "Running waiting for the command");
+    let ended = json!({"exitCode": 0, "message": r#"{"warning": "unlock has failed"}"#});
+    shop.change_pod("hold-a", terminated("Failed", ended));
+    assert_eq!(shop.state("a"), "Succeeded unlock has failed");
+    assert_eq!(shop.events, "BackupHookFailed: unlock has failed\n");
+    assert!(shop.pod("hold-a").is_none());
     let cache = &shop.cache;
     let claims = cache.persistent_volume_claims.count();
     assert_eq!((claims, cache.volume_snapshots.count()), (1, 0));
@@ -533,6 +544,42 @@ fn tenants_mover_tolerates_no_more_than_the_claims_pod() {
 }
 
 #[test]
+fn movers_stay_on_the_nodes_that_the_backup_and_the_claims_pods_select() {
+    const TRUSTED: &str = "node-restriction.kubernetes.io/trusted";
+    let (none, strict) = (json!({}), json!({TRUSTED: "yes"}));
+    let (first, nowhere) = (json!({"zone": "n1"}), json!({"zone": "far"}));
+    #[rustfmt::skip]
+    let cases = [
+        ("List", &none, &first, Ok("n1 n2")),
+        ("List", &first, &none, Ok("n1")),
+        ("Check", &none, &strict, Ok("n2")),
+        ("Backup", &first, &none, Ok("n1")),
+        ("Check", &nowhere, &none, Err("each node on which its pod could run lacks")),
+        ("Backup", &strict, &none, Err("node n1, which lacks the labels of the VolumeBackup's spec.nodeSelector")),
+        ("Backup", &none, &strict, Err("node n1, which lacks the labels below node-restriction")),
+    ];
+    for (operation, of_backup, of_pod, expected) in cases {
+        let mut shop = Shop::new(json!({"nodeSelector": of_backup}));
+        let trusted = json!({"metadata": {"name": "n2", "labels": strict}});
+        put(&mut shop.cache.nodes, patched(trusted, &[]));
+        shop.add_application(spec(json!({"nodeName": "n1", "nodeSelector": of_pod})));
+        shop.ask("a", operation, "data");
+        match expected {
+            Ok(names) => {
+                let (pod, nodes) = (shop.pod("mover-a").unwrap(), shop.cache.nodes.iter());
+                let allowed = nodes.filter(|node| placement::allows(pod, node));
+                let allowed = Vec::from_iter(allowed.map(|node| node.object_name().name));
+                assert_eq!(allowed.join(" "), names);
+            }
+            Err(why) => {
+                check_has(&shop.state("a"), why);
+                assert!(shop.pod("mover-a").is_none());
+            }
+        }
+    }
+}
+
+#[test]
 fn failed_restore_is_repeated_ever_later() {
     let mut shop = Shop::restoring(json!({RESTORE_AT_ONCE: "true"}));
     for minutes in [1, 2, 4, 4] {
@@ -587,4 +634,17 @@ fn claim_with_a_bad_wish_gets_an_event_and_no_run() {
         check_has(&shop.events, expected);
         assert!(shop.open_runs().is_empty());
     }
+}
+
+#[test]
+fn nodes_false_result_does_not_outlast_the_next_backup() {
+    let mut shop = Shop::new(json!({}));
+    shop.ask("first", "Backup", "data");
+    let lie = json!({"backup": "a".repeat(4000), "backupTime": "9000-01-01T00:00:00Z"});
+    shop.end("first", 0, lie);
+    assert_eq!(shop.entry().last_backup.len(), 64);
+    shop.wait(1);
+    shop.ask("second", "Backup", "data");
+    shop.end("second", 0, json!({"backup": "0123abcd"}));
+    assert_eq!(shop.entry().last_backup, "0123abcd");
 }

@@ -8,9 +8,9 @@ use fairlead_api::storage::{
     local::FAILED_NODES,
     pool,
 };
-use fairlead_objects::{Cache, Object, ObjectName, annotation, pools, volume_matching};
+use fairlead_objects::{Cache, Object, ObjectName, annotation, pools, trusted, volume_matching};
 use k8s_openapi::api::{
-    core::v1::{PersistentVolume, PersistentVolumeClaim},
+    core::v1::{NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim},
     storage::v1::StorageClass,
 };
 
@@ -39,8 +39,10 @@ pub(super) fn place(
     spec.namespace = claim.namespace_name().to_owned();
     spec.is_block = storage::is_block(volume);
     spec.source = source.map(|it| it.object_name().name).unwrap_or_default();
+    spec.trusted_nodes = trusted::of_new_volume(claim, source.map(|it| &**it), cache);
     if is_replicated {
-        spec.nodes.push(second(claim, class, bytes, node, cache)?);
+        let other = second(claim, class, &spec.trusted_nodes, bytes, node, cache)?;
+        spec.nodes.push(other);
         let port = pools::free_port(cache, &spec.nodes);
         spec.port = Some(port.ok_or("its nodes use all ports of replication")?);
         spec.rebuild_after_seconds = parameters.rebuild_after_seconds;
@@ -72,6 +74,7 @@ pub(in crate::storage) fn check_room(cache: &Cache, node: &str, bytes: i64) -> R
 fn second(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
+    terms: &[NodeSelectorTerm],
     bytes: i64,
     first: &str,
     cache: &Cache,
@@ -84,9 +87,7 @@ fn second(
     let failed = annotation(claim, FAILED_NODES).unwrap_or_default();
     let shared = nodes_of_siblings(claim, cache);
     let mut nodes = pools::second_nodes(cache, Some(class), bytes, None, &[first.to_owned()]);
-    for pod in cache.pods_using(&claim.object_name()) {
-        pools::keep_trusted(&mut nodes, pod, cache);
-    }
+    pools::keep_trusted(&mut nodes, terms, cache);
     let rank = |node: &String| {
         (
             failed.split(',').any(|it| it == node),
@@ -94,7 +95,9 @@ fn second(
         )
     };
     let best = nodes.into_iter().min_by_key(rank);
-    best.ok_or_else(|| "no other ready node has a pool with room for the second copy".to_owned())
+    best.ok_or_else(|| {
+        "no other ready and allowed node has a pool with room for the second copy".to_owned()
+    })
 }
 
 /// The nodes with copies of the other claims of the claim's pods. A pod can only fail over to a node that has all.

@@ -11,7 +11,7 @@ use fairlead_api::storage::{
 use fairlead_objects::{
     Cache,
     EventType::{self, Normal, Warning},
-    Object, ObjectName, annotate, annotation, pools,
+    Object, ObjectName, annotate, annotation, pools, trusted,
 };
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 
@@ -81,7 +81,10 @@ pub(super) fn plan(seen: Seen<'_>, cache: &Cache) -> Plan {
                 plan.delete_data();
             }
         }
-        (Some(volume), Some(record)) => plan.resize(volume, record, cache),
+        (Some(volume), Some(record)) => {
+            plan.resize(volume, record, cache);
+            plan.remember_trust(cache);
+        }
         (Some(volume), None) if local::is_pending(volume) => {
             plan.create(volume, selection(seen), cache);
         }
@@ -197,6 +200,16 @@ impl Plan {
         {
             let message = format!("node {}: {}", copy.node, copy.problem);
             self.tell(Warning, "VolumeResizeFailed", message);
+        }
+    }
+
+    /// A pod without such rules, as for a quick look at the files, must not open the volume to all nodes.
+    fn remember_trust(&mut self, cache: &Cache) {
+        if let (Some(claim), Some(record)) = (&self.claim, &mut self.record)
+            && let Some(terms) = trusted::of_claim(&claim.object_name(), cache)
+            && !terms.is_empty()
+        {
+            record.spec.trusted_nodes = terms;
         }
     }
 

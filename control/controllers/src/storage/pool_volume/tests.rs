@@ -8,6 +8,7 @@ use crate::storage::claim as binder;
 
 const GIB: i64 = 1 << 30;
 const NAME: &str = "pvc-c1";
+const TRUSTED: &str = "node-restriction.kubernetes.io/trusted";
 
 /// `shop/data` has selected `n1`, and has its pending PersistentVolume.
 fn begun(mut cache: Cache, class: &str, patch: Value) -> Cache {
@@ -197,7 +198,6 @@ fn second_copy_goes_to_another_zone_then_to_most_room() {
 
 #[test]
 fn second_copy_stays_on_the_nodes_that_its_pod_trusts() {
-    const TRUSTED: &str = "node-restriction.kubernetes.io/trusted";
     let affinity = |keys: &[&str]| {
         let terms = keys
             .iter()
@@ -218,6 +218,48 @@ fn second_copy_stays_on_the_nodes_that_its_pod_trusts() {
         let mut cache = begun(cache, "replicated", json!({}));
         step(&mut cache);
         assert_eq!(record(&cache).unwrap().spec.nodes, ["n1", expected]);
+    }
+}
+
+#[test]
+fn replaced_copy_goes_to_a_trusted_node_while_no_pod_exists() {
+    let mut cache = with_pools(&[4, 4, 8, 4]);
+    let terms = json!([{"matchExpressions": [{"key": TRUSTED, "operator": "Exists"}]}]);
+    let record = two_copies(&[spec(json!({"trustedNodes": terms}))]);
+    let (port, nodes) = (record.spec.port, record.spec.nodes.clone());
+    put(&mut cache.pool_volumes, record);
+    let best = |cache: &Cache| pools::second_node(cache, None, GIB, port, &nodes);
+    assert_eq!(best(&cache), None);
+    let trusted = json!({"metadata": {"name": "n4", "labels": {TRUSTED: "yes"}}});
+    put(&mut cache.nodes, patched(trusted, &[]));
+    assert_eq!(best(&cache).unwrap(), "n4");
+}
+
+#[test]
+fn clone_trusts_as_its_source_until_its_own_pod_has_rules() {
+    let terms = |value: &str| json!([{"matchExpressions": [{"key": TRUSTED, "operator": "In", "values": [value]}]}]);
+    let mut cache = with_pools(&[4, 4, 8]);
+    let trusted = json!({"metadata": {"name": "n2", "labels": {TRUSTED: "yes"}}});
+    put(&mut cache.nodes, patched(trusted, &[]));
+    add_snapshot(&mut cache, "n1");
+    let source = json!(**cache.pool_volumes.iter().next().unwrap());
+    let source = patched(source, &[spec(json!({"trustedNodes": terms("yes")}))]);
+    put(&mut cache.pool_volumes, source);
+    let mut cache = begun(cache, "replicated", from_snapshot());
+    step(&mut cache);
+    assert_eq!(record(&cache).unwrap().spec.nodes, ["n1", "n2"]);
+    report(&mut cache, json!({"sizeBytes": GIB}));
+    step(&mut cache);
+    for (selector, expected) in [
+        (json!({}), "yes"),
+        (json!({TRUSTED: "more"}), "more"),
+        (json!({}), "more"),
+    ] {
+        let pod = user("a", spec(json!({"nodeSelector": selector})));
+        put(&mut cache.pods, pod);
+        step(&mut cache);
+        let kept = &record(&cache).unwrap().spec.trusted_nodes;
+        assert_eq!(json!(kept), terms(expected));
     }
 }
 

@@ -184,6 +184,7 @@ fn new_record(
         is_block: found.spec.is_block,
         is_snapshot: true,
         source: source.to_owned(),
+        trusted_nodes: found.spec.trusted_nodes.clone(),
         ..PoolVolumeSpec::default()
     };
     Ok(record)
