@@ -5,6 +5,9 @@ use std::{collections::BTreeSet, mem};
 
 use fairlead_api::storage::copies::{Disk, PoolVolume, Request};
 
+/// No record ever falls further behind a node. A greater lead is a lie, which could use up all epochs.
+const LEAD_MAX: u64 = 1 << 24;
+
 /// Makes the first node the primary of a new record. If the volume has a source, only that node has the data.
 pub fn begin(volume: &mut PoolVolume) -> bool {
     let (spec, status) = (&volume.spec, &mut volume.status);
@@ -84,9 +87,9 @@ pub fn force(volume: &mut PoolVolume) -> bool {
     let Some(other) = other.map(str::to_owned) else {
         return false;
     };
+    let highest = highest_epoch(volume);
     let status = &mut volume.status;
-    let seen = status.copies.iter().map(|copy| copy.epoch);
-    status.epoch = seen.fold(status.epoch, u64::max);
+    status.epoch = highest;
     status.current = vec![order.node.clone()];
     status.primary = order.node;
     status.previous = other;
@@ -96,6 +99,10 @@ pub fn force(volume: &mut PoolVolume) -> bool {
 
 /// Follows a change of `spec.nodes`: a node that has left it must delete its copy, and one that has returned must not.
 pub fn retire(volume: &mut PoolVolume) -> bool {
+    // The report of a node that has left may be the only sign that its copy is the newest.
+    if is_rolled_back(volume) {
+        return false;
+    }
     let left = departed(volume);
     let (nodes, status) = (&volume.spec.nodes, &mut volume.status);
     let has_returned = status.retired.iter().any(|node| nodes.contains(node));
@@ -112,8 +119,15 @@ pub fn retire(volume: &mut PoolVolume) -> bool {
 
 /// Whether a node has seen a later record than this one, as after a restore of the control plane. Only [`force`] helps.
 pub fn is_rolled_back(volume: &PoolVolume) -> bool {
-    let mut copies = volume.status.copies.iter();
-    volume.is_replicated() && copies.any(|copy| copy.epoch > volume.status.epoch)
+    volume.is_replicated() && highest_epoch(volume) > volume.status.epoch
+}
+
+/// That of the record, or a later one that a node can have seen.
+fn highest_epoch(volume: &PoolVolume) -> u64 {
+    let present = volume.status.epoch;
+    let seen = volume.status.copies.iter().map(|copy| copy.epoch);
+    let credible = seen.filter(|epoch| epoch.saturating_sub(present) <= LEAD_MAX);
+    credible.fold(present, u64::max)
 }
 
 /// The primary may still be connected to a node that was replaced, so the peer's own report must agree.

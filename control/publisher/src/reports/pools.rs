@@ -144,6 +144,24 @@ mod tests {
     }
 
     #[test]
+    fn absurd_epoch_neither_stops_the_primary_nor_uses_up_the_epochs() {
+        let absurd = CopyStatus {
+            epoch: u64::MAX,
+            ..CopyStatus::default()
+        };
+        let alone = Request::Alone {
+            call: "x".to_owned(),
+        };
+        let mut volume = volume();
+        take_copy(&mut volume, "b", &absurd, None);
+        take_copy(&mut volume, "a", &CopyStatus::default(), Some(&alone));
+        assert_eq!(volume.status.current, ["a"]);
+        volume.spec.force = serde_json::from_value(json!({"node": "a", "epoch": 2})).unwrap();
+        assert!(record::force(&mut volume));
+        assert_eq!(volume.status.epoch, 3);
+    }
+
+    #[test]
     fn lost_copy_keeps_its_size_and_a_short_problem() {
         let lost = CopyStatus {
             problem: "ä".repeat(5000),

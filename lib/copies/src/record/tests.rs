@@ -93,3 +93,11 @@ fn new_node_is_not_current_by_the_state_of_the_replaced_one() {
     volume.spec.nodes[1] = "b".to_owned();
     assert!(retire(&mut volume) && volume.status.retired.is_empty());
 }
+
+#[test]
+fn restored_record_retires_no_copy() {
+    let mut volume = volume("a//ab");
+    volume.status.copies[1].epoch = EPOCH + 1;
+    volume.spec.nodes[1] = "c".to_owned();
+    assert!(!retire(&mut volume) && is_rolled_back(&volume));
+}
