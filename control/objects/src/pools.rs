@@ -126,7 +126,8 @@ pub fn second_nodes(
     let records = cache.pool_volumes.iter();
     let rivals = Vec::from_iter(records.filter(|it| port.is_some() && it.spec.port == port));
     let mut same_port = rivals.iter();
-    let own = same_port.find(|it| except.iter().any(|node| it.spec.nodes.contains(node)));
+    let own = same_port.find(|it| it.spec.nodes.iter().all(|node| except.contains(node)));
+    let class = class.or_else(|| class_of(own?, cache));
     let mut ranked = Vec::new();
     for (name, room) in rooms(cache, &promises(cache)) {
         if let Some(found) = node(&name)
@@ -146,6 +147,14 @@ pub fn second_nodes(
     }
     ranked.sort();
     ranked.into_iter().map(|(.., name)| name).collect()
+}
+
+/// A retained volume has no claim that names its class.
+fn class_of<'a>(record: &PoolVolume, cache: &'a Cache) -> Option<&'a StorageClass> {
+    let mut volumes = cache.persistent_volumes.iter();
+    let volume = volumes.find(|it| pool::handle(it) == record.metadata.name.as_deref())?;
+    let name = ObjectName::cluster(volume.spec.as_ref()?.storage_class_name.as_deref()?);
+    cache.storage_classes.get(&name).map(AsRef::as_ref)
 }
 
 /// Keeps the nodes that [`trusted`] terms allow. Any node can report a pool, and a copy shows it all data.

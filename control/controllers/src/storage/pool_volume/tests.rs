@@ -233,6 +233,13 @@ fn replaced_copy_goes_to_a_trusted_node_while_no_pod_exists() {
     let trusted = json!({"metadata": {"name": "n4", "labels": {TRUSTED: "yes"}}});
     put(&mut cache.nodes, patched(trusted, &[]));
     assert_eq!(best(&cache).unwrap(), "n4");
+
+    let far = json!([{"matchLabelExpressions": [{"key": "zone", "values": ["far"]}]}]);
+    let class = json!({"metadata": {"name": "far"}, "provisioner": "p", "allowedTopologies": far});
+    put(&mut cache.storage_classes, patched(class, &[]));
+    let retained = volume("v", &[in_pool(), of_class("far")]);
+    put(&mut cache.persistent_volumes, retained);
+    assert_eq!(best(&cache), None);
 }
 
 #[test]
