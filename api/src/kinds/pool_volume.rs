@@ -60,10 +60,22 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let why = format!("the copy on {primary} is the primary: move its pods first");
         errors.push(nodes.forbidden(&why));
     }
+    if old.is_some_and(|old| is_in_doubt(old) && old["spec"]["nodes"] != new["spec"]["nodes"]) {
+        let why = "the other copy may be the only good one: wait until the primary has taken over and is UpToDate";
+        errors.push(nodes.forbidden(why));
+    }
     let (is_block, is_snapshot) = (at!(spec.is_block), at!(spec.is_snapshot));
     let places = [port.place, source.place, is_block.place, is_snapshot.place];
     errors.extend(fixed(new, old, &places));
     errors
+}
+
+/// Whether the primary has still to take over, or reports a copy that it cannot use.
+fn is_in_doubt(volume: &Value) -> bool {
+    let status = &volume["status"];
+    let mut copies = status["copies"].as_array().into_iter().flatten();
+    let is_bad = copies.any(|it| it["node"] == status["primary"] && it["disk"] != "UpToDate");
+    is_bad || !text(volume, "/status/previous").is_empty()
 }
 
 #[cfg(test)]
@@ -88,5 +100,22 @@ mod tests {
                 (json!({"nodes": ["a"]}), &["spec.sizeBytes: Required"]),
             ],
         );
+    }
+
+    #[test]
+    fn copy_stays_while_it_may_be_the_only_good_one() {
+        for (previous, disk, is_refused) in [
+            ("", "UpToDate", false),
+            ("b", "UpToDate", true),
+            ("", "Diskless", true),
+        ] {
+            let status = json!({"primary": "a", "previous": previous, "copies": [{"node": "a", "disk": disk}]});
+            let [old, new] = ["b", "c"].map(|second| {
+                let spec = json!({"nodes": ["a", second], "sizeBytes": 1, "port": 28_000});
+                json!({"metadata": {"name": "v"}, "spec": spec, "status": status})
+            });
+            let errors = format!("{:?}", validate(&new, Some(&old)));
+            assert_eq!(errors.contains("spec.nodes"), is_refused, "{errors}");
+        }
     }
 }

@@ -5,6 +5,7 @@
 mod attachment;
 mod binder;
 mod claim;
+mod copies;
 mod ephemeral;
 mod pool_volume;
 mod snapshot;
@@ -15,8 +16,9 @@ mod volume;
 use fairlead_objects::Object;
 
 pub(crate) use self::{
-    attachment::AttachmentController, binder::Binder, ephemeral::EphemeralController,
-    pool_volume::PoolVolumeController, snapshot::SnapshotController,
+    attachment::AttachmentController, binder::Binder, copies::CopiesController,
+    ephemeral::EphemeralController, pool_volume::PoolVolumeController,
+    snapshot::SnapshotController,
 };
 
 /// Names the provisioner that made a volume, and will delete it.

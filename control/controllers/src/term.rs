@@ -48,7 +48,8 @@ use crate::{
     sleep::SleepController,
     stateful_set::StatefulSetController,
     storage::{
-        AttachmentController, Binder, EphemeralController, PoolVolumeController, SnapshotController,
+        AttachmentController, Binder, CopiesController, EphemeralController, PoolVolumeController,
+        SnapshotController,
     },
     tenant::TenantController,
     tokens::{self, TokenSecrets},
@@ -78,6 +79,7 @@ pub(crate) async fn run(
         start(Binder, &context, &mut tasks),
         start(PoolVolumeController, &context, &mut tasks),
         start(EphemeralController, &context, &mut tasks),
+        start(CopiesController, &context, &mut tasks),
         start(AttachmentController, &context, &mut tasks),
         start(VolumeBackupController, &context, &mut tasks),
         start(SnapshotController, &context, &mut tasks),

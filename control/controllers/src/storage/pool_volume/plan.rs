@@ -8,12 +8,13 @@ use fairlead_api::storage::{
     local::{self, CONFIRMED_BYTES, FAILED_NODES},
     pool,
 };
+use fairlead_copies::record::is_rolled_back;
 use fairlead_objects::{
     Cache,
     EventType::{self, Normal, Warning},
     Object, ObjectName, annotate, annotation, pools, trusted,
 };
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 
 use super::placement::{check_room, place};
 use crate::{
@@ -74,7 +75,7 @@ pub(super) fn plan(seen: Seen<'_>, cache: &Cache) -> Plan {
     match (seen.volume, seen.record) {
         (_, Some(record)) if record.spec.is_deleted => plan.finish_deletion(record, cache),
         (Some(volume), Some(record)) if local::is_pending(volume) => {
-            plan.await_nodes(volume, record, selection(seen));
+            plan.await_nodes(volume, record, selection(seen), cache);
         }
         (Some(volume), Some(record)) if local::is_condemned(volume) => {
             if !pools::is_needed_as_source(&record.object_name().name, cache) {
@@ -136,10 +137,16 @@ impl Plan {
         volume: &PersistentVolume,
         record: &PoolVolume,
         selection: Selection<'_>,
+        cache: &Cache,
     ) {
         let mut copies = record.status.copies.iter();
         let failed = copies
             .find(|it| !it.problem.is_empty() && it.size_bytes == 0 && record.is_current(&it.node));
+        let failed = failed.map(|copy| (&copy.node, copy.problem.as_str()));
+        let dead = record.status.current.iter().find(|it| is_dead(it, cache));
+        let failed = failed.or(dead.map(|node| (node, "it does not answer")));
+        // A restored record may not know that the volume was made, and used.
+        let failed = failed.filter(|_| !is_rolled_back(record));
         if !selection.is_some_and(|(_, node)| record.concerns(node)) {
             self.delete_data();
         } else if record.confirmed_bytes() > 0 {
@@ -147,8 +154,8 @@ impl Plan {
             let name = volume.object_name();
             let message = format!("Successfully provisioned volume {name}");
             self.tell(Normal, "ProvisioningSucceeded", message);
-        } else if let Some(copy) = failed {
-            self.give_back(&copy.node, &copy.problem);
+        } else if let Some((node, why)) = failed {
+            self.give_back(node, why);
             self.delete_data();
         }
     }
@@ -220,8 +227,12 @@ impl Plan {
     }
 
     fn finish_deletion(&mut self, record: &PoolVolume, cache: &Cache) {
+        // The claim's next volume needs the record's name.
+        let is_awaited = self.volume.as_ref().is_some_and(local::is_pending);
         let has_deleted = |node: &String| {
-            !exists(node, cache) || record.copy(node).is_some_and(|it| it.disk == Disk::Deleted)
+            !exists(node, cache)
+                || (is_awaited && is_dead(node, cache))
+                || record.copy(node).is_some_and(|it| it.disk == Disk::Deleted)
         };
         let mut nodes = record.spec.nodes.iter().chain(&record.status.retired);
         // No node hears of a record before its first epoch.
@@ -241,4 +252,18 @@ fn usable_bytes(record: &PoolVolume) -> i64 {
 
 fn exists(node: &str, cache: &Cache) -> bool {
     cache.nodes.get(&ObjectName::cluster(node)).is_some()
+}
+
+fn is_dead(node: &str, cache: &Cache) -> bool {
+    let found = cache.nodes.get(&ObjectName::cluster(node));
+    !has_lease(found.map(AsRef::as_ref))
+}
+
+/// Whether a node exists, and its Lease has not run out.
+pub(super) fn has_lease(node: Option<&Node>) -> bool {
+    node.is_some_and(|node| {
+        let status = node.status.iter();
+        let mut conditions = status.flat_map(|it| it.conditions.iter().flatten());
+        !conditions.any(|it| it.type_ == "Ready" && it.status == "Unknown")
+    })
 }

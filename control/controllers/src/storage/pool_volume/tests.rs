@@ -1,6 +1,6 @@
 use control_fixtures::{now, patched, storage::*};
 use fairlead_api::storage::{self, SELECTED_NODE, copies::PoolVolume, local};
-use fairlead_objects::{Cache, ObjectName, annotation, pools};
+use fairlead_objects::{Cache, ObjectName, annotation, pools, volume_matching};
 use serde_json::{Value, json};
 
 use super::plan::{Seen, plan};
@@ -143,6 +143,15 @@ fn claim_that_its_node_cannot_serve_returns_to_the_scheduler() {
 }
 
 #[test]
+fn restored_record_of_a_new_volume_is_not_given_up() {
+    let mut cache = begun(with_pools(&[4, 4]), "replicated", json!({}));
+    step(&mut cache);
+    report(&mut cache, json!({"epoch": 4, "problem": "restored"}));
+    assert_eq!(step(&mut cache), "");
+    assert!(!record(&cache).unwrap().spec.is_deleted);
+}
+
+#[test]
 fn claim_starts_only_from_a_source_that_is_its_own_and_fits() {
     let from = |name: &str| json!({"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": name});
     let of_bank = patched::<Value>(from("own"), &[json!({"namespace": "bank"})]);
@@ -170,6 +179,17 @@ fn claim_starts_only_from_a_source_that_is_its_own_and_fits() {
         assert!(told.ends_with(expected), "{told}");
         let source = record(&cache).map(|record| record.spec.source.as_str());
         assert_eq!(source, expected.is_empty().then_some("snapshot-s1"));
+    }
+}
+
+#[test]
+fn claim_from_a_snapshot_takes_no_free_volume_with_other_data() {
+    let mut cache = with_pools(&[4]);
+    let retained = volume("v", &[in_pool(), of_class("pool")]);
+    put(&mut cache.persistent_volumes, retained);
+    for (wish, expected) in [(json!({}), 1), (from_snapshot(), 0)] {
+        let own = claim(&[of_class("pool"), wish]);
+        assert_eq!(volume_matching::available(&own, &cache).len(), expected);
     }
 }
 
