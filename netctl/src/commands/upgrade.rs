@@ -23,6 +23,7 @@ use crate::{
 };
 
 const LOOK_PERIOD: Duration = Duration::from_millis(250);
+const POOL_VOLUMES: &str = "/apis/net.fairlead.io/v1alpha1/poolvolumes";
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -151,6 +152,7 @@ impl Step<'_> {
         {
             return Ok(None);
         }
+        self.await_copies().await?;
         self.say("cordon");
         self.cordon(true).await?;
         let evicted = match self.drain().await {
@@ -170,6 +172,33 @@ impl Step<'_> {
             to: after.version(),
             evicted,
         }))
+    }
+
+    /// Waits until no volume depends on this node alone. The last node's copies may still catch up.
+    async fn await_copies(&self) -> anyhow::Result<()> {
+        let (deadline, mut told) = (Instant::now() + self.limit(), String::new());
+        loop {
+            let list = match self.api.get(POOL_VOLUMES).await {
+                // An older control plane has no such volumes.
+                Err(Error::Refused { code, .. }) if code == 404 => return Ok(()),
+                list => list.context("list the volumes in pools")?,
+            };
+            let mut volumes = list["items"].as_array().into_iter().flatten();
+            let Some(obstacle) = volumes.find_map(|it| plan::unhealthy_copies(it, self.node))
+            else {
+                return Ok(());
+            };
+            ensure!(
+                Instant::now() < deadline,
+                "after {} s, {obstacle}: repair it, or raise --timeout",
+                self.options.timeout
+            );
+            if obstacle != told {
+                self.say(&format!("wait: {obstacle}"));
+                told = obstacle;
+            }
+            sleep(LOOK_PERIOD).await;
+        }
     }
 
     /// Returns how many pods it has evicted.

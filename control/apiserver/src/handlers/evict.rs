@@ -1,10 +1,12 @@
-//! `pods/eviction`: a deletion that the pod's disruption budget must allow.
+//! `pods/eviction`: a deletion that the pod's disruption budget and its volumes' copies must allow.
 
 mod budget;
+mod copies;
 
 use fairlead_api::{
     conditions, kinds::POD_DISRUPTION_BUDGET, metadata, ownership::Manager, status::Status,
 };
+use fairlead_objects::ObjectName;
 use fairlead_registry::{Part, Subject};
 use fairlead_store::Key;
 use http::StatusCode;
@@ -59,6 +61,8 @@ pub(crate) async fn evict(
             .value,
     )?;
     access::check_deletion(&request.user, subject, &pod)?;
+    let namespace = subject.namespace.unwrap_or_default();
+    copies::check(&snapshot, &ObjectName::new(namespace, subject.name))?;
     let prefix = Key::prefix(
         &POD_DISRUPTION_BUDGET.group,
         &POD_DISRUPTION_BUDGET.plural,

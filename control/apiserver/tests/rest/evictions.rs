@@ -91,3 +91,47 @@ async fn dry_run_and_failed_precondition_cost_nothing() {
         json!({"preconditions": {"resourceVersion": pod["metadata"]["resourceVersion"]}});
     evict(&client, "a", unchanged).await.expect(201);
 }
+
+#[tokio::test]
+async fn pod_stays_until_its_volume_is_current_elsewhere() {
+    const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
+    const RECORDS: &str = "/apis/net.fairlead.io/v1alpha1/poolvolumes";
+    const NODES: &str = "/api/v1/nodes";
+    let server = Server::start().await;
+    let client = server.admin();
+    let (modes, size) = (json!(["ReadWriteOnce"]), json!({"storage": "1Gi"}));
+    let claim = json!({"metadata": {"name": "data"}, "spec": {"accessModes": modes, "resources": {"requests": size}, "volumeName": "v"}});
+    let claim = client.post(CLAIMS, &claim).await.expect(201);
+    let owner = json!({"namespace": "default", "name": "data", "uid": claim["metadata"]["uid"]});
+    let source = json!({"driver": "pool.fairlead.io", "volumeHandle": "v"});
+    let volume = json!({"accessModes": modes, "capacity": size, "claimRef": owner, "csi": source});
+    let record = json!({"nodes": ["n", "other"], "sizeBytes": 1, "port": 28_000});
+    let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+    let pod =
+        json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}], "volumes": volumes});
+    let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    for (path, name, spec, status) in [
+        ("/api/v1/persistentvolumes", "v", volume, json!({})),
+        (
+            RECORDS,
+            "v",
+            record,
+            json!({"primary": "n", "current": ["n"]}),
+        ),
+        (NODES, "other", json!({}), ready),
+        (PODS, "db", pod, json!({"phase": "Running"})),
+    ] {
+        let object = json!({"metadata": {"name": name}, "spec": spec});
+        client.post(path, &object).await.expect(201);
+        let (path, status) = (format!("{path}/{name}/status"), json!({"status": status}));
+        client.patch(&path, "merge", &status).await.expect(200);
+    }
+    evict(&client, "db", json!({})).await.expect(429);
+    let path = format!("{RECORDS}/v/status");
+    for (is_connected, code) in [(false, 429), (true, 201)] {
+        let copies = json!([{"node": "other", "isConnected": is_connected}]);
+        let current = json!({"status": {"current": ["n", "other"], "copies": copies}});
+        client.patch(&path, "merge", &current).await.expect(200);
+        evict(&client, "db", json!({})).await.expect(code);
+    }
+}

@@ -53,6 +53,19 @@ impl Version {
     }
 }
 
+/// What is wrong with a PoolVolume, if it has one of its two copies on this node and is not healthy.
+pub(super) fn unhealthy_copies(volume: &Value, node: &str) -> Option<String> {
+    let (nodes, status) = (volume["spec"]["nodes"].as_array()?, &volume["status"]);
+    let is_shared = nodes.len() == 2 && nodes.iter().any(|own| own == node);
+    let (name, state) = (
+        volume["metadata"]["name"].as_str()?,
+        status["state"].as_str()?,
+    );
+    let why = status["message"].as_str().unwrap_or_default();
+    let is_at_risk = is_shared && matches!(state, "Syncing" | "Degraded" | "Unavailable");
+    is_at_risk.then(|| format!("volume {name} is {state} ({why})"))
+}
+
 /// Whether a drain evicts a pod. The others go on running while their agent restarts.
 pub(super) fn is_evicted(pod: &Value, deletes_empty_dirs: bool) -> bool {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
@@ -115,6 +128,19 @@ mod tests {
                 Vec::from_iter(owner.map(|kind| json!({"kind": kind, "controller": true})));
             let pod = json!({"metadata": {"ownerReferences": owners}, "spec": {"volumes": volumes}, "status": {"phase": phase}});
             assert_eq!(is_evicted(&pod, deletes), expected, "{pod}");
+        }
+    }
+
+    #[test]
+    fn node_waits_only_for_its_own_volumes_with_two_copies() {
+        for (nodes, state, waits) in [
+            (&["a", "b"][..], "Syncing", true),
+            (&["a", "b"][..], "Healthy", false),
+            (&["b", "c"][..], "Degraded", false),
+            (&["a"][..], "Unavailable", false),
+        ] {
+            let volume = json!({"metadata": {"name": "v"}, "spec": {"nodes": nodes}, "status": {"state": state}});
+            assert_eq!(unhealthy_copies(&volume, "a").is_some(), waits, "{volume}");
         }
     }
 }
