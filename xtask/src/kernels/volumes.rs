@@ -1,4 +1,4 @@
-//! The proof of docs/pools.md and docs/replication.md: nodes with real LVM and DRBD, one of each kernel.
+//! The proof of docs/storage-pools.md and docs/replication.md: nodes with real LVM and DRBD, one of each kernel.
 //!
 //! The machines boot once. Each step first mends what the last one has broken, so a failure does not end the run.
 
@@ -82,14 +82,16 @@ enum Step {
     LostDisk,
     /// A pod runs again within 30 s of its machine's death, and the machine's copy catches up.
     Death,
-    /// With encryption on, replication needs no plain connection.
-    Encrypted,
-    /// A copy that stays away is made anew on a third machine.
+    /// `netctl volume promote` goes on with an old copy, which then overwrites the other.
+    Promote,
+    /// A copy that stays away is made anew on a third machine. Then `netctl volume move` moves the other copy.
     Elsewhere,
     /// Random faults; by default one of each kind.
     Faults,
     /// Without fencing, the checker fails.
     Unfenced,
+    /// Writes go on while encryption starts, and no replication is plain afterwards.
+    Encrypted,
 }
 
 impl Choice {
@@ -141,6 +143,7 @@ impl Step {
             Self::LostDisk => copies::lost_disk(site),
             Self::Death => copies::death(site),
             Self::Encrypted => copies::encrypted(site),
+            Self::Promote => copies::promote(site),
             Self::Elsewhere => copies::elsewhere(site),
             Self::Faults => faults::run(site, choice.faults, choice.seed),
             Self::Unfenced => copies::unfenced(site),

@@ -220,23 +220,45 @@ pub(super) fn death(site: &mut Site) -> Result<()> {
 }
 
 pub(super) fn encrypted(site: &mut Site) -> Result<()> {
-    // The machines are hardened, and docs/wireguard.md asks for this first.
-    for node in NODES {
-        site.shell(node, "echo 2 > /proc/sys/net/ipv4/conf/eth0/rp_filter")?;
-    }
-    let outcome = encrypt(site, true, "Encrypted").and_then(|()| {
-        site.cut(
-            "a",
-            &[
-                "forward tcp dport 28000-29999",
-                "forward tcp sport 28000-29999",
-            ],
-        )?;
-        healthy(site)
-    });
-    let restored = site.mend().and_then(|()| encrypt(site, false, "Plain"));
+    let outcome = write_encrypted(site);
+    // Before the repair, which makes `rp_filter` strict again.
+    let restored = encrypt(site, false, "Plain");
     outcome.and(restored)?;
     conclude(site)
+}
+
+/// Turns encryption on under the writer. The switch then counts the plain packets at the ports of replication.
+fn write_encrypted(site: &mut Site) -> Result<()> {
+    const FILTER: &str = "/proc/sys/net/ipv4/conf/eth0/rp_filter";
+    let pair = healthy(site)?;
+    for node in [&pair.primary, &pair.secondary] {
+        site.damage(
+            node,
+            &format!("echo 2 > {FILTER}"),
+            &format!("echo 1 > {FILTER}"),
+        )?;
+    }
+    let epoch = |site: &Site| -> Result<Value> {
+        Ok(healthy_record(site, &pair.volume)?["status"]["epoch"].take())
+    };
+    let before = epoch(site)?;
+    encrypt(site, true, "Encrypted")?;
+    let ends = ["sport", "dport"].map(|end| format!("forward tcp {end} 28000-29999 counter"));
+    site.cut(&pair.primary, &[ends[0].as_str(), ends[1].as_str()])?;
+    for _ in 0..5 {
+        expect_writes(site, &pair.primary, 30)?;
+    }
+    healthy(site)?;
+    let rules = site.cuts()?;
+    ensure!(
+        rules.matches("counter packets 0 ").count() == ends.len(),
+        "plain replication was on the wire:\n{rules}"
+    );
+    ensure!(
+        epoch(site)? == before,
+        "the copies lost each other on the way"
+    );
+    Ok(())
 }
 
 fn encrypt(site: &Site, enabled: bool, phase: &str) -> Result<()> {
@@ -248,6 +270,33 @@ fn encrypt(site: &Site, enabled: bool, phase: &str) -> Result<()> {
         "vpc/default",
         &format!("jsonpath={{.status.encryption.phase}}={phase}"),
     )
+}
+
+pub(super) fn promote(site: &mut Site) -> Result<()> {
+    let filled = Filled::new(site, "promoted", "replicated")?;
+    let (name, volume) = (&filled.name, site.volume_of(&filled.name)?);
+    let (pod, record) = (format!("pod/{name}"), format!("poolvolume/{volume}"));
+    site.exec(name, "sync")?;
+    Kind::Replication.strike(site, "b")?;
+    site.exec(name, "echo lost > /data/late; sync")?;
+    site.delete(&pod)?;
+    Kind::PowerCut.strike(site, "a")?;
+    site.wait(&record, "jsonpath={.status.state}=Unavailable")?;
+    order(site, &format!("promote {name} --node b --accept-data-loss"))?;
+    site.run_pod(holder(name, Some("b")))?;
+    filled.expect_in(site, name)?;
+    site.exec(name, "[ ! -e /data/late ]")?;
+    site.mend()?;
+    site.wait(&record, "jsonpath={.status.state}=Healthy")?;
+    site.delete(&pod)?;
+    expect_identical(site, &volume, NODES)
+}
+
+/// Repeats a command of `netctl volume`, which gives up if a node's report changes the record meanwhile.
+fn order(site: &Site, arguments: &str) -> Result<()> {
+    let line = format!("netctl volume {arguments}");
+    let deadline = Deadline::seconds(PATIENCE_S).every_ms(2000);
+    deadline.wait_for(&line, || site.admin(&line).map(|_| Some(())))
 }
 
 pub(super) fn elsewhere(site: &mut Site) -> Result<()> {
@@ -276,7 +325,12 @@ pub(super) fn elsewhere(site: &mut Site) -> Result<()> {
     expect_identical(site, &volume, ["a", "c"])?;
     site.run_pod(holder(name, Some("c")))?;
     filled.expect_in(site, name)?;
-    site.delete(&format!("pod/{name} pvc/{name}"))?;
+    order(site, &format!("move {name} --from a --node b"))?;
+    site.expect_removed("a", &volume)?;
+    filled.expect_in(site, name)?;
+    site.delete(&format!("pod/{name}"))?;
+    expect_identical(site, &volume, ["b", "c"])?;
+    site.delete(&format!("pvc/{name}"))?;
     site.expect_removed("c", &volume)?;
     site.remove_node("c")
 }

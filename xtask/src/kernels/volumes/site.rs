@@ -235,6 +235,16 @@ impl<'a> Site<'a> {
             .nft(&Vec::from_iter(rules).join("; ").replace("CABLE", &cable))
     }
 
+    /// The rules by which the switch drops frames, with their counters.
+    pub(super) fn cuts(&self) -> Result<String> {
+        let listed = self
+            .netns
+            .command("nft")?
+            .arg("list table bridge cuts")
+            .output()?;
+        Ok(String::from_utf8(listed.stdout)?)
+    }
+
     /// Undoes every fault, and waits for the agents that it starts.
     pub(super) fn mend(&mut self) -> Result<()> {
         self.netns.nft(&whole_switch())?;
