@@ -93,8 +93,11 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let pods = Pods::start(config.pods(&layout), network, issuer, reports)
         .await
         .context("cannot adopt the pods")?;
-    let path = dataplane.replication_path();
-    pods.guard_replication(move |peer| path.check(peer));
+    let (path, ports) = (dataplane.replication_path(), dataplane.replication_path());
+    pods.guard_replication(
+        move |peer| path.check(peer),
+        move |port| ports.release(port),
+    );
     let log_pipelines = LogPipelines::open(config.log_pipelines(&layout)?, &pods);
     let listener = socket::bind(&layout.socket()).context("cannot bind the agent's socket")?;
     let node = Arc::new(Node {

@@ -111,6 +111,7 @@ fn try_without_service(ctx: &TcContext) -> Result<Next, DropReason> {
             to_pod(ctx, config, flow)
         };
     }
+    wireguard::accept_for_host(ctx, config, flow)?;
     if nat::is_port(flow.destination_port_be) {
         nat::prepare_reply(flow)?;
         return Ok(Stage::NatReply.into());

@@ -225,7 +225,7 @@ map_struct!(FragmentPorts, 4);
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct SourceRangeKey {
-    /// [`Self::TUNNELS`] or a `ServiceId`, in network order, because an LPM trie compares from the
+    /// A reserved id or a `ServiceId`, in network order, because an LPM trie compares from the
     /// first bit.
     pub service_be: u32,
     /// The client's address.
@@ -240,6 +240,10 @@ impl SourceRangeKey {
     /// A reserved id. Its ranges list the hosts, other than the cluster's nodes, that may send
     /// packets for VIPs to this node in IP in IP or GUE.
     pub const TUNNELS: u32 = 0;
+
+    /// This plus a TCP port is the id that lists the node with the other copy of that port's volume. Port 0 lists all
+    /// those nodes. A cluster's services have lower ids, and host ports have higher ones.
+    pub const REPLICATION: u32 = 0x7fff_0000;
 }
 
 /// Another host that announced one of this node's VIPs. `conflicts` finds it by the VIP.

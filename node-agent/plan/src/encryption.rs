@@ -6,10 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use fairlead_dataplane_common::{CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, protocol};
-use fairlead_types::NodeName;
+use fairlead_dataplane_common::{
+    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, SourceRangeKey, protocol,
+};
+use fairlead_types::{NodeName, ServiceId};
 
+use crate::action::Action;
 use crate::desired::{Desired, Node, PublicKey};
+use crate::entries::SourceRange;
 
 /// The least MTU with which a link keeps its IPv6 addresses (RFC 8200 §5).
 pub const IPV6_MTU_MIN: u32 = 1280;
@@ -129,6 +133,39 @@ pub(crate) fn config_flags(desired: &Desired) -> u32 {
         Some(encryption) if encryption.refuses_plain => CONFIG_ENCRYPTION | CONFIG_ENCRYPTED_ONLY,
         Some(_) => CONFIG_ENCRYPTION,
     }
+}
+
+/// For the port of each volume with two copies, the node that has the other one.
+pub type OtherCopies = BTreeMap<u16, IpAddr>;
+
+fn id_of(port: u16) -> ServiceId {
+    ServiceId(SourceRangeKey::REPLICATION | u32::from(port))
+}
+
+/// The entries of `source_ranges` that list other copies.
+fn copy_ranges(held: &BTreeSet<SourceRange>) -> impl Iterator<Item = &SourceRange> {
+    let [first, last] = [0, u16::MAX].map(|port| SourceRange::all_of(id_of(port)));
+    held.range(*first.start()..=*last.end())
+}
+
+/// The copies whose plain packets the programs refuse while encryption is in force.
+pub fn other_copies(held: &BTreeSet<SourceRange>) -> OtherCopies {
+    let read = |range: &SourceRange| (range.service.0 as u16, IpAddr::from(range.address));
+    let listed = copy_ranges(held).map(read);
+    listed.filter(|(port, _)| *port != 0).collect()
+}
+
+/// The actions that make [`other_copies`] return `copies`.
+pub fn plan_other_copies(held: &BTreeSet<SourceRange>, copies: &OtherCopies) -> Vec<Action> {
+    let mut wanted = BTreeSet::new();
+    for (&port, &node) in copies {
+        wanted.extend([0, port].map(|port| SourceRange::new(id_of(port), node.into())));
+    }
+    let new = wanted.iter().filter(|range| !held.contains(range));
+    let stale = copy_ranges(held).filter(|range| !wanted.contains(range));
+    new.map(|&range| Action::AddSourceRange { range })
+        .chain(stale.map(|&range| Action::RemoveSourceRange { range }))
+        .collect()
 }
 
 /// The MTU of pods on a node with `address`, whose uplinks have `mtu`.

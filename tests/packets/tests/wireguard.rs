@@ -9,9 +9,11 @@ use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, TCP, VXLAN_PORT};
 use fairlead_dataplane_common::{
     CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, HOP_USED, LUT_MOVING, LoadEntry, NextHop,
     NodeEntry, ROUTE_NEXT_HOPS, RouteEntry, RouteKey, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK,
-    mac,
+    SourceRangeKey, mac,
 };
-use packet_tests::frame::{ACK, NETWORK, OWN_MAC, SYN, ends, tcp, tcp_with_options, vxlan};
+use packet_tests::frame::{
+    ACK, NETWORK, OWN_MAC, SYN, TRANSPORT, ends, fix_ip, ipv4, tcp, tcp_with_options, udp, vxlan,
+};
 use packet_tests::{CLIENT, Client, NODE_1, NODE_2, POD_1, POD_2, Service, VIP, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
@@ -231,6 +233,45 @@ fn bare_packet_cannot_pose_as_a_node_or_use_an_alias_while_encryption_is_in_forc
                 poses && flags == IN_FORCE,
                 "from {from} to {to}"
             );
+        }
+    }
+}
+
+#[test]
+fn only_plain_replication_is_refused_at_its_ports() {
+    let Some(mut world) = world() else { return };
+    for port in [0, 28_000] {
+        world.allow_source(SourceRangeKey::REPLICATION | port, NODE_2.into(), 128);
+    }
+    let segment = |from, port| tcp(from, (NODE_1, port), ACK, b"data");
+    let request = segment((NODE_2, 40_000), 28_000);
+    let mut fragment = request.clone();
+    fragment[NETWORK + 6] = 0x20;
+    fix_ip(&mut fragment);
+    let padded = [&[1; 4][..], &request[TRANSPORT..]].concat();
+    let mut options = ipv4(NODE_2, NODE_1, TCP, &padded);
+    options[NETWORK] += 1;
+    let datagram = udp((NODE_2, 40_000), (NODE_1, 28_000), b"data");
+    let cases = [
+        ("request", request, true),
+        ("reply", segment((NODE_2, 28_000), 40_000), true),
+        ("fragment", fragment, true),
+        ("IP options", options, true),
+        ("another port", segment((NODE_2, 28_002), 28_001), false),
+        ("another host", segment((CLIENT, 28_000), 28_000), false),
+        ("UDP", datagram, false),
+    ];
+    for flags in [CONFIG_ENCRYPTION, IN_FORCE] {
+        encrypt(&mut world, flags, DEVICE);
+        for (case, frame, is_replication) in &cases {
+            let expected = if *is_replication && flags == IN_FORCE {
+                Verdict::Drop(DropReason::NotEncrypted)
+            } else {
+                Verdict::Pass
+            };
+            assert_eq!(world.run(IN, frame).verdict, expected, "{case}");
+            let decrypted = world.run_marked(DECRYPTED_MARK, IN, frame);
+            assert_eq!(decrypted.verdict, Verdict::Pass, "{case}");
         }
     }
 }

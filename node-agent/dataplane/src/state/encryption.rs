@@ -2,7 +2,7 @@
 
 use fairlead_dataplane_common::{CONFIG_ENCRYPTION, NODE_SERVER, NodeEntry};
 use fairlead_plan::desired::Scope;
-use fairlead_plan::encryption::Tunnels;
+use fairlead_plan::encryption::{OtherCopies, Tunnels, other_copies, plan_other_copies};
 
 use super::State;
 use crate::Error;
@@ -24,6 +24,18 @@ impl State {
             self.enter(&desired, Scope::Everything, self.observed.generation)?;
         }
         Ok(())
+    }
+
+    /// Changes the copies whose plain packets are refused, and returns them. A former agent's stay until then.
+    pub(crate) fn change_other_copies(
+        &mut self,
+        change: impl FnOnce(&mut OtherCopies),
+    ) -> Result<OtherCopies, Error> {
+        let mut copies = other_copies(&self.observed.source_ranges);
+        change(&mut copies);
+        let actions = plan_other_copies(&self.observed.source_ranges, &copies);
+        self.execute(&actions)?;
+        Ok(copies)
     }
 
     /// Tells users whether packets for a node are encrypted. `None` while encryption is off, and for a real server.

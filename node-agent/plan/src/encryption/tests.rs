@@ -208,6 +208,25 @@ fn node_is_reached_through_its_key_or_not_at_all() {
 }
 
 #[test]
+fn other_copies_come_move_and_go() {
+    let mut observed = Observed::default();
+    for (copies, entries) in [
+        (vec![(28_000, address(2)), (28_001, address(2))], 3),
+        (vec![(28_000, address(3)), (28_001, address(2))], 4),
+        (vec![], 0),
+    ] {
+        let copies = OtherCopies::from_iter(copies);
+        for action in plan_other_copies(&observed.source_ranges, &copies) {
+            observed.record(&action);
+        }
+        // A state must leave them alone.
+        apply(encrypted(1, false), &local(Some(2)), &mut observed);
+        assert_eq!(other_copies(&observed.source_ranges), copies);
+        assert_eq!(observed.source_ranges.len(), entries);
+    }
+}
+
+#[test]
 fn entry_stays_encrypted_until_a_state_says_otherwise() {
     let mut observed = Observed::default();
     let before = apply(encrypted(1, false), &local(Some(2)), &mut observed);

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -25,12 +25,14 @@ impl Pods {
         let _has_one = self.shared.volume_reader.set(Box::new(finish));
     }
 
-    /// The two copies of a volume connect only if `check` allows that for the peer's address.
+    /// The two copies of a volume connect only if `check` allows that for the peer's address. `release` gets the port of
+    /// each removed copy.
     pub fn guard_replication(
         &self,
-        check: impl Fn(IpAddr) -> Result<(), String> + Send + Sync + 'static,
+        check: impl Fn(SocketAddr) -> Result<(), String> + Send + Sync + 'static,
+        release: impl Fn(u16) + Send + Sync + 'static,
     ) {
-        self.shared.storage.guard_replication(check);
+        self.shared.storage.guard_replication(check, release);
     }
 
     /// Shows a pod's emptyDir or mounted volume among the [`LogVolumes`], and returns its folder there. That is absent

@@ -12,7 +12,7 @@ mod resource;
 mod status;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -37,7 +37,9 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const WAIT_PERIOD: Duration = Duration::from_millis(200);
 
 /// Whether the network may carry the data to a peer; or why not, for the user.
-type PathCheck = Box<dyn Fn(IpAddr) -> Result<(), String> + Send + Sync>;
+type PathCheck = Box<dyn Fn(SocketAddr) -> Result<(), String> + Send + Sync>;
+/// Tells the network the port of a removed copy.
+type PathRelease = Box<dyn Fn(u16) + Send + Sync>;
 
 /// The node's copies of all such volumes.
 pub(super) struct Replication {
@@ -47,6 +49,7 @@ pub(super) struct Replication {
     calls: Calls,
     events: Arc<Events>,
     path_check: OnceLock<PathCheck>,
+    path_release: OnceLock<PathRelease>,
     /// Follows the kernel's events, from the first volume on.
     follower: OnceCell<JoinSet<()>>,
     replicas: Mutex<BTreeMap<String, Arc<AsyncMutex<Replica>>>>,
@@ -77,6 +80,7 @@ impl Replication {
             calls: Calls::of_machine(),
             events: Arc::default(),
             path_check: OnceLock::new(),
+            path_release: OnceLock::new(),
             follower: OnceCell::new(),
             replicas: Mutex::default(),
         }
@@ -146,11 +150,14 @@ impl Replication {
     }
 
     /// Takes a volume out of DRBD, and removes all that describes its data.
-    pub(super) async fn remove(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn remove(&self, name: &str, port: Option<u16>) -> Result<(), String> {
         if module::is_ours(&self.root) {
             self.take_down(name).await?;
         }
         locked(&self.replicas).remove(name);
+        if let Some((release, port)) = self.path_release.get().zip(port) {
+            release(port);
+        }
         self.lvm.remove(&resource::metadata_name(name)).await?;
         Memory::forget(&self.root, name)
     }
@@ -194,12 +201,15 @@ impl Replication {
 }
 
 impl Storage {
-    /// Two copies connect only if `check` allows that for the peer's address. Only the first `check` is kept.
+    /// Two copies connect only if `check` allows that for the peer's address. `release` gets the port of each
+    /// removed copy. Only the first call counts.
     pub fn guard_replication(
         &self,
-        check: impl Fn(IpAddr) -> Result<(), String> + Send + Sync + 'static,
+        check: impl Fn(SocketAddr) -> Result<(), String> + Send + Sync + 'static,
+        release: impl Fn(u16) + Send + Sync + 'static,
     ) {
         let _has_one = self.pool.replication.path_check.set(Box::new(check));
+        let _has_one = self.pool.replication.path_release.set(Box::new(release));
     }
 
     /// Fails the writes that wait for an agent, so that their pods can end. None of them has been acknowledged.

@@ -58,6 +58,7 @@ fn only_the_ports_of_a_node_go_into_the_tunnel_and_never_around_it() {
         netns.ip(&format!("link set {name}-end up")).unwrap();
     }
     netns.ip("address add 192.0.2.1/24 dev wire").unwrap();
+    netns.ip("address add 203.0.113.1/32 dev second").unwrap();
     let lead = |device: Option<&'static str>| {
         let done = netns.run(|| {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -69,7 +70,8 @@ fn only_the_ports_of_a_node_go_into_the_tunnel_and_never_around_it() {
                     wanted.extend([(node, None), (node, Some(link.index))]);
                 }
                 let (ports, held) = (28_000..=29_999, netlink.tunnel_routes().await.unwrap());
-                let set = netlink.set_tunnel_routes(&ports, &held, &wanted);
+                let source = Some([192, 0, 2, 1].into());
+                let set = netlink.set_tunnel_routes(&ports, source, &held, &wanted);
                 set.await.unwrap();
                 assert_eq!(netlink.tunnel_routes().await.unwrap(), wanted);
                 assert!(!netlink.rules(true).await.others.contains(&1));
@@ -94,6 +96,8 @@ fn only_the_ports_of_a_node_go_into_the_tunnel_and_never_around_it() {
             assert_eq!(device(packet).as_deref(), Some(expected), "{packet}");
         }
     }
+    let route = netns.ip(&format!("route get {replication}")).unwrap();
+    assert!(route.contains("src 192.0.2.1"), "{route}");
     netns.ip("link delete second").unwrap();
     assert_eq!(device(replication), None);
     lead(None);

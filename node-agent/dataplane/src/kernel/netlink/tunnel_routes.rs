@@ -31,7 +31,8 @@ pub type TunnelRoute = (IpAddr, Option<u32>);
 impl Netlink {
     /// The routes in the table.
     pub async fn tunnel_routes(&self) -> Result<BTreeSet<TunnelRoute>, Error> {
-        let routes = self.routes_of(PROTOCOL).await?.into_iter();
+        let routes = self.routes_in(libc::RT_TABLE_UNSPEC, RouteType::Unspec, PROTOCOL);
+        let routes = routes.await?.into_iter();
         let read = |route: Route| {
             let device = (route.interface > LOOPBACK).then_some(route.interface);
             (route.destination.ip(), device)
@@ -40,14 +41,17 @@ impl Netlink {
     }
 
     /// Changes the table from `held` to `wanted`. The rules for `ports` exist as long as it has routes.
+    ///
+    /// Unbound sockets get `source`. The device has no address, and WireGuard's peers accept only the node's.
     pub async fn set_tunnel_routes(
         &self,
         ports: &RangeInclusive<u16>,
+        source: Option<IpAddr>,
         held: &BTreeSet<TunnelRoute>,
         wanted: &BTreeSet<TunnelRoute>,
     ) -> Result<(), Error> {
         for route in wanted.difference(held) {
-            let request = self.handle.route().add(message(*route)).replace();
+            let request = self.handle.route().add(message(*route, source)).replace();
             let operation = format!("lead {} into the tunnel", route.0);
             request.execute().await.map_err(Error::of(operation))?;
         }
@@ -69,7 +73,12 @@ impl Netlink {
             }
         }
         for route in held.difference(wanted) {
-            let done = self.handle.route().del(message(*route)).execute().await;
+            let done = self
+                .handle
+                .route()
+                .del(message(*route, None))
+                .execute()
+                .await;
             let operation = format!("lead {} out of the tunnel", route.0);
             absent_is_fine(done, libc::ESRCH).map_err(Error::of(operation))?;
         }
@@ -77,12 +86,12 @@ impl Netlink {
     }
 }
 
-fn message((address, device): TunnelRoute) -> RouteMessage {
+fn message((address, device): TunnelRoute, source: Option<IpAddr>) -> RouteMessage {
     let route = Route {
         destination: IpNetwork::from(address),
         interface: device.unwrap_or_default(),
         gateway: None,
-        source: None,
+        source: source.filter(|it| device.is_some() && it.is_ipv4() == address.is_ipv4()),
         mtu: None,
     };
     let mut message = route.message();

@@ -1,30 +1,35 @@
 //! Leads the replication of volumes through WireGuard. It runs between nodes' addresses, which otherwise stay outside.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 
+use fairlead_dataplane_common::protocol::REPLICATION_PORTS;
 use fairlead_plan::desired::Desired;
-use fairlead_plan::encryption::Tunnels;
+use fairlead_plan::encryption::{OtherCopies, Tunnels};
 use fairlead_ports::Listener;
 use fairlead_types::error_chain;
 use tokio::sync::watch;
 
 use super::Keeper;
-use crate::kernel::netlink::{Error, Netlink};
+use crate::Error;
+use crate::kernel::netlink::Netlink;
+use crate::state::State;
+use crate::state::shared::with_state;
 
 const PORTS: RangeInclusive<u16> = {
     let ports = Listener::Replication.ports()[0];
+    assert!(ports.first == REPLICATION_PORTS[0] && ports.last == REPLICATION_PORTS[1]);
     ports.first..=ports.last
 };
 
 /// The way by which this node's volumes reach their other copies.
 #[derive(Default)]
 pub struct ReplicationPath {
-    /// A node without such volumes gets no rule, because the first one slows down all its lookups.
-    is_used: AtomicBool,
+    /// The other copy's node for each port that this agent has heard of; `None` once the volume has left.
+    asked: watch::Sender<BTreeMap<u16, Option<IpAddr>>>,
     way: watch::Sender<Way>,
 }
 
@@ -33,8 +38,8 @@ enum Way {
     #[default]
     Unknown,
     Plain,
-    /// To these nodes.
-    Tunnel(BTreeSet<IpAddr>),
+    /// To these copies.
+    Tunnel(OtherCopies),
     /// Why, and what to do.
     Blocked(String),
 }
@@ -45,11 +50,12 @@ impl ReplicationPath {
     ///
     /// # Errors
     /// A message for the user.
-    pub fn check(&self, peer: IpAddr) -> Result<(), String> {
-        self.is_used.store(true, Ordering::Relaxed);
+    pub fn check(&self, peer: SocketAddr) -> Result<(), String> {
+        let (port, peer) = (peer.port(), peer.ip());
+        self.ask(port, Some(peer));
         match &*self.way.borrow() {
             Way::Plain => Ok(()),
-            Way::Tunnel(nodes) if nodes.contains(&peer) => Ok(()),
+            Way::Tunnel(copies) if copies.get(&port) == Some(&peer) => Ok(()),
             Way::Unknown | Way::Tunnel(_) => Err(format!(
                 "WireGuard has no route to the other copy at {peer}: see `netctl node ls`"
             )),
@@ -57,9 +63,20 @@ impl ReplicationPath {
         }
     }
 
-    /// Whether a volume has asked for it.
+    /// Opens the port of a removed copy to plain packets again.
+    pub fn release(&self, port: u16) {
+        self.ask(port, None);
+    }
+
+    fn ask(&self, port: u16, peer: Option<IpAddr>) {
+        self.asked.send_modify(|asked| {
+            asked.insert(port, peer);
+        });
+    }
+
+    /// Whether a volume has asked for it. Other nodes get no rule, because the first one slows down all lookups.
     pub fn is_used(&self) -> bool {
-        self.is_used.load(Ordering::Relaxed)
+        self.asked.borrow().values().any(Option::is_some)
     }
 
     /// Whether the kernel is known to have no route for it.
@@ -82,12 +99,17 @@ impl Keeper {
     }
 
     async fn lay_routes(&self, desired: &Desired, tunnels: &Tunnels) -> Result<Way, Error> {
+        let held = self.netlink.tunnel_routes().await?;
         let Some(sending) = desired.encryption.as_ref().and_then(|it| it.sending) else {
-            remove_routes(&self.netlink).await?;
+            // A standalone balancer has no routes, and its services may have the ids of copies.
+            if !held.is_empty() {
+                let forget = |state: &mut State| state.change_other_copies(OtherCopies::clear);
+                with_state(Arc::clone(&self.state), forget).await?;
+                remove_routes(&self.netlink).await?;
+            }
             return Ok(Way::Plain);
         };
         // A former agent's routes are in use before this one has heard of a volume.
-        let held = self.netlink.tunnel_routes().await?;
         if held.is_empty() && !self.replication.is_used() {
             return Ok(Way::Unknown);
         }
@@ -95,22 +117,43 @@ impl Keeper {
         let nodes = BTreeSet::from_iter(desired.other_nodes().map(|node| node.address));
         let routes = nodes.iter().flat_map(|to| [(*to, None), (*to, device)]);
         let wanted = BTreeSet::from_iter(routes);
-        let netlink = &self.netlink;
-        netlink.set_tunnel_routes(&PORTS, &held, &wanted).await?;
+        let (netlink, source) = (&self.netlink, Some(self.underlay.0));
+        netlink
+            .set_tunnel_routes(&PORTS, source, &held, &wanted)
+            .await?;
+        let mut copies = self.refuse_plain_copies().await?;
+        copies.retain(|_, node| nodes.contains(node));
         let is_ipv4 = self.underlay.0.is_ipv4();
         let mut uplinks = self.uplinks.iter();
         Ok(match uplinks.find(|name| is_ipv4 && is_strict(name)) {
             Some(name) => Way::Blocked(format!(
                 "a strict rp_filter drops encrypted replication: on the node, set net.ipv4.conf.{name}.rp_filter to 2"
             )),
-            None => Way::Tunnel(nodes),
+            None => Way::Tunnel(copies),
         })
+    }
+
+    /// Lists single ports, because masqueraded pods and nodes without such volumes use the whole range in plain.
+    async fn refuse_plain_copies(&self) -> Result<OtherCopies, Error> {
+        let asked = self.replication.asked.borrow().clone();
+        let change = move |copies: &mut OtherCopies| {
+            copies.retain(|port, _| !asked.contains_key(port));
+            copies.extend(
+                asked
+                    .iter()
+                    .filter_map(|(port, node)| Some((*port, (*node)?))),
+            );
+        };
+        let write = move |state: &mut State| state.change_other_copies(change);
+        with_state(Arc::clone(&self.state), write).await
     }
 }
 
 pub(super) async fn remove_routes(netlink: &Netlink) -> Result<(), Error> {
     let (held, none) = (netlink.tunnel_routes().await?, BTreeSet::new());
-    netlink.set_tunnel_routes(&PORTS, &held, &none).await
+    Ok(netlink
+        .set_tunnel_routes(&PORTS, None, &held, &none)
+        .await?)
 }
 
 /// Decrypted packets arrive at the uplink, but the route of their replies leads to WireGuard's device.
@@ -132,13 +175,17 @@ mod tests {
         for (way, expected) in [
             (Way::Unknown, false),
             (Way::Plain, true),
-            (Way::Tunnel([peer].into()), true),
-            (Way::Tunnel([other].into()), false),
+            (Way::Tunnel([(28_000, peer)].into()), true),
+            (Way::Tunnel([(28_001, peer)].into()), false),
+            (Way::Tunnel([(28_000, other)].into()), false),
             (Way::Blocked("why".to_owned()), false),
         ] {
             let path = ReplicationPath::default();
             path.way.send_replace(way);
-            assert_eq!(path.check(peer).is_ok(), expected);
+            assert_eq!(path.check(SocketAddr::new(peer, 28_000)).is_ok(), expected);
+            assert!(path.is_used());
+            path.release(28_000);
+            assert!(!path.is_used());
         }
     }
 }

@@ -467,7 +467,7 @@ impl Replica {
     fn route(&self, host: &Replication) -> Result<Connection, String> {
         let connection = Connection::of(&self.assignment, &host.node)?;
         if let Some(check) = host.path_check.get() {
-            check(connection.peer.ip())?;
+            check(connection.peer)?;
         }
         Ok(connection)
     }

@@ -230,7 +230,8 @@ impl Keeper {
         }
         let _turn = self.tending.lock().await;
         self.progress.send_modify(|own| own.backing_bytes = 0);
-        self.storage.pool.replication.remove(&self.name).await
+        let port = volume.spec.port.and_then(|port| u16::try_from(port).ok());
+        self.storage.pool.replication.remove(&self.name, port).await
     }
 
     async fn tend(&self, reports: &mpsc::Sender<Report>) {

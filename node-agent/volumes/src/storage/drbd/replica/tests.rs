@@ -48,7 +48,7 @@ async fn copy_does_not_connect_around_the_tunnel_and_says_so() {
     let (host, mut replica) = replica(dir.path());
     cut_off(&mut replica, Link::StandAlone);
     assert_eq!(replica.next(&host), Step::Connect { discards: false });
-    let refuse = |_: std::net::IpAddr| Err("no tunnel".to_owned());
+    let refuse = |_: std::net::SocketAddr| Err("no tunnel".to_owned());
     assert!(host.path_check.set(Box::new(refuse)).is_ok());
     assert_eq!(replica.next(&host), Step::Wait);
     assert_eq!(replica.problem(&host, None), None);
