@@ -50,6 +50,7 @@ mod static_pods;
 mod tokens;
 mod trouble;
 mod tunnel;
+mod udev;
 mod uplink_report;
 mod view;
 mod vitals;

@@ -38,6 +38,7 @@ use crate::{
     sleepers::Sleepers,
     socket, static_pods,
     tokens::SessionTokens,
+    udev,
     work::Node,
 };
 
@@ -90,6 +91,7 @@ pub(crate) async fn run(data_dir: &Path) -> anyhow::Result<()> {
     let issuer = Arc::new(SessionTokens(connected));
     // Before any pod, whose `hostPath` would make a directory there.
     kubelet_dir::link(data_dir);
+    udev::hide_volumes(data_dir);
     let pods = Pods::start(config.pods(&layout), network, issuer, reports)
         .await
         .context("cannot adopt the pods")?;
