@@ -18,8 +18,8 @@ use fairlead_objects::{
 };
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 
-pub(super) use self::placement::check_room;
-use self::plan::{Plan, Seen};
+pub(super) use self::placement::{check_backlog, check_room};
+use self::plan::{Plan, Seen, has_lease};
 use super::binder::{record, replace};
 use crate::controller::{Context, Controller, Outcome, everything};
 
@@ -68,7 +68,11 @@ impl Controller for PoolVolumeController {
                 });
                 waiting.filter_map(key).chain(everything()).collect()
             }
-            Changed::Node(delta) if delta.current.is_none() => {
+            Changed::Node(delta)
+                if delta.current.is_none()
+                    || has_lease(delta.previous.as_deref())
+                        != has_lease(delta.current.as_deref()) =>
+            {
                 let records = cache.pool_volumes.iter();
                 let held = records.filter(|it| it.concerns(&change.name.name));
                 held.map(|it| it.object_name()).collect()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use fairlead_api::network::SILENT_SINCE;
 use fairlead_api::storage::{
     self,
     copies::{self, PoolVolume},
@@ -13,6 +14,11 @@ use k8s_openapi::api::{
     core::v1::{NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim},
     storage::v1::StorageClass,
 };
+
+use crate::tenant::is_tenant;
+
+/// With this many deleted volumes and snapshots on a node, a tenant gets no new one there.
+const DELETED_MAX: usize = 32;
 
 /// # Errors
 /// Why the volume cannot begin on `node`.
@@ -30,6 +36,7 @@ pub(super) fn place(
     }
     let (bytes, is_replicated) = (storage::capacity_bytes(volume), parameters.replicas == 2);
     check_room(cache, node, copies::footprint_bytes(bytes, is_replicated))?;
+    check_backlog(cache, node, claim.namespace_name())?;
     let mut record = PoolVolume::default();
     record.metadata.name = pool::handle(volume).map(str::to_owned);
     record.metadata.finalizers = Some(vec![pool::FINALIZER.to_owned()]);
@@ -71,6 +78,34 @@ pub(in crate::storage) fn check_room(cache: &Cache, node: &str, bytes: i64) -> R
     }
 }
 
+/// A deleted record counts towards no quota, but holds its room and its port until its nodes have answered.
+///
+/// # Errors
+/// Why a tenant must wait for a new volume or snapshot on `node`.
+pub(in crate::storage) fn check_backlog(
+    cache: &Cache,
+    node: &str,
+    namespace: &str,
+) -> Result<(), String> {
+    let home = cache.namespaces.get(&ObjectName::cluster(namespace));
+    if home.is_none_or(|home| !is_tenant(home)) {
+        return Ok(());
+    }
+    let found = cache.nodes.get(&ObjectName::cluster(node));
+    if found.is_some_and(|found| annotation(&**found, SILENT_SINCE).is_some()) {
+        return Err(format!("node {node} does not answer: wait for its return"));
+    }
+    let records = cache.pool_volumes.iter();
+    let deleted = records
+        .filter(|it| it.spec.is_deleted && it.spec.namespace == namespace && it.concerns(node));
+    if deleted.count() < DELETED_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "{DELETED_MAX} of the namespace's volumes and snapshots on node {node} are still being deleted: wait for that"
+    ))
+}
+
 fn second(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
@@ -79,6 +114,13 @@ fn second(
     first: &str,
     cache: &Cache,
 ) -> Result<String, String> {
+    // A user can select any node, and DRBD on the second node will trust it.
+    let found = cache.nodes.get(&ObjectName::cluster(first));
+    if !found.is_some_and(|found| volume_matching::allows(class, found)) {
+        return Err(format!(
+            "node {first} is outside the allowedTopologies of its StorageClass"
+        ));
+    }
     if !pools::can_replicate(cache, first) {
         return Err(format!(
             "node {first} cannot replicate: see `kubectl describe storagepool {first}`"

@@ -1,5 +1,6 @@
 use control_fixtures::{now, patched, storage::*};
 use fairlead_api::storage::{self, SELECTED_NODE, copies::PoolVolume, local};
+use fairlead_api::tenancy::TENANT;
 use fairlead_objects::{Cache, ObjectName, annotation, pools, volume_matching};
 use serde_json::{Value, json};
 
@@ -139,6 +140,82 @@ fn claim_that_its_node_cannot_serve_returns_to_the_scheduler() {
         assert!(record(&cache).is_none_or(|record| record.spec.is_deleted));
         assert_eq!(node_of(&cache, SELECTED_NODE), None);
         assert_eq!(node_of(&cache, local::FAILED_NODES).unwrap(), "n1");
+    }
+}
+
+#[test]
+fn user_cannot_select_a_node_that_the_class_of_two_copies_excludes() {
+    let mut cache = with_pools(&[4, 4]);
+    let node = json!({"metadata": {"name": "n2", "labels": {TRUSTED: "yes"}}});
+    put(&mut cache.nodes, patched(node, &[]));
+    let class = json!(
+        **cache
+            .storage_classes
+            .get(&ObjectName::cluster("replicated"))
+            .unwrap()
+    );
+    let terms = json!([{"matchLabelExpressions": [{"key": TRUSTED, "values": ["yes"]}]}]);
+    let class = patched(class, &[json!({"allowedTopologies": terms})]);
+    put(&mut cache.storage_classes, class);
+    let mut cache = begun(cache, "replicated", json!({}));
+    let told = step(&mut cache);
+    assert!(
+        told.contains("n1 is outside the allowedTopologies"),
+        "{told}"
+    );
+    assert!(record(&cache).is_none());
+}
+
+#[test]
+fn tenant_gets_no_volume_where_its_deleted_ones_would_pile_up() {
+    let silent = json!({fairlead_api::network::SILENT_SINCE: "2026-01-01T00:00:00Z"});
+    for (is_tenant, deleted_count, annotations, expected) in [
+        (true, 31, json!({}), ""),
+        (true, 32, json!({}), "are still being deleted"),
+        (true, 0, silent.clone(), "does not answer"),
+        (false, 32, silent, ""),
+    ] {
+        let mut cache = with_pools(&[4, 4]);
+        let labels = json!({TENANT: is_tenant.to_string()});
+        let home = json!({"metadata": {"name": "shop", "labels": labels}});
+        put(&mut cache.namespaces, patched(home, &[]));
+        let node = json!({"metadata": {"name": "n1", "annotations": annotations}});
+        put(&mut cache.nodes, patched(node, &[]));
+        for number in 0..deleted_count {
+            let wish = json!({"nodes": ["n1"], "namespace": "shop", "isDeleted": true});
+            let old = json!({"metadata": {"name": format!("old-{number}")}, "spec": wish});
+            put(&mut cache.pool_volumes, patched(old, &[]));
+        }
+        let mut cache = begun(cache, "pool", json!({}));
+        let told = step(&mut cache);
+        assert!(told.contains(expected), "{told}");
+        assert_eq!(record(&cache).is_some(), expected.is_empty(), "{told}");
+    }
+}
+
+#[test]
+fn claim_does_not_wait_for_a_node_that_dies_before_its_volume_is_made() {
+    for (node, size_bytes) in [("n1", 0), ("n2", 0), ("n1", GIB)] {
+        let mut cache = begun(with_pools(&[4, 4]), "replicated", json!({}));
+        step(&mut cache);
+        report(&mut cache, json!({"sizeBytes": size_bytes}));
+        let conditions = json!([{"type": "Ready", "status": "Unknown"}]);
+        let dead = json!({"metadata": {"name": node}, "status": {"conditions": conditions}});
+        put(&mut cache.nodes, patched(dead, &[]));
+        let told = step(&mut cache);
+        if size_bytes > 0 {
+            assert_eq!(told, "Successfully provisioned volume pvc-c1");
+            continue;
+        }
+        let expected = format!("node {node} failed to provision the volume: it does not answer");
+        assert_eq!(told, expected);
+        step(&mut cache);
+        let other = record(&cache).unwrap().peer_of(node).unwrap();
+        let status = json!({"status": {"copies": [{"node": other, "disk": "Deleted"}]}});
+        let changed = patched(json!(record(&cache)), &[status]);
+        put(&mut cache.pool_volumes, changed);
+        step(&mut cache);
+        assert!(record(&cache).is_none());
     }
 }
 

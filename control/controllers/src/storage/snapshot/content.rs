@@ -13,7 +13,7 @@ use fairlead_objects::{Cache, Object, ObjectName, pools};
 use jiff::Timestamp;
 
 use super::{Drivers, set_error};
-use crate::storage::set_finalizer;
+use crate::storage::{pool_volume::check_backlog, set_finalizer};
 
 /// Keeps a content until its driver has dealt with the data.
 pub(super) const PROTECTION: &str =
@@ -168,6 +168,7 @@ fn new_record(
     let (node, size_bytes) = (&found.status.primary, found.spec.size_bytes);
     let namespace = snapshot_name(content).namespace;
     check_share(&namespace, size_bytes, cache)?;
+    check_backlog(cache, node, &namespace)?;
     if pools::room_bytes(cache, node) < copies::footprint_bytes(size_bytes, false) {
         return Err(format!(
             "the pool of the node {node} has no room for {} MiB: delete snapshots, or add a disk; see `netctl volume pools`",
