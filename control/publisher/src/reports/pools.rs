@@ -85,6 +85,10 @@ fn take_copy(volume: &mut PoolVolume, node: &str, copy: &CopyStatus, request: Op
     // A size proves that the copy has existed. Without it, a node that has lost its data would make an empty volume.
     let known_bytes = volume.copy(node).map_or(0, |known| known.size_bytes);
     copy.size_bytes = copy.size_bytes.max(known_bytes);
+    // A record that was given up unconfirmed must stay so, or its nodes would delete a finished volume for it.
+    if volume.spec.is_deleted {
+        copy.size_bytes = known_bytes;
+    }
     let copies = &mut volume.status.copies;
     match copies.iter_mut().find(|known| known.node == node) {
         Some(known) => *known = copy,
@@ -172,5 +176,19 @@ mod tests {
         let copy = volume.copy("a").unwrap();
         let found = (copy.disk, copy.size_bytes, copy.problem.len());
         assert_eq!(found, (Disk::Missing, 7, 1024));
+    }
+
+    #[test]
+    fn late_report_does_not_confirm_a_record_that_was_given_up() {
+        let made = CopyStatus {
+            size_bytes: 7,
+            ..CopyStatus::default()
+        };
+        for (is_deleted, expected) in [(false, 7), (true, 0)] {
+            let mut volume = volume();
+            volume.spec.is_deleted = is_deleted;
+            take_copy(&mut volume, "b", &made, None);
+            assert_eq!(volume.confirmed_bytes(), expected);
+        }
     }
 }

@@ -5,6 +5,8 @@ use serde::Deserialize;
 
 /// The tag of a volume from its creation until it holds data. Only such a volume is ever formatted.
 pub(super) const BLANK_TAG: &str = "blank";
+/// Begins the tag of a finished volume. The uid of the record that has confirmed it follows.
+pub(super) const OWNER_TAG: &str = "record=";
 
 /// From here on the pool takes no new volume, because full metadata need a repair.
 const METADATA_PERCENT_MAX: u32 = 90;
@@ -93,6 +95,13 @@ impl Inventory {
         })
     }
 
+    /// See [`OWNER_TAG`].
+    pub(super) fn owner(&self, name: &str) -> Option<&str> {
+        let row = self.volumes.iter().find(|row| row.lv_name == name)?;
+        let mut tags = row.lv_tags.split(',');
+        tags.find_map(|tag| tag.strip_prefix(OWNER_TAG))
+    }
+
     /// Checks that the volumes may become larger by `more_bytes`.
     pub(super) fn check_room(
         &self,
@@ -144,7 +153,7 @@ mod tests {
     /// From lvm2 2.03.16.
     const OUTPUT: &str = r#"{"report": [{"lv": [
         {"lv_name":"pool", "lv_size":"1073741824", "lv_attr":"twi-aotz--", "lv_tags":"", "pool_lv":"", "data_percent":"25.00", "metadata_percent":"11.23", "lv_active":"active", "lv_health_status":"HEALTH"},
-        {"lv_name":"s1", "lv_size":"67108864", "lv_attr":"Vri---tz-k", "lv_tags":"", "pool_lv":"pool", "data_percent":"", "metadata_percent":"", "lv_active":"", "lv_health_status":""},
+        {"lv_name":"s1", "lv_size":"67108864", "lv_attr":"Vri---tz-k", "lv_tags":"x=1,record=u1", "pool_lv":"pool", "data_percent":"", "metadata_percent":"", "lv_active":"", "lv_health_status":""},
         {"lv_name":"v1", "lv_size":"134217728", "lv_attr":"Vwi-aotz--", "lv_tags":"blank,x=1", "pool_lv":"pool", "data_percent":"7.13", "metadata_percent":"", "lv_active":"active", "lv_health_status":""}]}]}"#;
 
     fn inventory(health: &str) -> Inventory {
@@ -161,6 +170,8 @@ mod tests {
         assert_eq!(read("v1"), Some((128, [true, false, true])));
         assert_eq!(read("s1"), Some((64, [false, true, false])));
         assert_eq!(read("pool"), None);
+        assert_eq!(inventory("").owner("s1"), Some("u1"));
+        assert_eq!(inventory("").owner("v1"), None);
         assert!(Inventory::parse(r#"{"report": [{"lv": []}]}"#).is_err());
     }
 

@@ -118,6 +118,13 @@ impl Keeper {
                 assignment.volume.spec.size_bytes
             }
             Work::Adopt(bytes) => bytes,
+            Work::Own => {
+                let lvm = &self.storage.pool.lvm;
+                lvm.set_owner(&self.name, &self.uid).await?;
+                self.progress
+                    .send_modify(|own| own.owner = Some(self.uid.clone()));
+                return Ok(());
+            }
         };
         let is_blank = self.progress.borrow().found == Found::Blank;
         if is_blank {
@@ -131,6 +138,10 @@ impl Keeper {
 
     async fn provide(&self, assignment: &Assignment) -> Result<(), String> {
         let (volume, storage) = (&assignment.volume, &self.storage);
+        let owner = storage.pool.lvm.owner(&self.name).await?;
+        if let Some(owner) = owner.as_ref().filter(|it| !plan::may_use(volume, it)) {
+            return Err(lvm::guarded(&self.name, owner));
+        }
         let (mut origin, mut _source_guard) = (None, None);
         if storage.pool.lvm.find(&self.name).await?.is_none() {
             origin = plan::origin(volume, &storage.node, &self.progress.borrow());
@@ -156,7 +167,7 @@ impl Keeper {
         let provided = storage.pool.lvm.provide(&self.name, bytes, origin, percent);
         let thin = provided.await?;
         self.progress.send_modify(|own| {
-            own.backing_bytes = thin.bytes;
+            (own.backing_bytes, own.owner) = (thin.bytes, owner);
             own.found = if thin.is_blank {
                 Found::Blank
             } else {
@@ -214,6 +225,10 @@ impl Keeper {
         let _guard = self.storage.lock(&Backing::Pool(self.name.clone())).await?;
         if !self.users_of(&self.name).is_empty() {
             return Err("a pod still has the volume mounted".to_owned());
+        }
+        let owner = self.storage.pool.lvm.owner(&self.name).await?;
+        if let Some(owner) = owner.filter(|it| !plan::may_delete(volume, it)) {
+            return Err(lvm::guarded(&self.name, &owner));
         }
         self.remove_replication(volume).await?;
         self.storage.pool.lvm.remove(&self.name).await?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use fairlead_api::storage::pool::{MARKER_FILE, THIN_POOL, VOLUME_GROUP};
 
-use super::inventory::{BLANK_TAG, Inventory, Thin};
+use super::inventory::{BLANK_TAG, Inventory, OWNER_TAG, Thin};
 use crate::storage::{locked, tool};
 
 /// Starts no daemon, works without udev, and keeps no file for each change.
@@ -108,6 +108,20 @@ impl Lvm {
         self.run(&command).await.map(drop)
     }
 
+    /// The uid of the record that has confirmed a volume.
+    pub(super) async fn owner(&self, name: &str) -> Result<Option<String>, String> {
+        let inventory = self.inventory().await?;
+        Ok(inventory.owner(&logical(name)).map(str::to_owned))
+    }
+
+    pub(super) async fn set_owner(&self, name: &str, uid: &str) -> Result<(), String> {
+        let former = self.owner(name).await?.filter(|former| former != uid);
+        let removal = former.map(|former| format!(" --deltag {OWNER_TAG}{former}"));
+        let (removal, name) = (removal.unwrap_or_default(), qualified(name));
+        let command = format!("lvchange --addtag {OWNER_TAG}{uid}{removal} {name}");
+        self.run(&command).await.map(drop)
+    }
+
     /// Activates the pool itself, which has no figures otherwise.
     pub(super) async fn survey(&self) -> Result<Inventory, String> {
         let inventory = self.inventory().await?;
@@ -161,6 +175,14 @@ pub(super) fn missing(name: &str) -> String {
     format!(
         "the volume's data are missing: the pool has no {}; bring its disk back, or restore a backup",
         qualified(name)
+    )
+}
+
+/// The message about a finished volume that its record must not touch.
+pub(super) fn guarded(name: &str, owner: &str) -> String {
+    let name = qualified(name);
+    format!(
+        "{name} has data that its record does not know, as after a restore of the control plane: save them, and then give them up by `lvm lvchange --deltag {OWNER_TAG}{owner} {name}` on the node"
     )
 }
 

@@ -12,6 +12,8 @@ pub(super) struct Progress {
     /// As in a [`CopyStatus`].
     pub(super) size_bytes: i64,
     pub(super) backing_bytes: i64,
+    /// The uid of the record that has confirmed the thin volume.
+    pub(super) owner: Option<String>,
     /// Why the last work has failed.
     pub(super) problem: String,
 }
@@ -37,6 +39,8 @@ pub(super) enum Work {
     },
     /// Reports this size, which another has filled.
     Adopt(i64),
+    /// Notes on the thin volume that this record has confirmed it, so that pods may have written to it.
+    Own,
 }
 
 impl Progress {
@@ -72,6 +76,9 @@ pub(super) fn next(volume: &PoolVolume, node: &str, progress: &Progress) -> Opti
         return Some(Work::Provide);
     }
     let is_blank = progress.found == Found::Blank;
+    if !is_blank && volume.confirmed_bytes() > 0 && progress.owner != volume.metadata.uid {
+        return Some(Work::Own);
+    }
     if status.primary != node {
         // A size on either copy thus proves that the volume is formatted, also after a failover.
         let filled = volume.copy(&status.primary);
@@ -110,6 +117,17 @@ pub(super) fn origin<'a>(
     } else {
         Some(Origin::CloneOf(&spec.source))
     }
+}
+
+/// Whether the record may use a thin volume that the record `owner` has confirmed. A single copy is taken as it is.
+/// Of two, a new record cannot know which has the data, and could overwrite that one.
+pub(super) fn may_use(volume: &PoolVolume, owner: &str) -> bool {
+    !volume.is_replicated() || volume.metadata.uid.as_deref() == Some(owner)
+}
+
+/// Whether it may delete such a volume. If it has forgotten the confirmation, it comes from a restored control plane.
+pub(super) fn may_delete(volume: &PoolVolume, owner: &str) -> bool {
+    volume.confirmed_bytes() > 0 && volume.metadata.uid.as_deref() == Some(owner)
 }
 
 /// Checks that the node's copy of `source`, whose state is `disk`, has every write.
@@ -182,7 +200,7 @@ mod tests {
             found,
             size_bytes: size_mib * MIB,
             backing_bytes: backing_mib * MIB,
-            problem: String::new(),
+            ..Progress::default()
         }
     }
 
@@ -303,5 +321,27 @@ mod tests {
         assert!(check_mount(&source, "b", false).is_err());
         source.status.previous = "b".to_owned();
         assert!(check_source(&source, "a", Disk::UpToDate).is_err());
+    }
+
+    #[test]
+    fn finished_volume_is_safe_from_a_record_that_does_not_know_it() {
+        let (one, two) = (json!({"port": null}), json!({}));
+        for (spec, sizes, owner, expected) in [
+            (&two, [32, 32], "u1", (true, true)),
+            (&two, [0, 0], "u1", (true, false)),
+            (&two, [32, 0], "u1", (true, false)),
+            (&two, [32, 32], "u0", (false, false)),
+            (&one, [0, 0], "u0", (true, false)),
+        ] {
+            let mut volume = volume(spec, &["a", "b"], sizes);
+            volume.metadata.uid = Some("u1".to_owned());
+            let found = (may_use(&volume, owner), may_delete(&volume, owner));
+            assert_eq!(found, expected, "{spec} {sizes:?} {owner}");
+            let mut used = progress(Found::Used, 32, 32);
+            let is_marked = next(&volume, "a", &used) == Some(Work::Own);
+            assert_eq!(is_marked, sizes == [32, 32], "{sizes:?}");
+            used.owner.clone_from(&volume.metadata.uid);
+            assert_eq!(next(&volume, "a", &used), None);
+        }
     }
 }
