@@ -2,6 +2,7 @@
 
 mod kit;
 mod lost_site;
+mod open_restores;
 mod restore;
 mod schedule;
 mod service;

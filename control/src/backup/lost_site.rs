@@ -62,7 +62,7 @@ struct Source {
 }
 
 /// The new entry for each key that changes; `None` drops it.
-type Changes = BTreeMap<Key, Option<Entry>>;
+pub(super) type Changes = BTreeMap<Key, Option<Entry>>;
 
 /// Rewrites the entries, and returns the claims that have lost their data.
 ///
@@ -83,15 +83,20 @@ pub(super) fn rewrite(entries: &mut Vec<Entry>) -> Vec<Loss> {
         prefix::<VolumeAttachment>(None),
         prefix::<VolumeBackupRun>(None),
     ];
+    apply(entries, changes);
+    entries.retain(|entry| !gone.iter().any(|it| entry.key.as_str().starts_with(it)));
+    losses
+}
+
+pub(super) fn apply(entries: &mut Vec<Entry>, mut changes: Changes) {
     entries.retain_mut(|entry| match changes.remove(&entry.key) {
         Some(Some(changed)) => {
             *entry = changed;
             true
         }
         Some(None) => false,
-        None => !gone.iter().any(|it| entry.key.as_str().starts_with(it)),
+        None => true,
     });
-    losses
 }
 
 /// Returns the claims that pods have used.
@@ -219,7 +224,7 @@ fn refill(claim: &mut Value, volume_backup: &str, is_at_once: bool) {
     spec.insert("dataSourceRef".to_owned(), source);
 }
 
-fn remove_annotations(object: &mut Value, keys: &[&str]) {
+pub(super) fn remove_annotations(object: &mut Value, keys: &[&str]) {
     let annotations = object.pointer_mut("/metadata/annotations");
     if let Some(annotations) = annotations.and_then(Value::as_object_mut) {
         annotations.retain(|key, _| !keys.contains(&key.as_str()));
@@ -227,7 +232,9 @@ fn remove_annotations(object: &mut Value, keys: &[&str]) {
 }
 
 /// The objects of a kind. One that cannot be read stays as it is, and must not stop the restore of the others.
-fn objects<K: Resource + DeserializeOwned>(entries: &[Entry]) -> impl Iterator<Item = (&Entry, K)> {
+pub(super) fn objects<K: Resource + DeserializeOwned>(
+    entries: &[Entry],
+) -> impl Iterator<Item = (&Entry, K)> {
     let prefix = prefix::<K>(None);
     let own = entries
         .iter()
@@ -236,7 +243,7 @@ fn objects<K: Resource + DeserializeOwned>(entries: &[Entry]) -> impl Iterator<I
 }
 
 /// Changes an object, and encodes it as the registry does.
-fn edit<K: Resource>(
+pub(super) fn edit<K: Resource>(
     entry: &Entry,
     change: impl FnOnce(&mut Value),
 ) -> Option<(Key, Option<Entry>)> {

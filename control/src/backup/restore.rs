@@ -11,7 +11,7 @@ use fairlead_store::{Limits, MemberId, Timing};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Restore, Settings, Verified, lost_site};
+use super::{Restore, Settings, Verified, lost_site, open_restores};
 use crate::{
     certificates::Authorities,
     config::{API_PORT, Config, Layout, Member},
@@ -60,6 +60,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
             .with_context(|| format!("cannot remove {}", staged.display()))?;
     }
     let losses = restore.lost_site.then(|| lost_site::rewrite(&mut entries));
+    open_restores::cancel(&mut entries);
     let revision = head.restored_revision(Timestamp::now());
     fairlead_store::restore(store, keys, entries, revision).await?;
 

@@ -168,3 +168,18 @@ fn nodes_go_and_pods_without_a_controller_find_new_ones() {
         status
     );
 }
+
+#[test]
+fn restore_that_was_under_way_neither_fills_nor_deletes_its_volume_again() {
+    for (operation, kept, policy) in [("Restore", 1, json!("Retain")), ("Backup", 4, Value::Null)] {
+        let mut entries = Vec::from(bound("data", pool::DRIVER, owned_by("VolumeBackupRun")));
+        entries.extend([
+            entry::<VolumeBackupRun>("shop/a", json!({"spec": {"operation": operation}})),
+            pod("mover", owned_by("VolumeBackupRun"), "Running"),
+        ]);
+        crate::backup::open_restores::cancel(&mut entries);
+        assert_eq!(entries.len(), kept, "{operation}");
+        let volume = find::<PersistentVolume>(&entries, "data").unwrap();
+        assert_eq!(volume["spec"]["persistentVolumeReclaimPolicy"], policy);
+    }
+}
