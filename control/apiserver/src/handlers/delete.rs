@@ -32,6 +32,9 @@ impl DeleteOptions {
             })?;
             options.deletion.grace_seconds = Some(seconds);
         }
+        if let Some(uid) = request.query.get("uid") {
+            options.deletion.uid.get_or_insert_with(|| uid.to_owned());
+        }
         if let Some(text) = request.query.get("propagationPolicy") {
             options.deletion.propagation = Some(parse_policy(text)?);
         }

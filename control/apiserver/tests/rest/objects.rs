@@ -435,7 +435,16 @@ async fn deletion_of_another_incarnation_is_a_conflict() {
         .send("DELETE", &path, &[], &options.to_string())
         .await;
     assert_eq!(answer.expect(409)["reason"], "Conflict");
-    client.get(&path).await.expect(200);
+    client
+        .delete(&format!("{path}?uid=another"))
+        .await
+        .expect(409);
+    let found = client.get(&path).await.expect(200);
+    let uid = found["metadata"]["uid"].as_str().unwrap();
+    client
+        .delete(&format!("{path}?uid={uid}"))
+        .await
+        .expect(200);
 }
 
 #[tokio::test]
