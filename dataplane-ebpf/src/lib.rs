@@ -9,7 +9,7 @@
 //! | stages | floods | `guard`, `cookie` |
 //! | | sleeping services | `hold` |
 //! | | choosing a backend | `pick`, `track`, `schedule`, `offer` |
-//! | | reaching it | `forward`, `encap`, `wireguard`, `server`, `nat`, `reply`, `host`, `sctp` |
+//! | | reaching it | `forward`, `encap`, `wireguard`, `replication`, `server`, `nat`, `reply`, `host`, `sctp` |
 //! | | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
 //! | | the end | `verdict` is the one exit and counts drops; `observe` reports flows |
 //! | lookups | frontends, nodes, pods and routes | `lookup`, `prefix` |
@@ -84,6 +84,7 @@ mod prefix;
 mod probe;
 pub mod receiver;
 mod recent;
+mod replication;
 mod reply;
 mod reset;
 mod rewrite;

@@ -21,7 +21,10 @@ use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::Next;
-use crate::{config, decap, fragment, kernel, lookup, reply, snat, source_probe, tail, wireguard};
+use crate::{
+    config, decap, fragment, kernel, lookup, replication, reply, snat, source_probe, tail,
+    wireguard,
+};
 
 /// In `tc_index`: the packet has an Ethernet header that must not leave with it.
 const FRAMED: u32 = BY_STACK + 1;
@@ -32,6 +35,11 @@ const SENT: u32 = BY_STACK + 2;
 #[inline(always)]
 pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
     let Some(flags) = flags_for(ctx) else {
+        // The stack ignores a tag with the id 0.
+        // SAFETY: the context is the program's own.
+        if unsafe { (*ctx.skb.skb).vlan_present } != 0 {
+            replication::accept(ctx, false)?;
+        }
         return Ok(Next::PASS);
     };
     if flags & UPLINK_BARE != 0 {
@@ -41,7 +49,7 @@ pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
     if concerns_received(ctx.skb.skb, flags.into()).unpack()? != 0 {
         tail::call::<{ Tail::Receive as u32 }>(ctx);
     }
-    Ok(Next::PASS)
+    replication::accept(ctx, false)
 }
 
 /// Handles a packet that leaves through a side interface.

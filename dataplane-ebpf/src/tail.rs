@@ -18,7 +18,8 @@ use crate::scratch::handover::{Handover, Origin};
 use crate::stage::{Next, Stage, UNEXPECTED_STAGE};
 use crate::vlan::{self, Outer};
 use crate::{
-    hold, hop, nat, observe, pod, policy, reset, scratch, shortcut, snat, too_big, uplink, verdict,
+    hold, hop, nat, observe, pod, policy, replication, reset, scratch, shortcut, snat, too_big,
+    uplink, verdict,
 };
 
 /// The helper `bpf_tail_call`, in `enum bpf_func_id` of linux/bpf.h.
@@ -174,9 +175,13 @@ fn leave(ctx: &TcContext, origin: Origin, result: Result<Next, Refusal>) -> i32 
     TC_ACT_SHOT
 }
 
-/// Restores the VLAN tag of a packet whose action is known, and reports the packet to observers.
+/// Guards the ports of volumes, restores the VLAN tag of a packet whose action is known, and reports it to observers.
 #[inline(always)]
 fn complete(ctx: &TcContext, origin: Origin, action: Next) -> Result<Next, Refusal> {
+    let action = match action {
+        Next::PASS => replication::accept(ctx, origin.is_pod)?,
+        other => other,
+    };
     if origin.outer != Outer::NONE && !vlan::push(ctx.skb.skb, origin.outer, action) {
         return Err(DropReason::RewriteFailed.into());
     }

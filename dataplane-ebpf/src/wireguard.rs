@@ -3,18 +3,15 @@
 //! Sending needs no code here: a node's entry names the WireGuard device as its interface.
 
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::protocol::{
-    DECRYPTED_MARK, DESTINATION_OPTIONS, FRAGMENT, HOP_BY_HOP, REPLICATION_PORTS, ROUTING, TCP,
-    wireguard_mtu,
-};
+use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, wireguard_mtu};
 use fairlead_dataplane_common::{
     CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, Config, DropReason, FlowKey, NODE_ENCRYPTED,
-    NodeEntry, ROUTE_NODE_HOST, SourceRangeKey, is_alias_or_leg,
+    NodeEntry, ROUTE_NODE_HOST, is_alias_or_leg,
 };
 
 use crate::frame::{Frame, add_header};
 use crate::stage::Next;
-use crate::{config, kernel, lookup};
+use crate::{config, kernel, lookup, replication};
 
 /// Gives a decrypted packet an Ethernet header, marks it, and injects it at the uplink's ingress. It then takes the path
 /// of any VXLAN packet, and the host's stack sees it on the interface where a strict `rp_filter` expects it.
@@ -97,24 +94,10 @@ pub(crate) fn accept_for_host(
     let Err(reason) = accept_marked(ctx, config) else {
         return Ok(());
     };
-    let may_be_tcp = matches!(
-        flow.protocol,
-        TCP | HOP_BY_HOP | ROUTING | FRAGMENT | DESTINATION_OPTIONS
-    );
-    if may_be_tcp
-        && (is_from_copy(flow, flow.source_port_be) || is_from_copy(flow, flow.destination_port_be))
-    {
+    if replication::may_be_from_copy(flow) {
         return Err(reason);
     }
     Ok(())
-}
-
-/// Whether the flow's source has the other copy of this port's volume. The port is 0 if the packet hides it.
-#[inline(always)]
-fn is_from_copy(flow: &FlowKey, port_be: u16) -> bool {
-    let ([first, last], port) = (REPLICATION_PORTS, u16::from_be(port_be));
-    (port == 0 || (first..=last).contains(&port))
-        && lookup::is_source_allowed(SourceRangeKey::REPLICATION | u32::from(port), &flow.source)
 }
 
 /// The part of the uplink's `mtu` that is left for VXLAN packets.

@@ -13,7 +13,8 @@ use crate::packed::{Pack, Packed};
 use crate::parse::{self, Family, Packet, Shape};
 use crate::stage::{Next, Stage};
 use crate::{
-    config, fragment, hold, host, lookup, nat, node_port, receiver, scratch, snat, wireguard,
+    config, fragment, hold, host, lookup, nat, node_port, receiver, replication, scratch, snat,
+    wireguard,
 };
 
 /// Finds and saves the packet's flow, even if the packet has no ports.
@@ -134,9 +135,11 @@ pub extern "C" fn pod_to_node(skb: *mut __sk_buff) -> Packed {
 #[inline(always)]
 fn try_pod_to_node(ctx: &TcContext) -> Result<Next, DropReason> {
     let flow = scratch::current_flow()?;
-    if node_port::is_local_service(config::get()?, flow) {
+    let config = config::get()?;
+    if node_port::is_local_service(config, flow) {
         return Ok(Stage::PodService.into());
     }
+    replication::accept_from_overlay(config, flow)?;
     if nat::is_port(flow.destination_port_be) {
         nat::prepare_reply(flow)?;
         return Ok(Stage::NatReply.into());

@@ -65,6 +65,8 @@ pub const CONFIG_NODE_GUARD: u32 = 1;
 pub const CONFIG_ENCRYPTION: u32 = 1 << 8;
 /// In [`Config::more_flags`], with [`CONFIG_ENCRYPTION`]: other nodes' packets are refused unless they were encrypted.
 pub const CONFIG_ENCRYPTED_ONLY: u32 = 1 << 9;
+/// In [`Config::more_flags`]: this node has a copy of a volume, see [`SourceRangeKey::REPLICATION`](crate::SourceRangeKey::REPLICATION).
+pub const CONFIG_REPLICATION: u32 = 1 << 10;
 /// In [`Config::more_flags`]: some backends have [`BACKEND_SEES_CLIENTS`](crate::BACKEND_SEES_CLIENTS), so a packet for
 /// any address may be a reply of nat.
 pub const CONFIG_SERVERS_GATEWAY: u32 = 1 << 20;

@@ -5,7 +5,7 @@ counted! {
     pub enum DropReason;
 
     1 Malformed "a header is cut short or contradicts itself",
-    2 IpOptions "IP options or extension headers on a packet that has to be rewritten",
+    2 IpOptions "IP options or extension headers on a packet that has to be rewritten, or that may be for a volume's port",
     // 3 was Fragment, before fragments were followed.
     4 NoBackend "the service has no backend",
     5 UnknownPort "the VIP has no service at this port",
@@ -24,7 +24,7 @@ counted! {
     18 NoLocalBackend "passed on by another node for a backend that is not on this one",
     19 TooBig "larger than the path MTU to its backend, and of a kind that gets no ICMP error",
     20 ForeignError "an ICMP error that quotes no packet of a service's",
-    21 SourceNotAllowed "the client's address is in none of the service's source ranges",
+    21 SourceNotAllowed "the client's address is in none of the service's source ranges, or the port is a volume's and the sender is not its other copy",
     22 FragmentUnknown "a later fragment of a packet whose first was not seen",
     23 NatExhausted "no port or entry is left to translate a connection to this backend",
     24 ForeignTunnel "in IP in IP or GUE, and for no VIP of this node's",

@@ -241,8 +241,9 @@ impl SourceRangeKey {
     /// packets for VIPs to this node in IP in IP or GUE.
     pub const TUNNELS: u32 = 0;
 
-    /// This plus a TCP port is the id that lists the node with the other copy of that port's volume. Port 0 lists all
-    /// those nodes. A cluster's services have lower ids, and host ports have higher ones.
+    /// This plus a TCP port is the id that lists the node with the other copy of that port's volume, and `::` as a sign
+    /// that the port has a volume. Port 0 lists all those nodes. A cluster's services have lower ids, and host ports
+    /// have higher ones.
     pub const REPLICATION: u32 = 0x7fff_0000;
 }
 

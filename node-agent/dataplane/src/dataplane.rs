@@ -324,7 +324,7 @@ impl Dataplane {
             status,
             unanswered_since: None,
         };
-        let to_encrypt = Arc::new(Notify::new());
+        let to_encrypt = Arc::clone(&replication.changed);
         let encryption = tokio::spawn(keeper.keep(Arc::clone(&to_encrypt)));
         let addresses = follow_addresses(netlink.clone(), Arc::clone(&state));
         let addresses = tokio::spawn(addresses);

@@ -4,16 +4,17 @@
 //! packets until every peer knew the new one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use fairlead_dataplane_common::{
-    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, SourceRangeKey, protocol,
+    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, CONFIG_REPLICATION, SourceRangeKey, protocol,
 };
 use fairlead_types::{NodeName, ServiceId};
 
 use crate::action::Action;
 use crate::desired::{Desired, Node, PublicKey};
 use crate::entries::SourceRange;
+use crate::observed::Observed;
 
 /// The least MTU with which a link keeps its IPv6 addresses (RFC 8200 §5).
 pub const IPV6_MTU_MIN: u32 = 1280;
@@ -148,23 +149,33 @@ fn copy_ranges(held: &BTreeSet<SourceRange>) -> impl Iterator<Item = &SourceRang
     held.range(*first.start()..=*last.end())
 }
 
-/// The copies whose plain packets the programs refuse while encryption is in force.
+/// The copies that the programs accept at the volumes' ports. While encryption is in force, they refuse their plain packets.
 pub fn other_copies(held: &BTreeSet<SourceRange>) -> OtherCopies {
     let read = |range: &SourceRange| (range.service.0 as u16, IpAddr::from(range.address));
     let listed = copy_ranges(held).map(read);
-    listed.filter(|(port, _)| *port != 0).collect()
+    listed
+        .filter(|(port, node)| *port != 0 && !node.is_unspecified())
+        .collect()
 }
 
-/// The actions that make [`other_copies`] return `copies`.
-pub fn plan_other_copies(held: &BTreeSet<SourceRange>, copies: &OtherCopies) -> Vec<Action> {
+/// The actions that make [`other_copies`] return `copies`, and that turn the programs' check on or off.
+pub fn plan_other_copies(observed: &Observed, copies: &OtherCopies) -> Vec<Action> {
+    let (held, sign) = (&observed.source_ranges, IpAddr::from(Ipv6Addr::UNSPECIFIED));
     let mut wanted = BTreeSet::new();
     for (&port, &node) in copies {
         wanted.extend([0, port].map(|port| SourceRange::new(id_of(port), node.into())));
+        wanted.insert(SourceRange::new(id_of(port), sign.into()));
     }
     let new = wanted.iter().filter(|range| !held.contains(range));
     let stale = copy_ranges(held).filter(|range| !wanted.contains(range));
+    let mut config = observed.config;
+    config.more_flags &= !CONFIG_REPLICATION;
+    if !copies.is_empty() {
+        config.more_flags |= CONFIG_REPLICATION;
+    }
     new.map(|&range| Action::AddSourceRange { range })
         .chain(stale.map(|&range| Action::RemoveSourceRange { range }))
+        .chain((config != observed.config).then_some(Action::WriteConfig { config }))
         .collect()
 }
 

@@ -27,9 +27,9 @@ use std::net::IpAddr;
 
 use fairlead_dataplane_common::{
     Address, CONFIG_ADDRESSES, CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, CONFIG_OWN_SERVER,
-    CONFIG_SERVERS_GATEWAY, CONFIG_SOURCE_RANGES, CONFIG_TRANSLATED, CONFIG_VIP_PREFIXES,
-    CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_ANNOUNCED, FRONTEND_HERE, FRONTEND_TRANSLATED,
-    FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
+    CONFIG_REPLICATION, CONFIG_SERVERS_GATEWAY, CONFIG_SOURCE_RANGES, CONFIG_TRANSLATED,
+    CONFIG_VIP_PREFIXES, CONFIG_VPCS, Config, FRONTEND_ADDRESS, FRONTEND_ANNOUNCED, FRONTEND_HERE,
+    FRONTEND_TRANSLATED, FrontendEntry, FrontendKey, ServiceEntry, VPC_MASQUERADE, maps,
 };
 use fairlead_types::{BackendId, Generation, ServiceId, VpcId};
 
@@ -391,6 +391,7 @@ impl Planner<'_> {
         let config = Config {
             more_flags: config.more_flags
                 | crate::encryption::config_flags(self.desired)
+                | self.observed.config.more_flags & CONFIG_REPLICATION
                 | self.server_flags(),
             ..config
         };

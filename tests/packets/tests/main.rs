@@ -35,6 +35,7 @@ mod prefixes;
 mod probe;
 mod random;
 mod refused;
+mod replication;
 mod reset;
 mod schedulers;
 mod sctp;

@@ -26,14 +26,14 @@ impl State {
         Ok(())
     }
 
-    /// Changes the copies whose plain packets are refused, and returns them. A former agent's stay until then.
+    /// Changes the copies that may reach the volumes' ports, and returns them. A former agent's stay until then.
     pub(crate) fn change_other_copies(
         &mut self,
         change: impl FnOnce(&mut OtherCopies),
     ) -> Result<OtherCopies, Error> {
         let mut copies = other_copies(&self.observed.source_ranges);
         change(&mut copies);
-        let actions = plan_other_copies(&self.observed.source_ranges, &copies);
+        let actions = plan_other_copies(&self.observed, &copies);
         self.execute(&actions)?;
         Ok(copies)
     }

@@ -72,10 +72,10 @@ impl Keeper {
         let pod_mtu = pod_mtu(mtu, address, desired.encryption.is_some());
         let has_devices = !before.is_empty() || self.status.borrow().is_wanted;
         if desired.encryption.is_none() && !has_devices && self.pods.mtu() == pod_mtu {
-            if !self.replication.is_plain() {
+            if !self.replication.is_plain() || self.replication.was_asked() {
                 self.route_replication(&desired, &before).await;
             }
-            return Ok(None);
+            return Ok((!self.replication.is_plain()).then_some(PERIOD));
         }
         if self.pods.mtu() != pod_mtu {
             let _turn = self.pod_changes.lock().await;

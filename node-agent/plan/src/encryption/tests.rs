@@ -6,7 +6,6 @@ use super::*;
 use crate::desired::{Changes, Scope};
 use crate::examples::{own, state};
 use crate::local::{Local, NodePath};
-use crate::observed::Observed;
 use crate::planner::{PlanTime, plan};
 
 const DEVICE: u32 = 40;
@@ -211,18 +210,23 @@ fn node_is_reached_through_its_key_or_not_at_all() {
 fn other_copies_come_move_and_go() {
     let mut observed = Observed::default();
     for (copies, entries) in [
-        (vec![(28_000, address(2)), (28_001, address(2))], 3),
-        (vec![(28_000, address(3)), (28_001, address(2))], 4),
+        (vec![(28_000, address(2)), (28_001, address(2))], 5),
+        (vec![(28_000, address(3)), (28_001, address(2))], 6),
         (vec![], 0),
     ] {
         let copies = OtherCopies::from_iter(copies);
-        for action in plan_other_copies(&observed.source_ranges, &copies) {
+        for action in plan_other_copies(&observed, &copies) {
             observed.record(&action);
         }
         // A state must leave them alone.
-        apply(encrypted(1, false), &local(Some(2)), &mut observed);
-        assert_eq!(other_copies(&observed.source_ranges), copies);
-        assert_eq!(observed.source_ranges.len(), entries);
+        for desired in [encrypted(1, false), state()] {
+            apply(desired, &local(Some(2)), &mut observed);
+            assert_eq!(other_copies(&observed.source_ranges), copies);
+            assert_eq!(observed.source_ranges.len(), entries);
+            let is_checked = observed.config.more_flags & CONFIG_REPLICATION != 0;
+            assert_eq!(is_checked, entries != 0);
+            assert!(plan_other_copies(&observed, &copies).is_empty());
+        }
     }
 }
 

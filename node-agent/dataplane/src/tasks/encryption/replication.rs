@@ -1,4 +1,6 @@
-//! Leads the replication of volumes through WireGuard. It runs between nodes' addresses, which otherwise stay outside.
+//! Closes the ports of volumes to strangers, and leads their replication through WireGuard.
+//!
+//! Replication runs between nodes' addresses, which otherwise stay outside the tunnel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,7 +13,7 @@ use fairlead_plan::desired::Desired;
 use fairlead_plan::encryption::{OtherCopies, Tunnels};
 use fairlead_ports::Listener;
 use fairlead_types::error_chain;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::Keeper;
 use crate::Error;
@@ -31,13 +33,16 @@ pub struct ReplicationPath {
     /// The other copy's node for each port that this agent has heard of; `None` once the volume has left.
     asked: watch::Sender<BTreeMap<u16, Option<IpAddr>>>,
     way: watch::Sender<Way>,
+    /// Wakes the [`Keeper`].
+    pub(crate) changed: Arc<Notify>,
 }
 
-#[derive(Default, PartialEq, Eq)]
+#[derive(Default)]
 enum Way {
     #[default]
     Unknown,
-    Plain,
+    /// To these copies.
+    Plain(OtherCopies),
     /// To these copies.
     Tunnel(OtherCopies),
     /// Why, and what to do.
@@ -45,8 +50,8 @@ enum Way {
 }
 
 impl ReplicationPath {
-    /// Whether a connection to `peer` would be as well protected as the pods' traffic. The first call asks for the
-    /// routes, which then appear within seconds.
+    /// Whether the port is closed to all but `peer`, and a connection would be as well protected as the pods' traffic.
+    /// The first call asks for that, which then takes a moment.
     ///
     /// # Errors
     /// A message for the user.
@@ -54,8 +59,10 @@ impl ReplicationPath {
         let (port, peer) = (peer.port(), peer.ip());
         self.ask(port, Some(peer));
         match &*self.way.borrow() {
-            Way::Plain => Ok(()),
-            Way::Tunnel(copies) if copies.get(&port) == Some(&peer) => Ok(()),
+            Way::Plain(copies) | Way::Tunnel(copies) if copies.get(&port) == Some(&peer) => Ok(()),
+            Way::Plain(_) => Err(format!(
+                "port {port} is not yet closed to other senders: see the agent's log"
+            )),
             Way::Unknown | Way::Tunnel(_) => Err(format!(
                 "WireGuard has no route to the other copy at {peer}: see `netctl node ls`"
             )),
@@ -63,15 +70,23 @@ impl ReplicationPath {
         }
     }
 
-    /// Opens the port of a removed copy to plain packets again.
+    /// Opens the port of a removed copy to all packets again.
     pub fn release(&self, port: u16) {
         self.ask(port, None);
     }
 
     fn ask(&self, port: u16, peer: Option<IpAddr>) {
-        self.asked.send_modify(|asked| {
-            asked.insert(port, peer);
-        });
+        if self
+            .asked
+            .send_if_modified(|asked| asked.insert(port, peer) != Some(peer))
+        {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Whether this agent has heard of a volume, even of one that has left.
+    pub(super) fn was_asked(&self) -> bool {
+        !self.asked.borrow().is_empty()
     }
 
     /// Whether a volume has asked for it. Other nodes get no rule, because the first one slows down all lookups.
@@ -81,7 +96,7 @@ impl ReplicationPath {
 
     /// Whether the kernel is known to have no route for it.
     pub(super) fn is_plain(&self) -> bool {
-        *self.way.borrow() == Way::Plain
+        matches!(*self.way.borrow(), Way::Plain(_))
     }
 }
 
@@ -91,9 +106,7 @@ impl Keeper {
         let way = self.lay_routes(desired, tunnels).await;
         let way = way.unwrap_or_else(|error| {
             let error = error_chain(&error);
-            Way::Blocked(format!(
-                "the routes of replication cannot follow the encryption: {error}"
-            ))
+            Way::Blocked(format!("cannot protect the replication: {error}"))
         });
         self.replication.way.send_replace(way);
     }
@@ -101,13 +114,14 @@ impl Keeper {
     async fn lay_routes(&self, desired: &Desired, tunnels: &Tunnels) -> Result<Way, Error> {
         let held = self.netlink.tunnel_routes().await?;
         let Some(sending) = desired.encryption.as_ref().and_then(|it| it.sending) else {
-            // A standalone balancer has no routes, and its services may have the ids of copies.
             if !held.is_empty() {
-                let forget = |state: &mut State| state.change_other_copies(OtherCopies::clear);
-                with_state(Arc::clone(&self.state), forget).await?;
                 remove_routes(&self.netlink).await?;
             }
-            return Ok(Way::Plain);
+            // A standalone balancer's services may have the ids of copies.
+            if !self.replication.was_asked() {
+                return Ok(Way::Plain(OtherCopies::new()));
+            }
+            return Ok(Way::Plain(self.list_copies().await?));
         };
         // A former agent's routes are in use before this one has heard of a volume.
         if held.is_empty() && !self.replication.is_used() {
@@ -121,7 +135,7 @@ impl Keeper {
         netlink
             .set_tunnel_routes(&PORTS, source, &held, &wanted)
             .await?;
-        let mut copies = self.refuse_plain_copies().await?;
+        let mut copies = self.list_copies().await?;
         copies.retain(|_, node| nodes.contains(node));
         let is_ipv4 = self.underlay.0.is_ipv4();
         let mut uplinks = self.uplinks.iter();
@@ -134,7 +148,7 @@ impl Keeper {
     }
 
     /// Lists single ports, because masqueraded pods and nodes without such volumes use the whole range in plain.
-    async fn refuse_plain_copies(&self) -> Result<OtherCopies, Error> {
+    async fn list_copies(&self) -> Result<OtherCopies, Error> {
         let asked = self.replication.asked.borrow().clone();
         let change = move |copies: &mut OtherCopies| {
             copies.retain(|port, _| !asked.contains_key(port));
@@ -170,11 +184,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_connect_only_in_plain_clusters_or_through_the_tunnel() {
+    fn copies_connect_only_once_their_port_is_guarded() {
         let (peer, other) = (IpAddr::from([192, 0, 2, 2]), IpAddr::from([192, 0, 2, 3]));
         for (way, expected) in [
             (Way::Unknown, false),
-            (Way::Plain, true),
+            (Way::Plain(OtherCopies::new()), false),
+            (Way::Plain([(28_000, other)].into()), false),
+            (Way::Plain([(28_000, peer)].into()), true),
             (Way::Tunnel([(28_000, peer)].into()), true),
             (Way::Tunnel([(28_001, peer)].into()), false),
             (Way::Tunnel([(28_000, other)].into()), false),
