@@ -63,6 +63,14 @@ impl Quantity {
         }
     }
 
+    /// A size, which prints in the largest binary unit that divides it: `2Mi`.
+    pub fn bytes(bytes: i64) -> Self {
+        Self {
+            nanos: i128::from(bytes) * NANO,
+            format: Format::Binary,
+        }
+    }
+
     /// Reads a quantity; the error is [`RULE`].
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let number_end = text

@@ -2,6 +2,7 @@
 
 use fairlead_api::{
     names,
+    quantity::Quantity,
     storage::{
         self, local, pool,
         snapshot::{
@@ -14,7 +15,7 @@ use fairlead_objects::{Cache, Object, ObjectName, annotate, annotation};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{CSIPersistentVolumeSource, ObjectReference, PersistentVolumeClaim},
-    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
+    apimachinery::pkg::{api::resource, apis::meta::v1::Time},
 };
 
 use super::{Drivers, content, set_error};
@@ -134,11 +135,8 @@ fn follow(plan: &mut Plan, content: &VolumeSnapshotContent) {
     };
 }
 
-fn quantity(bytes: i64) -> Quantity {
-    let mut units = [("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)].into_iter();
-    let unit = units.find(|(_, shift)| bytes > 0 && bytes.trailing_zeros() >= *shift);
-    let (suffix, shift) = unit.unwrap_or(("", 0));
-    Quantity(format!("{}{suffix}", bytes >> shift))
+fn quantity(bytes: i64) -> resource::Quantity {
+    resource::Quantity(Quantity::bytes(bytes).to_string())
 }
 
 fn release(plan: &mut Plan, content: Option<&VolumeSnapshotContent>, cache: &Cache) {
