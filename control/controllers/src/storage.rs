@@ -16,8 +16,11 @@ mod volume;
 use fairlead_objects::Object;
 
 pub(crate) use self::{
-    attachment::AttachmentController, binder::Binder, copies::CopiesController,
-    ephemeral::EphemeralController, pool_volume::PoolVolumeController,
+    attachment::AttachmentController,
+    binder::Binder,
+    copies::CopiesController,
+    ephemeral::EphemeralController,
+    pool_volume::{PoolVolumeController, has_lease, is_dead},
     snapshot::SnapshotController,
 };
 

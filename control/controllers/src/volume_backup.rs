@@ -29,6 +29,7 @@ use tracing::info;
 
 use self::plan::{Plan, Write};
 use crate::controller::{Context, Controller, Outcome};
+use crate::storage::has_lease;
 
 /// A write that has failed is planned again after this time.
 const RETRY_WAIT: Duration = Duration::from_secs(5);
@@ -59,6 +60,12 @@ impl Controller for VolumeBackupController {
                 let claims = delta.sides().filter_map(|it| storage::claim_of(it));
                 let concerned = claims.filter(|(namespace, _)| has_runs(namespace));
                 return Vec::from_iter(concerned.map(|(it, _)| ObjectName::cluster(it)));
+            }
+            Changed::Node(delta)
+                if has_lease(delta.previous.as_deref()) && !has_lease(delta.current.as_deref()) =>
+            {
+                let movers = cache.pods.iter().filter(|it| is_owned_by_run(&it.metadata));
+                return Vec::from_iter(movers.map(|it| ObjectName::cluster(it.namespace_name())));
             }
             Changed::StorageClass(_) => {
                 let claims = cache.persistent_volume_claims.iter();
@@ -138,6 +145,11 @@ async fn apply(writer: &Writer, write: &Write) -> Result<Option<Revision>, Write
         Write::Delete(resource, (name, uid)) => {
             writer.delete(resource, name, Some(uid), Grace::Pod).await
         }
+        Write::Abandon((name, uid)) => {
+            writer
+                .delete(Pod::resource(), name, Some(uid), Grace::Immediate)
+                .await
+        }
     }
 }
 
@@ -186,7 +198,8 @@ async fn report(
         | Write::Volume(_)
         | Write::Annotations(_)
         | Write::Deadline(_)
-        | Write::Delete(..) => return None,
+        | Write::Delete(..)
+        | Write::Abandon(_) => return None,
     };
     let message = plan::cut(&cause, plan::MESSAGE_CHARS_MAX);
     let show = |run: &mut VolumeBackupRun| {

@@ -19,7 +19,8 @@ use fairlead_objects::{
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 
 pub(super) use self::placement::{check_backlog, check_room};
-use self::plan::{Plan, Seen, has_lease};
+use self::plan::{Plan, Seen};
+pub(crate) use self::plan::{has_lease, is_dead};
 use super::binder::{record, replace};
 use crate::controller::{Context, Controller, Outcome, everything};
 

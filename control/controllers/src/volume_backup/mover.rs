@@ -2,8 +2,9 @@
 
 use fairlead_api::{
     quantity::Quantity,
+    storage,
     volume_backup::{
-        DEFAULT_MEMORY_LIMIT, VolumeBackup, VolumeBackupRun,
+        DEFAULT_MEMORY_LIMIT, VolumeBackup, VolumeBackupRun, is_owned_by_run,
         mover::{
             CONTAINER, DATA_DEVICE, DATA_DIR, DESTINATION_DIR, Hooks, IMAGE, LABEL, Outcome,
             SCRATCH_DIR, SECRET_DIR, TASK_VARIABLE, Task, Work, is_mover,
@@ -18,7 +19,7 @@ use super::{
     nodes, parts,
     plan::{Plan, Write},
 };
-use crate::tenant::is_tenant;
+use crate::{storage::is_dead, tenant::is_tenant, workload::identity};
 
 /// Why a run has failed whose pod is gone, or is going.
 pub(super) const DELETED: &str = "its pod was deleted or evicted before the work was done";
@@ -163,6 +164,29 @@ impl Mover<'_> {
 
     fn is_restore(&self) -> bool {
         matches!(self.work, Work::Restore { .. })
+    }
+}
+
+/// Removes the deleted movers of dead nodes, which would hold their repositories and places for ever. One that still
+/// runs harms nothing: restic locks the repository, and no claim gets the volume of a failed restore.
+pub(super) fn abandon_lost(plan: &mut Plan<'_>) {
+    let (cache, namespace) = (plan.cache, plan.namespace);
+    // Nothing keeps the next mover from mounting such a disk too.
+    let is_iscsi = |name: String| {
+        let claim = cache
+            .persistent_volume_claims
+            .get(&ObjectName::new(namespace, name));
+        let spec = claim.and_then(|claim| cache.volume_of(claim)?.spec.as_ref());
+        spec.is_some_and(|spec| spec.iscsi.is_some())
+    };
+    for pod in cache.pods.in_namespace(namespace).map(|it| &**it) {
+        if is_owned_by_run(&pod.metadata)
+            && pod.is_terminating()
+            && pod_state::node(pod).is_some_and(|node| is_dead(node, cache))
+            && !storage::claim_names(pod).any(is_iscsi)
+        {
+            plan.writes.push(Write::Abandon(identity(pod)));
+        }
     }
 }
 

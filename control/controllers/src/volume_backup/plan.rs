@@ -14,7 +14,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 
-use super::{queue, restore, run, schedule};
+use super::{mover, queue, restore, run, schedule};
 use crate::workload::{Alarm, Identity, PlannedEvent, created, identity, planned_event};
 
 /// A run's message may quote a node or a webhook.
@@ -34,6 +34,8 @@ pub(super) enum Write {
     CreateClaim(Box<PersistentVolumeClaim>),
     CreateSnapshot(Box<VolumeSnapshot>),
     Delete(&'static Resource, Identity),
+    /// Removes a pod without waiting for its node.
+    Abandon(Identity),
 }
 
 /// The writes for one namespace, and what they are planned from.
@@ -64,6 +66,7 @@ impl<'a> Plan<'a> {
         for backup in cache.volume_backups.in_namespace(namespace) {
             are_folded &= schedule::follow(&mut plan, backup, &runs);
         }
+        mover::abandon_lost(&mut plan);
         restore::order(&mut plan, &runs);
         queue::admit(&mut plan, &runs);
         for &one in &runs {

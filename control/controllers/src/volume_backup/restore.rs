@@ -14,7 +14,7 @@ use fairlead_api::{
 use fairlead_objects::{
     Cache,
     EventType::{Normal, Warning},
-    Object, annotate, annotation, any_controller, volume_matching,
+    Object, annotate, annotation, any_controller, pod_state, volume_matching,
 };
 use k8s_openapi::{
     api::core::v1::PersistentVolumeClaim, apimachinery::pkg::apis::meta::v1::ObjectMeta,
@@ -27,7 +27,10 @@ use super::{
     plan::{Plan, Write},
     rebind,
 };
-use crate::workload::{after, owner_reference};
+use crate::{
+    storage::is_dead,
+    workload::{after, owner_reference},
+};
 
 /// The waits after a claim's first, second and further failures.
 const RETRY_SECONDS: [i64; 3] = [60, 120, 240];
@@ -53,6 +56,14 @@ pub(super) fn order(plan: &mut Plan<'_>, runs: &[&VolumeBackupRun]) {
             it.spec.operation == BackupOperation::Restore && it.spec.claim_name == name
         });
         if own.iter().any(|run| !run.has_ended()) {
+            continue;
+        }
+        if dead_node(claim, cache).is_some() && !is_at_once(claim) {
+            // The scheduler then chooses again for the claim's pod.
+            let mut claim = Box::new(claim.clone());
+            let annotations = claim.metadata.annotations.get_or_insert_default();
+            annotations.remove(SELECTED_NODE);
+            plan.writes.push(Write::Annotations(claim));
             continue;
         }
         let spec = match wish(plan, claim) {
@@ -111,7 +122,13 @@ pub(super) fn check(
     run: &VolumeBackupRun,
     parts: Parts<'_>,
 ) -> Result<(), String> {
-    unfilled_target(plan, run)?;
+    let dead = dead_node(unfilled_target(plan, run)?, plan.cache);
+    let is_waiting = parts
+        .mover
+        .is_none_or(|pod| pod_state::phase(pod) == "Pending");
+    if let Some(node) = dead.filter(|_| is_waiting) {
+        return Err(format!("the claim's node {node} does not answer"));
+    }
     let has_no_choice = parts.mover.is_some_and(nodes::is_pinned);
     match parts
         .claim
@@ -236,6 +253,11 @@ fn target<'a>(plan: &Plan<'a>, run: &VolumeBackupRun) -> Result<&'a PersistentVo
 
 fn is_for(run: &VolumeBackupRun, claim: &PersistentVolumeClaim) -> bool {
     any_controller(run).is_none_or(|it| it.kind != "PersistentVolumeClaim" || it.uid == claim.uid())
+}
+
+/// The node that a claim has selected, if that is dead.
+fn dead_node<'a>(claim: &'a PersistentVolumeClaim, cache: &Cache) -> Option<&'a str> {
+    annotation(claim, SELECTED_NODE).filter(|node| is_dead(node, cache))
 }
 
 fn is_at_once(claim: &PersistentVolumeClaim) -> bool {

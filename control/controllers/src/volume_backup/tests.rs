@@ -123,6 +123,7 @@ impl Shop {
             Write::CreatePod(it) => create(&mut cache.pods, *it, now),
             Write::CreateClaim(it) => create(&mut cache.persistent_volume_claims, *it, now),
             Write::CreateSnapshot(it) => create(&mut cache.volume_snapshots, *it, now),
+            Write::Abandon((name, _)) => drop(cache.pods.set(name, None)),
             Write::Delete(resource, (name, _)) => match &*resource.plural {
                 "pods" => drop(cache.pods.set(name, None)),
                 "persistentvolumeclaims" => drop(cache.persistent_volume_claims.set(name, None)),
@@ -166,6 +167,13 @@ impl Shop {
             &mut self.cache.pods,
             user("db-0", patched(containers, &[change])),
         );
+    }
+
+    fn lose_node(&mut self, name: &str) {
+        let status = json!({"conditions": [{"type": "Ready", "status": "Unknown"}]});
+        let node = json!({"metadata": {"name": name}, "status": status});
+        put(&mut self.cache.nodes, patched(node, &[]));
+        self.settle();
     }
 
     fn add_snapshot_class(&mut self) {
@@ -607,6 +615,56 @@ fn restore_leaves_a_node_that_cannot_provision() {
         .unwrap();
     let nodes = [SELECTED_NODE, FAILED_NODES].map(|key| annotation(&**claim, key));
     assert_eq!(nodes, [None, Some("n1")]);
+}
+
+#[test]
+fn restore_leaves_a_dead_node() {
+    for (phase, expected) in [("Pending", "n1 does not answer"), ("Running", "evicted")] {
+        let mut shop = Shop::restoring(json!({SELECTED_NODE: "n1"}));
+        let run = shop.only_open_run();
+        let mover = format!("mover-{run}");
+        shop.change_pod(
+            &mover,
+            patched(spec(json!({"nodeName": "n1"})), &[in_phase(phase)]),
+        );
+        shop.lose_node("n1");
+        if phase == "Running" {
+            assert_eq!(shop.state(&run), "Running ");
+            shop.change_pod(&mover, terminating());
+        }
+        check_has(&shop.state(&run), expected);
+        let claims = &mut shop.cache.persistent_volume_claims;
+        assert_eq!(
+            annotation(&**claims.get(&key("data")).unwrap(), SELECTED_NODE),
+            None
+        );
+        patch(claims, "data", annotated(json!({SELECTED_NODE: "n2"})));
+        shop.wait(1);
+        let next = format!("mover-{}", shop.only_open_run());
+        check_has(&json!(shop.pod(&next)).to_string(), "[\"n2\"]");
+    }
+}
+
+#[test]
+fn evicted_mover_of_a_dead_node_frees_its_repository_unless_it_has_an_iscsi_disk() {
+    let disk = json!({"targetPortal": "192.0.2.1", "iqn": "iqn.2030-01.example:a", "lun": 0});
+    for (source, expected) in [
+        (csi(), "Running"),
+        (spec(json!({"iscsi": disk})), "Pending"),
+    ] {
+        let mut shop = Shop::new(json!({}));
+        put(
+            &mut shop.cache.persistent_volumes,
+            volume("v", &[taken(), source]),
+        );
+        shop.add_application(json!({}));
+        shop.ask("a", "Backup", "data");
+        shop.change_pod("mover-a", terminating());
+        shop.ask("b", "Check", "data");
+        check_has(&shop.state("b"), "Pending waiting until the run a ");
+        shop.lose_node("n1");
+        check_has(&shop.state("b"), expected);
+    }
 }
 
 #[test]

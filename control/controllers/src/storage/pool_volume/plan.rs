@@ -254,13 +254,14 @@ fn exists(node: &str, cache: &Cache) -> bool {
     cache.nodes.get(&ObjectName::cluster(node)).is_some()
 }
 
-fn is_dead(node: &str, cache: &Cache) -> bool {
+/// Whether the node of this name has no [lease](has_lease).
+pub(crate) fn is_dead(node: &str, cache: &Cache) -> bool {
     let found = cache.nodes.get(&ObjectName::cluster(node));
     !has_lease(found.map(AsRef::as_ref))
 }
 
 /// Whether a node exists, and its Lease has not run out.
-pub(super) fn has_lease(node: Option<&Node>) -> bool {
+pub(crate) fn has_lease(node: Option<&Node>) -> bool {
     node.is_some_and(|node| {
         let status = node.status.iter();
         let mut conditions = status.flat_map(|it| it.conditions.iter().flatten());
