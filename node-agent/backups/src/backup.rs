@@ -14,6 +14,7 @@ use tokio::io::{AsyncBufRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::process::ChildStdin;
 
 use crate::catalog::{Content, Root};
+use crate::failure::Failure;
 use crate::hook::{Call, Hook};
 use crate::log::Meter;
 use crate::places::Places;
@@ -121,7 +122,7 @@ impl Saving<'_> {
                 failure.text
             ),
             Err(failure) if failure.says("snapshot is empty") => {
-                return self.save_empty(root).await;
+                return self.save_empty(root, &failure).await;
             }
             Err(failure) => return Err(self.restic.explain(&failure)),
         };
@@ -131,9 +132,12 @@ impl Saving<'_> {
         })
     }
 
-    async fn save_empty(&self, root: Option<Root>) -> Result<Outcome, String> {
+    async fn save_empty(&self, root: Option<Root>, refusal: &Failure) -> Result<Outcome, String> {
         let mut entries = fs::read_dir(&self.places.data).map_err(unreadable)?;
         let is_bare = entries.all(|entry| entry.is_ok_and(|it| it.file_name() == LOST_AND_FOUND));
+        if !is_bare {
+            check_all_excluded(self.exclude, refusal)?;
+        }
         let source = Source::Text(Some(b"The volume had no files.\n".to_vec()));
         let mut outcome = self.save_input(&Content::Empty, root, source, 0).await?;
         outcome.bytes = 0;
@@ -187,6 +191,17 @@ impl Source {
             Self::Text(text) => Ok(text.take()),
         }
     }
+}
+
+/// restic also calls a backup empty if it can read no file. A restore would then bring back nothing, and succeed.
+fn check_all_excluded(exclude: &[String], refusal: &Failure) -> Result<(), String> {
+    if !exclude.is_empty() && refusal.is_one_line() {
+        return Ok(());
+    }
+    Err(format!(
+        "none of the volume's files could be read: let root read them, on NFS by no_root_squash ({})",
+        refusal.text
+    ))
 }
 
 /// Closes restic's input only after the source has ended well, because restic then saves what it has.
@@ -285,6 +300,21 @@ mod tests {
             ("!*.db", "!/data/**/*.db"),
         ] {
             assert_eq!(anchored(pattern, "/data"), expected);
+        }
+    }
+
+    #[test]
+    fn unreadable_files_do_not_pass_for_excluded_ones() {
+        let patterns = ["/cache".to_owned()];
+        for (exclude, text, expected) in [
+            (&patterns[..], "Fatal: snapshot is empty", true),
+            (&patterns[..], "/data/db; Fatal: snapshot is empty", false),
+            (&patterns[..0], "Fatal: snapshot is empty", false),
+        ] {
+            let (code, text) = (Some(1), text.to_owned());
+            let refusal = Failure { code, text };
+            let checked = check_all_excluded(exclude, &refusal);
+            assert_eq!(checked.is_ok(), expected, "{exclude:?} {refusal:?}");
         }
     }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 const FIRST_LINES_KEPT: usize = 2;
 const LINES_KEPT: usize = 5;
 const LINE_CHARS_MAX: usize = 280;
+const SEPARATOR: &str = "; ";
 
 /// restic's words, and the remedy. The first match counts.
 const REMEDIES: [(&[&str], &str); 9] = [
@@ -76,7 +77,7 @@ impl Complaints {
     }
 
     pub(crate) fn text(&self) -> String {
-        self.0.join("; ")
+        self.0.join(SEPARATOR)
     }
 }
 
@@ -108,6 +109,11 @@ impl Failure {
             "key does not exist",
         ];
         self.says("unable to open config file") && absences.iter().any(|words| self.says(words))
+    }
+
+    /// Whether restic has complained of nothing before its fatal error.
+    pub(crate) fn is_one_line(&self) -> bool {
+        !self.text.contains(SEPARATOR)
     }
 
     /// `words` are in lower case.
