@@ -269,6 +269,19 @@ mod tests {
     }
 
     #[test]
+    fn a_time_before_the_year_0_is_refused() {
+        for (time, is_accepted) in [
+            ("0000-01-01T00:00:00Z", true),
+            ("0000-01-01T00:00:00+01:00", false),
+            ("-000001-01-01T00:00:00Z", false),
+        ] {
+            let body = format!(r#"{{"status":{{"startTime":"{time}"}}}}"#);
+            let decoded = json(&POD, body.as_bytes(), FieldValidation::Strict);
+            assert_eq!(decoded.is_ok(), is_accepted, "{time}");
+        }
+    }
+
+    #[test]
     fn yaml_decodes_like_json() {
         let body = b"kind: Pod\nspec:\n  containers:\n  - name: a\n    image: b\n";
         let decoded = yaml(&POD, body, FieldValidation::Strict).expect("decoded");

@@ -28,6 +28,9 @@ pub(super) fn object(resource: &Resource, given: &Value) -> Result<(Value, Vec<S
                 .map_err(|error| format!("metadata: {error}"))?;
             let mut value = normalize()?;
             value["metadata"] = json!(metadata.unwrap_or_default());
+            // A time with a negative year can be read, but not in the form in which it is written.
+            let _readable: ObjectMeta = serde_path_to_error::deserialize(&value["metadata"])
+                .map_err(|error| format!("metadata: {error}"))?;
             let mut unknown = Vec::new();
             find_dropped(given, &value, &Path::Root(""), &mut unknown);
             Ok((value, unknown))

@@ -6,6 +6,9 @@ use super::{Scalar, Shape, Type, type_named};
 use crate::path::Path;
 use fairlead_syntax::quantity::{self, Quantity};
 
+/// The start of the year 0. An earlier time is written in a form that neither Go nor we can read again.
+const TIME_MIN: jiff::Timestamp = jiff::Timestamp::constant(-62_167_219_200, 0);
+
 /// What is wrong with an object as its type sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
@@ -133,7 +136,9 @@ impl Walk {
             return;
         }
         if let (Scalar::Time | Scalar::MicroTime, Some(text)) = (scalar, value.as_str())
-            && text.parse::<jiff::Timestamp>().is_err()
+            && !text
+                .parse::<jiff::Timestamp>()
+                .is_ok_and(|time| time >= TIME_MIN)
         {
             self.note(TypeError::Unreadable(format!(
                 "parsing time \"{text}\" as \"2006-01-02T15:04:05Z07:00\": cannot parse \"{text}\" as RFC 3339"
