@@ -10,6 +10,7 @@ use fairlead_api::{
     },
 };
 use fairlead_objects::{EventType, Object, annotation, pod_state};
+use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::apis::meta::v1::Time};
 
 use super::{
@@ -126,8 +127,10 @@ fn step(
     warnings.retain(|it| !it.is_empty());
     (status.message, status.backup) = (warnings.join("; "), cut(&outcome.backup, ID_CHARS_MAX));
     (status.bytes, status.added_bytes) = (outcome.bytes, outcome.added_bytes);
-    // A node's time in the future would hide all later backups, and that they are missing.
-    status.backup_time = outcome.backup_time.map(|time| Time(time.0.min(plan.now)));
+    // A node's time in the future would hide all later backups, and that they are missing. A negative year is stored
+    // in a form that nobody can decode.
+    let credible = |time: Time| Time(time.0.max(Timestamp::UNIX_EPOCH).min(plan.now));
+    status.backup_time = outcome.backup_time.map(credible);
     if !is_restore {
         status.phase = Some(BackupPhase::Succeeded);
     }

@@ -706,3 +706,13 @@ fn nodes_false_result_does_not_outlast_the_next_backup() {
     shop.end("second", 0, json!({"backup": "0123abcd"}));
     assert_eq!(shop.entry().last_backup, "0123abcd");
 }
+
+#[test]
+fn nodes_negative_year_is_not_stored() {
+    let mut shop = Shop::new(json!({}));
+    shop.ask("first", "Backup", "data");
+    let lie = json!({"backup": "0123abcd", "backupTime": "-000001-01-01T00:00:00Z"});
+    shop.end("first", 0, lie);
+    let earliest = Some(Time(Timestamp::UNIX_EPOCH));
+    assert_eq!(shop.entry().last_backup_time, earliest);
+}

@@ -212,7 +212,7 @@ pub(super) fn plan(shown: &LogPipelineStatus, facts: &Facts, now: Timestamp) -> 
     };
     let errors = reports().filter(|(_, report)| !report.last_error.is_empty());
     if let Some((node, report)) = errors.max_by_key(|(_, report)| report.last_error_unix_ms)
-        && let Ok(time) = Timestamp::from_second(report.last_error_unix_ms / 1000)
+        && let Ok(time) = Timestamp::from_second(report.last_error_unix_ms.max(0) / 1000)
         && shown
             .last_error_time
             .as_ref()

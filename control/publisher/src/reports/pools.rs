@@ -6,6 +6,7 @@ use fairlead_api::storage::{
 };
 use fairlead_copies::record;
 use fairlead_objects::{Object, ObjectName, WriteError};
+use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::OwnerReference};
 
 use super::{Error, Reports};
@@ -82,6 +83,10 @@ fn take_copy(volume: &mut PoolVolume, node: &str, copy: &CopyStatus, request: Op
     let mut copy = copy.clone();
     node.clone_into(&mut copy.node);
     shorten(&mut copy.problem);
+    // A negative year is stored in a form that nobody can decode.
+    copy.verified_time = copy
+        .verified_time
+        .filter(|time| time.0 >= Timestamp::UNIX_EPOCH);
     // A size proves that the copy has existed. Without it, a node that has lost its data would make an empty volume.
     let known_bytes = volume.copy(node).map_or(0, |known| known.size_bytes);
     copy.size_bytes = copy.size_bytes.max(known_bytes);
@@ -163,6 +168,20 @@ mod tests {
         volume.spec.force = serde_json::from_value(json!({"node": "a", "epoch": 2})).unwrap();
         assert!(record::force(&mut volume));
         assert_eq!(volume.status.epoch, 3);
+    }
+
+    #[test]
+    fn record_stays_readable_whatever_time_a_node_reports() {
+        for (time, is_kept) in [
+            ("2030-01-01T00:00:00Z", true),
+            ("-000001-01-01T00:00:00Z", false),
+        ] {
+            let copy: CopyStatus = serde_json::from_value(json!({"verifiedTime": time})).unwrap();
+            let mut volume = volume();
+            take_copy(&mut volume, "b", &copy, None);
+            let stored: PoolVolume = serde_json::from_value(json!(volume)).unwrap();
+            assert_eq!(stored.copy("b").unwrap().verified_time.is_some(), is_kept);
+        }
     }
 
     #[test]
