@@ -13,7 +13,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncBufRead, AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use tokio::process::ChildStdin;
 
-use crate::catalog::{Content, Root};
+use crate::catalog::{Backup, Content, Root};
 use crate::failure::Failure;
 use crate::hook::{Call, Hook};
 use crate::log::Meter;
@@ -64,6 +64,10 @@ impl Saving<'_> {
         if !outcome.warning.is_empty() {
             // A doubtful backup must not displace a whole one.
             warnings.push(outcome.warning);
+            match Backup::mark_partial(self.restic, &outcome.backup).await {
+                Ok(id) => outcome.backup = id,
+                Err(error) => warnings.push(format!("its restore may not warn of that: {error}")),
+            }
         } else if let Some(arguments) = keep.and_then(|keep| forget_arguments(self.series, keep))
             && let Err(error) = self.restic.run(&arguments).await
         {

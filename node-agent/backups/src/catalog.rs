@@ -7,6 +7,8 @@ use crate::restic::Restic;
 
 /// The name of a block volume's content within its backup.
 pub(crate) const IMAGE_FILE: &str = "volume.img";
+/// The tag of a backup that lacks files of its volume.
+const PARTIAL: &str = "partial";
 
 /// What a backup holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +74,8 @@ pub(crate) struct Backup {
     pub(crate) short_id: String,
     pub(crate) time: Timestamp,
     tags: Option<Vec<String>>,
+    /// The id that it had before its tags changed.
+    original: Option<String>,
 }
 
 impl Backup {
@@ -87,6 +91,16 @@ impl Backup {
     /// `wanted` is an id, a time, or empty for the newest.
     pub(crate) async fn find(restic: &Restic, wanted: &str) -> Result<Self, String> {
         choose(Self::list(restic).await?, wanted)
+    }
+
+    /// Notes that the backup `id` lacks files. Returns its new short id.
+    pub(crate) async fn mark_partial(restic: &Restic, id: &str) -> Result<String, String> {
+        restic.run(&["tag", "--add", PARTIAL, id]).await?;
+        Ok(Self::find(restic, id).await?.short_id)
+    }
+
+    pub(crate) fn is_partial(&self) -> bool {
+        self.tags.iter().flatten().any(|tag| tag == PARTIAL)
     }
 
     pub(crate) fn content(&self) -> Content {
@@ -109,7 +123,10 @@ fn choose(oldest_first: Vec<Backup>, wanted: &str) -> Result<Backup, String> {
     let chosen = oldest_first.into_iter().rfind(|backup| match until {
         // Lists show whole seconds.
         Some(until) => backup.time.as_second() <= until.as_second(),
-        None => backup.id.starts_with(wanted),
+        None => {
+            let mut ids = backup.original.iter().chain([&backup.id]);
+            ids.any(|id| id.starts_with(wanted))
+        }
     });
     chosen.ok_or_else(|| {
         let which = match until {
@@ -147,6 +164,19 @@ mod tests {
             let chosen = choose(all, wanted).ok().map(|backup| backup.short_id);
             assert_eq!(chosen.as_deref(), expected, "{wanted}");
         }
+    }
+
+    #[test]
+    fn partial_backup_is_found_by_its_former_id() {
+        let mut marked = backup("bbbbbbbb22", "2030-01-01T12:00:00Z", &[PARTIAL.to_owned()]);
+        marked.original = Some("aaaaaaaa11".to_owned());
+        let whole = backup("cccccccc33", "2030-01-02T12:00:00Z", &[]);
+        assert!(!whole.is_partial());
+        let chosen = choose(vec![marked, whole], "aaaaaaaa").unwrap();
+        assert_eq!(
+            (chosen.is_partial(), chosen.content()),
+            (true, Content::Files)
+        );
     }
 
     #[test]

@@ -56,7 +56,11 @@ pub(crate) async fn run(
         backup: &backup,
         bytes,
     };
-    let mut warning = String::new();
+    let mut warning = if backup.is_partial() {
+        "the backup lacks files that vanished, could not be read, or were all excluded: check the data, or restore another backup".to_owned()
+    } else {
+        String::new()
+    };
     match &content {
         Content::Empty => {}
         Content::Files => restoring.files().await?,

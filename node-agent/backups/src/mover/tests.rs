@@ -109,6 +109,7 @@ async fn files_come_back_and_an_empty_successor_displaces_none() {
     let time = saved.backup_time.unwrap().0.to_string();
     let restored = pod.perform(&restore(&time)).await.unwrap();
     assert_eq!(restored.backup, saved.backup);
+    assert_eq!(restored.warning, "");
     let [root, file] = ["", "sub/top"].map(|path| pod.file(path).metadata().unwrap());
     assert_eq!((root.uid(), root.mode() & 0o7777), (9, 0o2750));
     assert_eq!((file.uid(), file.gid()), (7, 8));
@@ -126,6 +127,19 @@ async fn files_come_back_and_an_empty_successor_displaces_none() {
     assert_eq!(paths, ["/sub/top"]);
     let absent = task(json!({"Browse": {"backup": saved.backup, "path": "/top"}}));
     check_error(pod.perform(&absent).await, "has no /top");
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
+async fn restore_warns_of_a_backup_that_lacks_files() {
+    let pod = Pod::new();
+    fs::write(pod.file("top"), "excluded").unwrap();
+    let saved = pod.perform(&backup("a")).await.unwrap();
+    assert!(!saved.warning.is_empty());
+    pod.replace_volume();
+    let restored = pod.perform(&restore("")).await.unwrap();
+    assert_eq!(restored.backup, saved.backup);
+    assert!(restored.warning.contains("lacks files"));
 }
 
 #[tokio::test]
