@@ -152,6 +152,13 @@ impl Keeper {
                     self.prepare_source(source).await?;
                 }
             }
+            if storage
+                .pool
+                .live(&self.name)
+                .is_some_and(|it| it.is_primary)
+            {
+                return Err(lvm::missing(&self.name));
+            }
             // Metadata from before would vouch for the new, empty volume.
             self.remove_replication(volume).await?;
         }
@@ -166,6 +173,12 @@ impl Keeper {
         let percent = percent.or(Some(100));
         let provided = storage.pool.lvm.provide(&self.name, bytes, origin, percent);
         let thin = provided.await?;
+        // Otherwise the copy would be found and lost again without a pause.
+        if !thin.is_snapshot && !Lvm::device(&self.name).exists() {
+            return Err(
+                "the thin volume has no device: run `lvm vgmknodes` on the node".to_owned(),
+            );
+        }
         self.progress.send_modify(|own| {
             (own.backing_bytes, own.owner) = (thin.bytes, owner);
             own.found = if thin.is_blank {
@@ -290,8 +303,15 @@ impl Keeper {
     async fn look(&self, assignment: &Assignment, before: CopyStatus) -> Option<News> {
         let (volume, pool) = (&assignment.volume, &self.storage.pool);
         let _turn = self.tending.lock().await;
+        // A primary that has lost its thin volume must still end its pods, and step down.
+        let is_primary = pool.live(&self.name).is_some_and(|live| live.is_primary);
+        let is_there = || is_primary || Lvm::device(&self.name).exists();
+        let check = |own: &mut Progress| !is_there() && own.lose_device(volume);
+        if self.progress.send_if_modified(check) {
+            pool.wake();
+        }
         let progress = self.progress.borrow().clone();
-        let has_device = progress.backing_bytes > 0 && Lvm::device(&self.name).exists();
+        let has_device = progress.backing_bytes > 0 && is_there();
         if !volume.is_replicated() || !has_device {
             pool.set_live(&self.name, None);
             return without_drbd(volume, &self.storage.node, progress, before);

@@ -56,6 +56,17 @@ impl Progress {
             ..Self::default()
         }
     }
+
+    /// Notes that the thin volume has no device, so that the pool is searched again. Returns whether that is news.
+    /// The size stays: it keeps a current copy from coming back empty.
+    pub(super) fn lose_device(&mut self, volume: &PoolVolume) -> bool {
+        let had_one = matches!(self.found, Found::Blank | Found::Used) && !volume.spec.is_snapshot;
+        if had_one {
+            self.found = Found::Unknown;
+            "the thin volume's device has vanished".clone_into(&mut self.problem);
+        }
+        had_one
+    }
 }
 
 pub(super) fn next(volume: &PoolVolume, node: &str, progress: &Progress) -> Option<Work> {
@@ -308,6 +319,36 @@ mod tests {
             let found = origin(&volume, node, &Progress::default());
             assert_eq!(found, expected, "{spec} {sizes:?} {node}");
         }
+    }
+
+    #[test]
+    fn vanished_copy_is_sought_again_and_remade_only_if_it_is_not_current() {
+        for (spec, current, sizes, expected) in [
+            (json!({}), &["b"][..], [32, 32], Some(Origin::Zeroes)),
+            (json!({}), &["a", "b"][..], [32, 32], None),
+            (
+                json!({"nodes": ["a"], "port": null}),
+                &["a"][..],
+                [32, 0],
+                None,
+            ),
+            // The record has not got the node's report yet.
+            (
+                json!({"nodes": ["a"], "port": null}),
+                &["a"][..],
+                [0, 0],
+                None,
+            ),
+        ] {
+            let volume = volume(&spec, current, sizes);
+            let mut own = progress(Found::Used, 32, 32);
+            assert!(own.lose_device(&volume));
+            assert!(!own.lose_device(&volume));
+            assert_eq!(next(&volume, "a", &own), Some(Work::Provide));
+            assert_eq!(origin(&volume, "a", &own), expected, "{spec} {current:?}");
+        }
+        let snapshot = volume(&json!({"isSnapshot": true}), &["a"], [32, 0]);
+        assert!(!progress(Found::Used, 32, 32).lose_device(&snapshot));
     }
 
     #[test]
