@@ -15,6 +15,8 @@ use crate::{AddDisk, programs};
 pub(crate) const MARKER_FILE: &str = "pool";
 const GROUP: &str = "fairlead";
 const POOL: &str = "fairlead/pool";
+/// Has a link to each active volume.
+const DEVICE_DIR: &str = "/dev/fairlead";
 
 const EXTENT_BYTES: u64 = 4 << 20;
 /// Small chunks are zeroed and copied quickly.
@@ -27,6 +29,7 @@ const METADATA_BYTES_MAX: u64 = 15 << 30;
 /// A physical volume of LVM.
 #[derive(Debug, PartialEq)]
 struct Disk {
+    /// `[unknown]` if the disk is missing.
     path: String,
     uuid: String,
     /// Both are empty outside a volume group.
@@ -80,6 +83,7 @@ pub(crate) fn add(AddDisk { device, data_dir }: &AddDisk) -> Result<()> {
         // A physical volume outside any group is left from an interrupted run.
         blank::require(&device, own.is_some())?;
         let verb = if paths.is_empty() {
+            check_inactive(Path::new(DEVICE_DIR))?;
             "vgcreate"
         } else {
             "vgextend"
@@ -114,7 +118,11 @@ fn members<'a>(
     marker: &Path,
 ) -> Result<Vec<&'a Disk>> {
     let is_known = |disk: &&Disk| known.split_whitespace().any(|uuid| uuid == disk.uuid);
-    let mut named = disks.iter().filter(|disk| disk.group == GROUP);
+    let is_attached = |disk: &&Disk| disk.path.starts_with('/');
+    let mut named = disks
+        .iter()
+        .filter(is_attached)
+        .filter(|disk| disk.group == GROUP);
     let listed = named.clone().find(is_known);
     let anchor = listed.or(own.filter(|disk| disk.group == GROUP));
     let group_uuid = anchor.map_or("", |disk| disk.group_uuid.as_str());
@@ -126,7 +134,13 @@ fn members<'a>(
         );
     }
     if anchor.is_some() {
-        return Ok(named.filter(|it| it.group_uuid == group_uuid).collect());
+        let all = Vec::from_iter(disks.iter().filter(|it| it.group_uuid == group_uuid));
+        // LVM would take the new disk, and then refuse to extend the pool.
+        ensure!(
+            all.iter().all(is_attached),
+            "a disk of this node's pool is missing. Attach it; or, if it is lost for good, see \"Replace a lost disk\" in storage-pools.md"
+        );
+        return Ok(all);
     }
     ensure!(
         known.trim().is_empty(),
@@ -139,6 +153,16 @@ fn members<'a>(
         );
     }
     Ok(Vec::new())
+}
+
+/// The kernel keeps the devices of a pool whose disks are gone, and a new pool needs their names.
+fn check_inactive(device_dir: &Path) -> Result<()> {
+    ensure!(
+        !device_dir.exists(),
+        "{} is left from an earlier pool: restart the machine, and run this command again",
+        device_dir.display()
+    );
+    Ok(())
 }
 
 /// The commands that give all free space to the thin pool.
@@ -184,8 +208,7 @@ fn parse_disks(listed: &str) -> Vec<Disk> {
     let disks = listed.lines().filter_map(|line| {
         let mut fields = line.split(',').map(|field| field.trim().to_owned());
         Some(Disk {
-            // A missing disk is called `[unknown]`.
-            path: fields.next().filter(|path| path.starts_with('/'))?,
+            path: fields.next()?,
             uuid: fields.next()?,
             group: fields.next()?,
             group_uuid: fields.next()?,
@@ -254,7 +277,8 @@ mod tests {
 
     #[test]
     fn pool_takes_no_disk_of_another_group() {
-        let ours = "/dev/a,1,fairlead,F\n  /dev/b,2,fairlead,F\n  [unknown],3,fairlead,F";
+        let ours = "/dev/a,1,fairlead,F\n  /dev/b,2,fairlead,F";
+        let partial = format!("{ours}\n  [unknown],3,fairlead,F");
         let others = "/dev/c,4,system,S\n  /dev/d,5,,\n  /dev/loop0,6,fairlead,T";
         let all = format!("{ours}\n  {others}");
         for (listed, device, known, expected) in [
@@ -269,6 +293,7 @@ mod tests {
                 "1\n",
                 Err("another volume group"),
             ),
+            (partial.as_str(), "/dev/new", "1\n", Err("is missing")),
             (ours, "/dev/new", "", Err("an earlier pool")),
             (others, "/dev/new", "1\n", Err("lost for good")),
         ] {
@@ -280,6 +305,14 @@ mod tests {
                 (found, _) => panic!("{device} {known:?}: {found:?}"),
             }
         }
+    }
+
+    #[test]
+    fn new_pool_waits_until_the_devices_of_a_lost_one_are_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let refusal = check_inactive(dir.path()).unwrap_err().to_string();
+        assert!(refusal.contains("restart the machine"), "{refusal}");
+        check_inactive(&dir.path().join(GROUP)).unwrap();
     }
 
     #[test]
