@@ -10,8 +10,9 @@ use crate::storage::{locked, tool};
 
 /// Starts no daemon, works without udev, and keeps no file for each change.
 const SETTINGS: &str = "activation{monitoring=0 verify_udev_operations=1} backup{archive=0}";
-/// For the search for the pool's disks. A frozen DRBD device would stop it.
-const SEARCH_FILTER: &str = r#""r|^/dev/drbd|""#;
+/// For the searches for the pool's disks. A frozen DRBD device would stop them. Pods write what they like into the loop
+/// devices of their block volumes, so LVM reads those only if the first search has missed a disk.
+const SEARCH_FILTERS: [&str; 2] = [r#""r|^/dev/drbd|","r|^/dev/loop|""#, r#""r|^/dev/drbd|""#];
 /// Only the agent activates a volume. At boot, a label that a pod has written could pass for that of the machine's own
 /// disk, or of cloud-init's.
 const NOT_AT_BOOT: &str = "--setactivationskip y -K";
@@ -163,7 +164,13 @@ impl Lvm {
             return Ok(filter);
         }
         tool::require("lvm", "lvm2")?;
-        let listed = lvm("pvs --noheadings -o pv_uuid,pv_name", SEARCH_FILTER).await?;
+        let mut listed = String::new();
+        for search in SEARCH_FILTERS {
+            listed = lvm("pvs --noheadings -o pv_uuid,pv_name", search).await?;
+            if has_all(&disks, &listed) {
+                break;
+            }
+        }
         let filter = filter_for(&disks, &listed)?;
         *locked(&self.filter) = Some((disks, filter.clone()));
         Ok(filter)
@@ -193,15 +200,24 @@ async fn lvm(command: &str, filter: &str) -> Result<String, String> {
     tool::run("lvm", &words, &[]).await
 }
 
-/// `listed` has a line with a UUID and a path for each disk that LVM knows.
+/// The UUID and the path of each attached disk. `listed` has a line for each disk that LVM knows.
+fn attached(listed: &str) -> impl Iterator<Item = (&str, &str)> {
+    listed.lines().filter_map(|line| {
+        let (uuid, path) = line.trim().split_once(' ')?;
+        path.trim().starts_with('/').then_some((uuid, path.trim()))
+    })
+}
+
+fn has_all(disks: &str, listed: &str) -> bool {
+    let mut wanted = disks.split_whitespace();
+    wanted.all(|own| attached(listed).any(|(uuid, _)| uuid == own))
+}
+
 fn filter_for(disks: &str, listed: &str) -> Result<String, String> {
     let mut rules = Vec::new();
-    for line in listed.lines() {
-        if let Some((uuid, path)) = line.trim().split_once(' ')
-            && disks.split_whitespace().any(|own| own == uuid)
-            && path.trim().starts_with('/')
-        {
-            rules.push(format!(r#""a|^{}$|""#, path.trim()));
+    for (uuid, path) in attached(listed) {
+        if disks.split_whitespace().any(|own| own == uuid) {
+            rules.push(format!(r#""a|^{path}$|""#));
         }
     }
     if rules.is_empty() {
@@ -226,18 +242,16 @@ fn qualified(name: &str) -> String {
     format!("{VOLUME_GROUP}/{}", logical(name))
 }
 
+/// `--snapshot` would do the same for an origin, but needs the module of LVM's other kind of snapshots.
 fn creation(name: &str, bytes: i64, origin: Origin<'_>) -> String {
     let how = match origin {
         Origin::Zeroes => format!(
-            "--type thin {NOT_AT_BOOT} -V {bytes}b --thinpool {THIN_POOL} --addtag {BLANK_TAG} {VOLUME_GROUP}"
+            "{NOT_AT_BOOT} -V {bytes}b --thinpool {THIN_POOL} --addtag {BLANK_TAG} {VOLUME_GROUP}"
         ),
-        Origin::CloneOf(source) => format!(
-            "--snapshot {NOT_AT_BOOT} --permission rw {}",
-            qualified(source)
-        ),
-        Origin::SnapshotOf(source) => format!("--snapshot --permission r {}", qualified(source)),
+        Origin::CloneOf(source) => format!("{NOT_AT_BOOT} --permission rw {}", qualified(source)),
+        Origin::SnapshotOf(source) => format!("--permission r {}", qualified(source)),
     };
-    format!("lvcreate -n {} {how}", logical(name))
+    format!("lvcreate -n {} --type thin {how}", logical(name))
 }
 
 /// The commands that an existing volume still needs.
@@ -263,6 +277,8 @@ mod tests {
             filter_for("aa-1\ncc-3\ndd-4\n", listed).unwrap(),
             r#""a|^/dev/vda$|","a|^/dev/vdb$|","r|.*|""#
         );
+        assert!(has_all("aa-1\ncc-3\n", listed));
+        assert!(!has_all("aa-1\ndd-4\n", listed));
         let refusal = filter_for("dd-4\n", listed).unwrap_err();
         assert!(refusal.contains("fairlead disk add"), "{refusal}");
     }
@@ -273,7 +289,7 @@ mod tests {
         assert_eq!(qualified("pool"), "fairlead/_pool");
         assert_eq!(
             creation("snapshot-1", 4, Origin::SnapshotOf("pvc-1")),
-            "lvcreate -n _snapshot-1 --snapshot --permission r fairlead/pvc-1"
+            "lvcreate -n _snapshot-1 --type thin --permission r fairlead/pvc-1"
         );
         let clone = creation("pvc-2", 4, Origin::CloneOf("snapshot-1"));
         assert!(clone.ends_with(" rw fairlead/_snapshot-1"), "{clone}");
