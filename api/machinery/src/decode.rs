@@ -281,6 +281,27 @@ mod tests {
         }
     }
 
+    /// This fails if any crate of the build turns on `raw_value` or `arbitrary_precision` of `serde_json`.
+    #[test]
+    fn no_key_changes_how_an_object_is_read_back() {
+        for key in [
+            "$serde_json::private::RawValue",
+            "$serde_json::private::Number",
+        ] {
+            for text in ["1", "no JSON"] {
+                let body = json!({"data": {key: text}}).to_string();
+                let decoded = json(
+                    &CONTROLLER_REVISION,
+                    body.as_bytes(),
+                    FieldValidation::Strict,
+                );
+                let stored = decoded.expect("decoded").value.to_string();
+                let read: Value = serde_json::from_str(&stored).expect("readable");
+                assert_eq!(read["data"][key], text);
+            }
+        }
+    }
+
     #[test]
     fn yaml_decodes_like_json() {
         let body = b"kind: Pod\nspec:\n  containers:\n  - name: a\n    image: b\n";

@@ -1,12 +1,12 @@
 //! A repository's tags and digests, for a caller that is no node and makes its own connections.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use fairlead_oci::{DOCUMENT_BYTES_MAX, Digest, Reference};
 use http::Method;
 use http::header::LINK;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use super::transport::{Call, Dial, Transport};
 use super::{Proxies, Repository, tls};
@@ -26,8 +26,11 @@ const TAG_BYTES_MAX: usize = 128;
 #[derive(Deserialize)]
 struct Page<'a> {
     #[serde(borrow)]
-    tags: Option<Vec<&'a RawValue>>,
+    tags: Option<Vec<Tag<'a>>>,
 }
+
+#[derive(Deserialize)]
+struct Tag<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// A repository in a registry.
 pub struct Remote {
@@ -110,9 +113,7 @@ impl Remote {
             if listed.len() > TAGS_IN_PAGE_MAX {
                 break;
             }
-            let listed = listed
-                .into_iter()
-                .filter_map(|tag| serde_json::from_str::<String>(tag.get()).ok());
+            let listed = listed.into_iter().map(|tag| tag.0.into_owned());
             tags.extend(listed.filter(|tag| tag.len() <= TAG_BYTES_MAX));
             match next {
                 None => return Ok(tags),
