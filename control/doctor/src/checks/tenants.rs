@@ -9,9 +9,12 @@ use fairlead_api::{
     tenancy::{self, SEPARATION, SETTINGS_NAMESPACE, STATIC_PODS, STRICT, TENANT},
     tenant::{OBJECT_NAME, policy_name},
 };
-use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_objects::{Cache, Object, ObjectName, pools};
 use fairlead_views::{doctor::Subject, vitals::Reading};
-use k8s_openapi::api::core::v1::{Namespace, Pod};
+use k8s_openapi::api::{
+    core::v1::{Namespace, Pod},
+    storage::v1::StorageClass,
+};
 
 use crate::{
     facts::Facts,
@@ -188,6 +191,17 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
                 "In each pool's `spec.announcers`, select by a label below node-restriction.kubernetes.io/.",
             );
         }
+        if let Some(class) = objects
+            .storage_classes
+            .iter()
+            .find(|it| pairs_any_nodes(it))
+        {
+            let name = class.object_name().name;
+            lack(
+                &format!("Any node can become another's peer in DRBD by StorageClass {name}."),
+                "In the `allowedTopologies` of each class with two copies, select by a label below node-restriction.kubernetes.io/.",
+            );
+        }
     }
     let mut nodes = facts.nodes.readings.iter();
     if let Some((name, _)) = nodes.find(|(_, reading)| reading.vitals.has_image_peers) {
@@ -210,6 +224,17 @@ fn of_cluster(facts: &Facts) -> Vec<Lack> {
         );
     }
     lacks
+}
+
+/// The kernel trusts its peer in DRBD, and a node can give itself a pool and any ordinary label.
+fn pairs_any_nodes(class: &StorageClass) -> bool {
+    let terms = class.allowed_topologies.as_deref().unwrap_or_default();
+    let has_open_term = terms.iter().any(|term| {
+        let mut rules = term.match_label_expressions.iter().flatten();
+        !rules.any(|rule| is_restricted_label(&rule.key))
+    });
+    pools::parameters(class).is_some_and(|it| it.replicas == 2)
+        && (terms.is_empty() || has_open_term)
 }
 
 /// The installer gives a machine's member and node one name. Only their sizes tell two file systems apart.

@@ -211,3 +211,27 @@ fn selector_that_a_node_can_satisfy_by_itself_is_no_safeguard() {
         with_tenant(select, &expected);
     }
 }
+
+#[test]
+fn class_that_pairs_untrusted_nodes_is_found() {
+    const TRUSTED: &str = "node-restriction.kubernetes.io/storage";
+    let found = "warning ClusterUnhardened Cluster: It has tenants. Any node can become another's peer in DRBD by \
+                 StorageClass fast.";
+    for (replicas, keys, expected) in [
+        ("2", vec![], vec![found]),
+        ("2", vec![TRUSTED, "zone"], vec![found]),
+        ("2", vec![TRUSTED], vec![]),
+        ("1", vec![], vec![]),
+    ] {
+        let offer = |facts: &mut Facts| {
+            let term =
+                |key: &&str| json!({"matchLabelExpressions": [{"key": key, "values": ["yes"]}]});
+            let class = json!({
+                "metadata": {"name": "fast"}, "provisioner": fairlead_api::storage::pool::DRIVER,
+                "parameters": {"replicas": replicas}, "allowedTopologies": Vec::from_iter(keys.iter().map(term)),
+            });
+            put(&mut facts.objects.storage_classes, patched(class, &[]));
+        };
+        with_tenant(offer, &expected);
+    }
+}
