@@ -1,7 +1,7 @@
 //! All roles and bindings, indexed by namespace and subject. A decision reads only the user's own bindings.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     fmt,
     sync::Arc,
 };
@@ -72,7 +72,7 @@ impl Policy {
     /// The first binding that allows the action.
     pub fn grant_for<'a>(&'a self, user: &'a User, action: &'a Action<'_>) -> Option<&'a Grant> {
         let namespace = action.namespace();
-        self.grants(user, namespace).find(|grant| {
+        self.first_grants(user, namespace).find(|grant| {
             let rules = self.role(&grant.role, namespace).unwrap_or_default();
             rules.iter().any(|rule| action.is_allowed_by(rule))
         })
@@ -92,7 +92,7 @@ impl Policy {
     /// Names the roles that a user is bound to but that do not exist, to explain a refusal.
     pub fn missing_roles(&self, user: &User, namespace: &str) -> Option<String> {
         let missing: BTreeSet<String> = self
-            .grants(user, namespace)
+            .first_grants(user, namespace)
             .filter(|grant| self.role(&grant.role, namespace).is_none())
             .map(|Grant { role, .. }| {
                 let kind = role.kind.to_lowercase();
@@ -158,15 +158,29 @@ impl Policy {
         }
     }
 
+    /// The user's first grant of each role. A review names any groups, and each can have hundreds of bindings.
+    fn first_grants<'a>(
+        &'a self,
+        user: &'a User,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = &'a Grant> {
+        let mut seen = HashSet::new();
+        self.grants(user, namespace)
+            .filter(move |&grant| seen.insert((&grant.role.kind, &grant.role.name)))
+    }
+
+    /// A repeated group counts once.
     fn grants<'a>(&'a self, user: &'a User, namespace: &'a str) -> impl Iterator<Item = &'a Grant> {
         let local = self.scopes.get(namespace).filter(|_| !namespace.is_empty());
         let scopes = self.scopes.get("").into_iter().chain(local);
         scopes
             .flat_map(move |scope| {
+                let mut seen = HashSet::new();
                 let by_group = user
                     .groups
                     .iter()
-                    .filter_map(move |group| scope.groups.get(group));
+                    .filter_map(move |group| scope.groups.get_key_value(group))
+                    .filter_map(move |(group, grants)| seen.insert(group).then_some(grants));
                 scope.users.get(&user.name).into_iter().chain(by_group)
             })
             .flat_map(BTreeMap::values)
@@ -267,6 +281,25 @@ mod tests {
             let allowed = policy.allows(&user, &Action::Resource("list", pods));
             assert_eq!(allowed, expected, "{user:?} in {namespace:?}");
         }
+    }
+
+    #[test]
+    fn decision_reads_each_group_and_each_role_once() {
+        let mut policy = Policy::default();
+        for (name, kind) in [("a", "Role"), ("b", "Role"), ("c", "ClusterRole")] {
+            let binding = json!({
+                "metadata": {"namespace": "a", "name": name},
+                "roleRef": {"kind": kind, "name": "all"},
+                "subjects": [{"kind": "Group", "name": "x"}, {"kind": "Group", "name": "y"}],
+            });
+            policy.insert(&from_value::<RbacObject>(binding).unwrap());
+        }
+        let groups = ["x", "y", "x", "y", "x"].map(str::to_owned);
+        let user = User::new("joe".to_owned(), groups.into());
+        assert_eq!(policy.grants(&user, "a").count(), 6);
+        let first = policy.first_grants(&user, "a");
+        let bindings = Vec::from_iter(first.map(|grant| grant.binding.name.as_str()));
+        assert_eq!(bindings, ["a", "c"]);
     }
 
     #[test]

@@ -84,9 +84,13 @@ pub(crate) async fn seated(
         // A short selector of devices can take long to compile.
         let compiles = matches!(request.method, Method::POST | Method::PUT | Method::PATCH)
             && matches!(target, Target::Object(path) if path.group == "resource.k8s.io");
+        // Its sender chooses the groups, and so can have it read every subject of the namespace's bindings.
+        let is_local_review =
+            matches!(target, Target::Object(path) if path.plural == "localsubjectaccessreviews");
         // A deletion of many objects handles one at a time, and waits for each commit.
         let is_long = charge.is_some()
             || compiles
+            || is_local_review
             || (width > 1 && request.method != Method::DELETE)
             || stored_bytes + request.body.len() > INLINE_BYTES_MAX;
         let mut response = if is_long {
