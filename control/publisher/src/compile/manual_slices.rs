@@ -1,8 +1,8 @@
-//! Leaves out the endpoints of manual EndpointSlices that could lead to another namespace's pod.
+//! Leaves out the endpoints of manual and of tenants' EndpointSlices that could lead to another namespace's pod.
 //!
 //! A node gives the address of a pod that has gone to a later pod, of any namespace. In a separated namespace, an
 //! endpoint in a range of pods therefore counts only while the right pod has the address. The controller of
-//! EndpointSlices sees to that in its own slices.
+//! EndpointSlices sees to that in its own slices, but a tenant can make its writes fail, for example by a full quota.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -24,12 +24,11 @@ const CONTROLLER: &str = "endpointslice-controller.k8s.io";
 /// The addresses of each namespace's pods, as far as a check has needed them.
 type Held = HashMap<String, HashSet<IpAddr>>;
 
-/// The slices that the controller of EndpointSlices does not keep.
+/// The slices that the controller of EndpointSlices does not keep, or may fail to keep.
 #[derive(Default)]
 pub(super) struct ManualSlices {
     /// The cluster at the last update, with its stored slices.
     before: Cache,
-    all: BTreeSet<ObjectName>,
     /// Those with an endpoint that needs a pod.
     of_pods: BTreeSet<ObjectName>,
     /// What remains of those that lose an endpoint.
@@ -42,10 +41,9 @@ impl ManualSlices {
         let before = std::mem::replace(&mut self.before, cache.clone());
         let mut due = BTreeSet::new();
         for (name, _, now) in cache.endpoint_slices.since(&before.endpoint_slices) {
-            if now.is_some_and(|slice| is_manual(slice)) {
-                self.all.insert(name.clone());
+            if now.is_some() {
                 due.insert(name.clone());
-            } else if self.all.remove(name) {
+            } else {
                 self.of_pods.remove(name);
                 self.shortened.remove(name);
             }
@@ -54,9 +52,17 @@ impl ManualSlices {
             && cache.vpcs.is_same(&before.vpcs)
             && cache.subnets.is_same(&before.subnets);
         if !has_same_rules {
-            due.clone_from(&self.all);
-        } else if !self.of_pods.is_empty() && have_addresses_changed(&before, cache) {
-            due.extend(self.of_pods.iter().cloned());
+            due.extend(cache.endpoint_slices.iter().map(|it| it.object_name()));
+        } else if !self.of_pods.is_empty() {
+            let changed = with_other_addresses(&before, cache);
+            // Only a tenant's own pods count for it.
+            let is_due = |name: &&ObjectName| {
+                changed.contains(&name.namespace)
+                    || cache.standing_of(&name.namespace) != Standing::Tenant
+            };
+            if !changed.is_empty() {
+                due.extend(self.of_pods.iter().filter(is_due).cloned());
+            }
         }
         let mut held = Held::new();
         for name in due {
@@ -77,6 +83,9 @@ impl ManualSlices {
         let Some(slice) = slice.filter(|_| standing != Standing::Trusted) else {
             return;
         };
+        if standing != Standing::Tenant && !is_manual(slice) {
+            return;
+        }
         let ranges = cache.ranges_of(cache.vpc_name_of(namespace));
         let needs_pod = |address: &IpAddr| ranges.iter().any(|range| range.contains(*address));
         let listed = slice.endpoints.as_deref().unwrap_or_default();
@@ -99,7 +108,10 @@ impl ManualSlices {
                 endpoints: Some(kept.into_iter().cloned().collect()),
                 ..EndpointSlice::clone(slice)
             };
-            annotate(&mut now, LEFT_OUT, &first.addresses.join(", "));
+            // The controller's slices lag behind each pod that goes, which is worth no event.
+            if is_manual(slice) {
+                annotate(&mut now, LEFT_OUT, &first.addresses.join(", "));
+            }
             let same = earlier.filter(|earlier| **earlier == now);
             let now = same.unwrap_or_else(|| Arc::new(now));
             self.shortened.insert(name.clone(), now);
@@ -126,11 +138,16 @@ fn is_manual(slice: &EndpointSlice) -> bool {
     manager.is_none_or(|manager| manager != CONTROLLER)
 }
 
-fn have_addresses_changed(before: &Cache, now: &Cache) -> bool {
-    now.pods.since(&before.pods).any(|(_, old, new)| {
+/// The namespaces in which a pod has gained or lost an address.
+fn with_other_addresses(before: &Cache, now: &Cache) -> HashSet<String> {
+    let mut namespaces = HashSet::new();
+    for (name, old, new) in now.pods.since(&before.pods) {
         let [old, new] = [old, new].map(|pod| pod.map(|pod| held_addresses(pod)));
-        old.unwrap_or_default() != new.unwrap_or_default()
-    })
+        if old.unwrap_or_default() != new.unwrap_or_default() {
+            namespaces.insert(name.namespace.clone());
+        }
+    }
+    namespaces
 }
 
 fn addresses(endpoint: &Endpoint) -> impl Iterator<Item = IpAddr> {

@@ -1,4 +1,4 @@
-//! Which endpoints of a manual slice reach the nodes and their proxies.
+//! Which endpoints of a manual or a tenant's slice reach the nodes and their proxies.
 
 use fairlead_api::{
     network::Vpc,
@@ -80,6 +80,28 @@ fn endpoint_counts_only_while_its_pod_has_the_address() {
     assert_eq!(published(&mut memory, &cache), [OUTSIDE]);
     put_pod(&mut cache, "shop", "later", NAMED, "Running");
     assert_eq!(published(&mut memory, &cache), [NAMED, OUTSIDE]);
+}
+
+#[test]
+fn tenants_stale_slice_leads_to_no_later_pod() {
+    let (mut memory, mut cache) = (Memory::default(), shop());
+    let labels = json!({
+        SERVICE_LABEL: "web",
+        "endpointslice.kubernetes.io/managed-by": "endpointslice-controller.k8s.io",
+    });
+    let slice = json!({
+        "metadata": {"name": "web-1", "namespace": "shop", "labels": labels},
+        "addressType": "IPv4", "endpoints": [{"addresses": [OWN]}],
+    });
+    cache.endpoint_slices = fairlead_objects::Table::default();
+    set::<EndpointSlice>(&mut cache.endpoint_slices, slice);
+    label(&mut cache, "shop", TENANT, "true");
+    assert_eq!(published(&mut memory, &cache), [OWN]);
+    cache.pods.set(ObjectName::new("shop", "own"), None);
+    put_pod(&mut cache, "bank", "successor", OWN, "Running");
+    assert_eq!(published(&mut memory, &cache), Vec::<String>::new());
+    label(&mut cache, "shop", TENANT, "false");
+    assert_eq!(published(&mut memory, &cache), [OWN]);
 }
 
 #[test]
