@@ -69,6 +69,19 @@ pub fn first<F: Frame>(frame: &F, packet: &Packet) -> Result<Option<FlowKey>, Dr
     Ok(Some(flow))
 }
 
+/// Fails if the packet is the first fragment of a SYN. [`Packet::opens`] is false for it, and no honest sender makes one.
+#[inline(always)]
+pub fn refuse_syn<F: Frame>(frame: &F, packet: &Packet) -> Result<(), DropReason> {
+    if packet.shape != Shape::FirstFragment || packet.flow.protocol != protocol::TCP {
+        return Ok(());
+    }
+    let tcp: Tcp = read!(frame, transport(packet.family));
+    if tcp.flags & (Tcp::SYN | Tcp::ACK) == Tcp::SYN {
+        return Err(DropReason::Malformed);
+    }
+    Ok(())
+}
+
 /// If the packet is a first fragment, records the ports of its `flow`.
 #[inline(always)]
 pub fn record_ports<F: Frame>(

@@ -304,6 +304,8 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     let flow = match packet.shape {
         Shape::FirstFragment | Shape::LaterFragment => match fragment::flow(ctx, packet)? {
             Some(flow) => {
+                // Such a SYN would pass by an entry that a stray segment has left.
+                fragment::refuse_syn(ctx, packet)?;
                 fragment::record_ports(ctx, packet, &flow)?;
                 flow
             }
@@ -317,7 +319,12 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
             request = EVALUATE | sender ^ BEGUN_BY_PEER;
             parse::quoted(ctx, packet)?.unwrap_or(packet.flow)
         }
-        Shape::Ports if packet.flow.protocol == protocol::TCP && !packet.opens => {
+        // Port 0 belongs to no connection. Its entry would also hold for all segments behind IPv4 options.
+        Shape::Ports
+            if packet.flow.protocol == protocol::TCP
+                && !packet.opens
+                && packet.flow.destination_port_be != 0 =>
+        {
             request |= MIDWAY;
             packet.flow
         }

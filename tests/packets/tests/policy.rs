@@ -355,6 +355,39 @@ fn errors_and_fragments_go_with_the_flow_they_belong_to() {
 }
 
 #[test]
+fn stray_segment_lets_no_syn_past_the_rules() {
+    use packet_tests::frame::{NETWORK, TRANSPORT, ipv4};
+
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    isolate(&mut world, SUBJECT_ISOLATED_INGRESS, 1);
+    let mut subject = world.tables.subjects.get(&VETH, 0).unwrap();
+    // No namespace has this id, so nothing listens there.
+    subject.namespace = 1_000_000;
+    world.tables.subjects.insert(VETH, subject, 0).unwrap();
+    let stray = |from, to| from_pod_2(&tcp((POD_2, from), (POD_1, to), ACK, b""));
+    let long = |flags| tcp((POD_2, 5000), (POD_1, 8080), flags, &[7; 1_200]);
+    let fragment = |flags| from_pod_2(&split(&long(flags), 9)[0]);
+    let syn = tcp((POD_2, 5000), (POD_1, 8080), SYN, b"");
+    let mut payload = vec![1, 1, 1, 0];
+    payload.extend_from_slice(&syn[TRANSPORT..]);
+    let mut hidden = ipv4(POD_2, POD_1, protocol::TCP, &payload);
+    hidden[NETWORK] += 1;
+    check(
+        &mut world,
+        &[
+            ("a stray segment", IN, stray(5000, 8080), Redirect),
+            ("a fragment", IN, fragment(ACK), Redirect),
+            ("a SYN", IN, from_pod_2(&syn), Drop(PolicyIngress)),
+            ("in pieces", IN, fragment(SYN), Drop(DropReason::Malformed)),
+            ("port 0", IN, stray(0, 0), Drop(PolicyIngress)),
+            ("options", IN, from_pod_2(&hidden), Drop(PolicyIngress)),
+        ],
+    );
+}
+
+#[test]
 fn pods_own_node_reaches_it_whatever_policies_say() {
     let Some(mut world) = World::open() else {
         return;
