@@ -15,10 +15,8 @@ use crate::frame::{Frame, pull};
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Shape};
 use crate::stage::Next;
-use crate::{config, fragment, lookup, vlan};
-
-/// The id's bits in a VLAN tag.
-const VLAN_ID: u32 = 0xfff;
+use crate::vlan::{self, VLAN_ID};
+use crate::{config, fragment, lookup};
 
 /// Fails if a packet for the host's stack may reach a volume's port, and is not from the other copy. A local pod is
 /// never that copy, even if it may use any source.

@@ -53,6 +53,7 @@ pub(crate) fn receive(ctx: &TcContext, outer: &mut Outer) -> Result<Next, Refusa
     if vlan::is_tag(ctx.ethertype()?) {
         *outer = vlan::pop(skb);
         pull(ctx, ALL_HEADERS)?;
+        vlan::refuse_hidden(ctx)?;
     }
     if Family::of(ctx.ethertype()?).is_some() {
         let next = route(skb, is_pod_frame)?;

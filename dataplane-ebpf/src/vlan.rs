@@ -17,6 +17,8 @@ use crate::wire::OnWire;
 
 /// Offset of a frame's EtherType, and of its first tag if it has one.
 const ETHERTYPE: usize = NETWORK - 2;
+/// The id's bits in a VLAN tag.
+pub const VLAN_ID: u32 = 0xfff;
 
 /// Both addresses of a frame.
 #[repr(C, packed(2))]
@@ -219,6 +221,19 @@ pub fn pop(skb: *mut __sk_buff) -> Outer {
         return Outer::NONE;
     }
     Outer(Outer::IS_SOME | u64::from(ethertype_be) << 16 | u64::from(tag))
+}
+
+/// Fails if a frame has a third tag after [`pop`], and its second has the id 0. The stack would remove such tags
+/// without running a program again, and take a packet that none has checked.
+#[inline(always)]
+pub fn refuse_hidden(ctx: &TcContext) -> Result<(), DropReason> {
+    let skb = ctx.skb.skb;
+    // SAFETY: the context is the program's own.
+    let is_ignored = unsafe { (*skb).vlan_present != 0 && (*skb).vlan_tci & VLAN_ID == 0 };
+    if is_ignored && is_tag(ctx.ethertype()?) {
+        return Err(DropReason::Malformed);
+    }
+    Ok(())
 }
 
 /// Restores the outer tag, unless delivery has removed the inner tag too.

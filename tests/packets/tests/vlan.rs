@@ -137,6 +137,19 @@ fn third_tag_and_a_frame_that_ends_in_its_tags_pass_as_they_are() {
 }
 
 #[test]
+fn tags_that_the_stack_ignores_hide_no_packet() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    let packet = tcp((CLIENT, 1), (NODE_1, 22), ACK, b"data");
+    let refused = Verdict::Drop(DropReason::Malformed);
+    for (count, verdict) in [(2, Verdict::Pass), (3, refused), (4, refused)] {
+        let frame = tagged(&packet, &[0x81_u8, 0, 0xe0, 0].repeat(count));
+        assert_eq!(world.run(IN, &frame).verdict, verdict, "{count} tags");
+    }
+}
+
+#[test]
 fn pod_gets_a_tagged_packet_without_its_tags() {
     let Some(mut world) = World::open() else {
         return;
