@@ -16,6 +16,7 @@ mod leader;
 mod metadata;
 mod name;
 mod network;
+pub mod nodes;
 mod others;
 pub mod panic;
 pub mod pod_state;

@@ -1,14 +1,13 @@
 //! Reads the addresses and pod ranges of Node objects.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    net::IpAddr,
-};
+use std::collections::BTreeMap;
 
 use fairlead_api::balancing::{SYN_COOKIES_FEATURE, ZONE_LABEL};
 use fairlead_api::network::ADDRESSES_SINCE;
 use fairlead_api::source_filter::PROBES_FEATURE;
-use fairlead_objects::{Cache, Object, annotate, annotation};
+pub(crate) use fairlead_objects::nodes::internal_addresses;
+use fairlead_objects::nodes::{Owners, changed_at, claimed};
+use fairlead_objects::{Cache, Object, annotate};
 use fairlead_proto::octets;
 use fairlead_proto_node::{Encryption, NodeAddress};
 use jiff::Timestamp;
@@ -16,7 +15,6 @@ use k8s_openapi::api::core::v1::Node;
 
 use crate::{
     identities::Identities,
-    reports::is_declared_dead,
     set_aside::{Problem, SetAside, first_unusable},
     silence,
 };
@@ -30,29 +28,14 @@ pub(crate) fn addresses(
     identities: &Identities,
     set_aside: &mut SetAside,
 ) -> BTreeMap<String, NodeAddress> {
-    // The first holder keeps an address. But a machine that joins again under a new name takes over from its old,
-    // silent Node.
-    let rank = |node: &Node, address: IpAddr| {
-        let created = node.metadata.creation_timestamp.as_ref();
-        let since = changed_at(node, address).or(created.map(|time| time.0));
-        (silence::is_silent(node) || is_declared_dead(node), since)
-    };
-    let mut owners: HashMap<IpAddr, &Node> = HashMap::new();
-    for node in cache.nodes.iter().map(|node| &**node) {
-        for address in claimed(node) {
-            let owner = owners.entry(address).or_insert(node);
-            if !std::ptr::eq(*owner, node) && rank(node, address) < rank(owner, address) {
-                *owner = node;
-            }
-        }
-    }
+    let owners = Owners::of(cache.nodes.iter().map(|node| &**node));
     set_aside.clear::<Node>();
     let encryption = crate::encryption::current(cache);
     let mut described = BTreeMap::new();
     for node in cache.nodes.iter().map(|node| &**node) {
         let taken = || {
-            let address = claimed(node).find(|address| !std::ptr::eq(owners[address], node))?;
-            let owner = owners[&address].object_name();
+            let (address, owner) = claimed(node)
+                .find_map(|address| Some((address, owners.rival(node, address)?.object_name())))?;
             Some(Problem {
                 reason: "AddressInUse",
                 message: format!(
@@ -87,20 +70,6 @@ pub(crate) fn note_new_addresses(old: &Node, new: &mut Node, now: Timestamp) {
     });
     let text = Vec::from_iter(notes).join(",");
     annotate(new, ADDRESSES_SINCE, &text);
-}
-
-/// When a node has reported an address. `None` if it has registered with it.
-fn changed_at(node: &Node, address: IpAddr) -> Option<Timestamp> {
-    let notes = annotation(node, ADDRESSES_SINCE)?.split(',');
-    let mut notes = notes.filter_map(|note| note.split_once('='));
-    let (_, time) = notes.find(|(noted, _)| noted.parse() == Ok(address))?;
-    time.parse().ok()
-}
-
-fn claimed(node: &Node) -> impl Iterator<Item = IpAddr> {
-    let addresses = internal_addresses(node).into_iter();
-    let addresses = addresses.flat_map(|(first, other)| [Some(first), other]);
-    addresses.flatten()
 }
 
 /// Describes a node to the other nodes. Returns `None` until it has an address and an id.
@@ -143,19 +112,6 @@ fn declares(node: &Node, feature: &str) -> bool {
     let status = node.status.iter();
     let mut features = status.flat_map(|status| status.declared_features.iter().flatten());
     features.any(|name| name == feature)
-}
-
-/// Where a node is reached: the address it gave first, and that of the other family, if any.
-pub(crate) fn internal_addresses(node: &Node) -> Option<(IpAddr, Option<IpAddr>)> {
-    let addresses = node.status.as_ref()?.addresses.as_deref()?;
-    let mut internal = addresses
-        .iter()
-        .filter(|address| address.type_ == "InternalIP")
-        .filter_map(|address| address.address.parse::<IpAddr>().ok())
-        .map(|address| address.to_canonical());
-    let first = internal.next()?;
-    let other = internal.find(|address| address.is_ipv4() != first.is_ipv4());
-    Some((first, other))
 }
 
 /// The ranges of a node's pods, as the node lists them.

@@ -17,6 +17,7 @@ use fairlead_api::{
     footprint::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
     kinds,
 };
+pub(crate) use fairlead_objects::nodes::is_declared_dead;
 use fairlead_objects::{About, EventType, Grace, Object, ObjectName, Recorder, WriteError, Writer};
 use fairlead_proto_node as node;
 use jiff::Timestamp;
@@ -485,18 +486,6 @@ fn is_ready(status: &NodeStatus) -> bool {
     conditions
         .iter()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
-}
-
-/// Whether the node's Lease expired, and the node has not reported since.
-pub(crate) fn is_declared_dead(node: &Node) -> bool {
-    let conditions = node
-        .status
-        .as_ref()
-        .and_then(|status| status.conditions.as_deref());
-    conditions
-        .unwrap_or_default()
-        .iter()
-        .any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
 }
 
 /// A node repeats the conditions of readiness gates as it got them, and they may have changed since.

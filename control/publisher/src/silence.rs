@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use fairlead_api::{Revision, network::SILENT_SINCE};
+pub(crate) use fairlead_objects::nodes::is_silent;
 use fairlead_objects::{About, Cache, EventType, Object, ObjectName, Recorder, WriteError, Writer};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -18,12 +19,6 @@ use crate::{
     liveness::{Contact, Liveness},
     reports::is_declared_dead,
 };
-
-/// Whether a node is marked.
-pub(crate) fn is_silent(node: &Node) -> bool {
-    let annotations = node.metadata.annotations.as_ref();
-    annotations.is_some_and(|all| all.contains_key(SILENT_SINCE))
-}
 
 /// What is known of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

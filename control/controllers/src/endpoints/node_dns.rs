@@ -9,7 +9,10 @@ use std::{
 };
 
 use fairlead_api::cluster_dns::{NODE_PORT, SERVICE_NAME, SERVICE_NAMESPACE};
-use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, WriteError};
+use fairlead_objects::{
+    Cache, Change, Changed, Object, ObjectName, WriteError,
+    nodes::{Owners, internal_addresses, is_lost},
+};
 use futures::future::join_all;
 use k8s_openapi::{
     api::{
@@ -51,7 +54,9 @@ impl Controller for NodeDnsController {
     fn affected(&self, change: &Change, _cache: &Cache) -> Vec<ObjectName> {
         let is_concerned = match &change.changed {
             Changed::Node(delta) => {
-                let mut sides = delta.sides().map(|node| addresses(node));
+                let mut sides = delta
+                    .sides()
+                    .map(|node| (internal_addresses(node), is_lost(node)));
                 let first = sides.next();
                 // Heartbeats change nodes as well.
                 sides.next().is_none_or(|other| Some(other) != first)
@@ -135,8 +140,11 @@ fn plan<'a>(nodes: impl Iterator<Item = &'a Node>, present: &[&EndpointSlice]) -
 
 fn desired<'a>(nodes: impl Iterator<Item = &'a Node>) -> BTreeMap<String, EndpointSlice> {
     let mut families: BTreeMap<&str, Vec<Endpoint>> = BTreeMap::new();
+    // The publisher keeps one endpoint per address. A false claim could replace the owner's, and so end its pods' DNS.
+    let nodes: Vec<&Node> = nodes.collect();
+    let owners = Owners::of(nodes.iter().copied());
     for node in nodes {
-        for address in addresses(node) {
+        for address in owners.held_by(node) {
             let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
             families
                 .entry(family)
@@ -152,24 +160,6 @@ fn desired<'a>(nodes: impl Iterator<Item = &'a Node>) -> BTreeMap<String, Endpoi
         }
     }
     slices
-}
-
-/// Where the node is reached, one address a family.
-fn addresses(node: &Node) -> Vec<IpAddr> {
-    let status = node.status.as_ref();
-    let listed = status.and_then(|status| status.addresses.as_deref());
-    let mut found: Vec<IpAddr> = Vec::new();
-    for address in listed.unwrap_or_default() {
-        let internal = Some(address).filter(|address| address.type_ == "InternalIP");
-        if let Some(address) = internal.and_then(|internal| internal.address.parse::<IpAddr>().ok())
-            && !found
-                .iter()
-                .any(|other| other.is_ipv4() == address.is_ipv4())
-        {
-            found.push(address);
-        }
-    }
-    found
 }
 
 fn endpoint(node: &Node, address: IpAddr) -> Endpoint {
@@ -223,6 +213,8 @@ fn slice(name: String, family: &str, endpoints: Vec<Endpoint>) -> EndpointSlice 
 
 #[cfg(test)]
 mod tests {
+    use fairlead_api::network::{ADDRESSES_SINCE, SILENT_SINCE};
+    use fairlead_objects::annotate;
     use serde_json::json;
 
     use super::*;
@@ -274,6 +266,31 @@ mod tests {
             })
             .collect();
         assert_eq!(found, [("IPv4", vec!["n1", "n2"]), ("IPv6", vec!["n1"])]);
+    }
+
+    #[test]
+    fn address_that_two_nodes_report_is_listed_only_for_its_owner() {
+        for (claim, is_silent, expected) in [
+            ("198.18.0.101", false, "n1"),
+            ("::ffff:198.18.0.101", false, "n1"),
+            ("198.18.0.101", true, "n2"),
+        ] {
+            let mut nodes = [node("n1", &["198.18.0.101"]), node("n2", &[claim])];
+            annotate(
+                &mut nodes[1],
+                ADDRESSES_SINCE,
+                "198.18.0.101=2026-01-01T00:00:00Z",
+            );
+            if is_silent {
+                annotate(&mut nodes[0], SILENT_SINCE, "2026-01-01T00:00:00Z");
+            }
+            let slices = created(plan(nodes.iter(), &[]));
+            let endpoints = slices
+                .iter()
+                .flat_map(|slice| slice.endpoints.iter().flatten());
+            let listed = endpoints.filter_map(|endpoint| endpoint.node_name.as_deref());
+            assert_eq!(Vec::from_iter(listed), [expected], "{claim} {is_silent}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use fairlead_api::{
     network::{PORTS_CLOSED, PROXY_PORTS_CLOSED},
     proxy_settings,
 };
-use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_objects::{Cache, Object, ObjectName, nodes::Owners};
 use k8s_openapi::api::core::v1::Node;
 
 use crate::entrance::listening_ports;
@@ -38,14 +38,12 @@ pub(super) fn selected(cache: &Cache) -> Vec<ProxyNode> {
         let mut selector = settings.into_iter().flat_map(|one| &one.spec.node_selector);
         selector.all(|(key, value)| labels.and_then(|labels| labels.get(key)) == Some(value))
     });
-    nodes.map(|node| describe(node)).collect()
+    let owners = Owners::of(cache.nodes.iter().map(|node| &**node));
+    nodes.map(|node| describe(node, &owners)).collect()
 }
 
-fn describe(node: &Node) -> ProxyNode {
+fn describe(node: &Node, owners: &Owners<'_>) -> ProxyNode {
     let (status, labels) = (node.status.as_ref(), node.metadata.labels.as_ref());
-    let addresses = status.and_then(|status| status.addresses.as_deref());
-    let addresses = addresses.unwrap_or_default().iter();
-    let internal = addresses.filter(|address| address.type_ == "InternalIP");
     let conditions = status.and_then(|status| status.conditions.as_deref());
     let mut conditions = conditions.unwrap_or_default().iter();
     let is_closed = conditions.clone().any(|condition| {
@@ -57,9 +55,7 @@ fn describe(node: &Node) -> ProxyNode {
     ProxyNode {
         name: node.object_name().name,
         zone: labels.and_then(|labels| labels.get(ZONE_LABEL)).cloned(),
-        addresses: internal
-            .filter_map(|one| one.address.parse().ok())
-            .collect(),
+        addresses: owners.held_by(node),
         ports: listening_ports(node).collect(),
         is_ready: ready == Some("True") && !is_cordoned && !node.is_terminating(),
         is_closed,
