@@ -15,6 +15,10 @@ use nix::{
 };
 
 const CONNECTIONS_WAITING: i32 = 256;
+/// An answer counts against its socket's buffer while it waits in the queue of a pod with a limit on bandwidth, which
+/// may take minutes. One such queue can fill a buffer of the default size, and then no client gets an answer. With this
+/// size, the queues overflow first. The kernel sets no memory aside for it.
+const SEND_BUFFER_BYTES: usize = 512 << 20;
 
 /// A process shares its port with its predecessor until that one ends. The kernel allows this only for sockets that one
 /// user has made, and earlier releases answer as root. These sockets are therefore made before the process gives up root.
@@ -28,9 +32,14 @@ impl Port {
     /// # Errors
     /// The kernel lacks the address's family.
     pub(crate) fn new(at: SocketAddr) -> io::Result<Self> {
+        let udp = shared(at, SockType::Datagram)?;
+        // Without `CAP_NET_ADMIN`, the sysctl `net.core.wmem_max` caps the size.
+        if setsockopt(&udp, sockopt::SndBufForce, &SEND_BUFFER_BYTES).is_err() {
+            setsockopt(&udp, sockopt::SndBuf, &SEND_BUFFER_BYTES)?;
+        }
         Ok(Self {
             at,
-            udp: shared(at, SockType::Datagram)?,
+            udp,
             tcp: shared(at, SockType::Stream)?,
         })
     }
@@ -65,4 +74,25 @@ fn shared(at: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
         setsockopt(&opened, sockopt::Ipv6V6Only, &true)?;
     }
     Ok(opened)
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::sys::socket::getsockopt;
+
+    use super::*;
+
+    #[test]
+    fn answers_get_the_largest_buffer_that_is_permitted() {
+        let at = SocketAddr::from(([127, 0, 0, 1], 0));
+        let other = shared(at, SockType::Datagram).unwrap();
+        setsockopt(&other, sockopt::SndBuf, &SEND_BUFFER_BYTES).unwrap();
+        let capped = getsockopt(&other, sockopt::SndBuf).unwrap();
+        let may_force = setsockopt(&other, sockopt::SndBufForce, &SEND_BUFFER_BYTES).is_ok();
+        let least = if may_force { SEND_BUFFER_BYTES } else { capped };
+
+        let port = Port::new(at).unwrap();
+
+        assert!(getsockopt(&port.udp, sockopt::SndBuf).unwrap() >= least);
+    }
 }
