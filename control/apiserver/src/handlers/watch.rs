@@ -39,6 +39,8 @@ const TIMEOUT_SECONDS: std::ops::Range<u64> = 1_800..3_600;
 
 /// Initial events are sent in pieces of about this size.
 const PIECE_BYTES: usize = 32 * 1024;
+/// A watch lets other tasks run after it has skipped this many events, because reading a backlog never waits.
+const SKIPS_PER_TURN: usize = 8;
 
 /// What marks the bookmark behind the initial events (KEP-3157).
 const INITIAL_EVENTS_END: &str = "k8s.io/initial-events-end";
@@ -228,13 +230,18 @@ impl Following {
         if self.ended {
             return None;
         }
+        let mut skipped = 0;
         loop {
+            if skipped == SKIPS_PER_TURN {
+                skipped = 0;
+                tokio::task::yield_now().await;
+            }
             tokio::select! {
                 biased;
                 () = self.stopping.cancelled() => return None,
                 event = self.watch.next() => match event {
                     Ok(event) => match self.encode(event).await {
-                        Ok(None) => {}
+                        Ok(None) => skipped += 1,
                         Ok(piece) => return piece,
                         Err(status) => {
                             self.ended = true;

@@ -105,10 +105,10 @@ impl Watched {
         })
     }
 
-    pub(super) fn selection(&self) -> Result<Selection, Status> {
+    pub(super) fn selection(&self, user: &User) -> Result<Selection, Status> {
         match &self.name {
             Some(name) => Selection::named(&self.resource, name),
-            None => Selection::parse(&self.resource, &Query::parse(Some(&self.query))),
+            None => Selection::parse(&self.resource, &Query::parse(Some(&self.query)), user),
         }
     }
 
