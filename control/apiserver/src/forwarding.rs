@@ -64,7 +64,12 @@ pub(crate) const BUFFERS: Limits = Limits {
     of_one: 512 << 20,
     of_all: 1 << 30,
     assured: 80 << 20,
-    describe: |bytes| format!("{} MiB of buffers for pods' streams and pages", bytes >> 20),
+    describe: |bytes| {
+        format!(
+            "{} MiB of buffers for pods' streams, pages and logs",
+            bytes >> 20
+        )
+    },
 };
 
 /// The unread small frames of an HTTP/2 body that is passed on.

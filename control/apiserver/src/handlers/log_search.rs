@@ -21,15 +21,21 @@ use tokio::{sync::mpsc, time::timeout};
 use self::{merge::Merge, parameters::Parameters, target::not_found};
 use crate::{
     api::Api,
+    budget::{Charge, Payer},
     paths::log_search::Route,
     request::Request,
     response::{self, Response},
+    selection,
 };
 
 /// A reply without lines says this often that it goes on, so that no proxy takes it for idle.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const QUEUED_ITEMS: usize = 32;
 const CHUNK_BYTES: usize = 32 << 10;
+/// The memory of a search whose client does not read: a tail, a queue of the longest lines, and their JSON.
+const UNREAD_BYTES: usize = 24 << 20;
+/// The memory that a node's copies of the search take for each byte of its JSON.
+const COPIES_GROWTH: usize = 8;
 
 /// Responds once every node has said which pods it has, or has failed.
 pub(crate) async fn search(
@@ -38,6 +44,7 @@ pub(crate) async fn search(
     route: Route<'_>,
 ) -> Result<Response, Status> {
     let begun = Timestamp::now();
+    selection::check_terms(&request.query, &request.user)?;
     let Parameters {
         mut search,
         limit,
@@ -48,6 +55,9 @@ pub(crate) async fn search(
     let snapshot = api.latest().await?;
     let absent = target::resolve(&mut search, route, &snapshot)?;
     let names = node_names(api, &snapshot, node.as_deref()).await?;
+    let bytes = held_bytes(&search, names.len());
+    let charge = Payer::of(&request.user).map(|payer| api.buffers.charge(payer, bytes));
+    let charge = charge.transpose()?.map(Arc::new);
     let open =
         |name: &String| feed::open(Arc::clone(&api.nodes), name.clone(), search.clone(), begun);
     let mut feeds = Vec::from_iter(names.iter().map(open));
@@ -120,7 +130,16 @@ pub(crate) async fn search(
             () = deposed => {}
         }
     });
-    Ok(response::stream("application/x-ndjson", body(receiver)))
+    Ok(response::stream(
+        "application/x-ndjson",
+        body(receiver, charge),
+    ))
+}
+
+/// The memory for which a search on this many nodes is charged.
+fn held_bytes(search: &Search, nodes: usize) -> usize {
+    let json_bytes = serde_json::to_vec(search).map_or(0, |json| json.len());
+    UNREAD_BYTES + nodes * json_bytes * COPIES_GROWTH
 }
 
 /// The nodes to ask. One that is not connected is among them, so that the reply names it.
@@ -149,8 +168,12 @@ fn unknown_container(search: &Search, containers: &BTreeSet<String>) -> Option<S
     })
 }
 
-fn body(receiver: mpsc::Receiver<Item>) -> impl Stream<Item = io::Result<Bytes>> {
-    stream::unfold(receiver, |mut receiver| async move {
+/// Keeps the charge until its last chunk is sent.
+fn body(
+    receiver: mpsc::Receiver<Item>,
+    charge: Option<Arc<Charge>>,
+) -> impl Stream<Item = io::Result<Bytes>> {
+    stream::unfold((receiver, charge), |(mut receiver, charge)| async move {
         let first = timeout(ALIVE_INTERVAL, receiver.recv()).await;
         let mut chunk = Vec::new();
         first.unwrap_or(Some(Item::Alive))?.encode(&mut chunk);
@@ -159,6 +182,33 @@ fn body(receiver: mpsc::Receiver<Item>) -> impl Stream<Item = io::Result<Bytes>>
         {
             item.encode(&mut chunk);
         }
-        Some((Ok(chunk.into()), receiver))
+        let chunk = match &charge {
+            Some(charge) => Arc::clone(charge).attach(chunk.into()),
+            None => Bytes::from(chunk),
+        };
+        Some((Ok(chunk), (receiver, charge)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{budget::Budget, forwarding::BUFFERS};
+
+    #[tokio::test]
+    async fn unread_searches_use_up_their_senders_buffers() {
+        let (budget, bytes) = (Budget::new(BUFFERS), held_bytes(&Search::default(), 3));
+        let charge = || budget.charge(Payer::Namespace("shop".to_owned()), bytes);
+        let mut unread = Vec::new();
+        while let Ok(charged) = charge() {
+            let (sender, receiver) = mpsc::channel(1);
+            assert!(sender.try_send(Item::End).is_ok());
+            let mut chunks = Box::pin(body(receiver, Some(Arc::new(charged))));
+            unread.push(chunks.next().await);
+            assert!(unread.len() <= 21);
+        }
+        assert_eq!(unread.len(), 21);
+        unread.clear();
+        assert!(charge().is_ok());
+    }
 }
