@@ -102,7 +102,9 @@ impl Codec {
                 if kind == SYN_REPLY {
                     Some(Frame::SynReply { stream })
                 } else {
-                    fin.then(|| Frame::fin(stream))
+                    // Inflating is costly, so the caller gets a frame after which it can yield.
+                    let data = Bytes::new();
+                    Some(Frame::Data { stream, data, fin })
                 }
             }
             RST_STREAM => Some(Frame::Reset {

@@ -51,6 +51,14 @@ fn frames_have_the_specified_layout() {
 }
 
 #[test]
+fn one_call_inflates_one_block_of_headers() {
+    let mut bytes = encode(&[Frame::SynReply { stream: 1 }, Frame::SynReply { stream: 3 }]);
+    bytes[..4].copy_from_slice(&HEADERS.to_be_bytes());
+    let frames = vec![Frame::data(1, ""), Frame::SynReply { stream: 3 }];
+    assert_eq!(decode(&bytes, 64), Ok(frames));
+}
+
+#[test]
 fn malformed_and_oversized_frames_are_refused() {
     let headers = [("a".to_owned(), "a".repeat(headers::BLOCK_BYTES_MAX))].into();
     let inflated = encode(&[Frame::SynStream {
