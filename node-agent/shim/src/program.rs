@@ -17,7 +17,7 @@ use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl::{set_dumpable, set_no_new_privs};
 use nix::sys::stat::{Mode, stat, umask};
-use nix::unistd::{AccessFlags, Gid, chdir, execve, faccessat, getcwd, getuid, setgroups};
+use nix::unistd::{AccessFlags, Gid, chdir, execve, faccessat, getuid, setgroups};
 use serde_json::Value;
 
 use super::confinement::Confinement;
@@ -81,10 +81,11 @@ impl Program {
         }
         drop_privileges(&self.confinement.capabilities, &*create_syscall())
             .cannot("drop capabilities")?;
-        // An NFS server may admit the user where it refuses root. `getcwd` fails outside the container's root.
+        // An NFS server may admit the user where it refuses root.
+        // A link to /proc/PID/root of a container that is being created can lead to the node's mounts.
         entered
             .or_else(|_| chdir(cwd))
-            .and_then(|()| getcwd())
+            .and_then(|()| sys::check_working_dir())
             .cannot(format_args!(
                 "enter the working directory {}",
                 cwd.display()

@@ -103,6 +103,21 @@ pub(crate) fn close_all_but(kept: BorrowedFd<'_>) -> nix::Result<()> {
     Ok(())
 }
 
+/// Fails unless the working directory is below the caller's root (getcwd(2)).
+///
+/// glibc's own function falls back to comparing inodes, and so accepts any other mount of the root's file system.
+pub(crate) fn check_working_dir() -> nix::Result<()> {
+    let mut path = [0_u8; libc::PATH_MAX as usize];
+    // SAFETY: the buffer lives for the call, and has the given length.
+    Errno::result(unsafe { libc::syscall(libc::SYS_getcwd, path.as_mut_ptr(), path.len()) })?;
+    // Any other path begins with "(unreachable)".
+    if path.starts_with(b"/") {
+        Ok(())
+    } else {
+        Err(Errno::ENOENT)
+    }
+}
+
 /// Replaces the agent's session keyring by an empty one, if the kernel has keyrings (keyctl(2)).
 pub(crate) fn leave_session_keyring() {
     let no_name = std::ptr::null::<libc::c_char>();
@@ -336,4 +351,28 @@ pub(crate) fn restrict_devices(group: BorrowedFd<'_>, program: &[[u8; 8]]) -> io
         return Err(io::Error::last_os_error());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::sched::{CloneFlags, unshare};
+    use nix::unistd::fchdir;
+
+    use super::*;
+
+    #[test]
+    fn root_of_another_mount_namespace_is_no_working_dir() {
+        // The thread gets a namespace and a working directory of its own.
+        let thread = std::thread::spawn(|| {
+            let former_root = std::fs::File::open("/").unwrap();
+            match unshare(CloneFlags::CLONE_NEWNS) {
+                Err(Errno::EPERM) => return,
+                unshared => unshared.unwrap(),
+            }
+            assert_eq!(check_working_dir(), Ok(()));
+            fchdir(&former_root).unwrap();
+            assert_eq!(check_working_dir(), Err(Errno::ENOENT));
+        });
+        thread.join().unwrap();
+    }
 }
