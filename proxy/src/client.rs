@@ -13,7 +13,7 @@ use std::{
     cell::{Cell, OnceCell, RefCell},
     net::SocketAddr,
     rc::Rc,
-    sync::Arc,
+    sync::Weak,
 };
 
 use fairlead_routing::{Peer, Permit};
@@ -51,6 +51,7 @@ pub(crate) struct Tls {
     /// In lower case. Empty if the client sent none.
     pub(crate) server_name: String,
     pub(crate) certificate: Option<Box<ClientCertificate>>,
-    /// The demands on clients' certificates that this client was last found to meet.
-    pub(crate) authority: RefCell<Option<Arc<ClientAuthority>>>,
+    /// The demands on clients' certificates that this client was last found to meet. They can take megabytes, which
+    /// must not outlast their site.
+    pub(crate) authority: RefCell<Option<Weak<ClientAuthority>>>,
 }

@@ -17,6 +17,7 @@ use std::{
     net::{IpAddr, SocketAddr, TcpStream},
     pin::{Pin, pin},
     rc::Rc,
+    sync::Arc,
     task::Poll,
 };
 
@@ -192,7 +193,7 @@ async fn shake_hands(client: &mut Client, mut stream: Stream) -> Option<(Stream,
     if let (Some(authority), Some(chain)) = (&authority, connection.peer_certificates()) {
         tls.certificate = authority.describe(chain).map(Box::new);
     }
-    tls.authority = RefCell::new(authority);
+    tls.authority = RefCell::new(authority.as_ref().map(Arc::downgrade));
     let protocol = match (mode, connection.alpn_protocol()) {
         (SiteMode::Http, Some(tls::H2)) => Protocol::Http2,
         (SiteMode::Http, _) => Protocol::Http1,
@@ -249,6 +250,8 @@ async fn pass_on(client: &Client, mut stream: Stream, local: SocketAddr) {
     };
     let status = opened.as_ref().err().copied().unwrap_or(StatusCode::OK);
     route.counters.record(status, began.elapsed());
+    // A stream can last for days, and must not keep a replaced route alive.
+    drop(route);
     if let Ok(tunnel) = opened {
         tunnel.join(&mut stream).await;
     }

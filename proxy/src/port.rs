@@ -60,10 +60,22 @@ impl Port {
         tokio::task::spawn_local(async move {
             sleep(time_max).await;
             if let Some(port) = port.upgrade() {
-                port.has_ended.set(true);
-                port.wake_all();
+                port.end();
             }
         });
+    }
+
+    /// Ends the drain at once, if it keeps a state before `serial` alive.
+    pub(crate) fn shed_state_before(&self, serial: u64) {
+        if self.last_state().is_some_and(|state| state.serial < serial) {
+            self.last_state.replace(None);
+            self.end();
+        }
+    }
+
+    fn end(&self) {
+        self.has_ended.set(true);
+        self.wake_all();
     }
 
     /// Runs a connection until it or the port ends. It must be the outermost future of its task.

@@ -1,6 +1,6 @@
 //! Keeps the proxy within its memory: past the limit, the client that holds the most loses connections.
 //!
-//! A request costs nothing for this. Each worker looks once a second, and counts only if the process is too large.
+//! A request costs almost nothing for this. Each worker looks once a second, and counts only if the process is too large.
 
 use std::{cmp::Reverse, collections::HashMap, fs, net::IpAddr};
 
@@ -14,6 +14,10 @@ const WAITING_ANSWER_KIB: u64 = 320;
 const KEPT_DIVISOR: u64 = 4;
 /// One round ends at most this fraction of what clients hold, and one more connection.
 const ROUND_DIVISOR: u64 = 4;
+/// Old states go only this fraction beyond the limit, because honest requests that wait for long hold them too.
+const EXCESS_DIVISOR: u64 = 4;
+/// A state is old after more changes than this. Each change can leave a tenant's whole budget behind in it.
+const CHANGES_MAX: u64 = 8;
 
 /// The limit of the process, which its workers divide.
 pub(crate) struct MemoryLimit {
@@ -39,10 +43,13 @@ impl MemoryLimit {
     }
 
     pub(crate) fn is_exceeded(&self) -> bool {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = resident.and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok());
-        kib.is_some_and(|kib| kib > self.kib)
+        resident_kib().is_some_and(|kib| kib > self.kib)
+    }
+
+    /// The `State::serial` of the oldest state that connections may keep alive. `None` while they may keep any.
+    pub(crate) fn oldest_serial(&self, newest: u64) -> Option<u64> {
+        let oldest = newest.checked_sub(CHANGES_MAX)?;
+        (resident_kib()? > self.kib + self.kib / EXCESS_DIVISOR).then_some(oldest)
     }
 
     /// The indexes of the connections that one worker ends now: those of the largest client, the largest first.
@@ -74,6 +81,14 @@ impl MemoryLimit {
         };
         victims.take_while(is_needed).collect()
     }
+}
+
+fn resident_kib() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let resident = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    resident.split_whitespace().next()?.parse().ok()
 }
 
 impl Load {

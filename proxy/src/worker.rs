@@ -19,6 +19,7 @@ use crate::{
     state::State,
     stream::Outbox,
     upstream::Pool,
+    weak_list::WeakList,
 };
 
 /// The state that all threads share.
@@ -43,6 +44,8 @@ pub(crate) struct Worker {
     pub(crate) connections: Cell<usize>,
     pub(crate) sessions: Sessions,
     pub(crate) inboxes: Inboxes,
+    /// The ports that accept no more.
+    pub(crate) draining: WeakList<Port>,
     state: RefCell<Rc<State>>,
 }
 
@@ -56,6 +59,7 @@ impl Worker {
             connections: Cell::new(0),
             sessions: Sessions::default(),
             inboxes: Inboxes::default(),
+            draining: WeakList::default(),
             state: RefCell::new(Rc::new(state)),
         }
     }
@@ -72,6 +76,16 @@ impl Worker {
 
     pub(crate) fn set_state(&self, state: State) {
         self.state.replace(Rc::new(state));
+    }
+
+    /// Ends the connections that keep old states alive, if memory is very short. Their buffers tell nothing of that.
+    pub(crate) fn shed_old_states(&self) {
+        if let Some(oldest) = self.common.memory.oldest_serial(self.state().serial) {
+            self.sessions.shed_states_before(oldest);
+            for port in self.draining.live() {
+                port.shed_state_before(oldest);
+            }
+        }
     }
 
     /// Hands the buffered lines of the access log to its writer.

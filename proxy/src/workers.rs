@@ -129,6 +129,7 @@ async fn tick(worker: Rc<Worker>) {
         worker.inboxes.shed(&worker.common.memory);
         if worker.connections.get() > 0 {
             worker.sessions.shed(&worker.common.memory);
+            worker.shed_old_states();
         }
         worker.hand_over_lines();
     }
@@ -151,6 +152,7 @@ async fn obey(worker: &Rc<Worker>, order: Order, acceptors: &mut BTreeMap<Socket
         let is_gone = worker.state().table.listener(listener).is_none();
         let last_state = is_gone.then(|| Rc::clone(&earlier));
         acceptor.port.drain(last_state, worker.common.drain_max);
+        worker.draining.add(&acceptor.port);
         closing.push(acceptor.task);
     }
     for (address, socket) in sockets {

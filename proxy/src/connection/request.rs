@@ -79,7 +79,10 @@ pub(super) fn answer(
         let mut response = match normalised {
             Err(status) => refusal(status),
             Ok(()) if is_outdated(session, &state) => refusal(StatusCode::MISDIRECTED_REQUEST),
-            Ok(()) => serve::serve(client, &state, &mut head, &mut body).await,
+            Ok(()) => {
+                let _hold = session.hold(state.serial);
+                serve::serve(client, &state, &mut head, &mut body).await
+            }
         };
         if is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             client.upgraded.take();
@@ -182,8 +185,8 @@ fn is_admitted(client: &Client, tls: &Tls, state: &State) -> bool {
     match (site.spec.mode(), state.keys.authority(site)) {
         (SiteMode::Http, Ok(None)) => true,
         (SiteMode::Http, Ok(Some(authority))) => {
-            let earlier = tls.authority.replace(Some(Arc::clone(authority)));
-            earlier.is_some_and(|earlier| Arc::ptr_eq(&earlier, authority))
+            let earlier = tls.authority.replace(Some(Arc::downgrade(authority)));
+            earlier.is_some_and(|earlier| earlier.ptr_eq(&Arc::downgrade(authority)))
                 || authority.agrees_with(tls.certificate.as_deref())
         }
         (SiteMode::Passthrough | SiteMode::Stream, _) | (_, Err(_)) => false,

@@ -52,10 +52,15 @@ pub(super) struct Session {
     pub(super) is_shed: Cell<bool>,
     /// The `State::serial` by which that was last checked.
     pub(super) checked_serial: Cell<Option<u64>>,
+    /// The `State::serial` of each request that waits for its answer's head, and so keeps that state alive.
+    held_serials: RefCell<Vec<u64>>,
     head_began: Cell<Option<Instant>>,
     /// The start of the window, and the count in it.
     cancels: Cell<Option<(Instant, u32)>>,
 }
+
+/// An entry of [`Session::held_serials`].
+pub(super) struct Hold<'a>(&'a Session, u64);
 
 /// Tells when a client has been silent or slow for too long.
 pub(super) struct Watch {
@@ -84,9 +89,20 @@ impl Session {
             is_outdated: Cell::new(false),
             is_shed: Cell::new(false),
             checked_serial: Cell::new(None),
+            held_serials: RefCell::default(),
             head_began: Cell::new(None),
             cancels: Cell::new(None),
         })
+    }
+
+    /// Notes that a request keeps the state with this serial alive, until the result is dropped.
+    pub(super) fn hold(&self, serial: u64) -> Hold<'_> {
+        self.held_serials.borrow_mut().push(serial);
+        Hold(self, serial)
+    }
+
+    pub(super) fn holds_state_before(&self, serial: u64) -> bool {
+        self.held_serials.borrow().iter().any(|&held| held < serial)
     }
 
     /// Notes whether a part of a request's head has arrived.
@@ -115,6 +131,15 @@ impl Session {
     /// HTTP/1 only: whether every byte that was read belongs to a request that hyper has passed on.
     pub(super) fn has_no_input(&self) -> bool {
         self.requests_read.get() == Some(self.requests_begun.get())
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        let mut serials = self.0.held_serials.borrow_mut();
+        if let Some(at) = serials.iter().position(|&held| held == self.1) {
+            serials.swap_remove(at);
+        }
     }
 }
 

@@ -30,15 +30,7 @@ impl Sessions {
             unsent_kib: session.pace.get().map_or(0, Pace::unsent_kib),
         }));
         let victims = limit.victims(&loads);
-        let mut ports = Vec::new();
-        for &index in &victims {
-            sessions[index].is_shed.set(true);
-            let port = &sessions[index].client.port;
-            if !ports.iter().any(|known| Rc::ptr_eq(known, port)) {
-                port.wake_all();
-                ports.push(Rc::clone(port));
-            }
-        }
+        end(victims.iter().map(|&index| &sessions[index]));
         if let Some(&first) = victims.first() {
             tracing::warn!(
                 connections = victims.len(),
@@ -46,6 +38,31 @@ impl Sessions {
                 "the proxy exceeds {} MiB, and ends the connections of the clients that hold the most",
                 limit.kib >> 10
             );
+        }
+    }
+
+    /// Ends the connections whose requests keep a state before `serial` alive.
+    pub(crate) fn shed_states_before(&self, serial: u64) {
+        let mut sessions = self.0.live();
+        sessions.retain(|session| session.holds_state_before(serial));
+        end(sessions.iter());
+        if !sessions.is_empty() {
+            tracing::warn!(
+                connections = sessions.len(),
+                "the proxy far exceeds its memory, and ends the requests that keep old routes alive"
+            );
+        }
+    }
+}
+
+fn end<'a>(sessions: impl Iterator<Item = &'a Rc<Session>>) {
+    let mut ports = Vec::new();
+    for session in sessions {
+        session.is_shed.set(true);
+        let port = &session.client.port;
+        if !ports.iter().any(|known| Rc::ptr_eq(known, port)) {
+            port.wake_all();
+            ports.push(Rc::clone(port));
         }
     }
 }

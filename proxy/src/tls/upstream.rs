@@ -1,6 +1,10 @@
 //! TLS towards endpoints.
 
-use std::{io, net::IpAddr, sync::Arc};
+use std::{
+    io,
+    net::IpAddr,
+    sync::{Arc, Weak},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use fairlead_http::tls::{AnyServer, system_roots};
@@ -30,13 +34,21 @@ pub(crate) struct Connector {
     server_name: Option<ServerName<'static>>,
     /// The key of the proxy's own certificate, or empty.
     certificate: String,
+    _trust: Option<Arc<Trust>>,
+}
+
+/// The authorities and their lists, which can take megabytes.
+#[derive(Debug)]
+struct Trust {
+    roots: RootCertStore,
+    revocations: Option<Revocations>,
 }
 
 /// Checks a server's chain and names.
 #[derive(Debug)]
 struct Verifier {
-    roots: RootCertStore,
-    revocations: Option<Revocations>,
+    /// The [`Connector`] owns it, because rustls keeps a verifier for as long as its connection.
+    trust: Weak<Trust>,
     /// DNS names and URIs. With none, the server name counts.
     subject_names: Vec<String>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -44,11 +56,19 @@ struct Verifier {
 
 impl Connector {
     pub(crate) fn new(spec: &UpstreamTls) -> Result<Self> {
-        let verifier: Arc<dyn ServerCertVerifier> =
-            match spec.system_authorities || !spec.authorities_pem.is_empty() {
-                true => Arc::new(Verifier::new(spec)?),
-                false => Arc::new(AnyServer),
-            };
+        let verifies = spec.system_authorities || !spec.authorities_pem.is_empty();
+        let trust = verifies
+            .then(|| Trust::new(spec))
+            .transpose()?
+            .map(Arc::new);
+        let verifier: Arc<dyn ServerCertVerifier> = match &trust {
+            Some(trust) => Arc::new(Verifier {
+                trust: Arc::downgrade(trust),
+                subject_names: spec.subject_names.clone(),
+                algorithms: PROVIDER.signature_verification_algorithms,
+            }),
+            None => Arc::new(AnyServer),
+        };
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
             .with_safe_default_protocol_versions()?
             .dangerous()
@@ -62,6 +82,7 @@ impl Connector {
             config,
             server_name: (server_name.transpose()).context("the server name is no DNS name")?,
             certificate: spec.client_certificate.clone(),
+            _trust: trust,
         })
     }
 
@@ -86,7 +107,7 @@ impl Connector {
     }
 }
 
-impl Verifier {
+impl Trust {
     fn new(spec: &UpstreamTls) -> Result<Self> {
         let mut roots = match &*spec.authorities_pem {
             "" => RootCertStore::empty(),
@@ -109,8 +130,6 @@ impl Verifier {
         Ok(Self {
             roots,
             revocations: revocations.transpose()?,
-            subject_names: spec.subject_names.clone(),
-            algorithms: PROVIDER.signature_verification_algorithms,
         })
     }
 }
@@ -124,9 +143,13 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let trust = self
+            .trust
+            .upgrade()
+            .ok_or(CertificateError::UnknownIssuer)?;
         let (parsed, all) = (ParsedCertificate::try_from(leaf)?, self.algorithms.all);
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, all)?;
-        if let Some(revocations) = &self.revocations {
+        verify_server_cert_signed_by_trust_anchor(&parsed, &trust.roots, intermediates, now, all)?;
+        if let Some(revocations) = &trust.revocations {
             revocations.check(leaf, intermediates, KeyUsage::server_auth(), now)?;
         }
         let has = |name: &String| match ServerName::try_from(name.as_str()) {

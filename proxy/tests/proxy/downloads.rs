@@ -282,3 +282,40 @@ async fn client_that_holds_the_most_gives_way_when_memory_runs_short() {
     assert_eq!(end.unwrap_or(0), 0);
     ask().await;
 }
+
+#[tokio::test]
+async fn connections_that_keep_old_routes_alive_end_when_memory_runs_short() {
+    async fn change_often(proxy: &mut Proxy, name: &str) {
+        for number in 0..10 {
+            let key = format!("{name}-{number}");
+            proxy.put([item(&key, upstream(&[]))]).await;
+        }
+    }
+    let pod = Pod::raw("a", async |mut stream| {
+        if read_until(&mut stream, "\r\n\r\n").await.contains("/begun") {
+            write(&mut stream, "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx").await;
+        }
+        std::future::pending().await
+    })
+    .await;
+    let mut proxy = Proxy::start(&["--memory-mib", "4"]).await;
+    proxy.put(plain_door()).await;
+    let items = [item("web", route("pods")), item("pods", upstream(&[&pod]))];
+    proxy.put(items).await;
+    let mut begun = proxy.connect(HTTP).await;
+    write(&mut begun, GET.replace(" / ", " /begun ")).await;
+    read_until(&mut begun, "\r\n\r\nx").await;
+    let mut waiting = proxy.connect(HTTP).await;
+    write(&mut waiting, GET).await;
+    until(async || pod.connections() == 2).await;
+
+    change_often(&mut proxy, "first").await;
+    assert_eq!(in_time(waiting.read(&mut [0])).await.unwrap_or(0), 0);
+    let still_open = begun.try_read(&mut [0]).unwrap_err();
+    assert_eq!(still_open.kind(), ErrorKind::WouldBlock);
+
+    // A listener that drains keeps its last state for all its connections.
+    proxy.remove(&["http"]).await;
+    change_often(&mut proxy, "second").await;
+    assert_eq!(in_time(begun.read(&mut [0])).await.unwrap_or(0), 0);
+}
