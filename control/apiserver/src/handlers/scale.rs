@@ -65,6 +65,8 @@ impl Projection for View<'_> {
 
     fn take(&self, scale: &Value, object: &mut Value) {
         let replicas = scale["spec"]["replicas"].as_i64().unwrap_or(0);
+        // Validation refuses a negative number, but not a large one.
+        let replicas = replicas.min(i32::MAX.into());
         set_at(object, &self.0.spec_replicas, replicas.into());
     }
 }
@@ -118,6 +120,7 @@ async fn apply(
     let (scale, _) = decode::apply_patch(&request.body, body::field_validation(request)?)?;
     Configuration::check_built_in(&scale, "autoscaling/v1", "Scale")?;
     write::check_address(&scale, subject)?;
+    replicas_of(&scale, subject.name)?;
     let resource = subject.resource;
     let mut object = json!({"apiVersion": resource.api_version(), "kind": resource.kind});
     for precondition in ["uid", "resourceVersion"] {
@@ -151,23 +154,7 @@ fn propose(
     seen: Option<String>,
     paths: &ScalePaths,
 ) -> Result<Proposal, Status> {
-    let replicas = scale
-        .pointer("/spec/replicas")
-        .and_then(Value::as_i64)
-        .unwrap_or(0);
-    if replicas < 0 {
-        let error = FieldError::invalid(
-            "spec.replicas",
-            replicas,
-            "must be greater than or equal to 0",
-        );
-        return Err(Status::invalid_kind(
-            "autoscaling",
-            "Scale",
-            subject.name,
-            vec![error],
-        ));
-    }
+    let replicas = replicas_of(scale, subject.name)?;
     let mut value = current.clone();
     set_at(&mut value, &paths.spec_replicas, replicas.into());
     Ok(Proposal {
@@ -175,6 +162,24 @@ fn propose(
         seen,
         warnings: Vec::new(),
     })
+}
+
+/// The replicas that a Scale asks for. No schema has checked them, and clients decode them into 32 bits.
+fn replicas_of(scale: &Value, name: &str) -> Result<i32, Status> {
+    let given = &scale["spec"]["replicas"];
+    let rule = match given.as_i64().map(i32::try_from) {
+        None if given.is_null() => return Ok(0),
+        Some(Ok(replicas @ 0..)) => return Ok(replicas),
+        Some(Ok(_)) => "must be greater than or equal to 0",
+        None | Some(Err(_)) => "must be an integer between 0 and 2147483647",
+    };
+    let error = FieldError::invalid("spec.replicas", given.clone(), rule);
+    Err(Status::invalid_kind(
+        "autoscaling",
+        "Scale",
+        name,
+        vec![error],
+    ))
 }
 
 /// The Scale of an object.
@@ -224,6 +229,22 @@ mod tests {
             scale["metadata"],
             json!({"name": "web", "resourceVersion": "7"})
         );
+    }
+
+    #[test]
+    fn replicas_must_be_a_count_of_32_bits() {
+        for (given, expected) in [
+            (Value::Null, Ok(0)),
+            (json!(i32::MAX), Ok(i32::MAX)),
+            (json!(-1), Err(422)),
+            (json!(1_u64 << 31), Err(422)),
+            (json!(u64::MAX), Err(422)),
+            (json!(1.5), Err(422)),
+            (json!("3"), Err(422)),
+        ] {
+            let found = replicas_of(&json!({"spec": {"replicas": given}}), "web");
+            assert_eq!(found.map_err(|status| status.code), expected, "{given}");
+        }
     }
 
     #[test]
