@@ -107,14 +107,7 @@ impl Links {
                 .filter(|length| *length <= PAGE_BYTES_MAX)?;
         }
         let page = if is_gzip { &unpacked } else { body };
-        // Each link grows by the prefix, and a page may consist of nothing else.
-        let link_bytes = Cell::new(0);
-        let rewritten = html::rewrite(page, |url| {
-            let url = self.url(url)?;
-            link_bytes.set(link_bytes.get() + url.len());
-            (link_bytes.get() <= PAGE_BYTES_MAX).then_some(url)
-        });
-        (link_bytes.get() <= PAGE_BYTES_MAX).then_some(rewritten)
+        rewrite_within_limit(page, |url| self.url(url))
     }
 
     /// `None` for a URL that is right as it is: a relative one, or one of another host.
@@ -138,6 +131,21 @@ impl Links {
         path.starts_with('/')
             .then(|| format!("{origin}{prefix}{path}"))
     }
+}
+
+/// `None` if the new links exceed the limit. Each grows by the prefix, and a page may consist of nothing else.
+fn rewrite_within_limit(page: &[u8], replace: impl Fn(&str) -> Option<String>) -> Option<Vec<u8>> {
+    let link_bytes = Cell::new(0);
+    let fits = || link_bytes.get() <= PAGE_BYTES_MAX;
+    let rewritten = html::rewrite(page, |url| {
+        if !fits() {
+            return None;
+        }
+        let url = replace(url)?;
+        link_bytes.set(link_bytes.get() + url.len());
+        fits().then_some(url)
+    });
+    fits().then_some(rewritten)
 }
 
 #[cfg(test)]
@@ -180,6 +188,16 @@ mod tests {
         let page = |count: usize| links.page("<a href=/>".repeat(count).as_bytes(), false);
         assert!(page(2_000).is_some());
         assert_eq!(page(2_100), None);
+    }
+
+    #[test]
+    fn no_link_is_made_once_the_limit_is_passed() {
+        let made = Cell::new(0);
+        let page = rewrite_within_limit("<a href=/>".repeat(10).as_bytes(), |_| {
+            made.set(made.get() + 1);
+            Some("p".repeat(PAGE_BYTES_MAX / 2))
+        });
+        assert_eq!((page, made.get()), (None, 3));
     }
 
     #[tokio::test]
