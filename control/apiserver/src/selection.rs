@@ -1,3 +1,4 @@
+use fairlead_access::User;
 use fairlead_api::{
     Index,
     resource::Resource,
@@ -18,12 +19,16 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    pub(crate) fn parse(resource: &Resource, query: &Query) -> Result<Self, Status> {
+    pub(crate) fn parse(resource: &Resource, query: &Query, user: &User) -> Result<Self, Status> {
+        check_terms(query, user)?;
         Ok(Self {
-            labels: query.get("labelSelector").map(parse_labels).transpose()?,
+            labels: query
+                .get("labelSelector")
+                .map(LabelSelector::parse)
+                .transpose()?,
             fields: query
                 .get("fieldSelector")
-                .map(|text| parse_fields(resource, text))
+                .map(|text| FieldSelector::parse(resource, text))
                 .transpose()?,
         })
     }
@@ -49,6 +54,11 @@ impl Selection {
         self.labels.is_none() && self.fields.is_none()
     }
 
+    /// The name of the only object that can be selected.
+    pub(crate) fn required_name(&self) -> Option<&str> {
+        self.fields.as_ref()?.required_value("metadata.name")
+    }
+
     pub(crate) fn has_fields(&self) -> bool {
         self.fields.is_some()
     }
@@ -67,8 +77,27 @@ impl Selection {
     }
 }
 
-/// A request's label selector. A set is one term, however many values it has.
-pub(crate) fn parse_labels(text: &str) -> Result<LabelSelector, Status> {
+/// Answers 400 if one of a query's selectors has too many terms. An administrator's may have any number.
+pub(crate) fn check_terms(query: &Query, user: &User) -> Result<(), Status> {
+    if user.is_administrator() {
+        return Ok(());
+    }
+    let text = |parameter: &str| query.get(parameter).unwrap_or_default();
+    for (parameter, terms) in [
+        ("labelSelector", label_terms(text("labelSelector"))),
+        ("fieldSelector", text("fieldSelector").split(',').count()),
+    ] {
+        if terms > TERMS_MAX {
+            return Err(Status::bad_request(format!(
+                "{parameter} may have {TERMS_MAX} terms, and this one has {terms}: remove some"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A set is one term, however many values it has.
+fn label_terms(text: &str) -> usize {
     let (mut terms, mut depth) = (1, 0_usize);
     for byte in text.bytes() {
         match byte {
@@ -78,22 +107,7 @@ pub(crate) fn parse_labels(text: &str) -> Result<LabelSelector, Status> {
             _ => {}
         }
     }
-    check_terms("labelSelector", terms)?;
-    Ok(LabelSelector::parse(text)?)
-}
-
-fn parse_fields(resource: &Resource, text: &str) -> Result<FieldSelector, Status> {
-    check_terms("fieldSelector", text.split(',').count())?;
-    Ok(FieldSelector::parse(resource, text)?)
-}
-
-fn check_terms(parameter: &str, terms: usize) -> Result<(), Status> {
-    if terms > TERMS_MAX {
-        return Err(Status::bad_request(format!(
-            "{parameter} may have {TERMS_MAX} terms, and this one has {terms}: remove some"
-        )));
-    }
-    Ok(())
+    terms
 }
 
 #[cfg(test)]
@@ -104,6 +118,7 @@ mod tests {
 
     #[test]
     fn selector_has_a_limit_on_its_terms_but_not_on_a_set() {
+        let administrator = User::new("root".to_owned(), vec!["system:masters".to_owned()]);
         let repeated = |term: &str, count: usize| vec![term; count].join(",");
         for (parameter, text, expected) in [
             ("label", repeated("!a", TERMS_MAX), None),
@@ -116,9 +131,11 @@ mod tests {
                 Some(400),
             ),
         ] {
-            let query = format!("{parameter}Selector={text}");
-            let refusal = Selection::parse(&POD, &Query::parse(Some(query.as_str()))).err();
-            assert_eq!(refusal.map(|status| status.code), expected, "{query}");
+            let text = format!("{parameter}Selector={text}");
+            let query = Query::parse(Some(text.as_str()));
+            let refusal = Selection::parse(&POD, &query, &User::anonymous()).err();
+            assert_eq!(refusal.map(|status| status.code), expected, "{text}");
+            assert!(Selection::parse(&POD, &query, &administrator).is_ok());
         }
     }
 }

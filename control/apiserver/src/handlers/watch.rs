@@ -1,3 +1,5 @@
+mod relation;
+
 use std::{borrow::Cow, collections::VecDeque, io, mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -16,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use self::relation::Relation;
 use crate::{
     accept::Form,
     api::Api,
@@ -108,8 +111,10 @@ pub(crate) async fn watch(
     let presentation = Presentation::of(request)?;
     let selection = match name {
         Some(name) => Selection::named(resource, name)?,
-        None => Selection::parse(resource, &request.query)?,
+        None => Selection::parse(resource, &request.query, &request.user)?,
     };
+    let name = selection.required_name();
+    let relation = Relation::of(api, &request.user, resource, namespace, name)?;
     let start = Start::of(&request.query)?;
     let seconds = match request.query.number("timeoutSeconds")? {
         Some(seconds) if seconds > 0 => seconds.min(u32::MAX.into()),
@@ -156,6 +161,7 @@ pub(crate) async fn watch(
     let following = Following {
         initial,
         user: Arc::clone(&request.user),
+        relation,
         outbound: api.outbound.clone(),
         mark: marked.then_some(after),
         encoder,
@@ -204,6 +210,7 @@ struct Following {
     mark: Option<Revision>,
     encoder: Encoder,
     user: Arc<User>,
+    relation: Option<Relation>,
     outbound: Outbound,
     watch: Watch,
     deadline: Instant,
@@ -240,7 +247,7 @@ impl Following {
                 biased;
                 () = self.stopping.cancelled() => return None,
                 event = self.watch.next() => match event {
-                    Ok(event) => match self.encode(event).await {
+                    Ok(event) => match self.encode_if_allowed(event).await {
                         Ok(None) => skipped += 1,
                         Ok(piece) => return piece,
                         Err(status) => {
@@ -271,6 +278,15 @@ impl Following {
                 }
             }
         }
+    }
+
+    async fn encode_if_allowed(&mut self, event: Event) -> Result<Option<Bytes>, Status> {
+        let piece = self.encode(event).await?;
+        // The check reads the namespace's pods, so events outside the selection skip it.
+        if let (Some(_), Some(relation)) = (&piece, &self.relation) {
+            relation.check()?;
+        }
+        Ok(piece)
     }
 
     async fn encode(&mut self, event: Event) -> Result<Option<Bytes>, Status> {

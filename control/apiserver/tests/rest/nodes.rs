@@ -107,6 +107,37 @@ async fn node_reads_only_what_concerns_it() {
 }
 
 #[tokio::test]
+async fn nodes_watch_on_a_secret_ends_with_its_last_pod() {
+    let server = Server::start().await;
+    let (node, admin) = (two_nodes(&server).await, server.admin());
+    let secret = format!("{DEFAULT}/secrets/a");
+    let selected = format!("{DEFAULT}/secrets?watch=true&fieldSelector=metadata.name=a");
+    let mut watches = [
+        node.watch(&format!("{secret}?watch=true")).await,
+        node.watch(&selected).await,
+    ];
+    let change = |value: &str| json!({"data": {"key": value}});
+    admin
+        .patch(&secret, "merge", &change("b2xk"))
+        .await
+        .expect(200);
+    for watch in &mut watches {
+        assert_eq!(watch.next_named().await.0, "ADDED");
+        assert_eq!(watch.next_named().await.0, "MODIFIED");
+    }
+    let pod = format!("{DEFAULT}/pods/a?gracePeriodSeconds=0");
+    admin.delete(&pod).await.expect(200);
+    admin
+        .patch(&secret, "merge", &change("bmV3"))
+        .await
+        .expect(200);
+    for watch in &mut watches {
+        assert_eq!(watch.next().await.unwrap()["object"]["code"], 403);
+        assert_eq!(watch.next().await, None);
+    }
+}
+
+#[tokio::test]
 async fn node_writes_only_its_own_objects_whatever_its_roles() {
     let server = Server::start().await;
     let node = two_nodes(&server).await;
