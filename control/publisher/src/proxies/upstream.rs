@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use fairlead_api::balancing::Percents;
 use fairlead_api::balancing::sleep::{self, Phase};
 use fairlead_api::tenancy::Standing;
-use fairlead_ingress::{ServicePort, Wiring};
+use fairlead_ingress::{EntranceName, ServicePort, Wiring};
 use fairlead_objects::Cache;
 use fairlead_proto::octets;
 use fairlead_proto_proxy::{self as proxy, Upstream};
@@ -34,7 +34,12 @@ pub(super) fn complete(
         let subnets = cache.ranges_of(cache.vpc_name_of(&port.service.namespace));
         listed.retain(|(address, ..)| is_inside(*address, &subnets));
     }
+    let mut sleeper = service.filter(|service| sleep::is_sleeper(service));
     if cache.standing_of(&port.service.namespace) == Standing::Tenant {
+        // The ClusterIP of such a Service leads to the proxies too.
+        let has_proxy = listed.iter().any(|(_, _, endpoint, _)| is_proxy(endpoint));
+        sleeper =
+            sleeper.filter(|service| !has_proxy && EntranceName::of_service(service).is_none());
         listed.retain(|(_, _, endpoint, _)| !is_proxy(endpoint));
     }
     let mut upstream = Upstream {
@@ -42,7 +47,7 @@ pub(super) fn complete(
         endpoints: choose(listed, prefers_ipv6, &wiring.percents(&port.service)),
         ..bare.clone()
     };
-    if let Some(service) = service.filter(|service| sleep::is_sleeper(service)) {
+    if let Some(service) = sleeper {
         upstream.sleeper = port.service.to_string();
         if Phase::of(service).is_some() {
             upstream.is_asleep = true;

@@ -176,6 +176,43 @@ fn tenants_route_does_not_lead_back_to_the_proxies() {
 }
 
 #[test]
+fn tenants_route_does_not_lead_to_a_sleeping_entrance() {
+    let mut cache = served();
+    let (labels, hosts) = (
+        json!({"fairlead.io/tenant": "true"}),
+        json!({"fairlead.io/hosts": "shop.example"}),
+    );
+    let metadata = json!({"name": "shop", "labels": labels, "annotations": hosts});
+    set(&mut cache.namespaces, json!({"metadata": metadata}));
+    let backend = json!({"service": {"name": "gateway-door", "port": {"number": 80}}});
+    let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
+    let ingress = json!({
+        "metadata": {"name": "web", "namespace": "shop"},
+        "spec": {"ingressClassName": "door", "rules": [{"host": "shop.example", "http": {"paths": paths}}]},
+    });
+    set(&mut cache.ingresses, ingress);
+    allocate(&mut cache);
+    let owner = json!({"apiVersion": "v1", "kind": "Gateway", "name": "door", "uid": "g", "controller": true});
+    let asleep = json!({
+        "type": fairlead_api::balancing::sleep::CONDITION, "status": "True", "reason": "Asleep",
+        "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
+    });
+    for (labels, expected) in [(json!({}), true), (json!({ENTRANCE_LABEL: "true"}), false)] {
+        let service = json!({
+            "metadata": {"name": "gateway-door", "namespace": "shop", "labels": labels, "ownerReferences": [owner]},
+            "spec": {"clusterIP": "10.96.0.9", "ports": [{"name": "proxy-80", "port": 80}]},
+            "status": {"conditions": [asleep]},
+        });
+        set(&mut cache.services, service);
+        let proxies = published(&cache, &mut Memory::default()).proxies;
+        let has_endpoint = proxies.state.items.values().any(|item| {
+            matches!(&item.value, Some(Kind::Upstream(upstream)) if !upstream.endpoints.is_empty())
+        });
+        assert_eq!(has_endpoint, expected, "{labels}");
+    }
+}
+
+#[test]
 fn tenant_gets_a_leg_and_only_endpoints_of_its_subnets() {
     let (mut cache, mut memory) = (served(), Memory::default());
     allocate(&mut cache);
