@@ -56,7 +56,13 @@ pub(super) fn is_related(snapshot: &Snapshot, node: &str, objects: &Objects<'_>)
     let is_mounted = |volume: &Value| {
         let claim = &volume["spec"]["claimRef"];
         match (claim["namespace"].as_str(), claim["name"].as_str()) {
-            (Some(namespace), Some(name)) => is_used(CLAIMS, namespace, name),
+            (Some(namespace), Some(name)) => {
+                // A released volume still names its former claim, and anybody in the namespace can take that name.
+                let key = Key::object("", CLAIMS, Some(namespace), name);
+                let is_present = |uid: &str| decode(snapshot.get(&key))["metadata"]["uid"] == uid;
+                let uid = claim["uid"].as_str().filter(|uid| !uid.is_empty());
+                uid.is_none_or(is_present) && is_used(CLAIMS, namespace, name)
+            }
             _ => false,
         }
     };

@@ -425,4 +425,16 @@ async fn node_reads_the_volumes_and_driver_secrets_of_its_pods() {
             node.get(&format!("{path}/{claim}")).await.expect(code);
         }
     }
+    let claim = format!("{DEFAULT}/persistentvolumeclaims/db-a-v");
+    let claim = admin.get(&claim).await.expect(200);
+    let (volume, secret) = (
+        "/api/v1/persistentvolumes/db-a-v",
+        format!("{DEFAULT}/secrets/db-a-v"),
+    );
+    for (uid, code) in [(&claim["metadata"]["uid"], 200), (&json!("former"), 403)] {
+        let bound = json!({"spec": {"claimRef": {"uid": uid}}});
+        admin.patch(volume, "merge", &bound).await.expect(200);
+        node.get(volume).await.expect(code);
+        node.get(&secret).await.expect(code);
+    }
 }
