@@ -144,19 +144,28 @@ pub async fn note_session(
 /// The store has no leader.
 pub async fn tie_all(store: &Store) -> Result<(), Error> {
     for name in names(&store.linearizable().await?) {
-        let snapshot = store.snapshot();
-        let mut record = read(&snapshot, &name)?.unwrap_or_default();
-        if record.uid.is_none() {
-            record.uid = uid(&snapshot, &name);
-            let transaction = record::replace(key(&name), snapshot.get(&key(&name)), &record);
-            match store.commit(transaction).await {
-                // A session or another member has come first.
-                Ok(_) | Err(CommitError::Conflict { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        tie(store, &name).await?;
     }
     Ok(())
+}
+
+/// Ties a name to its Node, if that exists and the name has none yet.
+///
+/// # Errors
+/// The store has no leader.
+pub async fn tie(store: &Store, name: &str) -> Result<(), Error> {
+    let snapshot = store.snapshot();
+    let mut record = read(&snapshot, name)?.unwrap_or_default();
+    let (None, Some(uid)) = (&record.uid, uid(&snapshot, name)) else {
+        return Ok(());
+    };
+    record.uid = Some(uid);
+    let transaction = record::replace(key(name), snapshot.get(&key(name)), &record);
+    match store.commit(transaction).await {
+        // A session or another member has come first.
+        Ok(_) | Err(CommitError::Conflict { .. }) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(crate) fn names(snapshot: &Snapshot) -> Vec<String> {

@@ -15,7 +15,7 @@ use crate::{
     authorities,
     calls::{Kind, holding},
     peer,
-    reports::Reports,
+    reports::{self, Reports},
     shared::Shared,
     tokens,
 };
@@ -132,20 +132,25 @@ impl Node for NodeService {
         self.shared.liveness.heard_of(&node);
         // The session keeps `hello`, and these bytes would keep the buffer that they arrived in.
         let node_json = std::mem::take(&mut hello.node_json);
-        reports
-            .register(&node_json)
-            .await
-            .map_err(|cause| match &cause {
-                crate::reports::Error::Decode { source, .. } => {
-                    Status::invalid_argument(format!("{cause}: {source}"))
-                }
-                crate::reports::Error::Write { source, .. } => {
-                    Status::unavailable(format!("{cause}: {source}"))
-                }
-            })?;
         let trusted = hello.authorities.clone();
-        let noted = nodes::note_session(store, &node, certificate, &trusted).await;
-        noted.map_err(peer::refusal)?;
+        // A caller that hangs up must not stop this between the Node's creation and its tie to the certificate.
+        let registering = tokio::spawn({
+            let (store, holder, call) = (store.clone(), Arc::clone(&holder), Arc::clone(&call));
+            let trusted = trusted.clone();
+            async move {
+                let _counted = call;
+                if let Err(cause) = reports.register(&node_json).await {
+                    // The Node may exist all the same.
+                    nodes::tie(&store, &node).await.map_err(peer::refusal)?;
+                    return Err(not_registered(&cause));
+                }
+                let noted = nodes::note_session(&store, &node, &holder.certificate, &trusted).await;
+                noted.map(|()| reports).map_err(peer::refusal)
+            }
+        });
+        let reports = registering
+            .await
+            .map_err(|error| Status::internal(error.to_string()))??;
         let received =
             self.shared
                 .clone()
@@ -166,5 +171,14 @@ impl Node for NodeService {
             .accept(&node, request.into_inner(), &self.shared.calls)
             .await?;
         Ok(Response::new(sent))
+    }
+}
+
+fn not_registered(cause: &reports::Error) -> Status {
+    match cause {
+        reports::Error::Decode { source, .. } => {
+            Status::invalid_argument(format!("{cause}: {source}"))
+        }
+        reports::Error::Write { source, .. } => Status::unavailable(format!("{cause}: {source}")),
     }
 }

@@ -4,15 +4,17 @@ use fairlead_access::node::NODE_RANGES;
 use fairlead_api::{
     encryption::keys_of,
     k8s_openapi::api::core::v1::{Event, Namespace, Node, Pod},
+    kinds,
     network::{Subnet, VPC_LABEL, Vpc},
     proxy_settings::{self, ProxySettings},
     tenancy::{SEPARATION, STATIC_PODS, STRICT},
 };
-use fairlead_objects::{Object, ObjectName};
+use fairlead_objects::{Grace, Object, ObjectName};
 use fairlead_proto_node::{
     self as node, EncryptionReport, Hello, NodeKey, StaticPods, agent_message::Message,
     node_client::NodeClient,
 };
+use fairlead_store::{Expect, Key, Op, RevisionedBytes, Transaction};
 use futures::{StreamExt, stream, stream::FuturesUnordered};
 use serde_json::{Value, json};
 use tonic::Code;
@@ -443,4 +445,39 @@ async fn hello_with_too_many_parts_is_refused() {
         let why = refusal_of(&control, hello).await;
         assert!(why.contains("16 authorities"), "{why}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificate_ends_with_the_node_of_a_failed_session() {
+    let control = Control::start().await;
+    // The registration fails at this Lease, after it has created the Node.
+    let damaged = Op::Put {
+        key: Key::object(
+            "coordination.k8s.io",
+            "leases",
+            Some("kube-node-lease"),
+            "n1",
+        ),
+        expect: Expect::Absent,
+        value: RevisionedBytes {
+            head: r#"{"spec":1,"metadata":{"resourceVersion":""#.into(),
+            tail: r#""}}"#.into(),
+        },
+        index: Default::default(),
+    };
+    let transaction = Transaction {
+        checks: Vec::new(),
+        ops: vec![damaged],
+    };
+    control.writer.store().commit(transaction).await.unwrap();
+    let channel = control.channel(Some("system:node:n1")).await;
+    let refused = Agent::connect(channel.clone(), "n1").await.err();
+    assert_eq!(refused.unwrap().code(), Code::Unavailable);
+    let name = stored(&control, "n1").object_name();
+    let deletion = control
+        .writer
+        .delete(&kinds::NODE, &name, None, Grace::Immediate);
+    deletion.await.unwrap();
+    let refused = Agent::connect(channel, "n1").await.err();
+    assert_eq!(refused.unwrap().code(), Code::Unauthenticated);
 }
