@@ -15,8 +15,8 @@ use fairlead_dataplane_common::masquerade::{
     FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, has_ended,
 };
 use fairlead_dataplane_common::{
-    BackendEntry, Config, DropReason, EndpointEntry, FLOW_OUTSIDE, FlowEntry, FlowKey, mac,
-    protocol,
+    BackendEntry, Config, DropReason, EndpointEntry, FLOW_OUTSIDE, FlowEntry, FlowKey, ROUTE_LOCAL,
+    ROUTE_PODS, ROUTE_SERVICES, mac, protocol,
 };
 
 use crate::frame::{FOR_HOST, Frame, replace_index};
@@ -27,7 +27,7 @@ use crate::parse::{self, Family, Packet, Shape};
 use crate::rewrite::{self, End, Peer};
 use crate::scratch::delivery::Delivery;
 use crate::stage::{Next, Stage};
-use crate::{fragment, kernel, lookup, mss, receiver, scratch};
+use crate::{config, fragment, kernel, lookup, mss, receiver, scratch, wireguard};
 
 /// Saves a pending delivery for `stage`, and returns that stage.
 #[inline(always)]
@@ -81,6 +81,9 @@ pub extern "C" fn deliver(skb: *mut __sk_buff, must_be_known: bool) -> Packed {
 #[inline(always)]
 fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = delivery()?;
+    if flow.vpc != backend.vpc && is_posing() != 0 {
+        return Err(DropReason::NotEncrypted);
+    }
     let packet = &parse::with_sctp(ctx, flow.vpc)?;
     if !packet.family.has(&backend.address) {
         return Err(DropReason::FamilyMismatch);
@@ -122,6 +125,25 @@ fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason>
     let vip = Peer::of_flow(flow, End::Destination);
     rewrite::replace(ctx, packet, End::Destination, vip, pod)?;
     deliver_to(ctx, endpoint)
+}
+
+/// Returns 1 if encryption is in force, and the pending delivery's client has an address of the backend's VPC, although
+/// it is outside. Its entry would lead the backend's replies to that address's owner out of the VPC, and in plain.
+#[inline(never)]
+#[unsafe(export_name = "reply_is_posing")]
+extern "C" fn is_posing() -> u32 {
+    if config::get().and_then(wireguard::accept_plain).is_ok() {
+        return 0;
+    }
+    let Ok((Delivery { flow, .. }, backend)) = delivery() else {
+        return 0;
+    };
+    match lookup::route(backend.vpc, flow.source) {
+        // A peered default VPC's pods are the outside themselves.
+        Some(route) if matches!(route.kind, ROUTE_PODS | ROUTE_LOCAL) => u32::from(route.vpc != 0),
+        Some(route) => u32::from(route.kind == ROUTE_SERVICES),
+        None => 0,
+    }
 }
 
 /// Delivers a translated packet to a pod, or to the host's stack if the backend has no `endpoint`.

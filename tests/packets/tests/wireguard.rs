@@ -7,9 +7,9 @@ use std::net::Ipv4Addr;
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, TCP, VXLAN_PORT};
 use fairlead_dataplane_common::{
-    CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, HOP_USED, LUT_MOVING, LoadEntry, NextHop,
-    NodeEntry, ROUTE_NEXT_HOPS, RouteEntry, RouteKey, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK,
-    SourceRangeKey, mac,
+    BackendEntry, CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, HOP_USED, LUT_MOVING,
+    LoadEntry, NextHop, NodeEntry, ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_PODS, ROUTE_SERVICES,
+    RouteEntry, RouteKey, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK, SourceRangeKey, mac,
 };
 use packet_tests::frame::{
     ACK, NETWORK, OWN_MAC, SYN, TRANSPORT, ends, fix_ip, ipv4, tcp, tcp_with_options, udp, vxlan,
@@ -233,6 +233,54 @@ fn bare_packet_cannot_pose_as_a_node_or_use_an_alias_while_encryption_is_in_forc
                 poses && flags == IN_FORCE,
                 "from {from} to {to}"
             );
+        }
+    }
+}
+
+#[test]
+fn client_of_a_vip_cannot_pose_as_a_pod_of_the_backends_vpc() {
+    const VPC: u32 = 7;
+    const PORT: u16 = 94;
+    let Some(mut world) = world() else { return };
+    world.add_backend(30, 0);
+    let backend = BackendEntry {
+        vpc: VPC,
+        ..world.backend(30)
+    };
+    world.set_backend(30, backend);
+    world.add_service(TCP, PORT, &[30]);
+    let cases = [
+        (Ipv4Addr::new(10, 7, 0, 1), ROUTE_PODS, VPC, true),
+        (Ipv4Addr::new(10, 7, 0, 2), ROUTE_LOCAL, VPC, true),
+        (Ipv4Addr::new(10, 7, 0, 3), ROUTE_SERVICES, 0, true),
+        (POD_2, ROUTE_PODS, 0, false),
+        (CLIENT, ROUTE_NEXT_HOPS, VPC, false),
+    ];
+    for (client, kind, vpc, poses) in cases {
+        let key = RouteKey {
+            vpc_be: VPC.to_be(),
+            address: client.into(),
+        };
+        let route = RouteEntry {
+            kind,
+            vpc,
+            ..RouteEntry::default()
+        };
+        let key = Key::new(RouteKey::prefix_bits(32, true), key);
+        world.tables.routes.insert(&key, route, 0).unwrap();
+        let bare = tcp((client, 5000), (VIP, PORT), SYN, b"");
+        let passed_on = from_node_2(mac::of_backend(130), &bare);
+        for flags in [CONFIG_ENCRYPTION, IN_FORCE] {
+            encrypt(&mut world, flags, DEVICE);
+            // The backend has no pod, so an admitted packet gets no further.
+            let expected = Verdict::Drop(if poses && flags == IN_FORCE {
+                DropReason::NotEncrypted
+            } else {
+                DropReason::NoEndpoint
+            });
+            assert_eq!(world.run(IN, &bare).verdict, expected, "from {client}");
+            let decrypted = world.run_marked(DECRYPTED_MARK, IN, &passed_on);
+            assert_eq!(decrypted.verdict, expected, "from {client}");
         }
     }
 }
