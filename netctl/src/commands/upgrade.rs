@@ -2,7 +2,7 @@
 
 mod plan;
 
-use std::{process::Stdio, time::Duration};
+use std::{net::IpAddr, process::Stdio, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -152,6 +152,9 @@ impl Step<'_> {
         {
             return Ok(None);
         }
+        let address = plan::address(&before.object).with_context(|| {
+            format!("{node} reports no valid InternalIP: repair it, or name only the other nodes")
+        })?;
         self.await_copies().await?;
         self.say("cordon");
         self.cordon(true).await?;
@@ -162,7 +165,7 @@ impl Step<'_> {
         let left =
             || format!("{node} stays cordoned; once it works, run `kubectl uncordon {node}`");
         let last_session = self.look().await.with_context(left)?;
-        self.execute(&before).await.with_context(left)?;
+        self.execute(address).await.with_context(left)?;
         let after = self.await_return(&last_session).await.with_context(left)?;
         self.cordon(was_cordoned).await.with_context(left)?;
         self.say(&format!("back with {}", after.version()));
@@ -268,22 +271,16 @@ impl Step<'_> {
         }
     }
 
-    async fn execute(&self, seen: &Seen) -> anyhow::Result<()> {
+    async fn execute(&self, address: IpAddr) -> anyhow::Result<()> {
         self.say("run the command");
-        let mut addresses = seen.object["status"]["addresses"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let address = addresses.find(|address| address["type"] == "InternalIP");
         let mut command = Command::new("sh");
         command
             .args(["-c", &self.options.exec])
             .stdout(Stdio::from(std::io::stderr()))
             .kill_on_drop(true);
-        command.env("NODE", self.node).env(
-            "NODE_ADDRESS",
-            address.map(|one| text(&one["address"])).unwrap_or_default(),
-        );
+        command
+            .env("NODE", self.node)
+            .env("NODE_ADDRESS", address.to_string());
         let ended = timeout(self.limit(), command.status()).await;
         let ended =
             ended.map_err(|_| anyhow!("the command did not end in {} s", self.options.timeout))?;

@@ -7,6 +7,7 @@ use std::{
 
 use fairlead_api::{
     address_pool::{AddressPool, Announcer, VIP_RECORDS},
+    names,
     network::{self, DEFAULT_VPC, GROUP},
     proxy_settings,
     tenancy::SETTINGS_NAMESPACE,
@@ -172,6 +173,13 @@ fn address_fault(
             "have more than {ADDRESSES_MAX} addresses, or more than one InternalIP of a family"
         ));
     }
+    let is_faulty = |it: &&NodeAddress| !is_well_formed(it) && !addresses_of(old).contains(it);
+    if let Some(faulty) = addresses_of(new).iter().find(is_faulty) {
+        let text = String::from_iter(faulty.address.chars().take(100));
+        return Some(format!(
+            "have the address {text:?}: it must be an IP address, or a DNS name if its type is for names"
+        ));
+    }
     let vpc = decode(snapshot.get(&Key::object(GROUP, "vpcs", None, DEFAULT_VPC)));
     let of_pods = texts_at(&vpc, "spec.cidrs.*");
     let prefix = Key::prefix("networking.k8s.io", "servicecidrs", None);
@@ -200,6 +208,16 @@ fn address_fault(
             "have the address {address}, which {what}: give the machine another address"
         ))
     })
+}
+
+/// Administrators' scripts put a node's addresses into command lines, and other text would pass the checks of ranges.
+fn is_well_formed(address: &NodeAddress) -> bool {
+    let may_be_name = !matches!(address.type_.as_str(), "InternalIP" | "ExternalIP");
+    // Machines' names also come with capitals, underscores and a final dot.
+    let text = address.address.as_str();
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    ip(address).is_some() || (may_be_name && names::dns_1123_subdomain(&name).is_none())
 }
 
 fn node_ranges(snapshot: &Snapshot) -> Vec<String> {
@@ -313,6 +331,29 @@ fn is_in_domain(key: &str, domain: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn address_is_an_ip_or_a_name_as_its_type_says() {
+        for (kind, text, expected) in [
+            ("InternalIP", "192.0.2.1", true),
+            ("ExternalIP", "2001:db8::1", true),
+            ("Hostname", "n1.example", true),
+            ("Hostname", "WIN-7_a", true),
+            ("InternalDNS", "ip-10-0-0-1.ec2.internal.", true),
+            ("InternalDNS", ".", false),
+            ("InternalIP", "n1.example", false),
+            ("InternalIP", "192.0.2.1 -v", false),
+            ("ExternalIP", "", false),
+            ("Hostname", "n1 -v", false),
+            ("InternalDNS", "-v", false),
+        ] {
+            let address = NodeAddress {
+                address: text.to_owned(),
+                type_: kind.to_owned(),
+            };
+            assert_eq!(is_well_formed(&address), expected, "{kind} {text}");
+        }
+    }
 
     #[test]
     fn node_sets_its_own_labels_and_those_of_other_domains() {

@@ -1,6 +1,6 @@
 //! The decisions of an upgrade: which versions may meet, and which pods leave a node.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, net::IpAddr, str::FromStr};
 
 use serde_json::Value;
 
@@ -66,6 +66,13 @@ pub(super) fn unhealthy_copies(volume: &Value, node: &str) -> Option<String> {
     is_at_risk.then(|| format!("volume {name} is {state} ({why})"))
 }
 
+/// A Node's first `InternalIP`. The node has written that text, and a shell would split it into options of `ssh`.
+pub(super) fn address(node: &Value) -> Option<IpAddr> {
+    let mut addresses = node["status"]["addresses"].as_array()?.iter();
+    let internal = addresses.find(|address| address["type"] == "InternalIP")?;
+    internal["address"].as_str()?.parse().ok()
+}
+
 /// Whether a drain evicts a pod. The others go on running while their agent restarts.
 pub(super) fn is_evicted(pod: &Value, deletes_empty_dirs: bool) -> bool {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
@@ -90,6 +97,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn command_gets_only_an_ip_address() {
+        for (text, is_valid) in [
+            ("192.0.2.1", true),
+            ("2001:db8::1", true),
+            ("192.0.2.1 -v", false),
+            ("n1.example", false),
+        ] {
+            let addresses = json!([{"type": "Hostname", "address": "n1"}, {"type": "InternalIP", "address": text}]);
+            let found = address(&json!({"status": {"addresses": addresses}}));
+            let found = found.map(|ip| ip.to_string());
+            assert_eq!(found.as_deref(), is_valid.then_some(text));
+        }
+    }
 
     #[test]
     fn agent_may_be_one_minor_release_behind() {
