@@ -8,7 +8,7 @@ use std::{
 
 use fairlead_api::NodeName;
 use fairlead_stream::Receiver;
-use fairlead_views::logs::{Decoder, Item, Place, SEARCH, Search};
+use fairlead_views::logs::{Decoder, Item, Line, Place, SEARCH, Search};
 use futures::{
     StreamExt,
     stream::{self, BoxStream},
@@ -127,7 +127,7 @@ impl Asking {
     fn take(&mut self, mut item: Item) {
         match &mut item {
             Item::Line(line) => {
-                if !self.place.advance(line.time) {
+                if !has_short_names(line) || !self.place.advance(line.time) {
                     return;
                 }
                 line.node.clone_from(&self.node);
@@ -148,6 +148,36 @@ impl Asking {
             self.take(Item::warning(format!("its lines are missing: {why}")));
             // The other nodes' lines must not wait for it.
             self.ready.push_back(Item::CaughtUp);
+        }
+    }
+}
+
+/// [`Line::bytes`] leaves these fields out, so a taken node could fill a tail with gigabytes of them.
+fn has_short_names(line: &Line) -> bool {
+    const BYTES_MAX: usize = 1024;
+    line.node.len() + line.container.len() + line.stream.len() <= BYTES_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_cannot_hide_bytes_in_its_names() {
+        for (lengths, expected) in [
+            ([253, 63, 6], true),
+            ([2000, 1, 6], false),
+            ([0, 2000, 6], false),
+            ([0, 1, 2000], false),
+        ] {
+            let [node, container, stream] = lengths.map(|length: usize| "x".repeat(length));
+            let line = Line {
+                node,
+                container,
+                stream,
+                ..Line::default()
+            };
+            assert_eq!(has_short_names(&line), expected, "{lengths:?}");
         }
     }
 }
