@@ -81,6 +81,11 @@ pub extern "C" fn deliver(skb: *mut __sk_buff, must_be_known: bool) -> Packed {
 #[inline(always)]
 fn try_deliver(ctx: &TcContext, must_be_known: bool) -> Result<Next, DropReason> {
     let (Delivery { flow, .. }, backend) = delivery()?;
+    // No frontend has its backend's address. The entry would look like one of the host's stack, which would then route
+    // the replies out of their VPC.
+    if backend.vpc != 0 && flow.destination.difference(&backend.address) == 0 {
+        return Err(DropReason::UnknownBackend);
+    }
     if flow.vpc != backend.vpc && is_posing() != 0 {
         return Err(DropReason::NotEncrypted);
     }

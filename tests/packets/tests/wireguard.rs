@@ -286,6 +286,30 @@ fn client_of_a_vip_cannot_pose_as_a_pod_of_the_backends_vpc() {
 }
 
 #[test]
+fn node_cannot_give_a_tenants_backend_as_its_own_frontend() {
+    let Some(mut world) = world() else { return };
+    let own = Ipv4Addr::new(10, 7, 1, 1);
+    world.add_backend(31, 0);
+    let backend = BackendEntry {
+        address: own.into(),
+        vpc: 7,
+        ..world.backend(31)
+    };
+    world.set_backend(31, backend);
+    encrypt(&mut world, IN_FORCE, DEVICE);
+    // The backend has no pod, so an admitted packet gets no further.
+    for (to, reason) in [
+        (VIP, DropReason::NoEndpoint),
+        (own, DropReason::UnknownBackend),
+    ] {
+        let inner = tcp((CLIENT, 5000), (to, 8080), SYN, b"");
+        let frame = from_node_2(mac::of_backend(131), &inner);
+        let outcome = world.run_marked(DECRYPTED_MARK, IN, &frame);
+        assert_eq!(outcome.verdict, Verdict::Drop(reason), "to {to}");
+    }
+}
+
+#[test]
 fn only_plain_replication_is_refused_at_its_ports() {
     let Some(mut world) = world() else { return };
     for port in [0, 28_000] {
