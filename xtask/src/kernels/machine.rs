@@ -51,15 +51,15 @@ impl Machine {
     /// qemu cannot be started.
     pub(super) fn start(hardware: Hardware<'_>) -> Result<Self> {
         // By translation: inside of another virtual machine, the processor's help is often absent, or there
-        // and broken.
+        // and broken. With `erms` or `fsrm`, the kernel copies memory by an instruction that qemu runs byte by byte.
         let arguments = format!(
-            "-machine q35,accel=tcg -cpu max -smp {} -m {} -nodefaults -no-user-config -display none -no-reboot \
-             -serial stdio",
+            "-machine q35,accel=tcg -cpu max,-erms,-fsrm,-la57 -smp {} -m {} -nodefaults -no-user-config \
+             -display none -no-reboot -serial stdio",
             hardware.processors, hardware.memory_mib
         );
-        // On a busy host, the timer misses the check's few ticks, and the kernel panics.
+        // On a busy host, the timer misses the check's few ticks, and the kernel panics. Hardening only costs time here.
         let parameters = format!(
-            "console=ttyS0 quiet loglevel=1 panic=-1 no_timer_check {}",
+            "console=ttyS0 quiet loglevel=1 panic=-1 no_timer_check mitigations=off init_on_alloc=0 {}",
             hardware.parameters
         );
         let mut qemu = Launch::new("qemu-system-x86_64")
