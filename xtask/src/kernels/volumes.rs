@@ -42,6 +42,9 @@ pub(super) struct Choice {
     /// The seed from which the faults are drawn. Defaults to a random one.
     #[arg(long, requires = "volumes")]
     seed: Option<u64>,
+    /// Leave out the seed's faults before this one, to go on with a run or to repeat a failure.
+    #[arg(long, value_name = "NUMBER", requires = "seed")]
+    from_fault: Option<usize>,
     /// With --volumes, keep the machines up afterwards, for --tell.
     #[arg(long, requires = "volumes")]
     keep: bool,
@@ -145,7 +148,7 @@ impl Step {
             Self::Encrypted => copies::encrypted(site),
             Self::Promote => copies::promote(site),
             Self::Elsewhere => copies::elsewhere(site),
-            Self::Faults => faults::run(site, choice.faults, choice.seed),
+            Self::Faults => faults::run(site, choice),
             Self::Unfenced => copies::unfenced(site),
         }?;
         site.end_step()

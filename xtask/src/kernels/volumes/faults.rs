@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use fastrand::Rng;
 
-use super::copies;
 use super::site::{NODES, POOL_DISK, Site};
+use super::{Choice, copies};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -144,14 +144,15 @@ fn draw(seed: u64, count: usize) -> Vec<Vec<Blow>> {
 }
 
 /// After each fault the volume must recover by itself, with every acknowledged write.
-pub(super) fn run(site: &mut Site, count: Option<usize>, seed: Option<u64>) -> Result<()> {
-    let count = count.unwrap_or(KINDS.len());
-    let seed = seed.unwrap_or_else(|| u64::from(fastrand::u32(..)));
+pub(super) fn run(site: &mut Site, choice: &Choice) -> Result<()> {
+    let count = choice.faults.unwrap_or(KINDS.len());
+    let seed = choice.seed.unwrap_or_else(|| u64::from(fastrand::u32(..)));
     let progress = site.progress;
     progress.step(format!("check: --faults {count} --seed {seed}"));
     site.control.grow()?;
     let mut pair = copies::recover(site)?;
-    for (number, blows) in (1_usize..).zip(draw(seed, count)) {
+    let skipped = choice.from_fault.unwrap_or_default().saturating_sub(1);
+    for (number, blows) in (1_usize..).zip(draw(seed, count)).skip(skipped) {
         let what = format!("fault {number} of seed {seed}");
         for Blow {
             kind,
