@@ -3,6 +3,8 @@
 //! Validation, the controllers, the scheduler and the publisher copy an object's parts, or compare them with each other
 //! and with every node. So this check comes before all others. The limits are far above what charts and operators write.
 
+use std::collections::BTreeSet;
+
 use fairlead_api::{metadata, network::GROUP, status::Status, tenancy::Standing};
 use serde_json::Value;
 
@@ -25,9 +27,13 @@ enum Unit {
     Values(&'static str),
     /// The bytes of all texts with this name, together.
     Bytes(&'static str),
+    /// The lengths of the names of an Ingress's annotations.
+    IngressKeyBytes,
+    /// The hosts of an Ingress's rules, and its aliases.
+    IngressHosts,
 }
 
-const LIMITS: [(Unit, usize); 31] = [
+const LIMITS: [(Unit, usize); 33] = [
     (Unit::Items("containers"), 100),
     (Unit::Items("initContainers"), 100),
     (Unit::Items("ephemeralContainers"), 100),
@@ -63,6 +69,10 @@ const LIMITS: [(Unit, usize); 31] = [
     (Unit::Values("namespaceSelector"), 256),
     // Each write compiles the selectors of devices.
     (Unit::Bytes("expression"), 16 << 10),
+    // Each reading of an Ingress compares an unknown name with all known ones, to find typos.
+    (Unit::IngressKeyBytes, 4 << 10),
+    // Admission and the compilers register the claims to all hosts, before any budget applies.
+    (Unit::IngressHosts, 256),
     (Unit::NameBytes, 512),
     (Unit::AnyItems, 2_048),
     (Unit::AllValues, 20_000),
@@ -71,6 +81,7 @@ const LIMITS: [(Unit, usize); 31] = [
 
 /// The content of ConfigMaps and Secrets, whose bytes have a limit of their own.
 const DATA: [&str; 3] = ["data", "binaryData", "stringData"];
+const ALIASES: &str = "nginx.ingress.kubernetes.io/server-alias";
 
 /// Checks an object that need not be valid. A stored object beyond a limit may change, as long as it does not grow.
 ///
@@ -97,7 +108,6 @@ pub fn check(write: &Write<'_>, object: &Value) -> Result<(), Status> {
 }
 
 /// An object's amount for each of the [`LIMITS`].
-#[derive(Default)]
 struct Measure<'a> {
     amounts: [usize; LIMITS.len()],
     /// The fields at which the limits were passed.
@@ -106,9 +116,21 @@ struct Measure<'a> {
     bytes: usize,
 }
 
+impl Default for Measure<'_> {
+    fn default() -> Self {
+        Self {
+            amounts: [0; LIMITS.len()],
+            fields: std::array::from_fn(|_| String::new()),
+            path: Vec::new(),
+            bytes: 0,
+        }
+    }
+}
+
 impl<'a> Measure<'a> {
     fn of(write: &Write<'_>, object: &'a Value) -> Self {
         let has_data = matches!(write.kind(), ("", "configmaps" | "secrets"));
+        let is_ingress = matches!(write.kind(), ("networking.k8s.io", "ingresses"));
         let (mut measure, mut values) = (Self::default(), 0);
         for (key, member) in object.as_object().into_iter().flatten() {
             if key == "status" && write.resource.has_status() {
@@ -125,7 +147,14 @@ impl<'a> Measure<'a> {
                 Unit::AllValues => *amount = values,
                 Unit::AllBytes => *amount = measure.bytes,
                 Unit::NameBytes => *amount = metadata::name(object).len(),
-                Unit::AnyItems | Unit::Items(_) | Unit::Values(_) | Unit::Bytes(_) => {}
+                Unit::IngressKeyBytes if is_ingress => *amount = annotation_key_bytes(object),
+                Unit::IngressHosts if is_ingress => *amount = hosts(object),
+                Unit::IngressKeyBytes
+                | Unit::IngressHosts
+                | Unit::AnyItems
+                | Unit::Items(_)
+                | Unit::Values(_)
+                | Unit::Bytes(_) => {}
             }
         }
         measure
@@ -203,8 +232,26 @@ impl<'a> Measure<'a> {
             Unit::Values(_) => format!(
                 "{field}: in a tenant's object, this field may hold {most} values, and it has {amount}: remove some"
             ),
+            Unit::IngressKeyBytes => format!(
+                "metadata.annotations: a tenant's Ingress may have {most} bytes in the names of all its annotations, and this one has {amount}: remove some"
+            ),
+            Unit::IngressHosts => format!(
+                "a tenant's Ingress may have {most} hosts in spec.rules and server-alias together, and this one has {amount}: split it, or use a wildcard"
+            ),
         }
     }
+}
+
+fn annotation_key_bytes(object: &Value) -> usize {
+    let annotations = object["metadata"]["annotations"].as_object();
+    annotations.map_or(0, |all| all.keys().map(String::len).sum())
+}
+
+fn hosts(ingress: &Value) -> usize {
+    let rules = ingress["spec"]["rules"].as_array().into_iter().flatten();
+    let named: BTreeSet<&str> = rules.filter_map(|rule| rule["host"].as_str()).collect();
+    let aliases = ingress["metadata"]["annotations"][ALIASES].as_str();
+    named.len() + aliases.map_or(0, |text| text.split(',').count())
 }
 
 #[cfg(test)]
@@ -274,6 +321,36 @@ mod tests {
             );
             assert_eq!(
                 refusal(Standing::Tenant, ("example.com", "jobs"), None, &object),
+                ""
+            );
+        }
+    }
+
+    #[test]
+    fn ingress_has_few_hosts_and_annotations() {
+        let ingress = |hosts: usize, aliases: usize, keys: usize| {
+            let rules = (0..2 * hosts).map(|at| json!({"host": format!("h{}", at / 2)}));
+            let mut annotations = json!({ALIASES: vec!["a"; aliases].join(",")});
+            for at in 0..keys {
+                annotations[format!("nginx.org/{at:054}")] = json!("a");
+            }
+            json!({"metadata": {"annotations": annotations}, "spec": {"rules": Value::from_iter(rules)}})
+        };
+        let ingresses = ("networking.k8s.io", "ingresses");
+        for (object, expected) in [
+            (ingress(200, 56, 63), ""),
+            (ingress(200, 57, 0), "a tenant's Ingress may have 256 hosts"),
+            (
+                ingress(1, 1, 64),
+                "metadata.annotations: a tenant's Ingress may have 4096 bytes",
+            ),
+        ] {
+            let found = refusal(Standing::Tenant, ingresses, None, &object);
+            assert!(found.starts_with(expected), "{found}");
+            assert_eq!(found.is_empty(), expected.is_empty(), "{found}");
+            assert_eq!(refusal(Standing::Separated, ingresses, None, &object), "");
+            assert_eq!(
+                refusal(Standing::Tenant, ("batch", "jobs"), None, &object),
                 ""
             );
         }
