@@ -5,7 +5,7 @@ mod trace;
 
 use std::time::Duration;
 
-use fairlead_api::{NodeName, metadata, status::Status};
+use fairlead_api::{NodeName, decode::weight, metadata, status::Status};
 use fairlead_store::Key;
 use fairlead_views::{
     Query as ViewQuery, View,
@@ -14,6 +14,7 @@ use fairlead_views::{
 };
 use http::StatusCode;
 use jiff::Timestamp;
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -26,6 +27,9 @@ use crate::{
 
 const NODE_WAIT: Duration = Duration::from_secs(20);
 const ANSWER_BYTES_MAX: usize = 32 << 20;
+/// By [`weight`]: about a million values. Two bytes of an answer can take hundreds once they are decoded.
+const ANSWER_WEIGHT_MAX: usize = 512 << 20;
+const LESS: &str = "ask for a shorter time, or for one object";
 
 pub(crate) async fn answer(api: &Api, query: &Query, route: Route<'_>) -> Result<Response, Status> {
     api.require_leader()?;
@@ -37,10 +41,25 @@ pub(crate) async fn answer(api: &Api, query: &Query, route: Route<'_>) -> Result
         }
         None => {
             let nodes = api.nodes.status().await.into_iter();
-            Value::from_iter(nodes.filter(|one| one.connected).map(|one| one.node))
+            let names = nodes.filter(|one| one.connected).map(|one| one.node);
+            encode(&Value::from_iter(names))?
         }
     };
-    Ok(response::json_value(StatusCode::OK, &body))
+    Ok(response::whole(StatusCode::OK, "application/json", body))
+}
+
+/// A [`Value`] on the way would take many times the memory of the reply.
+fn encode(reply: &impl Serialize) -> Result<Vec<u8>, Status> {
+    serde_json::to_vec(reply).map_err(|error| Status::internal(error.to_string()))
+}
+
+fn decode<T: DeserializeOwned>(node: &str, json: &[u8]) -> Result<T, Status> {
+    if weight::of_json(json) > ANSWER_WEIGHT_MAX {
+        let why = format!("the node's answer has too many values: {LESS}");
+        return Err(Status::bad_request(why));
+    }
+    serde_json::from_slice(json)
+        .map_err(|_| Status::internal(format!("the answer of node {node} cannot be read")))
 }
 
 async fn own_part(
@@ -48,7 +67,7 @@ async fn own_part(
     namespace: &str,
     view: &str,
     params: &Value,
-) -> Result<Value, Status> {
+) -> Result<Vec<u8>, Status> {
     let is_own = |name: Option<&str>| name.is_some_and(|name| own::is_in(namespace, name));
     for parameter in ["service", "object"] {
         if let Some(name) = params[parameter].as_str().filter(|it| !is_own(Some(*it))) {
@@ -56,52 +75,50 @@ async fn own_part(
             return Err(Status::bad_request(why));
         }
     }
-    Ok(match View::from_name(view) {
-        Some(View::FlowHistory) => flow_history(node, namespace, params).await?,
+    match View::from_name(view) {
+        Some(View::FlowHistory) => encode(&flow_history(node, namespace, params).await?),
         Some(View::Services) => {
             let mut services = node.ask(&query::Services::from_params(params)).await?;
             services.retain(|service| is_own(service.spec.name.as_deref()));
-            json!(services)
+            encode(&services)
         }
         Some(View::Endpoints) => {
             let mut endpoints = node.ask(&query::Endpoints {}).await?;
             endpoints.retain(|endpoint| is_own(endpoint.name.as_deref()));
-            json!(endpoints)
+            encode(&endpoints)
         }
         // The node would cut the flows of all namespaces off at the limit.
         Some(View::Flows) if params["service"].is_null() => {
             let why = "service: one namespace's live flows are listed by Service; name one";
-            return Err(Status::bad_request(why));
+            Err(Status::bad_request(why))
         }
         Some(View::Flows) => {
             let mut flows = node.ask(&query::Flows::from_params(params)).await?;
             flows.retain(|flow| is_own(flow.service.as_deref()));
-            json!(flows)
+            encode(&flows)
         }
         Some(View::Http) => {
             let mut routes = node.ask(&query::Http::from_params(params)).await?;
             routes.retain(|route| own::is_in(namespace, &route.object));
-            json!(routes)
+            encode(&routes)
         }
         Some(View::HttpTrace) => {
             let trace = node.ask(&query::HttpTrace::from_params(params)).await?;
             let routes = node.ask(&query::Http::default()).await?;
-            json!(trace.map(|trace| own::request_trace(namespace, trace, &routes)))
+            encode(&trace.map(|trace| own::request_trace(namespace, trace, &routes)))
         }
         Some(View::Trace) => {
             let packet = query::Trace::from_params(params);
-            json!(trace::follow(node, namespace, packet).await?)
+            encode(&trace::follow(node, namespace, packet).await?)
         }
-        _ => {
-            return Err(Status::bad_request(format!(
-                "the view {view} is not divided by namespace, and needs `get` on /fairlead/v1/*; a namespace has \
-                 flow-history, flows, services, endpoints, http, http-trace and trace"
-            )));
-        }
-    })
+        _ => Err(Status::bad_request(format!(
+            "the view {view} is not divided by namespace, and needs `get` on /fairlead/v1/*; a namespace has \
+             flow-history, flows, services, endpoints, http, http-trace and trace"
+        ))),
+    }
 }
 
-async fn flow_history(node: Node<'_>, namespace: &str, params: &Value) -> Result<Value, Status> {
+async fn flow_history(node: Node<'_>, namespace: &str, params: &Value) -> Result<History, Status> {
     let asked = query::FlowHistory {
         namespace: Some(namespace.to_owned()),
         ..query::FlowHistory::from_params(params)
@@ -113,7 +130,7 @@ async fn flow_history(node: Node<'_>, namespace: &str, params: &Value) -> Result
         .zip(filter.until)
         .is_some_and(|(since, until)| until <= since)
     {
-        return Ok(json!(History::default()));
+        return Ok(History::default());
     }
     // The node would match these with the names that are hidden here.
     let relayed = query::FlowHistory {
@@ -127,7 +144,7 @@ async fn flow_history(node: Node<'_>, namespace: &str, params: &Value) -> Result
     history
         .records
         .retain(|record| filter.matches(&record.flow));
-    Ok(json!(history))
+    Ok(history)
 }
 
 fn created(api: &Api, namespace: &str) -> Option<Timestamp> {
@@ -156,8 +173,7 @@ impl Node<'_> {
         let (name, seconds) = (self.name, NODE_WAIT.as_secs());
         let answered = timeout(NODE_WAIT, self.read(json!(relayed))).await;
         let late = |_| Status::timeout(format!("node {name} gave no answer in {seconds} s"));
-        serde_json::from_slice(&answered.map_err(late)??)
-            .map_err(|_| Status::internal(format!("the answer of node {name} cannot be read")))
+        decode(name, &answered.map_err(late)??)
     }
 
     async fn read(self, request: Value) -> Result<Vec<u8>, Status> {
@@ -174,9 +190,23 @@ impl Node<'_> {
             if json.len() > ANSWER_BYTES_MAX {
                 let mebibytes = ANSWER_BYTES_MAX >> 20;
                 return Err(Status::bad_request(format!(
-                    "the node's answer exceeds {mebibytes} MiB: ask for a shorter time, or for one object"
+                    "the node's answer exceeds {mebibytes} MiB: {LESS}"
                 )));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_answer_of_too_many_values_is_refused() {
+        let list = |count: usize| format!("[{}0]", "0,".repeat(count - 1)).into_bytes();
+        assert_eq!(decode::<Vec<u8>>("n1", &list(3)).unwrap(), [0, 0, 0]);
+        let heavy = list(ANSWER_WEIGHT_MAX / weight::VALUE_BYTES);
+        assert!(heavy.len() < ANSWER_BYTES_MAX);
+        assert_eq!(decode::<Vec<u8>>("n1", &heavy).unwrap_err().code, 400);
     }
 }
