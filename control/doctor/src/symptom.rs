@@ -15,6 +15,7 @@ pub(crate) struct Symptom {
     pub(crate) severity: Severity,
     pub(crate) subject: Subject,
     pub(crate) message: String,
+    /// People paste its commands, so it must not quote a node.
     pub(crate) remedy: String,
     /// When it began, if the facts say so. Otherwise it counts from the first round that saw it.
     pub(crate) began: Option<Timestamp>,

@@ -2,6 +2,7 @@
 
 use fairlead_api::{
     json::{list, text},
+    names::dns_1123_label,
     trigger::{Run, Step, Trigger},
 };
 use fairlead_objects::Object;
@@ -126,8 +127,9 @@ pub(crate) fn failed_container(pods: &[Value]) -> Option<String> {
 fn first_failure(pod: &Value) -> Option<&Value> {
     let init = list(pod, "/status/initContainerStatuses");
     let containers = list(pod, "/status/containerStatuses").iter().chain(init);
+    // The node writes the name, which becomes part of a command to paste.
     containers
-        .filter(|it| exit_code(it) != 0)
+        .filter(|it| exit_code(it) != 0 && dns_1123_label(text(it, "/name")).is_none())
         .min_by_key(|&it| text(it, "/state/terminated/finishedAt"))
 }
 
@@ -148,4 +150,20 @@ pub(crate) fn reported_digest(pods: &[Value]) -> Option<Digest> {
     });
     let mut messages = containers.map(|it| text(it, "/state/terminated/message"));
     messages.find_map(|message| message.trim().parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn command_names_only_a_possible_container() {
+        for (name, is_named) in [("app", true), ("app -v", false)] {
+            let container = json!({"name": name, "state": {"terminated": {"exitCode": 1}}});
+            let pod = json!({"status": {"containerStatuses": [container]}});
+            assert_eq!(failed_container(&[pod]).is_some(), is_named, "{name}");
+        }
+    }
 }

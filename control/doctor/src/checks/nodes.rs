@@ -121,9 +121,14 @@ fn pressure(node: &Node) -> Option<Symptom> {
 fn closed_ports(node: &Node) -> Option<Symptom> {
     let closed = conditions(node).find(|it| it.type_ == PORTS_CLOSED && it.status == "True")?;
     let told = closed.message.as_deref().unwrap_or_default();
-    let (fault, remedy) = told.split_once(". ").unwrap_or((told, ""));
-    let (message, remedy) = (format!("{fault}."), remedy.replace(char::is_control, " "));
-    let symptom = Symptom::new(Check::PortsClosed, subject_of(node), &message, &remedy);
+    // The node's own commands follow the first sentence.
+    let fault = told.split_once(". ").map_or(told, |(fault, _)| fault);
+    let (subject, message) = (subject_of(node), format!("It reports: {fault}."));
+    let remedy = format!(
+        "Open these ports in the firewall of {}. `journalctl -u fairlead-agent` there shows the rules.",
+        subject.name
+    );
+    let symptom = Symptom::new(Check::PortsClosed, subject, &message, &remedy);
     let is_harmless = closed.reason.as_deref() == Some(MONITORING_PORTS_CLOSED);
     let began = closed.last_transition_time.as_ref().map(|time| time.0);
     Some(symptom.info_if(is_harmless).began(began))

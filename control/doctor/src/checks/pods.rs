@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_api::{balancing::IN_LOAD_BALANCER, doctor::Check};
+use fairlead_api::{balancing::IN_LOAD_BALANCER, doctor::Check, names::dns_1123_label};
 use fairlead_objects::{Cache, Object, ObjectName, pod_state};
 use fairlead_views::doctor::{OTHERS, Subject};
 use jiff::{SignedDuration, Timestamp};
@@ -58,7 +58,9 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
     }
     for (subject, (count, pod)) in crashing {
         let ObjectName { namespace, name } = pod.object_name();
-        let remedy = match crash(pod, facts.now).filter(|status| has_run(status)) {
+        // The node writes the status, and can name a container by any text.
+        let crashed = crash(pod, facts.now).filter(|it| dns_1123_label(&it.name).is_none());
+        let remedy = match crashed.filter(|status| has_run(status)) {
             Some(ContainerStatus {
                 name: container, ..
             }) => {

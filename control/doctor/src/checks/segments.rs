@@ -36,7 +36,7 @@ fn unannounced(service: &Service) -> Option<Symptom> {
         "Clients cannot reach it without a route, such as one of BGP, because {}.",
         problem.message
     );
-    let remedy = "Do as the message says. A Node's annotation `net.fairlead.io/uplinks` lists its carriers and subnets.";
+    let remedy = "Remove that cause. A Node's annotation `net.fairlead.io/uplinks` lists its carriers and subnets.";
     let symptom = Symptom::new(Check::VipUnannounced, subject_of(service), &message, remedy);
     let began = problem.last_transition_time.0;
     Some(symptom.critical_if(true).began(Some(began)))

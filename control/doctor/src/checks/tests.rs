@@ -345,7 +345,7 @@ fn nodes_are_checked() {
     for (reason, expected) in [
         (
             "ProxyPortsClosed",
-            "warning PortsClosed Node n1: It is shut.",
+            "warning PortsClosed Node n1: It reports: It is shut.",
         ),
         ("MonitoringPortsClosed", "info PortsClosed Node n1"),
     ] {
@@ -523,6 +523,30 @@ fn crash_loop_lasts_through_short_runs_and_ends_with_a_long_one() {
             }
         };
         lasting(change, expected);
+    }
+}
+
+#[test]
+fn remedy_never_quotes_a_node() {
+    let mut facts = healthy();
+    let closed =
+        json!({"type": "PortsClosed", "status": "True", "message": "It is shut. Run `its text`."});
+    let conditions = json!([{"type": "Ready", "status": "True"}, closed]);
+    put_node(
+        &mut facts,
+        "n1",
+        json!({"status": {"conditions": conditions}}),
+    );
+    let state = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+    let status = unready(
+        1,
+        json!({"name": "its text", "restartCount": 5, "state": state}),
+    );
+    put(&mut facts.objects.pods, pod("web-1", &[status]));
+    let symptoms = examine(&facts);
+    for check in [Check::PortsClosed, Check::CrashLoop] {
+        let symptom = symptoms.iter().find(|it| it.check == check).unwrap();
+        assert!(!symptom.remedy.contains("its text"), "{symptom:?}");
     }
 }
 

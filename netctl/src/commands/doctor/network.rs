@@ -5,6 +5,7 @@ mod verdict;
 use std::{collections::BTreeMap, net::IpAddr};
 
 use anyhow::{bail, ensure};
+use fairlead_types::terminal;
 use fairlead_views::{
     paths::{ADDRESSES_MAX, Paths},
     query,
@@ -112,14 +113,23 @@ fn text(rows: &[Row]) -> String {
     for row in rows {
         if let (Some(problem), Some(remedy)) = (&row.problem, &row.remedy) {
             let lines = groups.entry((row.verdict, remedy.as_str())).or_default();
-            lines.push(format!(
-                "{}: {}: {problem}\n",
-                row.verdict.name(),
-                row.title()
-            ));
+            // The line quotes a node, whose line break could begin a false remedy.
+            let line = format!("{}: {}: {problem}", row.verdict.name(), row.title());
+            lines.push(terminal::escape(&line) + "\n");
         }
     }
     let groups = groups.into_iter();
     let groups = groups.map(|((_, remedy), lines)| format!("{}  {remedy}\n", lines.concat()));
     Vec::from_iter(groups).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_cannot_add_a_line_of_remedy() {
+        let printed = text(&[Row::podless("n1", "no address\n  Run this.")]);
+        assert_eq!(printed.lines().count(), 2, "{printed}");
+    }
 }
