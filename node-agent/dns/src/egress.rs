@@ -4,6 +4,7 @@
 //! the agent, and a new process takes its entries over.
 
 mod chain;
+mod effort;
 mod ledger;
 mod map;
 mod openings;
@@ -25,6 +26,7 @@ use hickory_proto::rr::{Name, Record};
 use tokio::sync::Notify;
 
 use self::{
+    effort::Allowance,
     ledger::Key,
     openings::{Loss, Openings},
     patterns::{Patterns, spelling},
@@ -109,14 +111,15 @@ impl Egress {
         if !state.openings.has_map() {
             state.attach();
         }
-        state.extend_leases(&new);
-        let is_wanted = |name: &Name| !new.matching(&spelling(name)).is_empty();
-        for (name, answers, age) in upstream.cached_answers(is_wanted) {
-            let text: Arc<str> = spelling(&name).into();
-            let (patterns, addresses) = (new.matching(&text), state.ends(&answers, &name, age));
-            for &vpc in vpcs {
-                state.open_all(vpc, None, &text, &patterns, &addresses);
-            }
+        let of_leases = state.extend_leases(&new, Allowance::new(owners));
+        let of_cache = state.open_cached(&new, Allowance::new(owners), vpcs, upstream);
+        if let Some(pattern) = of_leases.or(of_cache) {
+            let text = new.texts().get(&pattern).map_or("", String::as_str);
+            let shortage = format!(
+                "the new pattern {text} matches too many earlier answers, so some of their addresses are denied until \
+                 a pod resolves them again; use narrower wildcards"
+            );
+            state.report(Counter::NamesRefused, shortage);
         }
         self.used.notify_one();
     }
@@ -137,13 +140,18 @@ impl Egress {
         }
         let mut state = self.state();
         let addresses = state.ends(answers, name, Duration::ZERO);
-        state.open_all(
-            client.vpc,
-            Some(client.address),
-            &text.into(),
-            &patterns,
-            &addresses,
-        );
+        let count = addresses.len().min(effort::addresses_max(patterns.len()));
+        let (opened, denied) = addresses.split_at(count);
+        let text: Arc<str> = text.into();
+        state.open_all(client.vpc, Some(client.address), &text, &patterns, opened);
+        if let Some((address, _)) = denied.first() {
+            let shortage = format!(
+                "connections to {address} of {text} are denied: {} patterns match the name, so an answer opens only \
+                 {count} addresses; remove some of those patterns",
+                patterns.len()
+            );
+            state.report(Counter::NamesRefused, shortage);
+        }
     }
 
     /// Forgets expired addresses, for ever.
@@ -217,11 +225,17 @@ impl State {
         }
     }
 
-    /// Gives the patterns `new` the addresses of the names that clients have asked for.
-    fn extend_leases(&mut self, new: &Patterns) {
+    /// Gives the patterns `new` the addresses of the names that clients have asked for. Returns a pattern that
+    /// has not got all of them.
+    fn extend_leases(&mut self, new: &Patterns, mut allowance: Allowance<'_>) -> Option<u64> {
         let mut more = Vec::new();
         for (place, client, name, until) in self.openings.named() {
-            for pattern in new.matching(name) {
+            if !effort::is_shallow(name) {
+                continue;
+            }
+            let mut patterns = new.matching(name);
+            patterns.retain(|pattern| allowance.take(*pattern, 1));
+            for pattern in patterns {
                 more.push((
                     Key {
                         place,
@@ -236,6 +250,36 @@ impl State {
         for (key, name, until) in more {
             self.open(key, &name, until);
         }
+        allowance.refused
+    }
+
+    /// The same for the answers in the cache, the newest first.
+    fn open_cached(
+        &mut self,
+        new: &Patterns,
+        mut allowance: Allowance<'_>,
+        vpcs: &BTreeSet<u32>,
+        upstream: &Upstream,
+    ) -> Option<u64> {
+        let is_wanted = |name: &Name| {
+            let text = spelling(name);
+            effort::is_shallow(&text) && !new.matching(&text).is_empty()
+        };
+        let mut cached = upstream.cached_answers(is_wanted);
+        cached.sort_by_key(|(_, _, age)| *age);
+        for (name, answers, age) in cached {
+            let text: Arc<str> = spelling(&name).into();
+            let mut patterns = new.matching(&text);
+            patterns.retain(|pattern| allowance.take(*pattern, answers.len() * vpcs.len()));
+            if patterns.is_empty() {
+                continue;
+            }
+            let addresses = self.ends(&answers, &name, age);
+            for &vpc in vpcs {
+                self.open_all(vpc, None, &text, &patterns, &addresses);
+            }
+        }
+        allowance.refused
     }
 
     /// The addresses for `name` in an answer that is `age` old, each with the tick at which it closes.
@@ -299,6 +343,10 @@ impl State {
                 format!("connections to {address} of {name} are denied: {why}"),
             ),
         };
+        self.report(counter, shortage);
+    }
+
+    fn report(&mut self, counter: Counter, shortage: String) {
         self.counters.add(counter);
         self.shortage = Some(shortage);
     }

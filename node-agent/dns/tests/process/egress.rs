@@ -356,6 +356,22 @@ async fn address_with_too_many_names_keeps_the_first_and_reports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn name_with_many_patterns_opens_fewer_addresses() {
+    let Some(site) = Site::new() else { return };
+    let nested = Vec::from_iter((0..40).map(|depth| format!("*.{}org", "a.".repeat(depth))));
+    let handle = site
+        .agent_with(&Vec::from_iter(nested.iter().map(String::as_str)))
+        .await;
+    site.ask(POD, &format!("many.{}org.", "a.".repeat(39)));
+    assert_eq!(site.open().len(), 51);
+    let shortage = handle.shortage().await.unwrap();
+    assert!(shortage.contains("40 patterns match"), "{shortage}");
+    site.ask(POD, "many.a.org.");
+    assert_eq!(site.open().len(), 51 + MANY_COUNT as usize);
+    site.node.end(handle).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn namespace_with_all_slots_yields_half_to_another() {
     let Some(site) = Site::new() else { return };
     let of = |owner: &str| Vec::from_iter((0..SLOTS).map(|at| format!("n{at}.example.{owner}")));
