@@ -1,11 +1,13 @@
 //! The question to an authentication server, and the use of its answer.
 
+use std::cmp::Ordering;
+
 use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 
 use crate::{
     Client, Matched, Request, path,
-    peer::{is_like, remove_where},
+    peer::{compare_alike, is_like, remove_where},
     template,
     unusable::{self, Unusable},
 };
@@ -17,6 +19,7 @@ pub struct ForwardAuthentication {
     host: HeaderValue,
     path: String,
     method: Method,
+    /// Sorted by [`compare`], so that a request's work hardly grows with their number.
     response_headers: Vec<HeaderName>,
     sign_in: String,
 }
@@ -35,12 +38,14 @@ impl ForwardAuthentication {
         unusable::header_value(&spec.sign_in)?;
         let copied = spec.response_headers.iter();
         let copied = copied.map(|name| unusable::changeable_name(name));
+        let mut response_headers = copied.collect::<Result<Vec<_>, _>>()?;
+        response_headers.sort_unstable_by(compare);
         Ok(Self {
             upstream: spec.upstream.clone(),
             host: unusable::header_value(&spec.host)?,
             path,
             method,
-            response_headers: copied.collect::<Result<_, _>>()?,
+            response_headers,
             sign_in: spec.sign_in.clone(),
         })
     }
@@ -86,13 +91,12 @@ impl ForwardAuthentication {
     pub fn copy(&self, answer: &HeaderMap, request: &mut HeaderMap) {
         let chosen = &self.response_headers;
         remove_where(request, |name| {
-            chosen.iter().any(|other| is_like(name, other.as_str()))
+            let found = chosen.binary_search_by(|other| compare_alike(other.as_str(), name));
+            found.is_ok()
         });
-        for name in chosen {
-            if request.contains_key(name) {
-                continue;
-            }
-            for value in answer.get_all(name) {
+        for (name, value) in answer {
+            let found = chosen.binary_search_by(|other| compare(other, name));
+            if found.is_ok() {
                 request.append(name, value.clone());
             }
         }
@@ -115,6 +119,12 @@ impl ForwardAuthentication {
         }
         Some(url)
     }
+}
+
+/// An order in which names that look alike are neighbours.
+fn compare(name: &HeaderName, other: &HeaderName) -> Ordering {
+    let (name, other) = (name.as_str(), other.as_str());
+    compare_alike(name, other).then_with(|| name.cmp(other))
 }
 
 fn original_url(client: &Client, request: &Request<'_>) -> String {

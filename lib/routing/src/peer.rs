@@ -1,6 +1,9 @@
 //! Who the client is, and the headers that tell a pod.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    cmp::Ordering,
+    net::{IpAddr, SocketAddr},
+};
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
@@ -129,8 +132,16 @@ pub(crate) fn is_like(name: &str, other: &str) -> bool {
     name.len() == other.len() && begins_like(name, other)
 }
 
+/// An order in which two names are equal if [`is_like`] holds.
+pub(crate) fn compare_alike(name: &str, other: &str) -> Ordering {
+    name.bytes().map(dashed).cmp(other.bytes().map(dashed))
+}
+
+fn dashed(byte: u8) -> u8 {
+    if byte == b'_' { b'-' } else { byte }
+}
+
 fn begins_like(name: &str, start: &str) -> bool {
-    let dashed = |byte| if byte == b'_' { b'-' } else { byte };
     let mut pairs = name.bytes().zip(start.bytes());
     name.len() >= start.len() && pairs.all(|(a, b)| dashed(a) == dashed(b))
 }

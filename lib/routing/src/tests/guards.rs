@@ -236,3 +236,19 @@ fn authentication_server_learns_the_request_and_names_the_user() {
         assert_eq!(url.unwrap().as_deref(), expected);
     }
 }
+
+#[test]
+fn chosen_headers_are_found_among_thousands() {
+    let mut names = strings(&["x_b", "x-a", "X-A", "x_a", "x0", "x-c"]);
+    names.extend((0..30_000).rev().map(|number| format!("x-{number}")));
+    let spec = proto::ForwardAuthentication {
+        response_headers: names,
+        ..Default::default()
+    };
+    let server = ForwardAuthentication::new(&spec).unwrap();
+    let mut fields = headers("x-b: forged\nx_c: forged\nx0: forged\nx_7: forged\nx-30000: kept");
+    let answer = headers("x-a: 1\nx-a: 2\nx_a: 3\nx-b: unasked\nx_b: 4\nx-29999: 5");
+    server.copy(&answer, &mut fields);
+    let expected = "x-29999: 5\nx-30000: kept\nx-a: 1\nx-a: 2\nx_a: 3\nx_b: 4";
+    assert_eq!(lines(&fields), expected);
+}
