@@ -15,6 +15,8 @@ use super::Process;
 pub(super) struct Connection {
     socket: UnixStream,
     unread: Vec<u8>,
+    /// So many bytes at the start of `unread` hold no newline. A long line is thus searched only once.
+    searched: usize,
     /// Descriptors that the shim has passed.
     fds: Vec<OwnedFd>,
 }
@@ -28,6 +30,7 @@ impl Connection {
         Ok(Self {
             socket: UnixStream::connect(path).await?,
             unread: Vec::new(),
+            searched: 0,
             fds: Vec::new(),
         })
     }
@@ -45,11 +48,15 @@ impl Connection {
     /// The next answer of a watch; `None` when the shim is gone.
     pub(super) async fn next(&mut self) -> io::Result<Option<Response>> {
         loop {
-            if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
+            let new = &self.unread[self.searched..];
+            if let Some(at) = new.iter().position(|byte| *byte == b'\n') {
+                let end = self.searched + at;
+                self.searched = 0;
                 return Ok(Some(serde_json::from_slice(
                     self.unread.drain(..=end).as_slice(),
                 )?));
             }
+            self.searched = self.unread.len();
             let receive = || {
                 let mut chunk = [0; 16 * 1024];
                 let count = receive_with_fds(self.socket.as_fd(), &mut chunk, &mut self.fds)?;
@@ -85,4 +92,36 @@ fn failure(response: Response) -> io::Error {
         Response::Failed(message) => message,
         other => format!("unexpected answer from the shim: {other:?}"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn line_in_pieces_is_searched_once() {
+        let (socket, mut shim) = UnixStream::pair().unwrap();
+        let mut connection = Connection {
+            socket,
+            unread: Vec::new(),
+            searched: 0,
+            fds: Vec::new(),
+        };
+        let line = serde_json::to_string(&Response::Failed("why".to_owned())).unwrap();
+        shim.write_all(line.as_bytes()).await.unwrap();
+        connection.socket.readable().await.unwrap();
+        let early = timeout(Duration::from_millis(10), connection.next()).await;
+        assert!(early.is_err());
+        assert_eq!(connection.searched, line.len());
+        let rest = format!("\n{line}\n");
+        shim.write_all(rest.as_bytes()).await.unwrap();
+        for _ in 0..2 {
+            let next = connection.next().await.unwrap();
+            assert!(matches!(next, Some(Response::Failed(why)) if why == "why"));
+        }
+    }
 }

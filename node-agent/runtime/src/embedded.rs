@@ -567,7 +567,8 @@ fn clean_up_dead_shim(dir: &Path) -> io::Result<Vec<ContainerState>> {
     let sandbox = read_sandbox(dir)?;
     sandbox.cgroups.kill_pod()?;
     let mut containers = Vec::new();
-    for record in records(dir)? {
+    for mut record in records(dir)? {
+        record.layers = Vec::new();
         let container_dir = record.dir(dir);
         let exit = match fs::read(container_dir.join(EXIT_FILE)) {
             Ok(bytes) => serde_json::from_slice(&bytes)?,

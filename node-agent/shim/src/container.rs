@@ -66,7 +66,8 @@ pub(super) struct Container {
 
 impl Container {
     /// A container of an earlier shim, known only by the files it left.
-    pub(super) fn ended(record: ContainerRecord, exit: Exit, dir: PathBuf) -> Self {
+    pub(super) fn ended(mut record: ContainerRecord, exit: Exit, dir: PathBuf) -> Self {
+        record.layers = Vec::new();
         Self {
             state: ContainerState {
                 record,
@@ -100,6 +101,7 @@ impl Container {
         if let Err(message) = container.begin(sandbox) {
             container.fail(sandbox, message);
         }
+        container.state.record.layers = Vec::new();
         container
     }
 
@@ -452,9 +454,8 @@ fn reap(pidfd: BorrowedFd<'_>) -> (i32, Option<i32>) {
 mod tests {
     use super::*;
 
-    #[test]
-    fn both_pipes_are_read_after_the_drain_deadline() {
-        let exit = Exit {
+    fn exit() -> Exit {
+        Exit {
             started_at: None,
             finished_at: Timestamp::now(),
             code: 0,
@@ -462,7 +463,22 @@ mod tests {
             oom_killed: false,
             message: None,
             reason: None,
+        }
+    }
+
+    #[test]
+    fn state_lacks_the_images_layers() {
+        let record = ContainerRecord {
+            layers: vec!["layer".to_owned(); 500],
+            ..ContainerRecord::default()
         };
+        let container = Container::ended(record, exit(), PathBuf::new());
+        assert!(container.state.record.layers.is_empty());
+    }
+
+    #[test]
+    fn both_pipes_are_read_after_the_drain_deadline() {
+        let exit = exit();
         let record = ContainerRecord::default();
         let mut container = Container::ended(record, exit.clone(), PathBuf::new());
         let until = Instant::now();

@@ -99,7 +99,8 @@ pub struct ContainerRecord {
     pub image: String,
     /// The status' `imageID`: `REPOSITORY@DIGEST` of a pulled image, or the digest of an imported one's config.
     pub image_id: String,
-    /// Layer directories, lowest first.
+    /// Layer directories, lowest first. Empty in a [`ContainerState`]: each change sends all states of a pod, and the
+    /// layers would make them megabytes. [`RECORD_FILE`] keeps them.
     pub layers: Vec<String>,
     /// The writable layer: holds `upper` and `work`.
     pub writable_dir: PathBuf,
