@@ -14,8 +14,8 @@ use crate::{build, cargo, setup};
 pub(crate) struct Options {
     #[command(flatten)]
     output: Output,
-    /// How often writes and backups are measured.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=10))]
+    /// How often writes and backups are measured. Each round takes about two minutes.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=10))]
     rounds: u8,
     /// Use the debug binaries: to try the benchmark, not to measure.
     #[arg(long)]
@@ -58,11 +58,16 @@ fn tables(figures: &Figures) -> [Table; 2] {
         ),
         (
             "MiB a second of a backup, beside restic",
+            figures.whole_backup_mib_per_s,
+            "",
+        ),
+        (
+            "the same without its fixed time, as for a large volume",
             figures.backup_mib_per_s,
             "0.90",
         ),
         (
-            "seconds of a backup that finds nothing new",
+            "fixed time: seconds of a backup that finds nothing new",
             figures.empty_backup_s,
             "",
         ),
@@ -77,7 +82,7 @@ fn tables(figures: &Figures) -> [Table; 2] {
         ]);
     }
     let mut memory = Table::new(
-        "KiB of memory for each volume with two copies",
+        "KiB of memory for each volume with two copies, on the primary with a share of one pod",
         ["size", "primary", "secondary"],
     );
     for (mib, [primary, secondary]) in &figures.memory_kib {

@@ -308,10 +308,20 @@ pub(super) fn elsewhere(site: &mut Site) -> Result<()> {
         "volumeBindingMode": "WaitForFirstConsumer",
         "parameters": {"replicas": "2", "rebuildAfter": "1m"},
     })])?;
+    // After a failed try, c is still there. It must not get one of the first two copies.
+    if site.nodes.contains_key("c") {
+        site.admin("kubectl cordon c")?;
+    }
     let filled = Filled::new(site, "rebuilt", "hasty")?;
     let (name, volume) = (&filled.name, site.volume_of(&filled.name)?);
-    site.add_nodes(&["c"])?;
+    site.wait(
+        &format!("poolvolume/{volume}"),
+        "jsonpath={.status.state}=Healthy",
+    )?;
+    // The class's minute passes while c boots.
     Kind::Isolation.strike(site, "b")?;
+    site.add_nodes(&["c"])?;
+    site.admin("kubectl uncordon c")?;
     Deadline::seconds(RECOVERY_S)
         .every_ms(2000)
         .wait_for("a current copy on c", || {

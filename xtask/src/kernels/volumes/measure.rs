@@ -2,31 +2,39 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::json;
-use testbed::{Progress, Workspace, percentile};
+use testbed::{Deadline, Progress, Workspace, percentile};
 
-use super::objects::{self, claim, holder};
+use super::objects::{self, PASSWORD, PATIENCE_S, claim, holder};
 use super::site::{NODES, POOL_DISK, Site};
+use crate::kernels::guest::DATA;
 
 /// Of each pool's disk, which is a sparse file.
 const POOL_BYTES: u64 = 10 << 30;
-/// Of 4 KiB, in each round.
-const WRITES: u32 = 200;
+/// Of 4 KiB, in each turn.
+const WRITES: u32 = 100;
+/// Of each side, in each round. They are short and many, so that the agent's periodic work hits both sides alike.
+const TURNS: u32 = 6;
+/// The agent's options. By default, so small a file system would get blocks of 1 KiB.
+const MKFS: &str =
+    "-q -F -m0 -b4096 -i16384 -I256 -E nodiscard,lazy_itable_init=1,lazy_journal_init=1";
 /// What each backup finds new.
 const BACKUP_MIB: u32 = 64;
 /// How many volumes of each size share the measured memory.
-const VOLUMES: u32 = 8;
+const VOLUMES: u32 = 4;
 
 /// Each pair has ours first, and then the plain way.
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 pub(crate) struct Figures {
     pub(crate) synced_writes_per_s: [f64; 2],
     /// Without the time of a backup that finds nothing new.
     pub(crate) backup_mib_per_s: [f64; 2],
     /// That time.
     pub(crate) empty_backup_s: [f64; 2],
+    /// With that time.
+    pub(crate) whole_backup_mib_per_s: [f64; 2],
     /// For each size of a volume in MiB: its memory on the primary and on the secondary.
     pub(crate) memory_kib: Vec<(u32, [f64; 2])>,
 }
@@ -40,20 +48,44 @@ pub(crate) fn measure(workspace: &Workspace, progress: &Progress, rounds: u8) ->
     all(&mut site, rounds).with_context(|| site.evidence("bench"))
 }
 
+/// It prints each figure at once, because a later failure would lose it.
 fn all(site: &mut Site, rounds: u8) -> Result<Figures> {
+    let progress = site.progress;
     site.start()?;
-    site.progress.step("measure: synced writes");
-    let mut figures = Figures {
-        synced_writes_per_s: synced_writes(site, rounds)?,
-        ..Figures::default()
-    };
-    site.progress.step("measure: backups");
-    (figures.backup_mib_per_s, figures.empty_backup_s) = backups(site, rounds)?;
-    site.progress.step("measure: memory");
+    progress.step("measure: synced writes");
+    let synced_writes_per_s = synced_writes(site, rounds)?;
+    progress.step(format!(
+        "measure: ours and plain write {synced_writes_per_s:.1?} times a second"
+    ));
+    progress.step("measure: backups");
+    let (full_s, empty_s) = backups(site, rounds)?;
+    progress.step(format!("measure: ours and plain save {BACKUP_MIB} MiB in {full_s:.1?} s, and nothing in {empty_s:.1?} s"));
+    progress.step("measure: memory");
+    let mut memory_kib = Vec::new();
+    let mut before = used_kib(site)?;
     for mib in [64, 640] {
-        figures.memory_kib.push((mib, memory(site, mib)?));
+        add_volumes(site, mib)?;
+        let after = used_kib(site)?;
+        let each = [0, 1].map(|node| (after[node] - before[node]) / f64::from(VOLUMES));
+        progress.step(format!(
+            "measure: a volume of {mib} MiB takes {each:.0?} KiB"
+        ));
+        memory_kib.push((mib, each));
+        before = after;
     }
-    Ok(figures)
+    let rate = |seconds: f64| f64::from(BACKUP_MIB) / seconds;
+    let data_s = [0, 1].map(|side| full_s[side] - empty_s[side]);
+    ensure!(
+        data_s.iter().all(|seconds| *seconds > 0.0),
+        "a backup of nothing took longest: measure on an idle machine"
+    );
+    Ok(Figures {
+        synced_writes_per_s,
+        backup_mib_per_s: data_s.map(rate),
+        empty_backup_s: empty_s,
+        whole_backup_mib_per_s: full_s.map(rate),
+        memory_kib,
+    })
 }
 
 /// Makes a claim with a pod on node `a`, and returns where that node has mounted it.
@@ -74,22 +106,44 @@ fn synced_writes(site: &mut Site, rounds: u8) -> Result<[f64; 2]> {
         by_hand(site)?,
     ];
     let mut rates = [Vec::new(), Vec::new()];
-    for round in 0..=rounds {
-        for (folder, rates) in folders.iter().zip(&mut rates) {
-            let write = format!(
-                "dd if=/dev/zero of={folder}/file bs=4k count={WRITES} oflag=dsync conv=notrunc"
-            );
-            let seconds = seconds(|| site.shell("a", &write))?;
-            // The first round allocates the file's blocks.
-            if round > 0 {
-                rates.push(f64::from(WRITES) / seconds);
+    for turn in 0..=u32::from(rounds) * TURNS {
+        for side in order(turn) {
+            let folder = &folders[side];
+            let said = site.shell(
+                "a",
+                &format!("dd if=/dev/zero of={folder}/file bs=4k count={WRITES} oflag=dsync conv=notrunc 2>&1"),
+            )?;
+            let seconds = dd_seconds(&said).with_context(|| format!("understand dd: {said}"))?;
+            // The first turn allocates the file's blocks.
+            if turn > 0 {
+                rates[side].push(f64::from(WRITES) / seconds);
             }
         }
+    }
+    site.shell("a", "umount /run/hand")?;
+    for node in NODES {
+        site.shell(node, "drbdsetup down hand")?;
     }
     Ok(rates.map(|rates| percentile(rates, 50)))
 }
 
+/// Neither side is always the first.
+fn order(turn: u32) -> [usize; 2] {
+    match turn % 2 {
+        0 => [0, 1],
+        _ => [1, 0],
+    }
+}
+
+/// dd's own time leaves out the start of programs, which is slow here and would bring any ratio closer to 1.
+fn dd_seconds(said: &str) -> Option<f64> {
+    let (_, rest) = said.split_once("copied, ")?;
+    rest.split_once(" s")?.0.parse().ok()
+}
+
 /// Sets up DRBD in the same pools with its own tools, and returns where node `a` has mounted it.
+///
+/// The agents must have a volume with two copies already. Otherwise they would refuse a module that another program uses.
 fn by_hand(site: &mut Site) -> Result<String> {
     let [a, b] = [site.address("a")?, site.address("b")?];
     for (node, own, peer) in [("a", &a, &b), ("b", &b, &a)] {
@@ -105,52 +159,87 @@ fn by_hand(site: &mut Site) -> Result<String> {
             ),
         )?;
     }
+    expect_state(site, "cs:Connected")?;
     site.shell(
         "a",
-        "busybox timeout 60 drbdsetup wait-connect 900; drbdsetup new-current-uuid 900 --clear-bitmap
-         drbdsetup primary 900; mkfs.ext4 -q /dev/drbd900; mkdir /run/hand; mount /dev/drbd900 /run/hand",
+        "drbdsetup new-current-uuid 900 --clear-bitmap; drbdsetup primary 900",
+    )?;
+    expect_state(
+        site,
+        "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C",
+    )?;
+    site.shell(
+        "a",
+        &format!("mkfs.ext4 {MKFS} /dev/drbd900; mkdir /run/hand; mount /dev/drbd900 /run/hand"),
     )?;
     Ok("/run/hand".to_owned())
 }
 
-/// Returns the rates, and the times of a backup that finds nothing new.
+/// Waits until node `a` shows this about the device that was set up by hand.
+fn expect_state(site: &mut Site, state: &str) -> Result<()> {
+    Deadline::seconds(PATIENCE_S)
+        .every_ms(1000)
+        .wait_for(state, || {
+            let shown = site.shell("a", "grep '^ *900: ' /proc/drbd")?;
+            ensure!(shown.contains(state), "{shown}");
+            Ok(Some(()))
+        })
+}
+
+/// Returns the seconds of a backup that finds [`BACKUP_MIB`], and of one that finds nothing new.
 fn backups(site: &mut Site, rounds: u8) -> Result<([f64; 2], [f64; 2])> {
-    site.shell("a", "umount /run/hand")?;
-    for node in NODES {
-        site.shell(node, "drbdsetup down hand")?;
-    }
     let files = mounted(site, "files", "pool", "128Mi")?;
     let destination = mounted(site, "destination", "pool", "2Gi")?;
     site.create(objects::backups("destination"))?;
+    // Like a mover, it writes its packs and its cache to the node's disk first. `/tmp` is in memory.
+    let scratch = format!("{DATA}/restic");
     let restic = format!(
-        "cd {files}; RESTIC_PASSWORD=bench restic --quiet --cache-dir /tmp/restic --repo {destination}/plain"
+        "cd {files}; TMPDIR={scratch} RESTIC_PASSWORD='{PASSWORD}' \
+         restic --quiet --cache-dir {scratch}/cache --repo {destination}/plain"
     );
-    let save = |site: &mut Site, side: usize| match side {
-        0 => seconds(|| site.admin("netctl volume backup files")),
-        _ => seconds(|| site.shell("a", &format!("{restic} backup ."))),
+    // Both repositories get the same key, because restic fits the cost of opening one to the speed at its creation.
+    site.shell(
+        "a",
+        &format!(
+            "mkdir {scratch} {destination}/default; {restic} init
+             busybox cp -a {destination}/plain {destination}/default/files"
+        ),
+    )?;
+    let save = |site: &mut Site, side: usize| -> Result<f64> {
+        // The end of the last mover would delay the next backup of either side.
+        expect_no_mover(site)?;
+        match side {
+            0 => seconds(|| site.admin("netctl volume backup files")),
+            _ => seconds(|| site.shell("a", &format!("{restic} backup ."))),
+        }
     };
     let renew = format!("dd if=/dev/urandom of={files}/file bs=1M count={BACKUP_MIB} conv=fsync");
-    // Both make their repositories first.
-    site.shell("a", &format!("{restic} init"))?;
-    save(site, 0)?;
-    let (mut rates, mut empty) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
-    for _ in 0..rounds {
+    let (mut full, mut empty) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
+    for round in 0..u32::from(rounds) {
         site.shell("a", &renew)?;
-        for (side, (rates, empty)) in rates.iter_mut().zip(&mut empty).enumerate() {
-            let (full_s, empty_s) = (save(site, side)?, save(site, side)?);
-            rates.push(f64::from(BACKUP_MIB) / (full_s - empty_s));
-            empty.push(empty_s);
+        for side in order(round) {
+            full[side].push(save(site, side)?);
+            empty[side].push(save(site, side)?);
         }
     }
-    Ok((
-        rates.map(|rates| percentile(rates, 50)),
-        empty.map(|times| percentile(times, 50)),
-    ))
+    expect_no_mover(site)?;
+    let median = |times: Vec<f64>| percentile(times, 50);
+    Ok((full.map(median), empty.map(median)))
 }
 
-/// What each further volume with two copies takes on both nodes, in KiB. One pod on the primary mounts them all.
-fn memory(site: &mut Site, mib: u32) -> Result<[f64; 2]> {
-    let before = [used_kib(site, "a")?, used_kib(site, "b")?];
+fn expect_no_mover(site: &Site) -> Result<()> {
+    Deadline::seconds(PATIENCE_S)
+        .every_ms(1000)
+        .wait_for("the end of the mover", || {
+            let movers = site
+                .control
+                .kubectl("get pods -l net.fairlead.io/mover -o name", "")?;
+            Ok(movers.trim().is_empty().then_some(()))
+        })
+}
+
+/// Adds [`VOLUMES`] with two copies. One pod on the primary mounts them all, so each figure has a share of that pod.
+fn add_volumes(site: &Site, mib: u32) -> Result<()> {
     let names = Vec::from_iter((0..VOLUMES).map(|number| format!("memory-{mib}-{number}")));
     site.create(
         names
@@ -171,17 +260,23 @@ fn memory(site: &mut Site, mib: u32) -> Result<[f64; 2]> {
         "kubectl wait pod/{} --for=condition=Ready --timeout=500s",
         names[0]
     ))?;
-    site.wait("poolvolumes --all", "jsonpath={.status.state}=Healthy")?;
-    let after = [used_kib(site, "a")?, used_kib(site, "b")?];
-    Ok([0, 1].map(|node| (after[node] - before[node]) / f64::from(VOLUMES)))
+    site.wait("poolvolumes --all", "jsonpath={.status.state}=Healthy")
 }
 
-/// The memory of a node's kernel and processes, without what caches files.
-fn used_kib(site: &mut Site, node: &str) -> Result<f64> {
-    let listed = site.shell(
-        node,
-        "sync; echo 3 > /proc/sys/vm/drop_caches; cat /proc/meminfo /proc/zoneinfo",
-    )?;
+/// The memory of both nodes' kernels and processes. The least of several looks leaves out the agent's short-lived tools.
+fn used_kib(site: &mut Site) -> Result<[f64; 2]> {
+    const LOOK: &str = "sleep 1; sync; echo 3 > /proc/sys/vm/drop_caches; grep -hE '^(Mem|Buffers|Cached| *count:)' /proc/meminfo /proc/zoneinfo";
+    let mut least = [f64::INFINITY; 2];
+    for _ in 0..4 {
+        for (node, least) in NODES.into_iter().zip(&mut least) {
+            *least = least.min(uncached_kib(&site.shell(node, LOOK)?));
+        }
+    }
+    Ok(least)
+}
+
+/// What is neither free nor caches files, by the lines of `meminfo` and `zoneinfo`.
+fn uncached_kib(listed: &str) -> f64 {
     let sum = |label: &str| -> f64 {
         let values = listed
             .lines()
@@ -191,11 +286,23 @@ fn used_kib(site: &mut Site, node: &str) -> Result<f64> {
             .sum()
     };
     // Each processor has a list of free pages of 4 KiB, which `MemFree` leaves out.
-    Ok(sum("MemTotal:") - sum("MemFree:") - sum("Buffers:") - sum("Cached:") - 4.0 * sum("count:"))
+    sum("MemTotal:") - sum("MemFree:") - sum("Buffers:") - sum("Cached:") - 4.0 * sum("count:")
 }
 
 fn seconds(work: impl FnOnce() -> Result<String>) -> Result<f64> {
     let started = Instant::now();
     work()?;
     Ok(started.elapsed().as_secs_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_is_read_from_what_dd_prints() {
+        let said = "100+0 records in\n100+0 records out\n409600 bytes (410 kB, 400 KiB) copied, 1.25 s, 328 kB/s\n";
+        assert_eq!(dd_seconds(said), Some(1.25));
+        assert_eq!(dd_seconds("100+0 records in"), None);
+    }
 }

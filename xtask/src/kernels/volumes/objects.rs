@@ -10,6 +10,9 @@ use crate::kernels::pods::{self, at_data, from_claim};
 /// How long a pod may take to start, or a volume to be made, changed or deleted.
 pub(super) const PATIENCE_S: u64 = 120;
 
+/// Of the repositories of [`backups`].
+pub(super) const PASSWORD: &str = "open sesame";
+
 impl Site<'_> {
     pub(super) fn begin_step(&mut self) -> Result<()> {
         self.serial += 1;
@@ -118,7 +121,7 @@ pub(super) fn claim(name: &str, class: &str, size: &str) -> Value {
 /// A Secret and a VolumeBackup of this name, without a schedule. They save live files into the claim of the same name.
 pub(super) fn backups(name: &str) -> [Value; 2] {
     let spec = json!({"secretName": name, "snapshot": "Never", "destination": {"directory": {"claimName": name}}});
-    let keys = json!({"RESTIC_PASSWORD": "open sesame"});
+    let keys = json!({"RESTIC_PASSWORD": PASSWORD});
     [
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": keys}),
         json!({"apiVersion": "net.fairlead.io/v1alpha1", "kind": "VolumeBackup", "metadata": {"name": name}, "spec": spec}),

@@ -189,8 +189,9 @@ impl<'a> Site<'a> {
 
     /// Runs a script on a node. It must not touch a frozen volume, or the node's console hangs.
     pub(super) fn shell(&mut self, node: &str, script: &str) -> Result<String> {
+        // The first process has no PATH, and sh keeps its default to itself. DRBD's tools need one to find each other.
         self.guest(node)?
-            .shell(script)
+            .shell(&format!("export PATH; {script}"))
             .with_context(|| format!("on {node}"))
     }
 
