@@ -11,6 +11,10 @@ use crate::{
     standing::Standing,
 };
 
+/// The most pods on a node, whatever it reports. The dataplane's maps hold as many. A node can delete its pods and never
+/// confirm their end, so it could otherwise fill the store with their replacements.
+pub(crate) const PODS_MAX: usize = 4096;
+
 /// What the scheduler remembers of a pod on a node.
 #[derive(Clone, Debug)]
 pub(crate) struct PodInfo {
@@ -90,7 +94,8 @@ impl NodeInfo {
         self.allocatable = requests::amounts(
             status.and_then(|status| status.allocatable.as_ref().or(status.capacity.as_ref())),
         );
-        self.pods_max = usize::try_from(self.allocatable.get("pods") / 1000).unwrap_or(0);
+        let reported = usize::try_from(self.allocatable.get("pods") / 1000).unwrap_or(0);
+        self.pods_max = reported.min(PODS_MAX);
         self.node = node;
     }
 

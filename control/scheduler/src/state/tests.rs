@@ -96,6 +96,26 @@ fn placed_pod_counts_at_once_and_until_it_is_removed() {
 }
 
 #[test]
+fn node_that_claims_endless_room_gets_limited_pods() {
+    let mut boastful = node("n1", json!({}));
+    boastful.status = serde_json::from_value(json!({"allocatable": {"pods": "1000000"}})).unwrap();
+    let state = state(&[boastful]);
+    let mut stuck = pod("stuck", "0", json!({"nodeName": "n1"}));
+    stuck.metadata.deletion_timestamp =
+        serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+    for number in 1..crate::node_info::PODS_MAX {
+        stuck.metadata.uid = Some(number.to_string());
+        state.set_pod(&stuck);
+    }
+    let place = |name: &str| state.try_place(&pod(name, "0", json!({})));
+    assert_eq!(place("a").as_deref(), Ok("n1"));
+    assert_eq!(
+        place("b").unwrap_err(),
+        "0/1 nodes are available: 1 Too many pods."
+    );
+}
+
+#[test]
 fn refusal_names_only_some_of_many_lacking_resources() {
     let requests = Value::from_iter((0..100).map(|number| (format!("a.example/{number}"), "1")));
     let containers = json!([{"name": "c", "resources": {"requests": requests}}]);
