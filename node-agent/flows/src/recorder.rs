@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairlead_config::{RotatingFile, Rotation};
-use fairlead_views::history::{Counts, EXPORT_FILE, Exported, Filter, Flow, History, Record};
+use fairlead_views::history::{
+    Counts, Direction, EXPORT_FILE, Exported, Filter, Flow, History, Peer, Record,
+};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -179,7 +181,7 @@ impl Recorder {
             lines.push(serde_json::to_vec(&Exported {
                 node,
                 namespace,
-                record: &without_foreign_labels(record),
+                record: &for_own_namespace(record),
             })?);
         }
         if minute.lost_packets > 0 {
@@ -198,16 +200,23 @@ impl Recorder {
     }
 }
 
-/// A namespace's own pipeline may read its records, so a peer in another namespace keeps only its name.
-fn without_foreign_labels(record: &Record) -> Record {
-    let own = &record.flow.own().namespace;
+/// A namespace's own pipeline may read its records, so a peer in another namespace keeps only its name. It keeps that
+/// only if it has sent packets, so that trying addresses reveals nothing.
+fn for_own_namespace(record: &Record) -> Record {
     let mut shown = record.clone();
-    for peer in [&mut shown.flow.from, &mut shown.flow.to] {
-        if peer.namespace != *own {
-            let peer = Arc::make_mut(peer);
-            peer.labels.clear();
-            peer.namespace_labels.clear();
-        }
+    let (peer, sent_packets) = match record.flow.direction {
+        Direction::Egress => (&mut shown.flow.to, record.counts.reply_packets),
+        Direction::Ingress => (&mut shown.flow.from, record.counts.packets),
+    };
+    if peer.namespace == record.flow.own().namespace {
+        return shown;
+    }
+    if peer.namespace.is_some() && sent_packets == 0 {
+        *peer = Arc::new(Peer::others());
+    } else {
+        let peer = Arc::make_mut(peer);
+        peer.labels.clear();
+        peer.namespace_labels.clear();
     }
     shown
 }

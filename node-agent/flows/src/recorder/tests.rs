@@ -86,6 +86,37 @@ fn export_hides_the_labels_of_other_namespaces() {
 }
 
 #[test]
+fn export_names_another_namespace_only_if_it_has_sent_packets() {
+    for (direction, packets, reply_packets, is_named) in [
+        (Direction::Egress, 1, 0, false),
+        (Direction::Egress, 1, 1, true),
+        (Direction::Ingress, 1, 0, true),
+        (Direction::Ingress, 0, 1, false),
+    ] {
+        let mut tried = flow("web", "db", 5432);
+        tried.direction = direction;
+        let peer = match direction {
+            Direction::Egress => &mut tried.to,
+            Direction::Ingress => &mut tried.from,
+        };
+        let peer = Arc::make_mut(peer);
+        peer.namespace = Some("bank".to_owned());
+        peer.name = "deployment/vault".to_owned();
+        let counts = Counts {
+            packets,
+            reply_packets,
+            ..EXCHANGE
+        };
+        let root = tempfile::tempdir().unwrap();
+        let mut recorder = open(root.path(), 0);
+        recorder.add(at(60), vec![(tried, counts)], 0).unwrap();
+        let line = fs::read_to_string(root.path().join("export").join(EXPORT_FILE)).unwrap();
+        let found = ["bank", "vault", Peer::OTHERS].map(|word| line.contains(word));
+        assert_eq!(found, [is_named, is_named, !is_named], "{line}");
+    }
+}
+
+#[test]
 fn busy_minute_stays_within_its_part_of_the_day() {
     let root = tempfile::tempdir().unwrap();
     let mut recorder = open(root.path(), 0);

@@ -21,7 +21,7 @@ pub(super) fn keep_flows(namespace: &str, records: &mut Vec<Record>) {
     for Record { flow, counts, .. } in records {
         let (peer, has_sent) = match flow.direction {
             Direction::Egress => (&mut flow.to, counts.reply_packets > 0),
-            Direction::Ingress => (&mut flow.from, true),
+            Direction::Ingress => (&mut flow.from, counts.packets > 0),
         };
         if peer.namespace.as_deref().is_none_or(|own| own == namespace) {
             continue;
@@ -120,6 +120,14 @@ mod tests {
             assert_eq!(String::from_iter(ends), expected);
             assert!(!json!(records).to_string().contains(r#""of":"bank""#));
         }
+    }
+
+    #[test]
+    fn reply_to_a_silent_client_does_not_name_it() {
+        let mut records = vec![record("ingress", "bank", "shop", 1)];
+        records[0].counts.packets = 0;
+        keep_flows("shop", &mut records);
+        assert_eq!(*records[0].flow.from, Peer::others());
     }
 
     #[test]
