@@ -127,6 +127,12 @@ pub struct SweptMaps {
     pub snat_in: Entries<FlowKey, FlowEntry>,
     /// `snat_out`.
     pub snat_out: Entries<FlowKey, FlowEntry>,
+    /// `replies`.
+    pub replies: Entries<FlowKey, FlowEntry>,
+    /// `newcomers`.
+    pub newcomers: Entries<FlowKey, FlowEntry>,
+    /// `policy_flows`.
+    pub policy_flows: Entries<FlowKey, PolicyFlow>,
 }
 
 /// The maps through which the programs report flow events.

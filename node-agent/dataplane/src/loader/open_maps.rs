@@ -92,6 +92,9 @@ impl Tables {
             origins: entries(ebpf, maps::SOCKET_ORIGINS)?,
             snat_in: entries(ebpf, maps::SNAT_IN)?,
             snat_out: entries(ebpf, maps::SNAT_OUT)?,
+            replies: entries(ebpf, maps::REPLIES)?,
+            newcomers: entries(ebpf, maps::NEWCOMERS)?,
+            policy_flows: entries(ebpf, maps::POLICY_FLOWS)?,
         };
         Ok(Self {
             swept,

@@ -6,6 +6,7 @@
 //! each backend's connections, and finds the entries that settling tables still wait for
 //! ([`fairlead_plan::tables::moving`]).
 
+mod inherited;
 mod masqueraded;
 
 use std::collections::HashMap;

@@ -43,6 +43,7 @@ pub(crate) async fn connect(
     subnet: &Subnet,
 ) -> Result<PodLink, Error> {
     let pod = pods.prepare(uid, netns, subnet).await?;
+    forget_inherited_flows(state, &pod).await?;
     {
         // Attach the programs before the link is up, so that they check the pod's first packet.
         let mut state = lock(state);
@@ -62,4 +63,20 @@ pub(crate) async fn connect(
     follow_limits(pods, state).await;
     pods.raise(&pod).await?;
     Ok(pod)
+}
+
+/// Removes the flows of earlier pods with the same addresses. A pod that is connected already keeps its own.
+async fn forget_inherited_flows(state: &Mutex<State>, pod: &PodLink) -> Result<(), Error> {
+    let maps = {
+        let state = lock(state);
+        let connected = &state.observed.policies.pods;
+        if connected.values().any(|known| known.uid == pod.uid) {
+            return Ok(());
+        }
+        state.loaded.tables.swept.clone()
+    };
+    let places = Vec::from_iter(PodEntries::from(pod).places());
+    let forgetting = tokio::task::spawn_blocking(move || maps.forget_flows_of(&places));
+    let forgotten = forgetting.await.map_err(|_| Error::Panicked)?;
+    forgotten.map_err(Error::Sweep)
 }

@@ -6,7 +6,8 @@ use fairlead_dataplane_common::masquerade::{
     FLOW_ENDED_BY_CLIENT, FLOW_ENDED_BY_SERVER, FLOW_UNREPLIED,
 };
 use fairlead_dataplane_common::{
-    Address, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_OPENING, FlowEntry, TrackEntry,
+    Address, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_ESTABLISHED, FLOW_OPENING, FlowEntry, PolicyFlow,
+    TrackEntry,
 };
 use fairlead_plan::desired::{Changes, Desired};
 use fairlead_plan::examples::{own, state};
@@ -389,4 +390,44 @@ fn masqueraded_flow_goes_with_its_end_and_not_for_its_silence() {
     }
     let left = fixture.tables.snat_in.keys().count();
     assert_eq!(left, cases.iter().filter(|(.., stays)| *stays).count());
+}
+
+#[test]
+fn new_pod_inherits_no_flow_of_its_address() {
+    let Some(fixture) = Fixture::new(state()) else {
+        return;
+    };
+    let maps = &fixture.tables.swept;
+    let own = flow(0).source;
+    let neighbour = Address::from(IpAddr::from([198, 18, 0, 11]));
+    // The VPC and the address of a flow's pod, and whether the flow stays.
+    let cases = [(7, own, false), (0, own, true), (7, neighbour, true)];
+    let of_senders = [&maps.replies, &maps.newcomers, &maps.snat_out];
+    let sent = |vpc: u32, source: Address| FlowKey {
+        source,
+        vpc,
+        ..flow(5_000)
+    };
+    for (port, (vpc, address, _)) in (61_000..).zip(cases) {
+        let key = sent(vpc, address);
+        for map in of_senders {
+            map.add(&key, &FlowEntry::default()).unwrap();
+        }
+        maps.policy_flows.add(&key, &PolicyFlow::default()).unwrap();
+        let back = FlowEntry {
+            address,
+            backend: vpc,
+            ..FlowEntry::default()
+        };
+        maps.snat_in.add(&flow(port), &back).unwrap();
+    }
+    maps.forget_flows_of(&[(7, own)]).unwrap();
+    for (port, (vpc, address, stays)) in (61_000..).zip(cases) {
+        let key = sent(vpc, address);
+        for map in of_senders {
+            assert_eq!(map.get(&key).unwrap().is_some(), stays, "{key:?}");
+        }
+        assert_eq!(maps.policy_flows.get(&key).unwrap().is_some(), stays);
+        assert_eq!(maps.snat_in.get(&flow(port)).unwrap().is_some(), stays);
+    }
 }
