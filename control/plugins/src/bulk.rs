@@ -31,9 +31,11 @@ enum Unit {
     IngressKeyBytes,
     /// The hosts of an Ingress's rules, and its aliases.
     IngressHosts,
+    /// The lengths of the values of a Service's annotations below `net.fairlead.io/`.
+    ServiceSettingBytes,
 }
 
-const LIMITS: [(Unit, usize); 33] = [
+const LIMITS: [(Unit, usize); 34] = [
     (Unit::Items("containers"), 100),
     (Unit::Items("initContainers"), 100),
     (Unit::Items("ephemeralContainers"), 100),
@@ -73,6 +75,8 @@ const LIMITS: [(Unit, usize); 33] = [
     (Unit::IngressKeyBytes, 4 << 10),
     // Admission and the compilers register the claims to all hosts, before any budget applies.
     (Unit::IngressHosts, 256),
+    // The leader reads them for each backend of each port of a Gateway. Each port has a copy of the health check.
+    (Unit::ServiceSettingBytes, 4 << 10),
     (Unit::NameBytes, 512),
     (Unit::AnyItems, 2_048),
     (Unit::AllValues, 20_000),
@@ -131,6 +135,7 @@ impl<'a> Measure<'a> {
     fn of(write: &Write<'_>, object: &'a Value) -> Self {
         let has_data = matches!(write.kind(), ("", "configmaps" | "secrets"));
         let is_ingress = matches!(write.kind(), ("networking.k8s.io", "ingresses"));
+        let is_service = matches!(write.kind(), ("", "services"));
         let (mut measure, mut values) = (Self::default(), 0);
         for (key, member) in object.as_object().into_iter().flatten() {
             if key == "status" && write.resource.has_status() {
@@ -149,8 +154,10 @@ impl<'a> Measure<'a> {
                 Unit::NameBytes => *amount = metadata::name(object).len(),
                 Unit::IngressKeyBytes if is_ingress => *amount = annotation_key_bytes(object),
                 Unit::IngressHosts if is_ingress => *amount = hosts(object),
+                Unit::ServiceSettingBytes if is_service => *amount = setting_bytes(object),
                 Unit::IngressKeyBytes
                 | Unit::IngressHosts
+                | Unit::ServiceSettingBytes
                 | Unit::AnyItems
                 | Unit::Items(_)
                 | Unit::Values(_)
@@ -238,6 +245,9 @@ impl<'a> Measure<'a> {
             Unit::IngressHosts => format!(
                 "a tenant's Ingress may have {most} hosts in spec.rules and server-alias together, and this one has {amount}: split it, or use a wildcard"
             ),
+            Unit::ServiceSettingBytes => format!(
+                "metadata.annotations: a tenant's Service may have {most} bytes in the values of all annotations below {GROUP}/, and this one has {amount}: shorten them"
+            ),
         }
     }
 }
@@ -245,6 +255,14 @@ impl<'a> Measure<'a> {
 fn annotation_key_bytes(object: &Value) -> usize {
     let annotations = object["metadata"]["annotations"].as_object();
     annotations.map_or(0, |all| all.keys().map(String::len).sum())
+}
+
+fn setting_bytes(service: &Value) -> usize {
+    let annotations = service["metadata"]["annotations"].as_object();
+    let all = annotations.into_iter().flatten();
+    let own = all.filter(|(key, _)| key.starts_with(GROUP));
+    own.map(|(_, value)| value.as_str().map_or(0, str::len))
+        .sum()
 }
 
 fn hosts(ingress: &Value) -> usize {
@@ -353,6 +371,30 @@ mod tests {
                 refusal(Standing::Tenant, ("batch", "jobs"), None, &object),
                 ""
             );
+        }
+    }
+
+    #[test]
+    fn service_has_short_settings() {
+        let services = ("", "services");
+        for (bytes, expected) in [
+            (2048, ""),
+            (
+                2049,
+                "metadata.annotations: a tenant's Service may have 4096 bytes",
+            ),
+        ] {
+            let text = "x".repeat(bytes);
+            let object = json!({"metadata": {"annotations": {
+                "net.fairlead.io/health-check": text,
+                "net.fairlead.io/weights": text,
+                "example.com/note": text,
+            }}});
+            let found = refusal(Standing::Tenant, services, None, &object);
+            assert!(found.starts_with(expected), "{found}");
+            assert_eq!(found.is_empty(), expected.is_empty(), "{found}");
+            assert_eq!(refusal(Standing::Separated, services, None, &object), "");
+            assert_eq!(refusal(Standing::Tenant, ("", "pods"), None, &object), "");
         }
     }
 

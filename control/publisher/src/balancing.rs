@@ -6,6 +6,7 @@ use fairlead_api::balancing::{
     self, Balancing, Percents, Weights, percents_of_slice, weights_of_slice,
 };
 use fairlead_proto_node::{self as node, BackendState};
+use ipnetwork::IpNetwork;
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
     discovery::v1::EndpointSlice,
@@ -14,6 +15,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 /// The annotation that held source ranges before they had a field.
 const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+/// The longest text of an IPv6 address, and `/128`.
+const RANGE_BYTES_MAX: usize = 49;
 
 /// Whether the Service leaves its traffic to another proxy. It still has its DNS names.
 pub(crate) fn has_other_proxy(service: &Service) -> bool {
@@ -154,9 +157,19 @@ pub(crate) fn source_ranges(service: &Service) -> Vec<String> {
     };
     ranges
         .into_iter()
-        .map(|range| range.trim().to_owned())
+        .map(|range| unpadded(range.trim()))
         .filter(|range| !range.is_empty())
         .collect()
+}
+
+/// The API admits any number of zeros before a prefix's length, and each port and each listener gets a copy of the text.
+fn unpadded(range: &str) -> String {
+    if range.len() > RANGE_BYTES_MAX
+        && let Ok(parsed) = range.parse::<IpNetwork>()
+    {
+        return parsed.to_string();
+    }
+    range.to_owned()
 }
 
 fn number(given: Option<i32>) -> u32 {
@@ -246,6 +259,18 @@ mod tests {
             ),
         ] {
             assert_eq!(source_ranges(&service(annotations.clone(), spec)), expected);
+        }
+    }
+
+    #[test]
+    fn padded_source_range_loses_its_zeros() {
+        let zeros = "0".repeat(1_000);
+        let padded = [format!("10.0.0.0/{zeros}8"), format!("fd00::/+{zeros}8")];
+        for given in [
+            service(json!({}), json!({"loadBalancerSourceRanges": padded})),
+            service(json!({SOURCE_RANGES: padded.join(",")}), json!({})),
+        ] {
+            assert_eq!(source_ranges(&given), ["10.0.0.0/8", "fd00::/8"]);
         }
     }
 
