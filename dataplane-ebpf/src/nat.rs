@@ -25,7 +25,7 @@ use fairlead_dataplane_common::{CONFIG_SERVERS_GATEWAY, Config, DropReason, Flow
 
 pub use self::established::{NEEDS_SLOW_PATH, fast_reply_xdp, fast_request_xdp, may_use_fast_path};
 pub use self::reply::{reply_skb, reply_xdp};
-pub use self::request::{send_skb, send_xdp};
+pub use self::request::{accept_outside_client, send_skb, send_xdp};
 use crate::pick::Pick;
 use crate::scratch::translation::Translation;
 use crate::vlan::Tags;

@@ -22,8 +22,8 @@ use crate::parse::{Family, HEADERS};
 use crate::stage::{Next, Stage};
 use crate::vlan::{self, Outer};
 use crate::{
-    border, config, decap, echo, encap, host, offer, options, pick, pod_service, policy, probe,
-    receiver, reply, search, second_chance, shortcut, snat,
+    border, config, decap, echo, encap, host, nat, offer, options, pick, pod_service, policy,
+    probe, receiver, reply, search, second_chance, shortcut, snat,
 };
 
 /// The most header bytes that are read on ingress, including outer headers.
@@ -99,7 +99,17 @@ fn route(skb: *mut __sk_buff, is_pod_frame: bool) -> Result<Next, Refusal> {
         next = classify::without_service(skb).unpack_skb()?;
     }
     if next.is(Stage::Forward) {
-        next = balance::send_to_backend(skb).unpack_skb_refusal()?;
+        next = forward(skb)?;
+    }
+    Ok(next)
+}
+
+/// Runs [`Stage::Forward`] for an unencapsulated packet.
+#[inline(always)]
+fn forward(skb: *mut __sk_buff) -> Result<Next, Refusal> {
+    let next = balance::send_to_backend(skb).unpack_skb_refusal()?;
+    if next.is(Stage::NatRequest) {
+        nat::accept_outside_client()?;
     }
     Ok(next)
 }
@@ -150,7 +160,7 @@ pub(crate) fn track(ctx: &TcContext, mut next: Next) -> Result<Next, Refusal> {
     } else if next.is(Stage::Resolve) {
         next = pick::resolve_saved()?;
         if next.is(Stage::Forward) {
-            next = balance::send_to_backend(skb).unpack_skb_refusal()?;
+            next = forward(skb)?;
         }
     }
     if next.is(Stage::Deliver) {

@@ -12,7 +12,7 @@ use crate::packed::{Pack, Packed, Unpack};
 use crate::scratch::translation::Translation;
 use crate::stage::{FORWARDED, Next, Stage, XDP_TOO_BIG};
 use crate::vlan::{self, Outer, Tags};
-use crate::{config, inter_node, kernel, lookup, parse, server};
+use crate::{config, inter_node, kernel, lookup, parse, server, wireguard};
 
 /// Translates and sends a request for a remote pod or a real server whose neighbour is resolved.
 /// Returns an action, or [`XDP_TOO_BIG`] plus the length that would fit.
@@ -20,12 +20,37 @@ use crate::{config, inter_node, kernel, lookup, parse, server};
 /// The steps run in sequence, because nested calls would exceed the stack limit.
 #[inline(always)]
 pub fn send_xdp(ctx: &XdpContext) -> Result<u32, DropReason> {
+    accept_outside_client()?;
     let too_big = assign_port(ctx.ctx).unpack()?;
     if too_big != 0 {
         return Ok(too_big);
     }
     change::translate(ctx.ctx).unpack()?;
     transmit_xdp(ctx)
+}
+
+/// Fails if encryption is in force, and the saved request, which came unencapsulated, names a pod as the client of this
+/// node's address. Anybody can forge its replies, and the pod's policies would take them for the node's own packets.
+#[inline(always)]
+pub fn accept_outside_client() -> Result<(), DropReason> {
+    match is_posing() {
+        0 => Ok(()),
+        _ => Err(DropReason::NotEncrypted),
+    }
+}
+
+#[inline(never)]
+#[unsafe(export_name = "nat_is_posing")]
+extern "C" fn is_posing() -> u32 {
+    let (Ok(config), Ok(translation)) = (config::get(), translation()) else {
+        return 0;
+    };
+    let flow = &translation.old;
+    // A pod's own packet for a VIP or a secondary address may travel in plain.
+    if wireguard::accept_plain(config).is_ok() || !config.is_own(&flow.destination) {
+        return 0;
+    }
+    u32::from(lookup::route(0, flow.source).is_some_and(|route| route.is_inside()))
 }
 
 /// Sends a translated request to the backend's node or to the real server.

@@ -7,9 +7,10 @@ use std::net::Ipv4Addr;
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, TCP, VXLAN_PORT};
 use fairlead_dataplane_common::{
-    BackendEntry, CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, HOP_USED, LUT_MOVING,
-    LoadEntry, NextHop, NodeEntry, ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_PODS, ROUTE_SERVICES,
-    RouteEntry, RouteKey, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK, SourceRangeKey, mac,
+    BackendEntry, CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, FRONTEND_EXTERNAL,
+    FRONTEND_NODE_PORT, FrontendKey, HOP_USED, LUT_MOVING, LoadEntry, NextHop, NodeEntry,
+    ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_PODS, ROUTE_SERVICES, RouteEntry, RouteKey,
+    SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK, SourceRangeKey, mac,
 };
 use packet_tests::frame::{
     ACK, NETWORK, OWN_MAC, SYN, TRANSPORT, ends, fix_ip, ipv4, tcp, tcp_with_options, udp, vxlan,
@@ -306,6 +307,44 @@ fn node_cannot_give_a_tenants_backend_as_its_own_frontend() {
         let frame = from_node_2(mac::of_backend(131), &inner);
         let outcome = world.run_marked(DECRYPTED_MARK, IN, &frame);
         assert_eq!(outcome.verdict, Verdict::Drop(reason), "to {to}");
+    }
+}
+
+#[test]
+fn bare_client_of_a_node_port_with_nat_cannot_pose_as_a_pod() {
+    const PORT: u16 = 30_080;
+    let Some(mut world) = world() else { return };
+    let server = (Ipv4Addr::new(198, 18, 0, 200), 9000);
+    world.add_server(21, server.into(), Some([2, 0, 0, 0, 0, 0xc8]));
+    let slot = world.add_service(TCP, PORT, &[21]);
+    world.set_flags(slot, SERVICE_NAT);
+    let key = FrontendKey::new(0, NODE_1.into(), TCP, PORT.to_be());
+    world.add_frontend(key, slot, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT);
+    for (port, flags) in [(5000, CONFIG_ENCRYPTION), (5001, IN_FORCE)] {
+        encrypt(&mut world, flags, DEVICE);
+        let request = |from, to| tcp((from, port), (to, PORT), SYN, b"");
+        for (from, to, poses) in [
+            (POD_1, NODE_1, true),
+            (POD_2, NODE_1, true),
+            (POD_2, VIP, false),
+            (NODE_2, NODE_1, false),
+            (CLIENT, NODE_1, false),
+        ] {
+            for (program, sent) in [(XDP, Verdict::Transmit), (IN, Verdict::Redirect)] {
+                let expected = if poses && flags == IN_FORCE {
+                    Verdict::Drop(DropReason::NotEncrypted)
+                } else {
+                    sent
+                };
+                let outcome = world.run(program, &request(from, to));
+                assert_eq!(outcome.verdict, expected, "{program}: from {from} to {to}");
+            }
+        }
+        let local = world.run(FROM_POD, &request(POD_1, NODE_1));
+        assert_eq!(local.verdict, Verdict::Redirect);
+        let tunnelled = from_node_2(mac::of_node(1), &request(POD_2, NODE_1));
+        let remote = world.run_marked(DECRYPTED_MARK, IN, &tunnelled);
+        assert_eq!(remote.verdict, Verdict::Redirect);
     }
 }
 
