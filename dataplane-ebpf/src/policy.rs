@@ -34,6 +34,7 @@ use fairlead_dataplane_common::{
 };
 
 use crate::frame::{Frame, is_forwarded, pull};
+use crate::header::Tcp;
 use crate::maps::{
     BACKENDS, IDENTITIES, NEWCOMERS, POLICIES, POLICY_BLOCKS, POLICY_COUNTS, POLICY_FLOWS, REPLIES,
     SUBJECTS,
@@ -67,6 +68,9 @@ const MIDWAY: u32 = 16;
 const MAY_PICK: u32 = 32;
 /// The flow has an entry of an earlier revision.
 const KNOWN: u32 = 64;
+/// With [`MIDWAY`]: the segment does not show that the pod has such a connection, because the pod receives it, or it
+/// is a reset. An entry with the pod as the client would later let a SYN cookie past the rules for ingress.
+const STRAY: u32 = 128;
 /// The bits that hold the slot of that backend.
 const BACKEND: u32 = u32::MAX << BEGUN_AT_SHIFT;
 
@@ -326,6 +330,9 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
                 && packet.flow.destination_port_be != 0 =>
         {
             request |= MIDWAY;
+            if subject_id != SUBJECT_NODE && (!sends || packet.tcp_flags & Tcp::RST != 0) {
+                request |= STRAY;
+            }
             packet.flow
         }
         _ => packet.flow,
@@ -450,7 +457,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
             return Err(reason);
         }
     }
-    if request & RECORD != 0 {
+    if request & RECORD != 0 && (request & STRAY == 0 || begun_by == BEGUN_BY_PEER) {
         record_flow(Some(&raw const subject), begun_by | request & BACKEND, tag)?;
     }
     Ok(Next::PASS)

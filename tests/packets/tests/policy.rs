@@ -18,7 +18,7 @@ use fairlead_dataplane_common::{
     SUBJECT_ISOLATED_INGRESS, SUBJECT_NODE, SubjectEntry, identity_words, mac, protocol,
 };
 use packet_tests::fragments::split;
-use packet_tests::frame::{ACK, SYN, echo, icmp_error, tcp, udp, vxlan};
+use packet_tests::frame::{ACK, RST, SYN, echo, icmp_error, tcp, udp, vxlan};
 use packet_tests::{
     CLIENT, CLIENT_V6, NODE_1, NODE_2, POD_1, POD_1_V6, POD_2, POD_2_V6, VIP, VIP_V6, Verdict,
     World, frame_v6,
@@ -354,6 +354,33 @@ fn errors_and_fragments_go_with_the_flow_they_belong_to() {
     }
 }
 
+/// Isolates a pod in which nothing listens.
+fn isolate_without_listeners(world: &mut World) {
+    isolate(world, SUBJECT_ISOLATED_INGRESS, 1);
+    let mut subject = world.tables.subjects.get(&VETH, 0).unwrap();
+    // No namespace has this id.
+    subject.namespace = 1_000_000;
+    world.tables.subjects.insert(VETH, subject, 0).unwrap();
+}
+
+#[test]
+fn stray_segment_and_its_reset_leave_no_entry() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    isolate_without_listeners(&mut world);
+    let stray = from_pod_2(&tcp((POD_2, 5000), (POD_1, 8080), ACK, b""));
+    let own = |port, flags| tcp((POD_1, port), (POD_2, 5000), flags, b"");
+    for (what, program, frame, entries) in [
+        ("a stray segment", IN, stray, 0),
+        ("its reset", FROM_POD, own(8080, RST), 0),
+        ("an older connection", FROM_POD, own(6000, ACK), 1),
+    ] {
+        assert_eq!(world.run(program, &frame).verdict, Redirect, "{what}");
+        assert_eq!(world.tables.policy_flows.keys().count(), entries, "{what}");
+    }
+}
+
 #[test]
 fn stray_segment_lets_no_syn_past_the_rules() {
     use packet_tests::frame::{NETWORK, TRANSPORT, ipv4};
@@ -361,11 +388,8 @@ fn stray_segment_lets_no_syn_past_the_rules() {
     let Some(mut world) = World::open() else {
         return;
     };
-    isolate(&mut world, SUBJECT_ISOLATED_INGRESS, 1);
-    let mut subject = world.tables.subjects.get(&VETH, 0).unwrap();
-    // No namespace has this id, so nothing listens there.
-    subject.namespace = 1_000_000;
-    world.tables.subjects.insert(VETH, subject, 0).unwrap();
+    isolate_without_listeners(&mut world);
+    let own = tcp((POD_1, 8080), (POD_2, 5000), ACK, b"");
     let stray = |from, to| from_pod_2(&tcp((POD_2, from), (POD_1, to), ACK, b""));
     let long = |flags| tcp((POD_2, 5000), (POD_1, 8080), flags, &[7; 1_200]);
     let fragment = |flags| from_pod_2(&split(&long(flags), 9)[0]);
@@ -378,6 +402,7 @@ fn stray_segment_lets_no_syn_past_the_rules() {
         &mut world,
         &[
             ("a stray segment", IN, stray(5000, 8080), Redirect),
+            ("the pod's own", FROM_POD, own, Redirect),
             ("a fragment", IN, fragment(ACK), Redirect),
             ("a SYN", IN, from_pod_2(&syn), Drop(PolicyIngress)),
             ("in pieces", IN, fragment(SYN), Drop(DropReason::Malformed)),
