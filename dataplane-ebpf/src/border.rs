@@ -4,8 +4,8 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    Address, CONFIG_TRANSLATED, DropReason, EndpointKey, FRONTEND_TRANSLATED, FlowKey,
-    ROUTE_NODE_HOST, VPC_MASQUERADE,
+    Address, CONFIG_ENCRYPTION, CONFIG_TRANSLATED, DropReason, EndpointKey, FRONTEND_ANNOUNCED,
+    FRONTEND_TRANSLATED, FlowKey, ROUTE_NODE_HOST, VPC_MASQUERADE, is_alias_or_leg,
 };
 
 use crate::frame::Frame;
@@ -13,7 +13,7 @@ use crate::maps::{FLOATING, VPCS};
 use crate::packed::{Pack, Packed};
 use crate::rewrite::{self, End};
 use crate::stage::{Next, Stage};
-use crate::{config, decap, kernel, lookup, node_port, parse, receiver, scratch, snat};
+use crate::{config, decap, kernel, lookup, node_port, parse, receiver, scratch, snat, wireguard};
 
 /// Chooses the stage for a pod's packet whose destination is outside its VPC. Reads the saved flow.
 #[inline(never)]
@@ -94,7 +94,8 @@ fn try_send_to_uplink(ctx: &TcContext) -> Result<Next, DropReason> {
     let config = config::get()?;
     let uplink = config.uplink_ifindex;
     let destination = scratch::current_flow()?.destination;
-    if !config.is_own(&destination) && !lookup::is_announced(config, destination) {
+    let flags = lookup::address_flags(config, destination);
+    if !config.is_own(&destination) && flags & FRONTEND_ANNOUNCED == 0 {
         return Ok(kernel::redirect_by_route(snat::uplink_for(
             ctx,
             config,
@@ -103,9 +104,43 @@ fn try_send_to_uplink(ctx: &TcContext) -> Result<Next, DropReason> {
     }
     // This node owns or announces the destination, so no neighbour would take the packet. Inject it
     // at the uplink's ingress.
+    if flags & FRONTEND_TRANSLATED != 0 {
+        // `check_source` takes the mark off again.
+        wireguard::mark_own(ctx, config);
+    }
     let entry = lookup::uplink(uplink).ok_or(DropReason::NoRoute)?;
     ctx.set_macs(entry.mac, entry.mac)?;
     Ok(kernel::redirect_to_ingress(uplink))
+}
+
+/// Fails if encryption is in force, and a packet from the wire for a floating address poses as this node or as a part
+/// of the pod's VPC. Other nodes' addresses pass, because their pods' masqueraded packets have them.
+///
+/// It is separate from [`enter_vpc`], so that their stack frames do not add up.
+#[inline(never)]
+#[unsafe(export_name = "border_check_source")]
+pub extern "C" fn check_source(skb: *mut __sk_buff) -> Packed {
+    try_check_source(&TcContext::new(skb)).pack()
+}
+
+#[inline(always)]
+fn try_check_source(ctx: &TcContext) -> Result<Next, DropReason> {
+    let config = config::get()?;
+    if config.more_flags & CONFIG_ENCRYPTION == 0 {
+        return Ok(Next::PASS);
+    }
+    let packet = &parse::of(ctx, 0)?;
+    let flow = &packet.flow;
+    if lookup::address_flags(config, flow.destination) & FRONTEND_TRANSLATED != 0
+        && let Err(reason) = wireguard::accept_marked(ctx, config)
+        && let Some(pod) = floating(flow.destination, 0)
+        && (config.is_own(&flow.source)
+            || is_alias_or_leg(&flow.source)
+            || lookup::route(pod.vpc, flow.source).is_some_and(|route| route.is_inside()))
+    {
+        return Err(reason);
+    }
+    Ok(Next::PASS)
 }
 
 /// Takes a packet from the outside if it is for a floating address or a NAT gateway.

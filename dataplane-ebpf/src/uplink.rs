@@ -78,6 +78,7 @@ fn route(skb: *mut __sk_buff, is_pod_frame: bool) -> Result<Next, Refusal> {
         next = decap::strip_foreign_skb(skb).unpack_skb()?;
     }
     if next.is(Stage::FindFlow) && config::get()?.has(CONFIG_TRANSLATED) {
+        border::check_source(skb).unpack()?;
         next = border::enter_vpc(skb).unpack_skb()?;
     }
     if next.is(Stage::FindFlow) {

@@ -7,10 +7,11 @@ use std::net::Ipv4Addr;
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::protocol::{DECRYPTED_MARK, TCP, VXLAN_PORT};
 use fairlead_dataplane_common::{
-    BackendEntry, CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, DropReason, FRONTEND_EXTERNAL,
-    FRONTEND_NODE_PORT, FrontendKey, HOP_USED, LUT_MOVING, LoadEntry, NextHop, NodeEntry,
-    ROUTE_LOCAL, ROUTE_NEXT_HOPS, ROUTE_PODS, ROUTE_SERVICES, RouteEntry, RouteKey,
-    SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK, SourceRangeKey, mac,
+    BackendEntry, CONFIG_ENCRYPTED_ONLY, CONFIG_ENCRYPTION, CONFIG_TRANSLATED, DropReason,
+    EndpointKey, FRONTEND_ANNOUNCED, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FRONTEND_TRANSLATED,
+    FrontendKey, HOP_USED, LUT_MOVING, LoadEntry, NextHop, NodeEntry, ROUTE_LOCAL, ROUTE_NEXT_HOPS,
+    ROUTE_PODS, ROUTE_SERVICES, RouteEntry, RouteKey, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_TRACK,
+    SourceRangeKey, mac,
 };
 use packet_tests::frame::{
     ACK, NETWORK, OWN_MAC, SYN, TRANSPORT, ends, fix_ip, ipv4, tcp, tcp_with_options, udp, vxlan,
@@ -345,6 +346,47 @@ fn bare_client_of_a_node_port_with_nat_cannot_pose_as_a_pod() {
         let tunnelled = from_node_2(mac::of_node(1), &request(POD_2, NODE_1));
         let remote = world.run_marked(DECRYPTED_MARK, IN, &tunnelled);
         assert_eq!(remote.verdict, Verdict::Redirect);
+    }
+}
+
+#[test]
+fn client_of_a_floating_address_cannot_pose_as_a_pod_or_this_node() {
+    const FLOATING: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 210);
+    let Some(mut world) = world() else { return };
+    let [outer, inner] = [FLOATING, POD_1].map(|address| EndpointKey {
+        address: address.into(),
+        vpc: 0,
+    });
+    world.tables.floating.insert(outer, inner, 0).unwrap();
+    let key = FrontendKey::of_address(0, FLOATING.into());
+    world.add_frontend(key, 0, FRONTEND_TRANSLATED | FRONTEND_ANNOUNCED);
+    let mut config = world.tables.config.get(&0, 0).unwrap();
+    config.flags |= CONFIG_TRANSLATED;
+    world.tables.config.set(0, config, 0).unwrap();
+    let request = |from| tcp((from, 5000), (FLOATING, 8080), SYN, b"");
+    for flags in [CONFIG_ENCRYPTION, IN_FORCE] {
+        encrypt(&mut world, flags, DEVICE);
+        for (from, poses) in [
+            (POD_2, true),
+            (NODE_1, true),
+            (Ipv4Addr::new(169, 254, 192, 1), true),
+            (NODE_2, false),
+            (CLIENT, false),
+        ] {
+            let expected = if poses && flags == IN_FORCE {
+                Verdict::Drop(DropReason::NotEncrypted)
+            } else {
+                Verdict::Redirect
+            };
+            let outcome = world.run(IN, &request(from));
+            assert_eq!(outcome.verdict, expected, "from {from}");
+        }
+        // The node's own packet leaves, and comes back with the mark.
+        let sent = world.run(OUT, &request(NODE_1));
+        assert_eq!(sent.verdict, Verdict::Redirect);
+        let injected = world.run_marked(DECRYPTED_MARK, IN, &sent.frame);
+        assert_eq!(injected.verdict, Verdict::Redirect);
+        assert_eq!(ends(&injected.frame).1, (POD_1, 8080));
     }
 }
 
