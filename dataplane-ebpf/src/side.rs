@@ -9,8 +9,8 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, Config, DropReason, FlowKey, ROUTE_OUTSIDE, Tail,
-    UPLINK_BARE, UPLINK_SIDE, UPLINK_STACKED, protocol,
+    CONFIG_ENCRYPTED_ONLY, CONFIG_NODE_GUARD, CONFIG_NODE_SUBJECT, Config, DropReason, FlowKey,
+    ROUTE_OUTSIDE, Tail, UPLINK_BARE, UPLINK_SIDE, UPLINK_STACKED, protocol,
 };
 
 use crate::frame::{
@@ -21,6 +21,7 @@ use crate::maps::NODE_ADDRESSES;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, HEADERS, Packet, Shape};
 use crate::stage::Next;
+use crate::vlan::{self, VLAN_ID};
 use crate::{
     config, decap, fragment, kernel, lookup, replication, reply, snat, source_probe, tail,
     wireguard,
@@ -34,10 +35,13 @@ const SENT: u32 = BY_STACK + 2;
 /// Handles a packet that a side interface has received.
 #[inline(always)]
 pub fn receive(ctx: &TcContext) -> Result<Next, DropReason> {
-    let Some(flags) = flags_for(ctx) else {
-        // The stack ignores a tag with the id 0.
-        // SAFETY: the context is the program's own.
-        if unsafe { (*ctx.skb.skb).vlan_present } != 0 {
+    vlan::refuse_hidden(ctx)?;
+    let skb = ctx.skb.skb;
+    // SAFETY: the context is the program's own.
+    let (is_tagged, id) = unsafe { ((*skb).vlan_present != 0, (*skb).vlan_tci & VLAN_ID) };
+    // The stack ignores a tag with the id 0.
+    let Some(flags) = flags_for(ctx, is_tagged && id != 0) else {
+        if is_tagged {
             replication::accept(ctx, false)?;
         }
         return Ok(Next::PASS);
@@ -59,7 +63,9 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if index == SENT {
         return Ok(Next::PASS);
     }
-    let Some(flags) = flags_for(ctx) else {
+    // SAFETY: the context is the program's own.
+    let is_tagged = unsafe { (*ctx.skb.skb).vlan_present != 0 };
+    let Some(flags) = flags_for(ctx, is_tagged) else {
         return Ok(Next::PASS);
     };
     if flags & UPLINK_BARE != 0 {
@@ -86,13 +92,12 @@ pub fn finish(ctx: &TcContext, next: Next) -> Next {
     kernel::redirect(ctx.ifindex())
 }
 
-/// The interface's flags, if it is listed and the packet is plain IP. A tagged frame is left to its VLAN's interface.
+/// The interface's flags, if it is listed and the packet is plain IP. A VLAN's frame is left to that VLAN's interface.
 #[inline(always)]
-fn flags_for(ctx: &TcContext) -> Option<u16> {
-    let skb = ctx.skb.skb;
+fn flags_for(ctx: &TcContext, is_of_vlan: bool) -> Option<u16> {
     // SAFETY: the context is the program's own.
-    let (ethertype_be, is_tagged) = unsafe { ((*skb).protocol as u16, (*skb).vlan_present != 0) };
-    if is_tagged || Family::of(ethertype_be).is_none() {
+    let ethertype_be = unsafe { (*ctx.skb.skb).protocol as u16 };
+    if is_of_vlan || Family::of(ethertype_be).is_none() {
         return None;
     }
     Some(lookup::uplink(ctx.ifindex())?.flags)
@@ -123,7 +128,9 @@ fn try_concerns_received(ctx: &TcContext, flags: u32) -> Result<bool, DropReason
     if is_pod_frame(ctx)? || is_dr_frame(ctx)? {
         // A random address may look like a mark. The stack gets such a frame, unless it would bypass a check.
         let config = config::get()?;
-        if config.has(CONFIG_NODE_SUBJECT) || config.more_flags & CONFIG_NODE_GUARD != 0 {
+        if config.has(CONFIG_NODE_SUBJECT)
+            || config.more_flags & (CONFIG_NODE_GUARD | CONFIG_ENCRYPTED_ONLY) != 0
+        {
             return Err(DropReason::UnknownPeer);
         }
         return Ok(false);

@@ -223,7 +223,7 @@ pub fn pop(skb: *mut __sk_buff) -> Outer {
     Outer(Outer::IS_SOME | u64::from(ethertype_be) << 16 | u64::from(tag))
 }
 
-/// Fails if a frame has a third tag after [`pop`], and its second has the id 0. The stack would remove such tags
+/// Fails if the tag in the skb's metadata has the id 0, and the frame has a further one. The stack would remove such tags
 /// without running a program again, and take a packet that none has checked.
 #[inline(always)]
 pub fn refuse_hidden(ctx: &TcContext) -> Result<(), DropReason> {

@@ -44,6 +44,7 @@ mod second_chance;
 mod server_fragments;
 mod servers;
 mod shortcuts;
+mod side;
 mod sockets;
 mod source_ranges;
 mod trace;
