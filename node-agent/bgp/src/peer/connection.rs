@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use socket2::{Protocol, Type};
+use socket2::{Protocol, TcpKeepalive, Type};
 
 use super::READS_MAX;
 use crate::{
@@ -17,12 +17,18 @@ use crate::{
 
 /// A router that takes no byte for this long loses its session, since it may be missing withdrawals (RFC 9687).
 const SEND_WAIT: Duration = Duration::from_secs(480);
+/// A router may choose the hold time 0, and then only these probes notice its loss. The connection ends if one is
+/// answered by a reset, or none for [`SEND_WAIT`].
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(60))
+    .with_interval(Duration::from_secs(30));
 
 /// Begins to connect.
 pub(super) fn dial(terms: &Terms, router: SocketAddr) -> io::Result<TcpStream> {
     let socket = sys::socket(router.is_ipv6(), Type::STREAM, Protocol::TCP, hops(terms))?;
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_user_timeout(Some(SEND_WAIT))?;
+    socket.set_tcp_keepalive(&KEEPALIVE)?;
     if terms.has_ttl_security {
         sys::accept_only_link(&socket, router.is_ipv6())?;
     }
@@ -124,4 +130,31 @@ pub(super) fn flush(mut stream: &TcpStream, session: &mut Session) -> io::Result
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+
+    use bytes::Bytes;
+    use fairlead_proto_bgp::Peer;
+    use socket2::SockRef;
+
+    use super::*;
+    use crate::Config;
+
+    #[test]
+    fn silent_connection_is_probed_before_it_is_given_up() {
+        let router = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let peer = Peer {
+            address: Bytes::from_static(&[192, 0, 2, 1]),
+            local_as: 64_513,
+            ..Peer::default()
+        };
+        let config = Config::new(&peer, &[Bytes::from_static(&[192, 0, 2, 2])]).unwrap();
+        let stream = dial(&config.terms, router.local_addr().unwrap()).unwrap();
+        let socket = SockRef::from(&stream);
+        assert!(socket.keepalive().unwrap());
+        assert!(socket.tcp_keepalive_time().unwrap() < SEND_WAIT);
+    }
 }
