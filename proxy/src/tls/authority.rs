@@ -153,6 +153,23 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        let verified = self.verify_chain(leaf, intermediates, now);
+        // A client must not hide its revocation behind a tolerated fault, such as a missing intermediate.
+        if verified.as_ref().is_err_and(|error| self.tolerates(error))
+            && let Some(lists) = &self.revocations
+            && (lists.names(leaf) || intermediates.iter().any(|one| lists.names(one)))
+        {
+            return Err(CertificateError::Revoked.into());
+        }
+        verified
+    }
+
+    fn verify_chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
         if version1::Key::of(leaf).is_some() {
             let cause = OtherError(Arc::new(version1::Unsupported));
             return Err(CertificateError::Other(cause).into());

@@ -113,11 +113,7 @@ impl Revocations {
     ) -> Result<(), Error> {
         let chain = self.chain(leaf, intermediates, usage, now);
         let chain = chain.ok_or(CertificateError::UnknownRevocationStatus)?;
-        let is_revoked = |link: &Link| {
-            let list = self.lists.get(&link.issuer[..]);
-            list.is_some_and(|list| list.serials.contains(&link.serial[..]))
-        };
-        if chain.iter().any(is_revoked) {
+        if chain.iter().any(|link| self.is_revoked(link)) {
             return Err(CertificateError::Revoked.into());
         }
         let is_strict = |link: &Link| self.strict.contains(&link.subject[..]);
@@ -128,6 +124,16 @@ impl Revocations {
             return Err(CertificateError::Other(OtherError(Arc::new(unknown))).into());
         }
         Ok(())
+    }
+
+    /// Whether a list has the issuer and the serial number of a certificate, which need not be valid.
+    pub(super) fn names(&self, certificate: &CertificateDer<'_>) -> bool {
+        Link::of(certificate).is_some_and(|link| self.is_revoked(&link))
+    }
+
+    fn is_revoked(&self, link: &Link) -> bool {
+        let list = self.lists.get(&link.issuer[..]);
+        list.is_some_and(|list| list.serials.contains(&link.serial[..]))
     }
 
     /// The reason why some valid certificates are refused: an expired list, or an authority without one.

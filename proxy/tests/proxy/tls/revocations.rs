@@ -134,6 +134,21 @@ async fn each_certificate_of_a_chain_is_checked() {
 }
 
 #[tokio::test]
+async fn revoked_certificate_is_refused_without_its_intermediate() {
+    let (pod, root) = (Pod::start("a").await, Authority::new());
+    let middle = root.intermediate("middle", 5);
+    let mut proxy = start(&pod).await;
+    let asked = ClientAuthentication {
+        accepts_invalid: true,
+        ..asking(&[&root], &[root.list(&[]), middle.list(&[LOST])])
+    };
+    ask(&mut proxy, asked).await;
+    assert_eq!(verdict(&proxy, &middle.numbered(LOST)).await, "refused");
+    let told = verdict(&proxy, &middle.numbered(GOOD)).await;
+    assert!(told.starts_with("FAILED:"), "{told}");
+}
+
+#[tokio::test]
 async fn expired_or_missing_list_is_a_fault_and_refuses() {
     let (pod, ours) = (Pod::start("a").await, Authority::new());
     let other = (ours.intermediate("untrusted", 4)).intermediate("other", 5);
