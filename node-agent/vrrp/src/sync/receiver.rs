@@ -46,42 +46,96 @@ async fn listen(
     }
 }
 
-/// Serves the peer's newest connection.
+/// Serves the peer's newest connection that has proved the secret. Anybody on the segment can connect from its address.
 pub(super) async fn keep_receiving(
     peer: Peer,
-    mut connections: mpsc::Receiver<TcpStream>,
+    connections: mpsc::Receiver<TcpStream>,
     completions: watch::Sender<Completions>,
+) {
+    let (proven, channels) = mpsc::channel(1);
+    tokio::join!(
+        keep_proving(peer.address, peer.secret(), connections, proven),
+        keep_serving(&peer, channels, &completions),
+    );
+}
+
+/// Hands on each connection that proves the secret before a newer one arrives.
+async fn keep_proving(
+    address: IpAddr,
+    secret: Vec<u8>,
+    mut connections: mpsc::Receiver<TcpStream>,
+    proven: mpsc::Sender<Channel<TcpStream>>,
 ) {
     let mut warned = None;
     let mut next = connections.recv().await;
     while let Some(stream) = next {
-        let error = tokio::select! {
+        let proof = tokio::select! {
             newer = connections.recv() => {
                 next = newer;
                 continue;
             }
-            Err(error) = receive(&peer, stream, &completions) => error,
+            proof = prove(stream, &secret) => proof,
         };
-        let problem = error.to_string();
-        if error.kind() != io::ErrorKind::InvalidData {
-            warned = None;
-            tracing::info!(peer = %peer.address, problem, "the peer's flows have stopped");
-        } else if warned.replace(problem.clone()).as_ref() != Some(&problem) {
-            tracing::warn!(peer = %peer.address, problem, "the peer's flows are refused");
+        match proof {
+            Ok(channel) => {
+                warned = None;
+                let _ended = proven.send(channel).await;
+            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                warn_once(address, &error, &mut warned);
+            }
+            Err(error) => tracing::debug!(peer = %address, %error, "a connection proved no secret"),
         }
         next = connections.recv().await;
     }
 }
 
-async fn receive(
-    peer: &Peer,
-    stream: TcpStream,
-    completions: &watch::Sender<Completions>,
-) -> io::Result<Infallible> {
-    let secret = peer.secret();
-    let mut channel = timeout(SILENCE_MAX, Channel::open(stream, &secret, End::Receiver)).await??;
+async fn prove(stream: TcpStream, secret: &[u8]) -> io::Result<Channel<TcpStream>> {
+    let mut channel = timeout(SILENCE_MAX, Channel::open(stream, secret, End::Receiver)).await??;
     // The first frame only proves the secret.
     timeout(SILENCE_MAX, channel.receive()).await??;
+    Ok(channel)
+}
+
+async fn keep_serving(
+    peer: &Peer,
+    mut channels: mpsc::Receiver<Channel<TcpStream>>,
+    completions: &watch::Sender<Completions>,
+) {
+    let mut warned = None;
+    let mut next = channels.recv().await;
+    while let Some(channel) = next {
+        let error = tokio::select! {
+            newer = channels.recv() => {
+                next = newer;
+                continue;
+            }
+            Err(error) = receive(peer, channel, completions) => error,
+        };
+        if error.kind() == io::ErrorKind::InvalidData {
+            warn_once(peer.address, &error, &mut warned);
+        } else {
+            warned = None;
+            let problem = error.to_string();
+            tracing::info!(peer = %peer.address, problem, "the peer's flows have stopped");
+        }
+        next = channels.recv().await;
+    }
+}
+
+/// Logs a refusal, unless the previous one had the same cause.
+fn warn_once(address: IpAddr, error: &io::Error, warned: &mut Option<String>) {
+    let problem = error.to_string();
+    if warned.replace(problem.clone()).as_ref() != Some(&problem) {
+        tracing::warn!(peer = %address, problem, "the peer's flows are refused");
+    }
+}
+
+async fn receive(
+    peer: &Peer,
+    mut channel: Channel<TcpStream>,
+    completions: &watch::Sender<Completions>,
+) -> io::Result<Infallible> {
     tracing::info!(peer = %peer.address, "receiving the peer's flows");
     let (mut unknown, mut was_full) = (BTreeSet::new(), false);
     let mut asked_at = channel.ask_for_round().await?;
@@ -111,5 +165,38 @@ async fn receive(
         if skipped.without_space > 0 && !std::mem::replace(&mut was_full, true) {
             tracing::warn!(peer = %peer.address, "the peer's flows do not fit; give both the same node.flows");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Puts a new connection into `inbox`, and returns its sending end.
+    async fn dial(inbox: &mpsc::Sender<TcpStream>, secret: &[u8]) -> Channel<TcpStream> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let stream = TcpStream::connect(address).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        inbox.send(accepted).await.unwrap();
+        Channel::open(stream, secret, End::Sender).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_a_connection_with_the_secret_is_handed_on() {
+        let (inbox, connections) = mpsc::channel(1);
+        let (proven, mut channels) = mpsc::channel(1);
+        let (address, secret) = (IpAddr::from(Ipv4Addr::LOCALHOST), b"one".to_vec());
+        tokio::spawn(keep_proving(address, secret, connections, proven));
+        let _silent = dial(&inbox, b"two").await;
+        let mut stranger = dial(&inbox, b"two").await;
+        assert!(stranger.end_round().await.is_err());
+        assert!(channels.is_empty());
+
+        let mut peer = dial(&inbox, b"one").await;
+        peer.send(Vec::new()).await.unwrap();
+        peer.send(b"flows".to_vec()).await.unwrap();
+        let mut served = channels.recv().await.unwrap();
+        assert_eq!(served.receive().await.unwrap(), b"flows");
     }
 }
