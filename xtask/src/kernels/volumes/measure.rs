@@ -15,7 +15,7 @@ use crate::kernels::guest::DATA;
 const POOL_BYTES: u64 = 10 << 30;
 /// Of 4 KiB, in each turn.
 const WRITES: u32 = 100;
-/// Of each side, in each round. They are short and many, so that the agent's periodic work hits both sides alike.
+/// How often each side writes in a round. The turns are short and many, so that the agent's periodic work hits both sides alike.
 const TURNS: u32 = 6;
 /// The agent's options. By default, so small a file system would get blocks of 1 KiB.
 const MKFS: &str =
@@ -275,7 +275,7 @@ fn used_kib(site: &mut Site) -> Result<[f64; 2]> {
     Ok(least)
 }
 
-/// What is neither free nor caches files, by the lines of `meminfo` and `zoneinfo`.
+/// The used memory without the file cache, from the lines of `meminfo` and `zoneinfo`.
 fn uncached_kib(listed: &str) -> f64 {
     let sum = |label: &str| -> f64 {
         let values = listed

@@ -10,7 +10,7 @@ use crate::kernels::pods::{self, at_data, from_claim};
 /// How long a pod may take to start, or a volume to be made, changed or deleted.
 pub(super) const PATIENCE_S: u64 = 120;
 
-/// Of the repositories of [`backups`].
+/// The password of the repositories that [`backups`] uses.
 pub(super) const PASSWORD: &str = "open sesame";
 
 impl Site<'_> {
