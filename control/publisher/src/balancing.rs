@@ -162,8 +162,8 @@ pub(crate) fn source_ranges(service: &Service) -> Vec<String> {
         .collect()
 }
 
-/// The API admits any number of zeros before a prefix's length, and each port and each listener gets a copy of the text.
-fn unpadded(range: &str) -> String {
+/// The API admits any number of zeros before a prefix's length, and each port, listener or subject gets a copy of the text.
+pub(crate) fn unpadded(range: &str) -> String {
     if range.len() > RANGE_BYTES_MAX
         && let Ok(parsed) = range.parse::<IpNetwork>()
     {

@@ -6,7 +6,13 @@ use fairlead_api::{
 use fairlead_objects::{Cache, Object, ObjectName};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 
-use crate::set_aside::{Problem, SetAside};
+use crate::{
+    balancing::unpadded,
+    set_aside::{Problem, SetAside},
+};
+
+/// No pod's port has a longer name. Admission misses one in an annotation that writes its port as a list.
+const PORT_NAME_BYTES_MAX: usize = 15;
 
 /// Tells apart the policies of all kinds.
 pub(super) type Key = (&'static str, ObjectName);
@@ -46,12 +52,24 @@ impl Written {
         }
     }
 
+    /// The texts in its rules are short, because the limits on their copies only count them.
     pub(super) fn read(&self) -> Policy {
-        match self {
+        let mut policy = match self {
             Self::Network(policy) => Policy::from(&**policy),
             Self::Cluster(policy) => Policy::from(&**policy),
             Self::Node(policy) => Policy::from(&**policy),
-        }
+        };
+        policy.replace_rules(|_, mut rule| {
+            for block in &mut rule.blocks {
+                for range in block.except.iter_mut().chain([&mut block.cidr]) {
+                    *range = unpadded(range);
+                }
+            }
+            let names = &mut rule.named_ports;
+            names.retain(|(name, _)| name.len() <= PORT_NAME_BYTES_MAX);
+            vec![rule]
+        });
+        policy
     }
 
     pub(super) fn set_problem(&self, set_aside: &mut SetAside, problem: Problem) {

@@ -99,6 +99,24 @@ fn service_matches_its_backends_at_the_ports_that_the_rule_leaves_to_it() {
     }
 }
 
+#[test]
+fn long_texts_are_not_copied_into_rules() {
+    let zeros = "0".repeat(1000);
+    let (cidr, part) = (format!("10.0.0.0/{zeros}8"), format!("10.1.0.0/+{zeros}16"));
+    let peer = json!({ "ipBlock": { "cidr": cidr, "except": [part] } });
+    let ports = json!([{ "port": 80 }, ["TCP", "a".repeat(1000)]]);
+    let mut policy = own(&json!({ "egress": [{ "to": [peer], "ports": ports }] }).to_string());
+    policy["spec"]["ingress"] = json!([{ "from": [peer] }]);
+    let mut memory = Memory::default();
+    let rules = rules_of_x(&compiled(&cluster(&[policy]), &mut memory));
+    for rule in [&rules.ingress[0], &rules.egress[0]] {
+        assert_eq!(rule.blocks[0].cidr, "10.0.0.0/8");
+        assert_eq!(rule.blocks[0].except, ["10.1.0.0/16"]);
+    }
+    let kept = &memory.policies.values().next().unwrap().resolved.policy;
+    assert!(kept.rules(Direction::Egress)[0].named_ports.is_empty());
+}
+
 /// What the NetworkPolicies are told.
 fn problems(memory: &Memory) -> String {
     let mut set_aside = SetAside::default();
