@@ -9,6 +9,8 @@ use fairlead_api::quantity::Quantity;
 use fairlead_shim::PodCgroups;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 
+use crate::process_limit::enable_controller;
+
 /// The period of CPU quotas.
 pub(crate) const CPU_PERIOD_US: i64 = 100_000;
 /// The kernel refuses a smaller quota.
@@ -18,6 +20,8 @@ const SHARES_MIN: i64 = 2;
 const SHARES_MAX: i64 = 262_144;
 /// The beginning of the names of huge pages.
 const HUGE_PAGES: &str = "hugepages-";
+/// v1 shows an absent memory limit as a number above this.
+const CEILING_MAX: u64 = 1 << 62;
 
 /// What a group may use. `None` is unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +85,21 @@ impl Limits {
             quota_us: wider(self.quota_us, other.quota_us),
             memory_bytes: wider(self.memory_bytes, other.memory_bytes),
         }
+    }
+
+    /// Gives a pod's group each of these limits that it still lacks, whatever its usage. Makes the group if the runtime
+    /// has not. Call it before the first container starts, because [`Limit::write`] refuses a limit that the containers
+    /// have already passed. Blocks.
+    ///
+    /// # Errors
+    /// The group cannot be made or written.
+    pub fn impose(self, groups: &PodCgroups) -> io::Result<()> {
+        for limit in self.parts() {
+            if limit.ceiling() < i64::MAX {
+                limit.impose(groups)?;
+            }
+        }
+        Ok(())
     }
 
     /// Memory comes first: only its change can be refused for a reason that lasts.
@@ -240,6 +259,36 @@ impl Limit {
             None => Ok(()),
         }
     }
+
+    fn impose(self, groups: &PodCgroups) -> io::Result<()> {
+        let (controller, is_unified) = (self.resource(), groups.is_unified());
+        let is_offered = !is_unified || groups.has_unified(controller);
+        let Some(group) = groups.of_controller(controller).filter(|_| is_offered) else {
+            return Ok(());
+        };
+        let texts = files(self, !is_unified);
+        // A limit that the group has belongs to the resizes.
+        if (texts.last()).is_some_and(|(name, _)| has_ceiling(&group.join(name))) {
+            return Ok(());
+        }
+        if let Some(slice) = groups.slice() {
+            return crate::systemd::keep(slice, &properties(self));
+        }
+        fs::create_dir_all(&group)?;
+        if is_unified {
+            enable_controller(&group, controller)?;
+        }
+        for (name, text) in texts {
+            write_file(&group, name, &text)?;
+        }
+        Ok(())
+    }
+}
+
+fn has_ceiling(file: &Path) -> bool {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let most = text.split_whitespace().next().unwrap_or_default();
+    most.parse::<u64>().is_ok_and(|most| most < CEILING_MAX)
 }
 
 fn write_file(group: &Path, name: &str, text: &str) -> io::Result<()> {
@@ -251,6 +300,7 @@ fn write_file(group: &Path, name: &str, text: &str) -> io::Result<()> {
         .map_err(|error| io::Error::new(error.kind(), format!("{name} to {text}: {error}")))
 }
 
+/// The last file holds the ceiling.
 fn files(limit: Limit, is_legacy: bool) -> Vec<(&'static str, String)> {
     let unlimited = if is_legacy { "-1" } else { "max" };
     let text = |most: Option<i64>| most.map_or(unlimited.to_owned(), |most| most.to_string());
@@ -337,6 +387,51 @@ mod tests {
             refused.to_string(),
             "memory limit (3000) below current usage (4000)"
         );
+    }
+
+    #[test]
+    fn pods_group_gets_its_first_limits_whatever_its_usage() {
+        let node = tempfile::tempdir().unwrap();
+        let (root, group) = (node.path(), node.path().join("pod42"));
+        fs::create_dir(&group).unwrap();
+        fs::write(root.join("cgroup.controllers"), "cpu memory").unwrap();
+        for (name, text) in [
+            ("cgroup.controllers", "cpu"),
+            ("cpu.weight", "100"),
+            ("cpu.max", "max 100000"),
+            ("memory.max", "max"),
+            ("memory.current", "9000"),
+        ] {
+            fs::write(group.join(name), text).unwrap();
+        }
+        let mounts = Mounts::parse(&format!("cgroup2 {} cgroup2 rw 0 0\n", root.display()));
+        let groups = PodCgroups::of_pod(&mounts, "", root, "42");
+        for (quota_us, memory_bytes, expected) in [
+            (None, None, ["max 100000", "max"]),
+            (None, Some(4096), ["max 100000", "4096"]),
+            (Some(2000), Some(8192), ["2000 100000", "4096"]),
+        ] {
+            let limits = Limits {
+                shares: 2,
+                quota_us,
+                memory_bytes,
+            };
+            limits.impose(&groups).unwrap();
+            let found = ["cpu.max", "memory.max"].map(|name| fs::read_to_string(group.join(name)));
+            assert_eq!(found.map(Result::unwrap), expected);
+        }
+        let passed_on = fs::read_to_string(root.join("cgroup.subtree_control"));
+        assert_eq!(passed_on.unwrap(), "+memory");
+    }
+
+    #[test]
+    fn v1_spells_an_absent_limit_as_a_number() {
+        let node = tempfile::tempdir().unwrap();
+        let file = node.path().join("limit");
+        for (text, expected) in [("-1", false), ("9223372036854771712", false), ("0", true)] {
+            fs::write(&file, text).unwrap();
+            assert_eq!(has_ceiling(&file), expected, "{text}");
+        }
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub fn limit_processes(groups: &PodCgroups, settings: &Settings) -> io::Result<(
     }
     fs::create_dir_all(&group)?;
     if groups.is_unified() {
-        enable_controller(&group)?;
+        enable_controller(&group, CONTROLLER)?;
     }
     fs::write(file, most)
 }
@@ -109,14 +109,15 @@ fn default_limit(of_machine: u32) -> u32 {
 }
 
 /// In v2, a group has a controller only if all groups above it pass that on.
-fn enable_controller(group: &Path) -> io::Result<()> {
+pub(crate) fn enable_controller(group: &Path, controller: &str) -> io::Result<()> {
     let own = fs::read_to_string(group.join("cgroup.controllers"))?;
-    if own.split_whitespace().any(|name| name == CONTROLLER) {
+    if own.split_whitespace().any(|name| name == controller) {
         return Ok(());
     }
     let parent = group.parent().ok_or(io::ErrorKind::NotFound)?;
-    enable_controller(parent)?;
-    fs::write(parent.join("cgroup.subtree_control"), "+pids")
+    enable_controller(parent, controller)?;
+    let file = parent.join("cgroup.subtree_control");
+    fs::write(file, format!("+{controller}"))
 }
 
 #[cfg(test)]

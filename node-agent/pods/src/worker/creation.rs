@@ -12,7 +12,7 @@ use fairlead_oci::Digest;
 use fairlead_podspec::{BindMount, Device, Environment, ephemeral};
 use fairlead_proto_device_plugin::Allocation;
 use fairlead_runtime::{
-    ContainerInputs, Hardware, Namespaces, Processes, SpecError, StartError, stop_signal,
+    ContainerInputs, Hardware, Limits, Namespaces, Processes, SpecError, StartError, stop_signal,
 };
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
 use jiff::Timestamp;
@@ -151,6 +151,7 @@ impl Creation<'_> {
         self.add_own_mounts(container, record, &mut mounts);
         nesting::make_mount_points(&desired.pod, container, &mounts, lookups).await;
         self.limit_processes().await?;
+        self.limit_tenants_pod().await?;
         let from = ContainerInputs {
             pod: &desired.pod,
             container,
@@ -192,6 +193,17 @@ impl Creation<'_> {
                 "cannot limit the pod's processes: {error}; pods.processes = 0 in agent.toml turns the limit off"
             ))
         })
+    }
+
+    /// The quota counts a pod-level limit instead of the containers' own, so only the pod's group keeps them within it.
+    async fn limit_tenants_pod(&self) -> Result<(), StartFailure> {
+        if !self.desired.is_of_tenant() || self.runs.has_running() {
+            return Ok(());
+        }
+        let (limits, groups) = (Limits::of_pod(&self.desired.pod), self.cx.cgroups());
+        let limited = tokio::task::spawn_blocking(move || limits.impose(&groups)).await;
+        let limited = limited.map_err(not_created)?;
+        limited.map_err(|error| not_created(format!("cannot set the pod's limits: {error}")))
     }
 
     /// Adds the files that every container has, and gives all targets one spelling.
