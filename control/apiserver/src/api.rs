@@ -2,20 +2,20 @@
 
 use std::{cell::Cell, sync::Arc};
 
-use fairlead_access::{Authorizer, audit::AuditLog};
+use fairlead_access::{Authorizer, User, audit::AuditLog};
 use fairlead_admission::Chain;
-use fairlead_api::{FamilyRanges, resource::Resource, status::Status};
+use fairlead_api::{FamilyRanges, resource::Resource, status::Status, tenancy};
 use fairlead_fairness::Fairness;
 use fairlead_outbound::Outbound;
 use fairlead_registry::Registry;
-use fairlead_store::{CommitError, Member, Snapshot, Store};
+use fairlead_store::{CommitError, Key, Member, Snapshot, Store};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Agents, Findings, Forecaster, JoinTarget,
     aggregation::Aggregation,
     authenticator::Authenticator,
-    budget::Budget,
+    budget::{Budget, Payer},
     connections::Connections,
     discovery::Discovery,
     live_seats::Seats,
@@ -83,6 +83,24 @@ impl Api {
         let snapshot = self.store.linearizable().await.map_err(unavailable)?;
         let _outside_of_a_request = HAS_CAUGHT_UP.try_with(|it| it.set(true));
         Ok(snapshot)
+    }
+
+    /// Who is charged for the limits that only separation turns on. They hold if the request's namespace or that of
+    /// its service account is separated, and for every node. They never hold for an administrator.
+    pub(crate) fn separated_payer(&self, user: &User, namespace: Option<&str>) -> Option<Payer> {
+        let payer = Payer::of(user)?;
+        let snapshot = self.store.snapshot();
+        let label = |namespace: &str, key: &str| {
+            let entry = snapshot.get(&Key::object("", "namespaces", None, namespace))?;
+            entry.index.labels.get(key)
+        };
+        let separation = label(tenancy::SETTINGS_NAMESPACE, tenancy::SEPARATION);
+        let home = User::parse_service_account(&user.name).map(|(home, _)| home);
+        let is_separated = [namespace, home].into_iter().any(|namespace| {
+            let tenant = namespace.and_then(|namespace| label(namespace, tenancy::TENANT));
+            tenancy::is_separated(tenant, separation)
+        });
+        (is_separated || user.node_name().is_some()).then_some(payer)
     }
 
     /// The store as one version of a kind sees it.

@@ -87,25 +87,25 @@ struct Unread(Arc<Claim>, Option<Arc<Charge>>);
 pub(crate) struct Passage(Option<Arc<Charge>>);
 
 impl Passage {
-    /// Answers 429 if the user has no room.
-    pub(crate) fn charge(api: &Api, user: &User) -> Result<Self, Status> {
-        let charge = Payer::of(user).map(|payer| api.passed_on.charge(payer, 1));
+    /// Answers 429 if the [payer](Api::separated_payer) has no room.
+    pub(crate) fn charge(api: &Api, payer: Option<Payer>) -> Result<Self, Status> {
+        let charge = payer.map(|payer| api.passed_on.charge(payer, 1));
         Ok(Self(charge.transpose()?.map(Arc::new)))
     }
 
     /// Puts a request together that is about to be passed on, or answers 429.
     pub(crate) fn open(
         api: &Api,
-        user: &User,
+        payer: Option<Payer>,
         mut head: Parts,
         body: Incoming,
     ) -> Result<(Request<Incoming>, Self), Status> {
-        let passage = Self::charge(api, user)?;
+        let passage = Self::charge(api, payer.clone())?;
         head.extensions.insert(passage.clone());
         if let Some(inbox) = head.extensions.remove::<Inbox>() {
             let declared = body.size_hint().upper().unwrap_or(u64::MAX);
             let bytes = declared.min(UNREAD_FRAMES_MAX as u64) as usize * FRAME_BYTES;
-            let charge = Payer::of(user).map(|payer| api.buffers.charge(payer, bytes));
+            let charge = payer.map(|payer| api.buffers.charge(payer, bytes));
             let charge = charge.transpose()?.map(Arc::new);
             head.extensions
                 .insert(Unread(inbox.claim(UNREAD_FRAMES_MAX), charge));

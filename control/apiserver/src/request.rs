@@ -126,6 +126,17 @@ impl<'a> Target<'a> {
 }
 
 impl Target<'_> {
+    /// The namespace that the request is about, if it is about only one.
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        match self {
+            Self::Object(object) => object.namespace,
+            Self::Path(path) => {
+                let below = path.strip_prefix("/fairlead/v1/namespaces/")?;
+                below.split('/').find(|segment| !segment.is_empty())
+            }
+        }
+    }
+
     /// Whether answering takes the nodes' connections, which end at the leader.
     pub(crate) fn needs_nodes(&self, catalog: &Catalog) -> bool {
         match self {

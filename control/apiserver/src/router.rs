@@ -43,7 +43,7 @@ use crate::{
     query::Query,
     request::{ObjectPath, Request, Target},
     response::{self, Response},
-    whole_body,
+    selection, whole_body,
 };
 
 /// Names one request in logs on both sides.
@@ -185,6 +185,7 @@ async fn try_answer(
     *open = api
         .open
         .admit(&user, &parts.method, raw_query, count_nodes)?;
+    let payer = api.separated_payer(&user, target.namespace());
     let catalog = api.registry.catalog();
     let is_usage = matches!(target, Target::Object(object) if usage::serves(api, object.group, object.version));
     if (is_usage || target.needs_nodes(&catalog))
@@ -192,7 +193,7 @@ async fn try_answer(
         && let Some(front_proxy) = api.outbound.front_proxy()
         && let Some(leader) = api.other_leader()
     {
-        let (request, passage) = Passage::open(api, &user, parts, incoming)?;
+        let (request, passage) = Passage::open(api, payer, parts, incoming)?;
         let (name, stopping) = (api.store.member_name(leader.id), api.stopping.clone());
         let forwarding =
             front_proxy::forward(front_proxy, &leader, &name, &user, request, stopping);
@@ -202,7 +203,7 @@ async fn try_answer(
     let flow = fairness::classify(api, &user, &parts.method, target, watch);
     // A request that another server answers takes no seat: that server may call this one back.
     if let Some(remote) = api.aggregation.remote(&path) {
-        let (request, passage) = Passage::open(api, &user, parts, incoming)?;
+        let (request, passage) = Passage::open(api, payer, parts, incoming)?;
         let forwarding = Box::pin(aggregated::forward(api, &remote, &user, &path, request));
         return Ok(fairness::mark(&flow, passage.follow(forwarding.await)));
     }
@@ -216,16 +217,19 @@ async fn try_answer(
                 "a console's session cannot reach a pod's pages: use `kubectl proxy` or `kubectl port-forward`",
             ));
         }
-        let (request, passage) = Passage::open(api, &user, parts, incoming)?;
+        let (request, passage) = Passage::open(api, payer, parts, incoming)?;
         let forwarding = Box::pin(proxy::proxy(
             api, &user, request, resource, object, *proxied,
         ));
         return Ok(fairness::mark(&flow, passage.follow(forwarding.await)));
     }
+    if payer.is_some() {
+        selection::check_terms(&query)?;
+    }
     let is_stream = watch || matches!(target, Target::Object(object) if object.is_long_running());
     let timeout = if is_stream { None } else { query.timeout()? };
     let passage = if target.needs_nodes(&catalog) {
-        Passage::charge(api, &user)?
+        Passage::charge(api, payer)?
     } else {
         Passage::default()
     };

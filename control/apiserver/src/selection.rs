@@ -1,4 +1,3 @@
-use fairlead_access::User;
 use fairlead_api::{
     Index,
     resource::Resource,
@@ -19,8 +18,7 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    pub(crate) fn parse(resource: &Resource, query: &Query, user: &User) -> Result<Self, Status> {
-        check_terms(query, user)?;
+    pub(crate) fn parse(resource: &Resource, query: &Query) -> Result<Self, Status> {
         Ok(Self {
             labels: query
                 .get("labelSelector")
@@ -77,11 +75,8 @@ impl Selection {
     }
 }
 
-/// Answers 400 if one of a query's selectors has too many terms. An administrator's may have any number.
-pub(crate) fn check_terms(query: &Query, user: &User) -> Result<(), Status> {
-    if user.is_administrator() {
-        return Ok(());
-    }
+/// Answers 400 if one of a query's selectors has too many terms.
+pub(crate) fn check_terms(query: &Query) -> Result<(), Status> {
     let text = |parameter: &str| query.get(parameter).unwrap_or_default();
     for (parameter, terms) in [
         ("labelSelector", label_terms(text("labelSelector"))),
@@ -112,13 +107,10 @@ fn label_terms(text: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::kinds::POD;
-
     use super::*;
 
     #[test]
     fn selector_has_a_limit_on_its_terms_but_not_on_a_set() {
-        let administrator = User::new("root".to_owned(), vec!["system:masters".to_owned()]);
         let repeated = |term: &str, count: usize| vec![term; count].join(",");
         for (parameter, text, expected) in [
             ("label", repeated("!a", TERMS_MAX), None),
@@ -133,9 +125,8 @@ mod tests {
         ] {
             let text = format!("{parameter}Selector={text}");
             let query = Query::parse(Some(text.as_str()));
-            let refusal = Selection::parse(&POD, &query, &User::anonymous()).err();
+            let refusal = check_terms(&query).err();
             assert_eq!(refusal.map(|status| status.code), expected, "{text}");
-            assert!(Selection::parse(&POD, &query, &administrator).is_ok());
         }
     }
 }

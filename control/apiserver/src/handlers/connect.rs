@@ -93,7 +93,8 @@ pub(crate) async fn forward_ports(
         )));
     }
     let nodes = Arc::clone(&api.nodes);
-    let (budget, payer) = (api.passed_on.clone(), Payer::of(&request.user));
+    let budget = api.passed_on.clone();
+    let payer = api.separated_payer(&request.user, subject.namespace);
     let open = move |port| {
         let wanted = PortRequest {
             pod: id.clone(),

@@ -24,7 +24,7 @@ pub(crate) async fn delete_collection(
     resource: &Resource,
     namespace: Option<&str>,
 ) -> Result<Response, Status> {
-    let selection = Selection::parse(resource, &request.query, &request.user)?;
+    let selection = Selection::parse(resource, &request.query)?;
     let options = DeleteOptions::of(request)?.without_preconditions();
     let prefix = key_prefix(resource, namespace);
     let snapshot = api.latest().await?;

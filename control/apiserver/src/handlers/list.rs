@@ -30,7 +30,7 @@ pub(crate) async fn list(
     namespace: Option<&str>,
 ) -> Result<Response, Status> {
     let presentation = Presentation::of(request)?;
-    let selection = Selection::parse(resource, &request.query, &request.user)?;
+    let selection = Selection::parse(resource, &request.query)?;
     let limit = request.query.number("limit")?.filter(|&limit| limit > 0);
     let prefix = key_prefix(resource, namespace);
 

@@ -21,11 +21,10 @@ use tokio::{sync::mpsc, time::timeout};
 use self::{merge::Merge, parameters::Parameters, target::not_found};
 use crate::{
     api::Api,
-    budget::{Charge, Payer},
+    budget::Charge,
     paths::log_search::Route,
     request::Request,
     response::{self, Response},
-    selection,
 };
 
 /// A reply without lines says this often that it goes on, so that no proxy takes it for idle.
@@ -44,7 +43,6 @@ pub(crate) async fn search(
     route: Route<'_>,
 ) -> Result<Response, Status> {
     let begun = Timestamp::now();
-    selection::check_terms(&request.query, &request.user)?;
     let Parameters {
         mut search,
         limit,
@@ -56,7 +54,8 @@ pub(crate) async fn search(
     let absent = target::resolve(&mut search, route, &snapshot)?;
     let names = node_names(api, &snapshot, node.as_deref()).await?;
     let bytes = held_bytes(&search, names.len());
-    let charge = Payer::of(&request.user).map(|payer| api.buffers.charge(payer, bytes));
+    let payer = api.separated_payer(&request.user, Some(route.namespace));
+    let charge = payer.map(|payer| api.buffers.charge(payer, bytes));
     let charge = charge.transpose()?.map(Arc::new);
     let open =
         |name: &String| feed::open(Arc::clone(&api.nodes), name.clone(), search.clone(), begun);
@@ -193,7 +192,10 @@ fn body(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{budget::Budget, forwarding::BUFFERS};
+    use crate::{
+        budget::{Budget, Payer},
+        forwarding::BUFFERS,
+    };
 
     #[tokio::test]
     async fn unread_searches_use_up_their_senders_buffers() {

@@ -52,7 +52,7 @@ pub(crate) async fn answer(
     api.require_leader()?;
     let selection = match path.name {
         Some(name) => Selection::named(resource, name)?,
-        None => Selection::parse(resource, &request.query, &request.user)?,
+        None => Selection::parse(resource, &request.query)?,
     };
     let snapshot = api.latest().await?;
     let all = snapshot.range(&Key::prefix("", &resource.plural, path.namespace), None);

@@ -111,7 +111,7 @@ pub(crate) async fn watch(
     let presentation = Presentation::of(request)?;
     let selection = match name {
         Some(name) => Selection::named(resource, name)?,
-        None => Selection::parse(resource, &request.query, &request.user)?,
+        None => Selection::parse(resource, &request.query)?,
     };
     let name = selection.required_name();
     let relation = Relation::of(api, &request.user, resource, namespace, name)?;

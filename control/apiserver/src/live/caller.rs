@@ -14,7 +14,7 @@ use crate::{
     paths::LIVE_PATH,
     query::Query,
     request::{ObjectPath, Target},
-    selection::Selection,
+    selection::{Selection, check_terms},
 };
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -105,11 +105,18 @@ impl Watched {
         })
     }
 
-    pub(super) fn selection(&self, user: &User) -> Result<Selection, Status> {
-        match &self.name {
-            Some(name) => Selection::named(&self.resource, name),
-            None => Selection::parse(&self.resource, &Query::parse(Some(&self.query)), user),
+    pub(super) fn selection(&self, api: &Api, user: &User) -> Result<Selection, Status> {
+        if let Some(name) = &self.name {
+            return Selection::named(&self.resource, name);
         }
+        let query = Query::parse(Some(&self.query));
+        if api
+            .separated_payer(user, self.namespace.as_deref())
+            .is_some()
+        {
+            check_terms(&query)?;
+        }
+        Selection::parse(&self.resource, &query)
     }
 
     fn uri(&self) -> String {

@@ -124,7 +124,7 @@ impl Feed {
         if resource.read_only || resource.review.is_some() {
             return Err(Status::method_not_allowed());
         }
-        let selection = watched.selection(&user)?;
+        let selection = watched.selection(api, &user)?;
         let prefix = key_prefix(resource, watched.namespace.as_deref());
         let flow = fairness::classify(api, &user, &Method::GET, watched.target(), true);
         let objects = api

@@ -41,6 +41,7 @@ mod plugins;
 mod policies;
 mod proxy;
 mod rbac;
+mod separation;
 mod service_cidrs;
 mod services;
 mod spelling;

@@ -28,8 +28,8 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
         return;
     }
     let mut message = format!(
-        "The rules that keep namespaces apart hold only for tenants, because {SETTINGS_NAMESPACE} lacks the label \
-         {SEPARATION}."
+        "The rules that keep namespaces apart, and that limit a user's selectors, streams and searches of logs, hold \
+         only for tenants, because {SETTINGS_NAMESPACE} lacks the label {SEPARATION}."
     );
     let mut affected = affected(objects).chain(ingresses::affected(objects));
     let named = Vec::from_iter(affected.by_ref().take(NAMED_MAX)).join(", ");

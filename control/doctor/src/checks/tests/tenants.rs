@@ -14,8 +14,7 @@ fn put_namespace(facts: &mut Facts, name: &str, labels: Value) {
 
 #[test]
 fn only_a_cluster_without_the_label_is_told_of_separation() {
-    let told =
-        "info SeparationOff Cluster: The rules that keep namespaces apart hold only for tenants";
+    let told = "info SeparationOff Cluster: The rules that keep namespaces apart";
     for (labels, expected) in [
         (json!({"fairlead.io/separation": "strict"}), vec![]),
         (json!({"fairlead.io/separation": "tenants"}), vec![]),
@@ -38,7 +37,8 @@ fn pods_that_separation_would_refuse_are_named() {
             put(&mut facts.objects.pods, pod(name, &[json!({"spec": spec})]));
         }
     };
-    let found = "info SeparationOff Cluster: The rules that keep namespaces apart hold only for tenants, because \
+    let found = "info SeparationOff Cluster: The rules that keep namespaces apart, and that limit a user's \
+                 selectors, streams and searches of logs, hold only for tenants, because \
                  kube-system lacks the label fairlead.io/separation. They would affect pod shop/a (a priority without \
                  a class), pod shop/c (a daemon's id).";
     lasting(change, &[found]);
