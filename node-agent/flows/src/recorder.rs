@@ -5,6 +5,7 @@ use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fairlead_api::tenancy::{TENANT, is_tenant};
 use fairlead_config::{RotatingFile, Rotation};
 use fairlead_views::history::{
     Counts, Direction, EXPORT_FILE, Exported, Filter, Flow, History, Peer, Record,
@@ -200,8 +201,8 @@ impl Recorder {
     }
 }
 
-/// A namespace's own pipeline may read its records, so a peer in another namespace keeps only its name. It keeps that
-/// only if it has sent packets, so that trying addresses reveals nothing.
+/// A namespace's own pipeline may read its records, so a peer in another namespace keeps only its name. A tenant's peer
+/// keeps that only if it has sent packets, so that trying addresses reveals nothing.
 fn for_own_namespace(record: &Record) -> Record {
     let mut shown = record.clone();
     let (peer, sent_packets) = match record.flow.direction {
@@ -211,7 +212,7 @@ fn for_own_namespace(record: &Record) -> Record {
     if peer.namespace == record.flow.own().namespace {
         return shown;
     }
-    if peer.namespace.is_some() && sent_packets == 0 {
+    if peer.namespace.is_some() && sent_packets == 0 && may_be_of_tenant(record.flow.own()) {
         *peer = Arc::new(Peer::others());
     } else {
         let peer = Arc::make_mut(peer);
@@ -219,6 +220,12 @@ fn for_own_namespace(record: &Record) -> Record {
         peer.namespace_labels.clear();
     }
     shown
+}
+
+/// A pod that the control plane has not described yet has no labels at all.
+fn may_be_of_tenant(own: &Peer) -> bool {
+    let label = own.namespace_labels.get(TENANT).map(String::as_str);
+    is_tenant(label) || (own.labels.is_empty() && own.namespace_labels.is_empty())
 }
 
 fn whole_seconds(time: Timestamp) -> Timestamp {

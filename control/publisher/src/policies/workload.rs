@@ -1,6 +1,7 @@
 //! Describes a pod's workload for flow history.
 
 use bytes::Bytes;
+use fairlead_api::tenancy::TENANT;
 use fairlead_proto_node::Endpoint;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -72,6 +73,9 @@ pub(super) fn name_of(pod: &ObjectMeta) -> String {
 /// The labels that last, as `a=b,c=d`. Those that do not fit are left out.
 fn label_text(labels: &Labels) -> String {
     let kept = (labels.iter()).filter(|(key, _)| !LEFT_OUT.contains(&key.as_str()));
+    let mut kept = Vec::from_iter(kept);
+    // The node's export of flows depends on this label, so it must fit.
+    kept.sort_by_key(|(key, _)| key.as_str() != TENANT);
     let mut text = String::new();
     for (key, value) in kept {
         let comma = if text.is_empty() { "" } else { "," };
@@ -118,6 +122,15 @@ mod tests {
             assert_eq!(name_of(&pod), expected);
         }
         assert_eq!(name_of(&ObjectMeta::default()), "");
+    }
+
+    #[test]
+    fn label_of_a_tenant_always_fits() {
+        let keys = (0..1_000)
+            .map(|number| format!("a{number}"))
+            .chain([TENANT.to_owned()]);
+        let labels: Labels = keys.map(|key| (key, "true".to_owned())).collect();
+        assert!(label_text(&labels).starts_with("fairlead.io/tenant=true,a0="));
     }
 
     #[test]

@@ -86,19 +86,26 @@ fn export_hides_the_labels_of_other_namespaces() {
 }
 
 #[test]
-fn export_names_another_namespace_only_if_it_has_sent_packets() {
-    for (direction, packets, reply_packets, is_named) in [
-        (Direction::Egress, 1, 0, false),
-        (Direction::Egress, 1, 1, true),
-        (Direction::Ingress, 1, 0, true),
-        (Direction::Ingress, 0, 1, false),
+fn export_hides_a_silent_peer_only_from_a_tenant() {
+    for (label, direction, packets, reply_packets, is_named) in [
+        (Some(TENANT), Direction::Egress, 1, 0, false),
+        (Some(TENANT), Direction::Egress, 1, 1, true),
+        (Some(TENANT), Direction::Ingress, 1, 0, true),
+        (Some(TENANT), Direction::Ingress, 0, 1, false),
+        (Some("trusted"), Direction::Egress, 1, 0, true),
+        (Some("trusted"), Direction::Ingress, 0, 1, true),
+        (None, Direction::Egress, 1, 0, false),
     ] {
         let mut tried = flow("web", "db", 5432);
         tried.direction = direction;
-        let peer = match direction {
-            Direction::Egress => &mut tried.to,
-            Direction::Ingress => &mut tried.from,
+        let (own, peer) = match direction {
+            Direction::Egress => (&mut tried.from, &mut tried.to),
+            Direction::Ingress => (&mut tried.to, &mut tried.from),
         };
+        let own = Arc::make_mut(own);
+        own.labels.clear();
+        own.namespace_labels
+            .extend(label.map(|key| (key.to_owned(), "true".to_owned())));
         let peer = Arc::make_mut(peer);
         peer.namespace = Some("bank".to_owned());
         peer.name = "deployment/vault".to_owned();
