@@ -377,6 +377,7 @@ impl Volumes<'_> {
     fn record(&self, volume: &str) -> Result<&Record, VolumeError> {
         self.mounted
             .get(volume)
+            .filter(|record| !record.has_failed)
             .ok_or_else(|| VolumeError::Unusable {
                 volume: volume.to_owned(),
                 why: "it is not mounted".to_owned(),

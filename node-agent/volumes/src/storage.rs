@@ -141,15 +141,38 @@ impl Storage {
             // An unused volume is mounted only in case an ephemeral container wants it.
             if storage::is_used(pod, volume) {
                 mounted.map_err(fail)?;
+            } else if mounted.is_err() {
+                self.mark_failed(pod, &volume.name).await.map_err(fail)?;
             }
         }
         Ok(())
+    }
+
+    /// Keeps containers from what an earlier attempt has recorded. The record stays, because the release needs it.
+    async fn mark_failed(&self, pod: &Pod, name: &str) -> Result<(), String> {
+        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+        let earlier = self.of_pod(uid).remove(name);
+        let Some(mut record) = earlier.filter(|record| !record.has_failed) else {
+            return Ok(());
+        };
+        record.has_failed = true;
+        self.records.put(&record).await
     }
 
     async fn mount_one(&self, pod: &Pod, name: &str, wanted: ResolvedVolume) -> Result<(), String> {
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
         let backing = wanted.source.backing();
         let _guard = self.lock(&backing).await?;
+        // A claim can be deleted by force and made anew. Only the record leads to the former volume's mount or device,
+        // and a device's path must not become a mount point.
+        if let Some(earlier) = self.of_pod(uid).remove(name)
+            && (earlier.backing != backing || earlier.is_block != wanted.is_block)
+        {
+            return Err(
+                "the claim has another volume than at the pod's first mount: recreate the pod"
+                    .to_owned(),
+            );
+        }
         let users = self
             .records
             .matching(|other| other.backing == backing && other.pod != uid);
@@ -168,6 +191,7 @@ impl Storage {
             is_block: wanted.is_block,
             read_only: wanted.read_only,
             is_of_mover: is_mover(pod),
+            has_failed: false,
         };
         let mut group = wanted.group;
         match &wanted.source {
@@ -453,10 +477,82 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_podspec::Objects;
+    use fairlead_podspec::{Objects, PodContext};
+    use k8s_openapi::api::core::v1::Container;
     use serde_json::json;
 
     use super::*;
+    use crate::{Tokens, Volumes};
+
+    /// A pod whose unused block volume `v` has the image `first`, and a device below `root`.
+    async fn with_block_volume(root: &Path) -> (Storage, Pod) {
+        let storage = Storage::open(root, "here", 0).unwrap();
+        let record = Record {
+            pod: "p".to_owned(),
+            volume: "v".to_owned(),
+            backing: Backing::Image("first".to_owned()),
+            path: root.join("loop7"),
+            is_block: true,
+            read_only: false,
+            is_of_mover: false,
+            has_failed: false,
+        };
+        storage.records.put(&record).await.unwrap();
+        let volume = json!({"name": "v", "persistentVolumeClaim": {"claimName": "a"}});
+        let spec = json!({"containers": [], "volumes": [volume]});
+        let pod = json!({"metadata": {"uid": "p"}, "spec": spec});
+        (storage, serde_json::from_value(pod).unwrap())
+    }
+
+    #[tokio::test]
+    async fn device_of_a_failed_mount_goes_to_no_container() {
+        let dir = tempfile::tempdir().unwrap();
+        let (storage, pod) = with_block_volume(dir.path()).await;
+        let objects = LatestObjects::new(Objects::default().into());
+        let debug = json!({"name": "debug", "volumeDevices": [{"name": "v", "devicePath": "/v"}]});
+        let debug: Container = serde_json::from_value(debug).unwrap();
+        let gets_device = |storage: &Storage| {
+            let volumes = Volumes {
+                pod: &pod,
+                objects: &objects,
+                is_of_tenant: true,
+                tokens: Tokens::default(),
+                pod_context: &PodContext::default(),
+                dir: dir.path().into(),
+                secret_dir: dir.path().into(),
+                mounted: storage.of_pod("p"),
+            };
+            volumes.devices(&debug).is_ok()
+        };
+        assert!(gets_device(&storage));
+        // The claim is gone.
+        storage.mount(&pod, &objects).await.unwrap();
+        let restarted = Storage::open(dir.path(), "here", 0).unwrap();
+        assert!(!gets_device(&storage) && !gets_device(&restarted));
+        assert_eq!(restarted.holders(), ["p"]);
+    }
+
+    #[tokio::test]
+    async fn pod_keeps_the_first_volume_of_its_claim() {
+        let dir = tempfile::tempdir().unwrap();
+        let (storage, pod) = with_block_volume(dir.path()).await;
+        let before = storage.of_pod("p");
+        for (handle, mode, expected) in [
+            ("second", "Block", "recreate the pod"),
+            ("second", "Filesystem", "recreate the pod"),
+            ("first", "Filesystem", "recreate the pod"),
+            ("first", "Block", "data are missing"),
+        ] {
+            let source =
+                json!({"driver": fairlead_api::storage::local::DRIVER, "volumeHandle": handle});
+            let volume = json!({"metadata": {}, "spec": {"csi": source, "volumeMode": mode}});
+            let wanted = resolve::persistent(&serde_json::from_value(volume).unwrap(), None);
+            let mounted = storage.mount_one(&pod, "v", wanted.unwrap()).await;
+            let refusal = mounted.unwrap_err();
+            assert!(refusal.contains(expected), "{handle} {mode}: {refusal}");
+            assert_eq!(storage.of_pod("p"), before);
+        }
+    }
 
     #[tokio::test]
     async fn tenants_pod_cannot_name_a_claim_without_bound() {

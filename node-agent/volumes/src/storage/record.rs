@@ -52,6 +52,10 @@ pub struct Record {
     /// Whether the pod is a backup's mover, which `ReadWriteOncePod` does not count.
     #[serde(default)]
     pub(super) is_of_mover: bool,
+    /// Whether the pod has started without it. After a reboot, `path` may name another volume's device, so no
+    /// container gets it.
+    #[serde(default)]
+    pub(crate) has_failed: bool,
 }
 
 /// The directory of the records. Agents up to version 0.2 have their mount points there too.
