@@ -33,9 +33,11 @@ enum Unit {
     IngressHosts,
     /// The lengths of the values of a Service's annotations below `net.fairlead.io/`.
     ServiceSettingBytes,
+    /// The different resources that its requests, limits and overhead name.
+    Resources,
 }
 
-const LIMITS: [(Unit, usize); 34] = [
+const LIMITS: [(Unit, usize); 35] = [
     (Unit::Items("containers"), 100),
     (Unit::Items("initContainers"), 100),
     (Unit::Items("ephemeralContainers"), 100),
@@ -77,6 +79,8 @@ const LIMITS: [(Unit, usize); 34] = [
     (Unit::IngressHosts, 256),
     // The leader reads them for each backend of each port of a Gateway. Each port has a copy of the health check.
     (Unit::ServiceSettingBytes, 4 << 10),
+    // A pod's total copies the sum of all earlier sidecars for each init container.
+    (Unit::Resources, 32),
     (Unit::NameBytes, 512),
     (Unit::AnyItems, 2_048),
     (Unit::AllValues, 20_000),
@@ -117,6 +121,7 @@ struct Measure<'a> {
     /// The fields at which the limits were passed.
     fields: [String; LIMITS.len()],
     path: Vec<&'a str>,
+    resources: BTreeSet<&'a str>,
     bytes: usize,
 }
 
@@ -126,6 +131,7 @@ impl Default for Measure<'_> {
             amounts: [0; LIMITS.len()],
             fields: std::array::from_fn(|_| String::new()),
             path: Vec::new(),
+            resources: BTreeSet::new(),
             bytes: 0,
         }
     }
@@ -151,6 +157,7 @@ impl<'a> Measure<'a> {
             match unit {
                 Unit::AllValues => *amount = values,
                 Unit::AllBytes => *amount = measure.bytes,
+                Unit::Resources => *amount = measure.resources.len(),
                 Unit::NameBytes => *amount = metadata::name(object).len(),
                 Unit::IngressKeyBytes if is_ingress => *amount = annotation_key_bytes(object),
                 Unit::IngressHosts if is_ingress => *amount = hosts(object),
@@ -182,6 +189,12 @@ impl<'a> Measure<'a> {
 
     fn member(&mut self, key: &'a str, value: &'a Value) -> usize {
         self.bytes += key.len();
+        if matches!(
+            self.path.as_slice(),
+            [.., "resources", "requests" | "limits"] | [.., "spec", "overhead"]
+        ) {
+            self.resources.insert(key);
+        }
         self.path.push(key);
         let values = self.value(value);
         if values > 1 || value.is_string() {
@@ -223,6 +236,9 @@ impl<'a> Measure<'a> {
             ),
             Unit::AllBytes => format!(
                 "a tenant's object may have {most} bytes of text, and this one has {amount}: move long texts into a ConfigMap"
+            ),
+            Unit::Resources => format!(
+                "a tenant's object may name {most} different resources in all its requests, limits and overhead, and this one names {amount}: remove some"
             ),
             Unit::NameBytes => format!(
                 "metadata.name: the name of a tenant's object may have {most} bytes, and this one has {amount}: shorten it"
@@ -341,6 +357,41 @@ mod tests {
                 refusal(Standing::Tenant, ("example.com", "jobs"), None, &object),
                 ""
             );
+        }
+    }
+
+    #[test]
+    fn pod_names_few_different_resources() {
+        let named = |range: std::ops::Range<usize>| {
+            Value::from_iter(range.map(|at| (format!("example.com/r{at}"), "1")))
+        };
+        let sized = |side: &str, list: Value| json!({"resources": {side: list}});
+        let (full, more) = (sized("limits", named(0..32)), named(32..33));
+        let (pods, claims) = (("", "pods"), ("resource.k8s.io", "resourceclaims"));
+        let request = json!({"exactly": {"capacity": {"requests": named(0..33)}}});
+        let spread =
+            json!({"containers": [full], "initContainers": [sized("requests", more.clone())]});
+        for (resource, spec, is_refused) in [
+            (pods, json!({"containers": vec![&full; 100]}), false),
+            (pods, json!({"containers": [full], "overhead": more}), true),
+            (pods, sized("requests", named(0..33)), true),
+            (
+                ("batch", "jobs"),
+                json!({"template": {"spec": spread}}),
+                true,
+            ),
+            (
+                claims,
+                json!({"devices": {"requests": vec![request; 32]}}),
+                false,
+            ),
+        ] {
+            let object = json!({"spec": spec});
+            let found = refusal(Standing::Tenant, resource, None, &object);
+            let expected = "a tenant's object may name 32 different resources";
+            assert_eq!(found.starts_with(expected), is_refused, "{found}");
+            assert_eq!(found.is_empty(), !is_refused, "{found}");
+            assert_eq!(refusal(Standing::Separated, resource, None, &object), "");
         }
     }
 
