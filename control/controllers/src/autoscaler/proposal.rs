@@ -356,8 +356,15 @@ fn by_total(
 
 /// What a pod, or one container of it, requests of a resource.
 fn request(pod: &Pod, resource: &str, only: Option<&str>) -> Result<i64, String> {
-    if only.is_none() && !Side::Requests.of_pod(pod).is_empty() {
-        let mut total = footprint::total_desired(pod, Side::Requests);
+    let pod_level = Side::Requests.of_pod(pod);
+    if only.is_none() && !pod_level.is_empty() {
+        // This runs for each metric and each pod, so it sums no other resource.
+        let mut total = footprint::total(pod, |container| {
+            let own = container.resources.as_ref();
+            let amount = Quantity::from_list(own.and_then(|own| own.requests.as_ref()), resource);
+            footprint::Amounts::from_iter(amount.map(|amount| (resource.to_owned(), amount)))
+        });
+        total.extend(pod_level);
         footprint::add(&mut total, &footprint::overhead(pod));
         return total.get(resource).map(|all| all.millis()).ok_or_else(|| {
             let name = pod.object_name().name;
@@ -530,6 +537,18 @@ mod tests {
     fn utilization_is_of_the_pod_level_request() {
         let sized = json!({"spec": {"resources": {"requests": {"cpu": "2"}}}});
         assert_eq!(propose(cpu(50), None, &[(Some(3000), sized)]), Ok(3));
+    }
+
+    #[test]
+    fn containers_fill_in_a_missing_pod_level_request() {
+        let requests = json!({"cpu": "1", "example.com/other": "9"});
+        let sidecar = json!({"name": "proxy", "restartPolicy": "Always", "resources": {"requests": requests}});
+        let sized = json!({"spec": {
+            "resources": {"requests": {"memory": "1Gi"}},
+            "initContainers": [sidecar],
+            "overhead": {"cpu": "1"},
+        }});
+        assert_eq!(propose(cpu(50), None, &[(Some(6000), sized)]), Ok(4));
     }
 
     #[test]
