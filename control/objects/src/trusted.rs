@@ -11,6 +11,8 @@ use crate::{Cache, Object, ObjectName, pools};
 
 /// Leaving out further terms allows only fewer nodes.
 const TERMS_MAX: usize = 64;
+/// The keys and values that are read for one claim, with all repetitions. Each attempt to schedule a pod reads them.
+const WORDS_MAX: usize = 4_096;
 
 /// Whether these terms allow a node.
 pub fn allows(terms: &[NodeSelectorTerm], node: &Node) -> bool {
@@ -19,34 +21,35 @@ pub fn allows(terms: &[NodeSelectorTerm], node: &Node) -> bool {
 
 /// The terms of one pod.
 pub fn of_pod(pod: &Pod) -> Vec<NodeSelectorTerm> {
-    let Some(spec) = &pod.spec else {
-        return Vec::new();
-    };
-    let labels = spec.node_selector.iter().flatten();
+    of_pods([pod].into_iter())
+}
+
+/// The rules of each of a pod's terms. It is lazy, because each term repeats the whole `nodeSelector`.
+fn rules_of_terms(pod: &Pod) -> impl Iterator<Item = Vec<NodeSelectorRequirement>> {
+    let specs = pod.spec.iter();
+    let labels = specs.flat_map(|spec| spec.node_selector.iter().flatten());
     let labels = labels.filter(|(key, _)| is_restricted_label(key));
     let selected = Vec::from_iter(labels.map(|(key, value)| NodeSelectorRequirement {
         key: key.clone(),
         operator: "In".to_owned(),
         values: Some(vec![value.clone()]),
     }));
-    let term = |rules: &[NodeSelectorRequirement]| {
-        let rules = rules.iter().filter(|it| is_restricted_label(&it.key));
-        let rules = Vec::from_iter(selected.iter().chain(rules).cloned());
-        (!rules.is_empty()).then_some(NodeSelectorTerm {
-            match_expressions: Some(rules),
-            match_fields: None,
-        })
-    };
     let required = required_terms(pod);
-    if required.is_empty() {
-        return Vec::from_iter(term(&[]));
-    }
     // One term without such a label lets the pod run on untrusted nodes.
-    let terms: Option<Vec<_>> = required
-        .iter()
-        .map(|it| term(it.match_expressions.as_deref().unwrap_or_default()))
-        .collect();
-    terms.unwrap_or_default()
+    let is_confined =
+        !selected.is_empty() || required.iter().all(|it| restricted(it).next().is_some());
+    let alone = (required.is_empty() && !selected.is_empty()).then(|| selected.clone());
+    let terms = required.iter().take_while(move |_| is_confined);
+    alone.into_iter().chain(terms.map(move |term| {
+        let mut rules = selected.clone();
+        rules.extend(restricted(term).cloned());
+        rules
+    }))
+}
+
+fn restricted(term: &NodeSelectorTerm) -> impl Iterator<Item = &NodeSelectorRequirement> {
+    let rules = term.match_expressions.iter().flatten();
+    rules.filter(|it| is_restricted_label(&it.key))
 }
 
 /// The terms of a pod's required node affinity, as it has written them.
@@ -88,11 +91,68 @@ pub fn of_new_volume(
 
 /// A node that one of them trusts can get the data from that pod anyway. A pod without terms adds no node.
 fn of_pods<'a>(pods: impl Iterator<Item = &'a Pod>) -> Vec<NodeSelectorTerm> {
-    let mut terms = Vec::new();
-    for term in pods.flat_map(of_pod) {
-        if terms.len() < TERMS_MAX && !terms.contains(&term) {
+    let (mut terms, mut words) = (Vec::new(), 0_usize);
+    for rules in pods.flat_map(rules_of_terms) {
+        for rule in &rules {
+            words += 1 + rule.values.as_ref().map_or(0, Vec::len);
+        }
+        let term = NodeSelectorTerm {
+            match_expressions: Some(rules),
+            match_fields: None,
+        };
+        if !terms.contains(&term) {
             terms.push(term);
+        }
+        // The first term always counts, because no terms would allow all nodes.
+        if terms.len() >= TERMS_MAX || words >= WORDS_MAX {
+            break;
         }
     }
     terms
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn key(number: usize) -> String {
+        format!("node-restriction.kubernetes.io/k{number}")
+    }
+
+    fn term(key: &str) -> Value {
+        json!({"matchExpressions": [{"key": key, "operator": "Exists"}]})
+    }
+
+    fn pod(labels: usize, terms: &[Value]) -> Pod {
+        let selector = Value::from_iter((0..labels).map(|number| (key(number), "a")));
+        let affinity =
+            json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
+        let spec = json!({"containers": [], "nodeSelector": selector, "affinity": {"nodeAffinity": affinity}});
+        serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap()
+    }
+
+    #[test]
+    fn terms_are_few_and_never_lost_altogether() {
+        let many = Vec::from_iter((100..300).map(|number| term(&key(number))));
+        for (labels, terms, expected) in [
+            (0, vec![], 0),
+            (1, vec![], 1),
+            (0, vec![term(&key(0)), term("zone")], 0),
+            (1, vec![term(&key(0)), term("zone")], 2),
+            (0, many.clone(), TERMS_MAX),
+            (64, many, 32),
+            (WORDS_MAX, vec![], 1),
+        ] {
+            assert_eq!(of_pod(&pod(labels, &terms)).len(), expected, "{labels}");
+        }
+    }
+
+    #[test]
+    fn repeated_terms_end_the_reading_of_pods() {
+        let (large, mut read) = (pod(64, &vec![json!({}); 990]), 0);
+        let terms = of_pods([&large; 50].into_iter().inspect(|_| read += 1));
+        assert_eq!((terms.len(), read), (1, 1));
+    }
 }
