@@ -328,7 +328,7 @@ impl Storage {
         Ok(path)
     }
 
-    /// Gives the device of a block volume a [holder](loop_holder), if it is a loop device.
+    /// Gives the device of a block volume a [holder](loop_holder), if it is a loop device or a CSI driver's.
     async fn hold(&self, record: &Record) -> Result<(), String> {
         let device = match &record.backing {
             _ if !record.is_block => None,
@@ -339,6 +339,10 @@ impl Storage {
         };
         match device {
             Some(device) => loop_holder::hold(&device).await,
+            None if record.is_block && matches!(record.backing, Backing::Csi { .. }) => {
+                let alias = loop_holder::alias(&record.pod, &record.volume);
+                loop_holder::hold_by_alias(&record.path, &alias).await
+            }
             None => Ok(()),
         }
     }
@@ -349,11 +353,7 @@ impl Storage {
             let _guard = self.locks.take(record.backing.clone()).await;
             let is_released = self.records.matching(|other| *other == record).is_empty();
             if !is_released && let Err(error) = self.hold(&record).await {
-                tracing::warn!(
-                    pod = record.pod,
-                    error,
-                    "cannot hold a volume's loop device"
-                );
+                tracing::warn!(pod = record.pod, error, "cannot hold a volume's device");
             }
         }
     }
@@ -379,6 +379,9 @@ impl Storage {
             .matching(|other| other.backing == record.backing)
             .len()
             <= 1;
+        if record.is_block {
+            loop_holder::release_alias(&loop_holder::alias(&record.pod, &record.volume)).await?;
+        }
         if record.is_block && is_last {
             release_foreign_device(record).await?;
         }
