@@ -11,7 +11,7 @@ const LINE_CHARS_MAX: usize = 280;
 const SEPARATOR: &str = "; ";
 
 /// restic's words, and the remedy. The first match counts.
-const REMEDIES: [(&[&str], &str); 9] = [
+const REMEDIES: [(&[&str], &str); 11] = [
     (
         &[
             "no space left on device",
@@ -32,9 +32,19 @@ const REMEDIES: [(&[&str], &str); 9] = [
         &["bucket does not exist"],
         "create the bucket, or correct spec.destination.s3.url",
     ),
+    // The server has taken the bucket from the host name, and the path for a key.
+    (
+        &["bucketexists: the specified key does not exist"],
+        "move the bucket in spec.destination.s3.url from the host name to the path, and set virtualHosted",
+    ),
     (
         &["signature", "access denied", "access key"],
         "the server refuses the Secret's AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: check them and their rights",
+    ),
+    (
+        &["x509: certificate is valid for", "contain any ip sans"],
+        "the server's certificate is for another name: correct spec.destination.s3.url, or add the name to the \
+         certificate, which is BUCKET.HOST with virtualHosted",
     ),
     (
         &["x509:"],
@@ -209,6 +219,19 @@ mod tests {
                 "Stat(<config/>) returned error, retrying after 1s: Stat: The specified bucket does not exist",
                 "create the bucket",
             ),
+            (
+                "Fatal: create repository at s3:https://b.s3.test/x failed: client.BucketExists: The specified key does not exist.",
+                "from the host name to the path",
+            ),
+            (
+                "x509: certificate is valid for s3.test, not b.s3.test",
+                "for another name",
+            ),
+            (
+                "x509: cannot validate certificate for 192.0.2.1 because it doesn't contain any IP SANs",
+                "for another name",
+            ),
+            ("x509: certificate signed by unknown authority", "ca.crt"),
             (
                 "Fatal: unable to start the sftp session, error: EOF",
                 "known_hosts",
