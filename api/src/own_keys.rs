@@ -70,6 +70,7 @@ const ANNOTATIONS: Keys = &[
     volume_backup::RESTORE_FROM,
     volume_backup::RESTORE_BACKUP,
     volume_backup::RESTORE_AT_ONCE,
+    volume_backup::RESTORE_OR_EMPTY,
 ];
 /// The control plane writes these on the Leases of VIPs. On another kind they are mistakes.
 const OF_LEASES: Keys = &[

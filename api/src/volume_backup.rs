@@ -43,6 +43,8 @@ pub const RESTORE_FROM: &str = "net.fairlead.io/restore-from";
 pub const RESTORE_BACKUP: &str = "net.fairlead.io/restore-backup";
 /// With the value `true`, this annotation restores a new claim without a wait for its first pod.
 pub const RESTORE_AT_ONCE: &str = "net.fairlead.io/restore-at-once";
+/// With the value `true`, this annotation lets a new claim start empty if its repository has no backup at all.
+pub const RESTORE_OR_EMPTY: &str = "net.fairlead.io/restore-or-empty";
 
 /// The default of [`VolumeBackupSpec::check_schedule`].
 pub const DEFAULT_CHECK_SCHEDULE: &str = "0 5 * * 0";

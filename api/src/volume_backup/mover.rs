@@ -33,6 +33,8 @@ pub const SCRATCH_DIR: &str = "/tmp";
 pub const HOLD_SECONDS: u64 = 120;
 /// The most [`Line`]s in the answer of [`Work::List`] or [`Work::Browse`].
 pub const ANSWER_LINES_MAX: usize = 10_000;
+/// The [`Outcome::backup`] of a restore that has left its claim empty, because there is no backup.
+pub const NO_BACKUP: &str = "none";
 
 /// All that a mover needs to know.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -75,6 +77,9 @@ pub enum Work {
     Restore {
         /// An id, a time, or empty for the newest.
         backup: String,
+        /// Whether the claim may stay empty if `backup` is empty and the repository has no backup.
+        #[serde(default, rename = "orEmpty")]
+        or_empty: bool,
     },
     /// Writes a [`Line::Backup`] for each backup, the oldest first.
     List,

@@ -26,8 +26,8 @@ use fairlead_api::{
         pool::{self, StoragePool},
     },
     volume_backup::{
-        RESTORE_AT_ONCE, RESTORE_BACKUP, RESTORE_FROM, VolumeBackup, VolumeBackupRun,
-        is_owned_by_run, restore_source,
+        RESTORE_AT_ONCE, RESTORE_BACKUP, RESTORE_FROM, RESTORE_OR_EMPTY, VolumeBackup,
+        VolumeBackupRun, is_owned_by_run, restore_source,
     },
 };
 use fairlead_objects::{
@@ -213,7 +213,13 @@ fn untie(claim: &mut Value) {
 /// Makes a bound claim one that waits for the newest backup of its own repository.
 fn refill(claim: &mut Value, volume_backup: &str, is_at_once: bool) {
     untie(claim);
-    remove_annotations(claim, &[RESTORE_FROM, RESTORE_BACKUP, RESTORE_AT_ONCE]);
+    let wishes = [
+        RESTORE_FROM,
+        RESTORE_BACKUP,
+        RESTORE_AT_ONCE,
+        RESTORE_OR_EMPTY,
+    ];
+    remove_annotations(claim, &wishes);
     if is_at_once {
         claim["metadata"]["annotations"][RESTORE_AT_ONCE] = json!("true");
     }

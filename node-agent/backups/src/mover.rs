@@ -5,7 +5,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use fairlead_api::volume_backup::mover::{HOLD_SECONDS, Outcome, TASK_VARIABLE, Task, Work};
+use fairlead_api::volume_backup::mover::{
+    HOLD_SECONDS, NO_BACKUP, Outcome, TASK_VARIABLE, Task, Work,
+};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
@@ -101,7 +103,15 @@ async fn work(restic: &Restic, task: &Task, places: &Places) -> Result<Outcome, 
             arguments.extend((*percent > 0).then_some(subset.as_str()));
             restic.run(&arguments).await.map(|()| Outcome::default())
         }
-        Work::Restore { backup } => restore::run(restic, places, backup, task.is_block).await,
+        Work::Restore { backup, or_empty } => {
+            if *or_empty && backup.is_empty() && restic.has_no_backup().await? {
+                return Ok(Outcome {
+                    backup: NO_BACKUP.to_owned(),
+                    ..Outcome::default()
+                });
+            }
+            restore::run(restic, places, backup, task.is_block).await
+        }
         Work::List => answer::list(restic, log::write).await,
         Work::Browse { backup, path } => answer::browse(restic, backup, path, log::write).await,
         Work::Hold => unreachable!("it needs no repository"),

@@ -158,6 +158,19 @@ impl Restic {
         opened.map_err(|failure| self.explain(&failure))
     }
 
+    /// Whether the destination answers that it has no repository, or one without a backup. Any doubt is an error.
+    pub(crate) async fn has_no_backup(&self) -> Result<bool, String> {
+        let mut process = self.start(&["cat", "config", "--no-lock"])?;
+        match process.end_within(OPEN_WAIT_MAX).await {
+            Err(failure) if failure.is_repository_missing() => return Ok(true),
+            opened => opened.map_err(|failure| self.explain(&failure))?,
+        }
+        // `restic snapshots` would leave out a backup that it cannot read.
+        let mut process = self.start(&["list", "snapshots", "--no-lock", "--quiet"])?;
+        let is_empty = next_line(&mut process.stdout).await.is_none();
+        self.finish(process).await.map(|()| is_empty)
+    }
+
     /// Removes the locks of dead processes, or creates the repository if it is not there.
     pub(crate) async fn open_for_backup(&self) -> Result<(), String> {
         let mut process = self.start(&["unlock"])?;

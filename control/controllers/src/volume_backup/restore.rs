@@ -6,8 +6,10 @@ use std::collections::BTreeSet;
 use fairlead_api::{
     storage::{self, SELECTED_NODE, local::FAILED_NODES},
     volume_backup::{
-        BackupOperation, BackupPhase, RESTORE_AT_ONCE, RESTORE_BACKUP, RESTORE_FROM, VolumeBackup,
-        VolumeBackupRun, VolumeBackupRunSpec, VolumeBackupRunStatus, backup_rule, mover::Work,
+        BackupOperation, BackupPhase, RESTORE_AT_ONCE, RESTORE_BACKUP, RESTORE_FROM,
+        RESTORE_OR_EMPTY, VolumeBackup, VolumeBackupRun, VolumeBackupRunSpec,
+        VolumeBackupRunStatus, backup_rule,
+        mover::{NO_BACKUP, Work},
         restore_source, source_rule,
     },
 };
@@ -154,11 +156,14 @@ pub(super) fn prepare(
         plan.writes.push(Write::CreateClaim(Box::new(temporary)));
         return Ok(());
     }
-    let backup = run.spec.backup.clone();
+    let work = Work::Restore {
+        backup: run.spec.backup.clone(),
+        or_empty: annotation(claim, RESTORE_OR_EMPTY) == Some("true"),
+    };
     let mover = Mover {
         data: parts.claim,
         place: annotation(claim, SELECTED_NODE).map_or(Place::Anywhere, Place::Scheduled),
-        ..Mover::new(Work::Restore { backup })
+        ..Mover::new(work)
     };
     mover.create(plan, run, settings)
 }
@@ -182,11 +187,11 @@ pub(super) fn hand_over(
         {
             return Err(format!("the claim has got the volume {name} meanwhile"));
         }
-        let done = format!(
-            "restored the backup {} of {}",
-            status.backup,
-            run.repository()
-        );
+        let repository = run.repository();
+        let done = match status.backup.as_str() {
+            NO_BACKUP => format!("{repository} has no backup, so the claim starts empty"),
+            id => format!("restored the backup {id} of {repository}"),
+        };
         let (kind, message) = match status.message.as_str() {
             "" => (Normal, done),
             warning => (Warning, format!("{done}: {warning}")),
@@ -295,9 +300,11 @@ fn wish(plan: &Plan<'_>, claim: &PersistentVolumeClaim) -> Result<VolumeBackupRu
             None => Ok(value.unwrap_or_default().to_owned()),
         }
     };
-    read(RESTORE_AT_ONCE, |value| {
-        (!matches!(value, "true" | "false")).then(|| "must be true or false".to_owned())
-    })?;
+    for key in [RESTORE_AT_ONCE, RESTORE_OR_EMPTY] {
+        read(key, |value| {
+            (!matches!(value, "true" | "false")).then(|| "must be true or false".to_owned())
+        })?;
+    }
     Ok(VolumeBackupRunSpec {
         volume_backup_name: source.name.clone(),
         claim_name: claim.object_name().name,

@@ -11,7 +11,7 @@ use fairlead_api::{
     tenancy::TENANT,
     volume_backup::{
         AFTER, BEFORE, COMMAND, COMMAND_FILE, CONTAINER, ClaimBackups, RESTORE_AT_ONCE,
-        RESTORE_BACKUP, VOLUME, VolumeBackupRun, mover::Work,
+        RESTORE_BACKUP, RESTORE_OR_EMPTY, VOLUME, VolumeBackupRun, mover::Work,
     },
 };
 use fairlead_objects::{Cache, Object, ObjectName, Table, annotation};
@@ -588,6 +588,19 @@ fn movers_stay_on_the_nodes_that_the_backup_and_the_claims_pods_select() {
 }
 
 #[test]
+fn mover_may_leave_a_claim_empty_only_if_the_claim_says_so() {
+    for (value, or_empty) in [("true", true), ("false", false)] {
+        let shop = Shop::restoring(json!({RESTORE_AT_ONCE: "true", RESTORE_OR_EMPTY: value}));
+        let mover = shop
+            .pod(&format!("mover-{}", shop.only_open_run()))
+            .unwrap();
+        let work = task_of(mover, &shop.cache).unwrap().work;
+        let backup = String::new();
+        assert_eq!(work, Work::Restore { backup, or_empty });
+    }
+}
+
+#[test]
 fn failed_restore_is_repeated_ever_later() {
     let mut shop = Shop::restoring(json!({RESTORE_AT_ONCE: "true"}));
     for minutes in [1, 2, 4, 4] {
@@ -678,6 +691,10 @@ fn claim_with_a_bad_wish_gets_an_event_and_no_run() {
         (
             annotated(json!({RESTORE_AT_ONCE: "yes"})),
             "restore-at-once: must be",
+        ),
+        (
+            annotated(json!({RESTORE_OR_EMPTY: "yes"})),
+            "restore-or-empty: must be",
         ),
         (source(json!({"name": "other"})), "\"other\" does not exist"),
         (

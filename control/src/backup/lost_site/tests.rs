@@ -93,8 +93,9 @@ fn claim_is_restored_only_if_its_data_lay_on_the_nodes() {
 
 #[test]
 fn claim_gets_the_newest_backup_that_has_survived() {
-    let old =
-        json!({"own": "a", SELECTED_NODE: "a", BIND_COMPLETED: "yes", RESTORE_BACKUP: "0123abcd"});
+    let old = json!({
+        "own": "a", SELECTED_NODE: "a", BIND_COMPLETED: "yes", RESTORE_BACKUP: "0123abcd", RESTORE_OR_EMPTY: "true",
+    });
     let on_node = json!({"destination": {"directory": {"claimName": "disk"}}});
     for (phase, annotations) in [
         ("Running", json!({"own": "a"})),

@@ -131,6 +131,29 @@ async fn files_come_back_and_an_empty_successor_displaces_none() {
 
 #[tokio::test]
 #[ignore = "runs restic: cargo xtask test --long backups"]
+async fn claim_starts_empty_only_if_there_is_surely_no_backup() {
+    let pod = Pod::new();
+    let or_empty = |backup: &str| task(json!({"Restore": {"backup": backup, "orEmpty": true}}));
+    let newest = or_empty("");
+    assert_eq!(pod.perform(&newest).await.unwrap().backup, NO_BACKUP);
+    check_error(pod.perform(&or_empty("0123abcd")).await, "no backup at");
+
+    fs::write(pod.file("kept"), "kept").unwrap();
+    let saved = pod.perform(&backup("a")).await.unwrap();
+    pod.replace_volume();
+    assert_eq!(pod.perform(&newest).await.unwrap().backup, saved.backup);
+    assert!(pod.file("kept").exists());
+
+    let record = pod.in_repository("snapshots").remove(0);
+    fs::remove_file(&record).unwrap();
+    assert_eq!(pod.perform(&newest).await.unwrap().backup, NO_BACKUP);
+    let password = Path::new(&pod.places.secret).join("RESTIC_PASSWORD");
+    fs::write(&password, "wrong").unwrap();
+    check_error(pod.perform(&newest).await, "does not open");
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
 async fn restore_warns_of_a_backup_that_lacks_files() {
     let pod = Pod::new();
     fs::write(pod.file("top"), "excluded").unwrap();
