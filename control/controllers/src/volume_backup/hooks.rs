@@ -82,9 +82,28 @@ fn read(pod: &Pod) -> Result<Hooks, String> {
 fn arguments(pod: &Pod, key: &str) -> Result<Vec<String>, String> {
     match annotation(pod, key).map(str::trim) {
         None => Ok(Vec::new()),
-        Some("") => Err(format!("annotation {key}: give a command, or remove it")),
-        Some(list) if list.starts_with("[\"") => serde_json::from_str(list)
+        Some(blank)
+            if blank
+                .chars()
+                .all(|it| it.is_whitespace() || "[]".contains(it)) =>
+        {
+            Err(format!("annotation {key}: give a command, or remove it"))
+        }
+        Some(list) if is_list(list) => serde_json::from_str(list)
             .map_err(|why| format!("annotation {key}: must be a JSON array of strings: {why}")),
         Some(script) => Ok(["sh", "-c", script].map(str::to_owned).into()),
     }
+}
+
+/// Whether a command is meant as a list, even a faulty one. A shell would take `[ "flush" ]` for a test, and succeed
+/// without running anything.
+fn is_list(command: &str) -> bool {
+    let inner = command
+        .strip_prefix('[')
+        .and_then(|it| it.strip_suffix(']'));
+    let words = Vec::from_iter(inner.unwrap_or_default().split_whitespace());
+    command.starts_with("[\"")
+        || serde_json::from_str::<Vec<String>>(command).is_ok()
+        || matches!(words.as_slice(), [_])
+        || words.first().is_some_and(|word| word.ends_with(','))
 }

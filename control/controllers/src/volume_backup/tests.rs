@@ -390,6 +390,22 @@ fn mover_of_live_files_runs_beside_the_application_and_only_reads() {
 }
 
 #[test]
+fn list_with_spaces_is_told_from_a_test_of_the_shell() {
+    let test = "[ \"a\" = b ] || [ -f c ]";
+    for (command, expected) in [
+        ("[ \"flush all\" ]", vec!["flush all"]),
+        ("[\n  \"flush\",\n  \"all\"\n]\n", vec!["flush", "all"]),
+        (test, vec!["sh", "-c", test]),
+    ] {
+        let mut shop = Shop::new(json!({}));
+        shop.add_application(annotated(json!({BEFORE: command})));
+        shop.ask("a", "Backup", "data");
+        let task = task_of(shop.pod("mover-a").unwrap(), &shop.cache).unwrap();
+        assert_eq!(task.hooks.unwrap().before, expected);
+    }
+}
+
+#[test]
 fn annotations_choose_the_method_or_fail_the_run() {
     let idle: Value = patched(annotated(json!({COMMAND: "dump"})), &[in_phase("Pending")]);
     #[rustfmt::skip]
@@ -401,6 +417,9 @@ fn annotations_choose_the_method_or_fail_the_run() {
         (annotated(json!({COMMAND: "dump", COMMAND_FILE: "../a"})), "backup-file: must be"),
         (annotated(json!({COMMAND: "[\"dump\", 1]"})), "backup-command: must be a JSON array"),
         (annotated(json!({BEFORE: " "})), "backup-before: give a command"),
+        (annotated(json!({BEFORE: "[ ]"})), "backup-before: give a command"),
+        (annotated(json!({BEFORE: "[ 'flush' ]"})), "backup-before: must be a JSON array"),
+        (annotated(json!({BEFORE: "[ flush, all ]"})), "backup-before: must be a JSON array"),
         (idle, "Failed the pod db-0 has commands"),
     ];
     for (change, expected) in cases {
