@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::Path;
 
 use fairlead_api::volume_backup::inner_path_rule;
-use fairlead_api::volume_backup::mover::Outcome;
+use fairlead_api::volume_backup::mover::{DATA_DIR, Outcome};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use nix::sys::statvfs::statvfs;
 use serde::Deserialize;
@@ -14,11 +14,14 @@ use tokio::fs::{File, OpenOptions};
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt, BufWriter};
 
 use crate::catalog::{Backup, Content};
+use crate::failure::Failure;
 use crate::log::{Meter, PROGRESS_INTERVAL};
 use crate::places::Places;
 use crate::restic::Restic;
 
 const CHUNK_BYTES: usize = 1 << 20;
+const ROOT_REFUSED: &str = "the volume does not let root create files or set their owners: export it with \
+    no_root_squash, or restore into another class";
 
 /// The answer of `restic stats`.
 #[derive(Deserialize)]
@@ -120,6 +123,9 @@ impl Restoring<'_> {
             meter.show(done.min(self.bytes), self.bytes);
         };
         ended.map_err(|failure| {
+            if is_refused_by_volume(&failure) {
+                return format!("{ROOT_REFUSED} ({})", failure.text);
+            }
             if !failure.says("no space left on device") {
                 return self.restic.explain(&failure);
             }
@@ -197,13 +203,41 @@ fn used_bytes(dir: &str) -> u64 {
     })
 }
 
+/// A destination refuses with the same words, but names another path.
+fn is_refused_by_volume(failure: &Failure) -> bool {
+    failure.says(&format!(" {DATA_DIR}/"))
+        && (failure.says("operation not permitted") || failure.says("permission denied"))
+}
+
 fn unwritable(error: io::Error) -> String {
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        return format!("{ROOT_REFUSED} ({error})");
+    }
     format!("cannot write to the volume: {error}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn volume_that_refuses_root_is_told_from_such_a_destination() {
+        for (text, expected) in [
+            ("Lchown: lchown /data/a: operation not permitted", true),
+            ("mkdir /data/a: permission denied", true),
+            (
+                "open /destination/shop/data/data/0a: permission denied",
+                false,
+            ),
+            ("write /data/a: no space left on device", false),
+        ] {
+            let (code, text) = (Some(1), text.to_owned());
+            let failure = Failure { code, text };
+            assert_eq!(is_refused_by_volume(&failure), expected, "{failure:?}");
+        }
+        let error = unwritable(io::ErrorKind::PermissionDenied.into());
+        assert!(error.contains("no_root_squash"), "{error}");
+    }
 
     #[test]
     fn backup_fits_only_its_kind_of_volume() {
