@@ -2,6 +2,7 @@
 //! an allocated port. The default VPC masquerades only IPv4, because its pods' IPv6 addresses are
 //! routable.
 
+mod block;
 mod port;
 mod source;
 

@@ -29,4 +29,6 @@ pub struct Search {
     pub jiffies_per_second: u32,
     /// Whether the part is the further range, which nat also uses.
     pub is_further: u32,
+    /// The first port of the block that is searched in place of `source_ports`, or 0.
+    pub block: u32,
 }

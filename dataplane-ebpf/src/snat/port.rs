@@ -4,16 +4,19 @@
 //! connection ended longest ago, so the first attempt usually succeeds. If long-lived connections
 //! block it, the search continues at random. Datagrams always get a random port, so that a forger
 //! of DNS replies has to guess it.
+//!
+//! A tenant's pod has a [`block`] in place of the usual range. Its ports are few, so the search tries them all in turn.
 
 use aya_ebpf::bindings::{BPF_ANY, BPF_NOEXIST};
 use aya_ebpf::cty::c_void;
 use aya_ebpf::helpers::bpf_loop;
 use core::ptr;
-use fairlead_dataplane_common::maps::PORT_TURNS_MAX;
+use fairlead_dataplane_common::maps::{NAT_PORT_MAX, NAT_PORT_MIN, PORT_TURNS_MAX};
 use fairlead_dataplane_common::masquerade::{CLOSED, FLOW_UNREPLIED, HELD, OVER, claim};
+use fairlead_dataplane_common::tenant_ports::{BLOCK_PORTS, COMMON, NO_BLOCK};
 use fairlead_dataplane_common::{Address, FlowEntry, FlowKey, PortPlan, PortTurn, hash, protocol};
 
-use super::{EMPTY, reply_key, set_port};
+use super::{EMPTY, block, reply_key, set_port};
 use crate::maps::{NAT, PORT_PLAN, PORT_TURNS, SNAT_IN, SNAT_OUT, SOURCE_PORTS};
 use crate::scratch::port_search::Search;
 use crate::{atomic, config, kernel, node_port, scratch};
@@ -32,7 +35,7 @@ const EXHAUSTED_ATTEMPTS: u32 = 16;
 
 /// This CPU's search.
 #[inline(always)]
-fn search() -> Option<&'static mut Search> {
+pub(super) fn search() -> Option<&'static mut Search> {
     let scratch = scratch::get()?;
     // SAFETY: the element is this CPU's own, programs of one CPU do not interleave here, and no
     // caller keeps the reference after it returns.
@@ -72,9 +75,12 @@ fn find(place: u64) -> u32 {
 
 #[inline(always)]
 fn try_find(place: u64) -> Option<()> {
+    let block = block::of_saved_flow();
     let plan = PORT_PLAN.get(0)?;
     let search = search()?;
-    let turns = Turns::of(place)?;
+    search.block = block;
+    // A tenant that finds no port must not shorten the others' searches.
+    let turns = Turns::of(place ^ hash::mix(block.into()))?;
     (search.now, search.random) = (kernel::jiffies(), kernel::random());
     search.turn = turns.next();
     search.turn = if search.flow.protocol == protocol::TCP {
@@ -88,13 +94,23 @@ fn try_find(place: u64) -> Option<()> {
     search.spare_be = 0;
     search.spare_claim = HELD;
     search.offset = 0;
-    search.length = plan.usual;
     search.is_further = 0;
     let is_exhausted = turns.are_exhausted(plan, search.now);
-    run(if is_exhausted { IN_TURN } else { ATTEMPTS });
+    let (length, attempts) = match search.block {
+        COMMON => (plan.usual, ATTEMPTS),
+        NO_BLOCK => (0, 0),
+        _ => (BLOCK_PORTS, BLOCK_PORTS),
+    };
+    search.length = length;
+    run(if is_exhausted { IN_TURN } else { attempts });
     if search.found_be == 0 && search.spare_claim != OVER {
-        search.offset = plan.usual;
-        search.length = plan.further;
+        search.block = COMMON;
+        search.length = if block::are_in_use() {
+            plan.translated
+        } else {
+            plan.further
+        };
+        search.offset = (plan.usual + plan.further).wrapping_sub(search.length);
         search.is_further = 1;
         run(if is_exhausted {
             EXHAUSTED_ATTEMPTS
@@ -144,12 +160,19 @@ fn run(attempts: u32) {
 }
 
 /// Reinserts the reply entry of `flow`, which leaves from `own` and `port_be`. Returns 0 if another
-/// flow has taken the port.
+/// flow has taken the port, or if the sender is a tenant's and may not have it.
 #[inline(never)]
 pub(super) fn restore(own: &Address, flow: &FlowKey, port_be: u16) -> u32 {
     let Some(search) = search() else {
         return 0;
     };
+    search.flow = *flow;
+    let block = block::of_saved_flow();
+    let port = u16::from_be(port_be);
+    let is_own = block == COMMON || u32::from(port).wrapping_sub(block) < BLOCK_PORTS;
+    if !is_own && !(NAT_PORT_MIN..=NAT_PORT_MAX).contains(&port) {
+        return 0;
+    }
     search.reply = reply_key(*own, flow, port_be);
     search.entry = FlowEntry {
         address: flow.source,
@@ -198,16 +221,20 @@ unsafe extern "C" fn try_port(count: u32, _: *mut c_void) -> i64 {
     let Some(search) = search() else {
         return 1;
     };
-    let place = if count < IN_TURN {
+    let place = if count < IN_TURN || search.block != COMMON {
         search.turn.wrapping_add(count).checked_rem(search.length)
     } else {
         let mixed = hash::mix(u64::from(search.random) << 32 | u64::from(count));
         Some(hash::reduce(mixed as u32, search.length))
     };
-    let Some(port) = place.and_then(|place| SOURCE_PORTS.get(search.offset + place)) else {
+    let port = place.and_then(|place| match search.block {
+        COMMON => SOURCE_PORTS.get(search.offset + place).copied(),
+        first => Some(first + place),
+    });
+    let Some(port) = port else {
         return 1;
     };
-    let port_be = (*port as u16).to_be();
+    let port_be = (port as u16).to_be();
     set_port(&mut search.reply, port_be);
     let Some(entry) = SNAT_IN.get_ptr(&search.reply) else {
         return insert(search).into();

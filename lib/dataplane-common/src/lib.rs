@@ -76,6 +76,7 @@ mod socket;
 pub mod source_probe;
 mod stats;
 mod tail;
+pub mod tenant_ports;
 pub mod tiers;
 mod track;
 pub mod traffic;

@@ -119,7 +119,7 @@ names! {
     /// Memory-mappable array of pairs of `u64`: the sources' [debts](crate::guard::rate).
     DEBTS "debts",
     /// Hash: [`EndpointKey`](crate::EndpointKey) of a pod on any node → its identity, see
-    /// [`identity_words`](crate::identity_words).
+    /// [`identity_words`](crate::identity_words). It also holds [tenants' ports](crate::tenant_ports).
     IDENTITIES "identities",
     /// Hash: ifindex (`u32`) of the host's end of a pod's veth, or [`SUBJECT_NODE`](crate::SUBJECT_NODE) →
     /// [`SubjectEntry`](crate::SubjectEntry).

@@ -143,7 +143,8 @@ pub struct PortTurn {
     /// Counts the allocated ports. In element [`Self::OF_FURTHER`] it tells whether any port of
     /// [`PortPlan::further`] was allocated.
     pub next: u32,
-    /// The low half of `bpf_jiffies64` when a search last found no port.
+    /// The low half of `bpf_jiffies64` when a search last found no port. In element [`Self::OF_FURTHER`] it
+    /// tells whether [tenants' blocks](crate::tenant_ports) are in use.
     pub exhausted_jiffies: u32,
 }
 map_struct!(PortTurn, 8);

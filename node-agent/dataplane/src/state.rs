@@ -31,7 +31,7 @@ use fairlead_plan::left_out::LeftOut;
 use fairlead_plan::local::Local;
 use fairlead_plan::local::drains::Drains;
 use fairlead_plan::local::host_ports::HostPorts;
-use fairlead_plan::local::source_ports::LocalPorts;
+use fairlead_plan::local::source_ports::{LocalPorts, SourcePorts};
 use fairlead_plan::observed::Observed;
 use fairlead_plan::planner::{self, Plan, PlanTime};
 use fairlead_plan::policies::{CutOff, Extent};
@@ -47,7 +47,7 @@ use self::history::Departed;
 use self::traits::PodTraits;
 use crate::Error;
 use crate::kernel::sys;
-use crate::loader::{Growth, Loaded};
+use crate::loader::{Growth, Loaded, local_ports};
 
 /// See the [module](self).
 pub(crate) struct State {
@@ -102,6 +102,10 @@ pub(crate) struct State {
     bypasses: BTreeMap<u32, String>,
     /// The host's port settings, as last read.
     local_ports: Option<LocalPorts>,
+    /// The blocks of ports that those settings leave for tenants.
+    port_blocks: Vec<u16>,
+    /// The tenants that got none of them in the last plan.
+    without_block: Vec<String>,
     /// The probe results: which nodes dr reaches.
     proofs: Proofs,
     /// Generates unpredictable probe nonces, so that only a probe's recipient can reply.
@@ -159,6 +163,8 @@ impl State {
             bare: BTreeSet::new(),
             bypasses: BTreeMap::new(),
             local_ports: None,
+            port_blocks: SourcePorts::beside(&local_ports()?).blocks(),
+            without_block: Vec::new(),
             proofs: Proofs::default(),
             nonces: RandomState::new(),
             asked: 0,
@@ -208,7 +214,9 @@ impl State {
         // Only unmark backends that no longer count as drained. `progress` finds new ones.
         self.local.drained.retain(|backend| over.contains(backend));
         let has_policies_of = |before: &Desired| {
-            before.endpoints.ptr_eq(&desired.endpoints) && before.subjects.ptr_eq(&desired.subjects)
+            before.endpoints.ptr_eq(&desired.endpoints)
+                && before.subjects.ptr_eq(&desired.subjects)
+                && before.nat_gateways == desired.nat_gateways
         };
         let keeps_policies = !self.is_unsure && has_policies_of(&before);
         let (mut actions, mut has_other_rules) = (0, false);

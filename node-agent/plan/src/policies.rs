@@ -23,6 +23,7 @@ mod room;
 mod rules;
 mod steps;
 mod table;
+pub mod tenant_ports;
 mod tiered;
 
 use std::cmp::Reverse;

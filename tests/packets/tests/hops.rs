@@ -5,10 +5,12 @@ use std::net::Ipv4Addr;
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::{
     Address, DropReason, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, HOP_USED, NODE_LOCAL,
-    NextHop, ROUTE_GATEWAY, ROUTE_NEXT_HOPS, RouteEntry, RouteKey, protocol,
+    NextHop, ROUTE_GATEWAY, ROUTE_NEXT_HOPS, RouteEntry, RouteKey, mac, protocol,
 };
-use packet_tests::frame::{ACK, SYN, ends, tcp, udp};
-use packet_tests::{CLIENT, NODE_1, NODE_2, POD_1, VIP, Verdict, World};
+use packet_tests::frame::{ACK, SYN, ends, tcp, udp, vxlan};
+use packet_tests::{CLIENT, NODE_1, NODE_2, POD_1, POD_2, VIP, Verdict, World};
+
+use crate::masquerade::{SHARED, give_block};
 
 const IN: &str = "tc_uplink_in";
 const OUT: &str = "tc_uplink_out";
@@ -115,4 +117,26 @@ fn pod_that_a_route_leads_by_sends_on_to_where_it_led() {
     lead_everything(&mut world, ROUTE_NEXT_HOPS, Some((POD_1, NODE_LOCAL)));
     let own = tcp((POD_1, 5000), (CLIENT, 443), SYN, b"");
     assert_eq!(world.run(FROM_POD, &own).verdict, Pass);
+}
+
+#[test]
+fn gateway_with_tenants_gives_a_remote_pod_shared_ports_until_it_knows_it() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    let gateway = Ipv4Addr::new(198, 18, 0, 200);
+    lead_everything(&mut world, ROUTE_GATEWAY, Some((gateway, NODE_LOCAL)));
+    give_block(&mut world, POD_1, 2_048);
+    let leave = |world: &mut World, pod_port: u16| {
+        let inner = udp((POD_2, pod_port), (CLIENT, 53), b"?");
+        let outcome = world.run(IN, &vxlan(NODE_2, NODE_1, 0, mac::of_node(2), &inner));
+        let (source, port) = ends(&outcome.frame).0;
+        assert_eq!((outcome.verdict, source), (Redirect, gateway));
+        port
+    };
+    let port = leave(&mut world, 5000);
+    assert!(SHARED.contains(&port), "port {port}");
+    give_block(&mut world, POD_2, 2_176);
+    let port = leave(&mut world, 5001);
+    assert!((2_176..2_304).contains(&port), "port {port}");
 }

@@ -2,12 +2,15 @@
 
 use std::collections::HashSet;
 use std::net::Ipv4Addr;
+use std::ops::Range;
 
+use fairlead_dataplane_common::tenant_ports::{self, NO_BLOCK};
 use fairlead_dataplane_common::{
-    Address, DropReason, FlowEntry, FlowKey, NatEntry, PortPlan, VPC_MASQUERADE, protocol,
+    Address, DropReason, EndpointKey, FlowEntry, FlowKey, NatEntry, PortPlan, VPC_MASQUERADE,
+    protocol,
 };
 use fairlead_plan::local::source_ports::{LocalPorts, SourcePorts};
-use packet_tests::frame::{ACK, FIN, RST, SYN, ends, tcp, udp};
+use packet_tests::frame::{ACK, FIN, RST, SYN, echo, ends, tcp, udp};
 use packet_tests::{NODE_1, NODE_2, POD_1, Verdict, World};
 
 const OUT: &str = "tc_uplink_out";
@@ -17,6 +20,8 @@ const OUTSIDE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 const PASS: u32 = 0;
 /// `TC_ACT_REDIRECT`.
 const REDIRECT: u32 = 7;
+/// The ports that tenants share with all other pods.
+pub(crate) const SHARED: Range<u16> = 10_000..30_000;
 
 /// A world whose host has the kernel's own settings, whatever this machine's are.
 fn world() -> Option<World> {
@@ -324,4 +329,106 @@ fn pod_of_a_vpc_does_not_reach_another_nodes_tunnel() {
         let outcome = world.run("tc_from_pod", &udp((POD_1, 5000), to, b"?"));
         assert_eq!(outcome.verdict, verdict, "{to:?}");
     }
+}
+
+/// Makes `pod` a tenant's, whose block begins at port `first`.
+pub(crate) fn give_block(world: &mut World, pod: Ipv4Addr, first: u32) {
+    let identity = [7, u32::from(pod)];
+    let (address, vpc) = (pod.into(), 0);
+    let identities = &mut world.tables.identities;
+    let key = EndpointKey { address, vpc };
+    identities.insert(key, identity, 0).unwrap();
+    let key = tenant_ports::key(identity);
+    identities.insert(key, [0, first], 0).unwrap();
+    world.tables.use_port_blocks(true).unwrap();
+}
+
+#[test]
+fn tenant_gets_all_ports_of_its_block_and_then_shared_ones() {
+    const ECHO_REQUEST: u8 = 8;
+    /// The offsets of a source port and of an echo's identifier.
+    const PORT: usize = 34;
+    const IDENTIFIER: usize = 38;
+    let Some(mut world) = world() else {
+        return;
+    };
+    give_block(&mut world, POD_1, 2_176);
+    let mut given = [const { Vec::new() }; 3];
+    for number in 1..=200 {
+        let (from, to) = ((POD_1, number), (OUTSIDE, 443));
+        let frames = [
+            (tcp(from, to, SYN, b""), PORT),
+            (udp(from, to, b"?"), PORT),
+            (echo(ECHO_REQUEST, POD_1, OUTSIDE, number), IDENTIFIER),
+        ];
+        for (ports, (frame, at)) in given.iter_mut().zip(frames) {
+            if let (PASS, frame) = world.run_quickly(OUT, &frame) {
+                ports.push(u16::from_be_bytes([frame[at], frame[at + 1]]));
+            }
+        }
+    }
+    assert_eq!(reply(&mut world, given[0][0], ACK), Some((POD_1, 1)));
+    assert_eq!(reply(&mut world, given[0][199], ACK), Some((POD_1, 200)));
+    for mut ports in given {
+        assert_eq!(ports.len(), 200);
+        let (own, further) = ports.split_at_mut(128);
+        own.sort_unstable();
+        assert_eq!(own.to_vec(), Vec::from_iter(2_176..2_304_u16));
+        assert!(further.iter().all(|port| SHARED.contains(port)));
+    }
+}
+
+#[test]
+fn pod_that_is_no_tenants_gets_no_port_of_a_block() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    give_block(&mut world, pod(1), 2_176);
+    for pod_port in 1..=10_000 {
+        let port = leave(&mut world, (POD_1, pod_port), SYN).expect("a port");
+        assert!(port >= 10_000, "port {port}");
+    }
+}
+
+#[test]
+fn tenants_flow_wins_back_only_a_port_that_it_could_be_given() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    let from = (POD_1, 5_000);
+    let evict = |world: &mut World| {
+        let key = world.tables.snat_in.keys().next().unwrap().unwrap();
+        world.tables.snat_in.remove(&key).unwrap();
+    };
+    let common = leave(&mut world, from, SYN);
+    give_block(&mut world, POD_1, 2_176);
+    assert_eq!(leave(&mut world, from, ACK), common, "the flow goes on");
+    evict(&mut world);
+    let own = leave(&mut world, from, ACK).expect("a port");
+    assert!((2_176..2_304).contains(&own), "port {own}");
+    evict(&mut world);
+    assert_eq!(leave(&mut world, from, ACK), Some(own));
+    give_block(&mut world, POD_1, NO_BLOCK);
+    evict(&mut world);
+    let shared = leave(&mut world, from, ACK).expect("a port");
+    assert!(SHARED.contains(&shared), "port {shared}");
+    give_block(&mut world, POD_1, 2_176);
+    evict(&mut world);
+    assert_eq!(leave(&mut world, from, ACK), Some(shared));
+}
+
+#[test]
+fn tenant_without_a_block_gets_shared_ports_unless_blocks_are_out_of_use() {
+    let Some(mut world) = world() else {
+        return;
+    };
+    give_block(&mut world, POD_1, NO_BLOCK);
+    for pod_port in 1..=10_000 {
+        let port = leave(&mut world, (POD_1, pod_port), SYN).expect("a port");
+        assert!(SHARED.contains(&port), "port {port}");
+    }
+    set_ports(&mut world, "1024 65535", "");
+    world.tables.use_port_blocks(false).unwrap();
+    let port = leave(&mut world, (POD_1, 20_000), SYN).expect("a port");
+    assert!(port >= 61_000, "port {port}");
 }

@@ -70,7 +70,8 @@ pub(super) fn name_of(pod: &ObjectMeta) -> String {
     }
 }
 
-/// The labels that last, as `a=b,c=d`. Those that do not fit are left out.
+/// The labels that last, as `a=b,c=d`. Those that do not fit are left out, except for the one by which nodes give a
+/// tenant its own source ports.
 fn label_text(labels: &Labels) -> String {
     let kept = (labels.iter()).filter(|(key, _)| !LEFT_OUT.contains(&key.as_str()));
     let mut kept = Vec::from_iter(kept);
@@ -79,7 +80,8 @@ fn label_text(labels: &Labels) -> String {
     let mut text = String::new();
     for (key, value) in kept {
         let comma = if text.is_empty() { "" } else { "," };
-        if text.len() + comma.len() + key.len() + "=".len() + value.len() <= PART_BYTES_MAX {
+        let bytes = text.len() + comma.len() + key.len() + "=".len() + value.len();
+        if bytes <= PART_BYTES_MAX || key == TENANT {
             text.extend([comma, key.as_str(), "=", value.as_str()]);
         }
     }

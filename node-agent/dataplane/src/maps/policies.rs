@@ -2,7 +2,7 @@ use std::cmp::Reverse;
 
 use aya::maps::lpm_trie::Key;
 use fairlead_dataplane_common::{
-    Address, EndpointKey, RuleKey, identity_of, identity_words, maps as names,
+    Address, EndpointKey, PortTurn, RuleKey, identity_of, identity_words, maps as names,
 };
 use fairlead_plan::policies::{Action, Held};
 
@@ -17,7 +17,7 @@ impl Tables {
         let mut held = Held::default();
         for identity in self.identities.iter() {
             let (key, words) = identity.map_err(Error::of("read", names::IDENTITIES))?;
-            held.identities
+            held.identities_in(key.vpc)
                 .insert((key.vpc, key.address), identity_of(words));
         }
         for block in self.policy_blocks.iter() {
@@ -100,6 +100,22 @@ impl Tables {
             Action::RemoveSubject { whom } => remove(&mut self.subjects, names::SUBJECTS, whom),
             Action::WritePod { pod } => self.set_pod(pod),
         }
+    }
+
+    /// Tells the programs whether [tenants' blocks](fairlead_dataplane_common::tenant_ports) are in use.
+    pub fn use_port_blocks(&mut self, has_blocks: bool) -> Result<(), Error> {
+        let held = self.port_turns.get(&PortTurn::OF_FURTHER, 0);
+        let held = held.map_err(Error::of("read", names::PORT_TURNS))?;
+        if held.exhausted_jiffies == u32::from(has_blocks) {
+            return Ok(());
+        }
+        let element = PortTurn {
+            // Replies to a block's ports are looked up only with this.
+            next: 1,
+            exhausted_jiffies: has_blocks.into(),
+        };
+        let written = self.port_turns.set(PortTurn::OF_FURTHER, element, 0);
+        written.map_err(Error::of("write", names::PORT_TURNS))
     }
 
     /// The ids of the name patterns that an address was resolved for, and that last beyond `ticks`.

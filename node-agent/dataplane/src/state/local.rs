@@ -209,6 +209,11 @@ impl State {
         }
         let ports = SourcePorts::beside(&host);
         self.loaded.tables.set_source_ports(&ports)?;
+        let blocks = ports.blocks();
+        if self.port_blocks != blocks {
+            self.port_blocks = blocks;
+            self.follow_policies(&[])?;
+        }
         self.local_ports = Some(host);
         if !self.local.pod_ranges.is_empty() {
             ports.report();

@@ -7,11 +7,12 @@ use fairlead_dataplane_common::{Address, POD_REDIRECTS, POD_SUBJECT};
 use fairlead_plan::action::Action;
 use fairlead_plan::desired::Desired;
 use fairlead_plan::entries::PodEntries;
-use fairlead_plan::policies::{self, CutOff, Extent, LocalPod, REVISIONS};
+use fairlead_plan::policies::{self, CutOff, Extent, LocalPod, REVISIONS, tenant_ports};
 use tokio::sync::watch;
 
 use super::State;
 use crate::Error;
+use crate::kernel::sys;
 use crate::pod_network::PodLink;
 
 impl State {
@@ -142,7 +143,7 @@ impl State {
     }
 
     /// Plans after the `changed` pods have come, gone or got a name.
-    fn follow_policies(&mut self, changed: &[PodEntries]) -> Result<(), Error> {
+    pub(super) fn follow_policies(&mut self, changed: &[PodEntries]) -> Result<(), Error> {
         // Leave the maps unchanged until the control plane sends a state.
         if let Some(desired) = self.desired.clone() {
             // Rules that did not fit would be compiled again for each pod, while all other pods wait for their turn.
@@ -182,7 +183,27 @@ impl State {
         if *extent == Extent::Everything || self.policies_left_out.is_empty() {
             self.policies_left_out = plan.left_out;
         }
-        let actions: Vec<Action> = plan.actions.into_iter().map(Action::Policy).collect();
+        let now = sys::coarse_now().map_err(Error::Clock)?.as_secs();
+        let before = self.desired.as_ref();
+        let ports = tenant_ports::plan(desired, before, held, &self.port_blocks, now);
+        if self.without_block != ports.without_block && !ports.without_block.is_empty() {
+            let remedy = if ports.has_blocks {
+                "run fewer tenants here"
+            } else {
+                "set net.ipv4.ip_local_port_range to 32768 60999, and reserve few ports below 30000"
+            };
+            tracing::warn!(
+                namespaces = ?ports.without_block,
+                "these tenants have no source ports of their own on this node, so other pods can take over their \
+                 idle flows to the outside: {remedy}"
+            );
+        }
+        self.without_block = ports.without_block;
+        self.loaded.tables.use_port_blocks(ports.has_blocks)?;
+        let actions = [ports.comes, plan.actions, ports.goes]
+            .into_iter()
+            .flatten();
+        let actions: Vec<Action> = actions.map(Action::Policy).collect();
         self.execute(&actions)?;
         self.cut_off.send_if_modified(|told| {
             let is_other = *told != cut_off;

@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 use fairlead_dataplane_common::maps::{
     NAT_PORT_MAX, NAT_PORT_MIN, SNAT_PORT_MAX, SNAT_PORT_MIN, SOURCE_PORT_MIN, USUAL_PORT_MIN,
 };
+use fairlead_dataplane_common::tenant_ports::BLOCK_PORTS;
 use fairlead_dataplane_common::{PortPlan, protocol};
 use fairlead_proto_proxy::LISTENER_PORTS;
 
@@ -95,6 +96,19 @@ impl SourcePorts {
     pub fn elements(&self) -> Vec<u32> {
         let all = self.usual.iter().chain(&self.further);
         all.copied().map(u32::from).collect()
+    }
+
+    /// The first ports of the blocks for tenants. They lie below nat's ports, and have no gaps. There are none if too
+    /// few of nat's ports are free, because those take the flows that find no port in their block.
+    pub fn blocks(&self) -> Vec<u16> {
+        let count = self.further.partition_point(|port| *port < NAT_PORT_MIN);
+        if self.further.len() - count < (SNAT_PORT_MIN..=SNAT_PORT_MAX).len() {
+            return Vec::new();
+        }
+        let block = |port: &u16| u32::from(*port) / BLOCK_PORTS;
+        let blocks = self.further[..count].chunk_by(|one, next| block(one) == block(next));
+        let whole = blocks.filter(|ports| ports.len() == BLOCK_PORTS as usize);
+        whole.map(|ports| ports[0]).collect()
     }
 
     /// Describes the ports to the programs. The host's range is intersected with that of `before`,
@@ -184,6 +198,24 @@ mod tests {
             assert_eq!(ports(own, reserved).to_string(), expected, "{case}");
         }
         assert!(ports("32768 60999", "").elements().len() >= ENOUGH);
+    }
+
+    #[test]
+    fn blocks_have_only_ports_that_nobody_else_needs() {
+        for (own, reserved, count, ends) in [
+            ("32768 60999", "", 59, Some((2_048, 9_856))),
+            ("32768 60999", "2100,9983", 57, Some((2_176, 9_728))),
+            ("15000 60999", "", 59, Some((2_048, 9_856))),
+            ("14000 60999", "", 0, None),
+            ("4096 60999", "", 0, None),
+            ("32768 60999", "1024-9999", 0, None),
+            ("10000 65535", "", 0, None),
+            ("1024 65535", "", 0, None),
+        ] {
+            let blocks = ports(own, reserved).blocks();
+            let found = blocks.first().copied().zip(blocks.last().copied());
+            assert_eq!((blocks.len(), found), (count, ends), "{own}, {reserved}");
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use fairlead_dataplane_common::tenant_ports::BLOCKS_VPC;
 use fairlead_dataplane_common::{Address, SubjectEntry, identity_of, tiers};
 
 use super::blocks::Classes;
@@ -30,6 +31,8 @@ pub struct LocalPod {
 pub struct Held {
     /// `identities`, by VPC and address.
     pub identities: BTreeMap<(u32, Address), u64>,
+    /// The entries of `identities` that are about [tenants' ports](super::tenant_ports).
+    pub tenant_ports: BTreeMap<(u32, Address), u64>,
     /// `policy_blocks`.
     pub blocks: BTreeMap<BlockPrefix, u64>,
     /// `policies`, by subject.
@@ -69,10 +72,10 @@ impl Held {
     pub fn record(&mut self, action: &Action) {
         match action {
             Action::SetIdentity { at, identity } => {
-                self.identities.insert(*at, *identity);
+                self.identities_in(at.0).insert(*at, *identity);
             }
             Action::RemoveIdentity { at } => {
-                self.identities.remove(at);
+                self.identities_in(at.0).remove(at);
             }
             Action::SetBlock { block, class } => {
                 self.blocks.insert(*block, *class);
@@ -123,6 +126,15 @@ impl Held {
                     known.entries = *pod;
                 }
             }
+        }
+    }
+
+    /// The part of `identities` that holds the keys with this `vpc`.
+    pub fn identities_in(&mut self, vpc: u32) -> &mut BTreeMap<(u32, Address), u64> {
+        if vpc & BLOCKS_VPC == 0 {
+            &mut self.identities
+        } else {
+            &mut self.tenant_ports
         }
     }
 

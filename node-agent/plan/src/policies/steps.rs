@@ -73,7 +73,7 @@ impl Steps {
         const RESERVED_FOR_LOCAL_PODS: usize = 1_024;
         let local = held.pods.values().flat_map(|pod| pod.entries.places());
         let local: BTreeSet<_> = local.collect();
-        let mut count = held.identities.len();
+        let mut count = held.identities.len() + held.tenant_ports.len();
         wanted.retain(|at, _| {
             if held.identities.contains_key(at) {
                 return true;

@@ -11,6 +11,7 @@ use super::*;
 use crate::desired::{Changes, Subject};
 use crate::examples::{own, state};
 
+mod tenant_ports;
 mod tiered;
 
 /// The ifindex of the host's end of the test pod's veth.
