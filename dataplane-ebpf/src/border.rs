@@ -189,6 +189,16 @@ pub fn has_floating_address(flow: &FlowKey) -> bool {
     floating(flow.source, flow.vpc).is_some()
 }
 
+/// If the pod that sends `flow` has a floating address, makes that the source of `key`, and returns true.
+#[inline(always)]
+pub fn restore_floating(flow: &FlowKey, key: &mut FlowKey) -> bool {
+    let Some(floating) = floating(flow.source, flow.vpc) else {
+        return false;
+    };
+    key.source = floating.address;
+    true
+}
+
 /// Maps a pod's address to its floating address, or the reverse.
 #[inline(always)]
 fn floating(address: Address, vpc: u32) -> Option<EndpointKey> {

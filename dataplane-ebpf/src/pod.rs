@@ -76,7 +76,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     if !next.is(Stage::Admit) && !next.is(Stage::AdmitFlow) {
         return Ok(next);
     }
-    let action = policy::admit(ctx)?;
+    let action = policy::admit(ctx, false)?;
     if next.is(Stage::AdmitFlow) {
         shortcut::record_pod_to_pod(skb);
     }

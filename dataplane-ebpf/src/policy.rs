@@ -11,10 +11,12 @@
 //! [`recognize`] finds the flow and its entry, then [`evaluate`] looks for a rule. A pod without
 //! policies pays for one flag test. [`tiers`] decides for subjects with cluster rules, names or audit mode.
 //! [`node`] tells which packets are the node's own, and [`icmp`] tells the types of ICMP apart.
+//! [`translated`] tells which flows only borrow the node's address.
 
 mod icmp;
 mod node;
 mod tiers;
+mod translated;
 
 use aya_ebpf::bindings::{__sk_buff, BPF_ANY, BPF_F_CURRENT_NETNS, BPF_NOEXIST, bpf_sock_tuple};
 use aya_ebpf::helpers::{bpf_sk_release, bpf_skc_lookup_tcp};
@@ -58,7 +60,9 @@ const LISTENING: u32 = 10;
 /// Result of [`recognize`]: the packet passes. Any other result is a request for [`evaluate`], made
 /// of the flags below.
 const ALLOWED: u32 = 0;
-/// The rules must be evaluated. The lower bits name the flow's initiator.
+/// If the peer has the node's address, it has it only by translation.
+const BORROWED: u32 = 2;
+/// The rules must be evaluated. The lowest bit names the flow's initiator.
 const EVALUATE: u32 = 4;
 /// Record the flow if it is allowed.
 const RECORD: u32 = 8;
@@ -111,11 +115,16 @@ pub fn admit_backend(ctx: &TcContext) -> Result<Next, DropReason> {
     Ok(Stage::PodForward.into())
 }
 
-/// Runs [`Stage::Admit`]: checks the receiver's policies and redirects the packet into the pod.
+/// Runs [`Stage::Admit`]: checks the receiver's policies and redirects the packet into the pod. Only a packet
+/// that came by an uplink `may_be_masqueraded`.
 #[inline(always)]
-pub fn admit(ctx: &TcContext) -> Result<Next, DropReason> {
+pub fn admit(ctx: &TcContext, may_be_masqueraded: bool) -> Result<Next, DropReason> {
     if receiver::is_subject(ctx)
-        && let Err(reason) = check(ctx.skb.skb, receiver::ifindex(ctx), false)
+        && let Err(reason) = if may_be_masqueraded {
+            translated::check(ctx.skb.skb, receiver::ifindex(ctx))
+        } else {
+            check(ctx.skb.skb, receiver::ifindex(ctx), false)
+        }
     {
         history::received(ctx, &Err::<(), _>(reason));
         return Err(reason);
@@ -286,8 +295,11 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
             Some(subject) => subject.flags & SUBJECT_CHECKS_NODE != 0,
             None => sends && !needs_no_rules(packet),
         } && packet.shape != Shape::Error;
+        // A forwarded packet may have the node's address by translation. `translated` finds that out.
+        let is_node = config.is_own(peer)
+            && (sends || packet.shape == Shape::Error || !is_forwarded(ctx.skb.skb));
         // Only link-scoped messages lack an address. The spoofing check drops any others.
-        if config.is_own(peer) && !checks_node || own == peer || own.is_unspecified() {
+        if is_node && !checks_node || own == peer || own.is_unspecified() {
             return Ok(ALLOWED);
         }
     }
@@ -408,6 +420,15 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         (peer, peer_port_be) = (&backend.address, backend.port_be);
         is_exempt = config::get()?.is_own(peer) || peer.difference(&flow.source) == 0;
     }
+    let is_node = config::get()?.is_own(peer) && request & BORROWED == 0;
+    if is_node
+        && request & (RECORD | BACKEND) == RECORD
+        && (subject.flags & SUBJECT_CHECKS_NODE == 0 || request & KNOWN != 0 && !is_egress)
+        && subject_id != SUBJECT_NODE
+    {
+        // A new entry would also hold for a masqueraded pod that has this port, or gets it later.
+        return Ok(Next::PASS);
+    }
     let (isolated, flags, port_be, reason) = if is_egress {
         let port_be = peer_port_be;
         (
@@ -431,7 +452,7 @@ fn try_evaluate(ctx: &TcContext, subject_id: u32, request: u32) -> Result<Next, 
         // The node reaches other nodes from any of its addresses. The entry lets their replies in.
     } else if subject.flags & SUBJECT_TIERED != 0 {
         let request = request & !BEGUN_BY_PEER | begun_by;
-        tag = tiers::judge(&subject, peer, port_be, request).unpack()?;
+        tag = tiers::judge(&subject, peer, port_be, request, is_node).unpack()?;
         if tag == tiers::PICK {
             return Ok(Stage::PickForPolicy.into());
         }

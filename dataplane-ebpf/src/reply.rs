@@ -387,6 +387,17 @@ pub fn came_by_service(reply: &FlowKey) -> bool {
     entry.is_some_and(|entry| unsafe { (*entry).address.difference(&reply.source) != 0 })
 }
 
+/// If a `reply` flow has an entry, makes what its client has addressed the source of `key`, and returns true.
+#[inline(always)]
+pub fn restore_service(reply: &FlowKey, key: &mut FlowKey) -> bool {
+    let Some(entry) = REPLIES.get_ptr(reply).or_else(|| NEWCOMERS.get_ptr(reply)) else {
+        return false;
+    };
+    // SAFETY: as in `vip_of`.
+    (key.source, key.source_port_be) = unsafe { ((*entry).address, (*entry).port_be) };
+    true
+}
+
 /// Records that the host's stack has delivered `flow`. The entry names the flow's own destination, and no backend.
 #[inline(always)]
 pub fn record_from_stack(ctx: &TcContext, flow: &FlowKey, tcp_flags: u8) {

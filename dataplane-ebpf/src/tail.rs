@@ -117,7 +117,7 @@ pub fn admit(ctx: &TcContext) -> i32 {
     } else if stage(*result).is(Stage::AdmitBackend) {
         policy::admit_backend(ctx)
     } else {
-        policy::admit(ctx).inspect(|_| {
+        policy::admit(ctx, true).inspect(|_| {
             // `tc_from_pod` runs `AdmitFlow` itself, so this packet came from another node.
             if stage(*result).is(Stage::AdmitFlow) {
                 shortcut::record_node_to_pod(ctx.skb.skb);

@@ -18,16 +18,22 @@ use super::{BACKEND, KNOWN, MAY_PICK, MIDWAY, RECORD, count, identity};
 use crate::maps::{POLICY_FLOWS, POLICY_TIERS};
 use crate::packed::{Pack, Packed};
 use crate::scratch::inquiry::Inquiry;
-use crate::{border, config, kernel, lookup, observe, reply, scratch, sctp};
+use crate::{border, kernel, lookup, observe, reply, scratch, sctp};
 
 /// A result of [`judge`] that is no tag: the rules must decide on a backend of the flow's ClusterIP.
 pub(super) const PICK: u32 = TAG_MASK + 1;
 
 /// Decides on the saved flow with `peer` at its other end. The lowest bit of `request` names the initiator.
-/// Returns [`PICK`], or the tag for the flow's entry.
+/// `is_node` says that the peer is the node itself. Returns [`PICK`], or the tag for the flow's entry.
 #[inline(never)]
-pub(super) fn judge(subject: &SubjectEntry, peer: &Address, port_be: u16, request: u32) -> Packed {
-    try_judge(subject, peer, port_be, request).pack()
+pub(super) fn judge(
+    subject: &SubjectEntry,
+    peer: &Address,
+    port_be: u16,
+    request: u32,
+    is_node: bool,
+) -> Packed {
+    try_judge(subject, peer, port_be, request, is_node).pack()
 }
 
 #[inline(always)]
@@ -36,6 +42,7 @@ fn try_judge(
     peer: &Address,
     port_be: u16,
     request: u32,
+    is_node: bool,
 ) -> Result<u32, DropReason> {
     let view = !request & BEGUN_BY_PEER;
     const _: () = assert!(BEGUN_BY_PEER == VIEW_EGRESS);
@@ -44,7 +51,6 @@ fn try_judge(
     }
     let inquiry = inquiry().ok_or(DropReason::PolicyUnknown)?;
     let flow = scratch::current_flow()?;
-    let is_node = config::get()?.is_own(peer);
     if is_node {
         let is_dns = port_be == NODE_DNS_PORT.to_be()
             && matches!(flow.protocol, protocol::TCP | protocol::UDP);

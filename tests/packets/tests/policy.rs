@@ -8,6 +8,7 @@ mod node_ports;
 mod planned;
 mod sctp;
 mod tiers;
+mod translated;
 
 use std::net::{IpAddr, Ipv4Addr};
 
