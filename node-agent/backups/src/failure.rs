@@ -2,6 +2,8 @@
 //!
 //! restic 0.14 ends with the code 1 after nearly every failure, so only its words tell them apart.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 /// A damaged pack is named at the beginning, and the fatal error comes last.
@@ -9,9 +11,12 @@ const FIRST_LINES_KEPT: usize = 2;
 const LINES_KEPT: usize = 5;
 const LINE_CHARS_MAX: usize = 280;
 const SEPARATOR: &str = "; ";
+const NOT_OPENED: &str = "the repository did not open";
+const NO_ANSWER: &str = "the destination does not answer in time: check that its server works, its port, and that \
+    policies let the mover out";
 
 /// restic's words, and the remedy. The first match counts.
-const REMEDIES: [(&[&str], &str); 11] = [
+const REMEDIES: [(&[&str], &str); 13] = [
     (
         &[
             "no space left on device",
@@ -51,6 +56,15 @@ const REMEDIES: [(&[&str], &str); 11] = [
         "the server's certificate is not trusted: put its authority into the Secret's ca.crt, or install the \
          package ca-certificates on the node",
     ),
+    (
+        &[
+            "dial tcp",
+            "ssh: connect to host",
+            "could not resolve hostname",
+        ],
+        "the destination cannot be reached: check its address, and that policies let the mover out",
+    ),
+    (&["timed out during banner exchange"], NO_ANSWER),
     // restic often ends before it has passed on what ssh said.
     (
         &["unable to start the sftp session"],
@@ -58,13 +72,11 @@ const REMEDIES: [(&[&str], &str); 11] = [
          policies let the mover out",
     ),
     (
-        &["dial tcp"],
-        "the destination cannot be reached: check its address, and that policies let the mover out",
-    ),
-    (
         &["permission denied", "read-only file system"],
         "check that the destination may be read and written",
     ),
+    // restic may have named a cause before its time was over, so this comes last.
+    (&[NOT_OPENED, "timeout", "deadline exceeded"], NO_ANSWER),
 ];
 
 /// The first and the last lines of restic's standard error.
@@ -111,6 +123,14 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// restic has said only this within `limit`, and has not opened the repository.
+    pub(crate) fn of_slow_opening(limit: Duration, said: &Complaints) -> Self {
+        let mut lines = vec![format!("{NOT_OPENED} within {limit:?}")];
+        lines.extend_from_slice(&said.0);
+        let (code, text) = (Some(1), lines.join(SEPARATOR));
+        Self { code, text }
+    }
+
     /// Whether the destination has answered that it has no repository. No other failure may lead to a new one.
     pub(crate) fn is_repository_missing(&self) -> bool {
         let absences = [
@@ -194,6 +214,18 @@ mod tests {
     }
 
     #[test]
+    fn slow_opening_blames_the_server_unless_restic_knows_more() {
+        let (limit, mut said) = (Duration::from_secs(9), Complaints::default());
+        assert_eq!(
+            Failure::of_slow_opening(limit, &said).explain("r"),
+            format!("{NO_ANSWER} (r: the repository did not open within 9s)")
+        );
+        said.add("Stat: Access Denied.");
+        let error = Failure::of_slow_opening(limit, &said).explain("r");
+        assert!(error.starts_with("the server refuses"), "{error}");
+    }
+
+    #[test]
     fn errors_of_old_and_new_versions_get_their_remedy() {
         let full = format!(
             r#"{{"message_type":"exit_error","code":1,"message":"Fatal: write /{}: no space left on device"}}"#,
@@ -235,6 +267,14 @@ mod tests {
             (
                 "Fatal: unable to start the sftp session, error: EOF",
                 "known_hosts",
+            ),
+            (
+                "subprocess ssh: ssh: connect to host nas port 22: Connection refused\nunable to start the sftp session",
+                "cannot be reached",
+            ),
+            (
+                "subprocess ssh: Connection timed out during banner exchange\nunable to start the sftp session",
+                "does not answer",
             ),
             ("something new", "restic has failed (r: something new)"),
         ] {

@@ -213,11 +213,8 @@ impl Process {
         if let Ok(ended) = timeout(limit, self.end()).await {
             return ended;
         }
-        let said = self.complaints.borrow().text();
-        Err(Failure {
-            code: Some(1),
-            text: format!("the repository did not open within {limit:?}; {said}"),
-        })
+        let said = self.complaints.borrow().clone();
+        Err(Failure::of_slow_opening(limit, &said))
     }
 }
 
