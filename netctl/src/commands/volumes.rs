@@ -100,9 +100,9 @@ pub(crate) async fn run(global: &Global, options: Options) -> anyhow::Result<()>
     }
 }
 
-/// Formats a size with the units of a claim's request.
+/// Formats a size with the units of a claim's request, or with `B` below 1Ki.
 fn size(bytes: u64) -> String {
-    let (mut amount, mut unit) = (bytes as f64, "");
+    let (mut amount, mut unit) = (bytes as f64, "B");
     for larger in ["Ki", "Mi", "Gi", "Ti"] {
         if amount >= 1024.0 {
             (amount, unit) = (amount / 1024.0, larger);
@@ -119,6 +119,6 @@ mod tests {
     #[test]
     fn sizes_have_one_decimal_at_most() {
         let sizes = [0, 100, 1536, 10 << 30, 2048 << 40].map(size);
-        assert_eq!(sizes, ["0", "100", "1.5Ki", "10Gi", "2048Ti"]);
+        assert_eq!(sizes, ["0B", "100B", "1.5Ki", "10Gi", "2048Ti"]);
     }
 }
