@@ -244,7 +244,7 @@ pub(super) fn wait_of(pod: &Pod) -> String {
     let name = pod.object_name().name;
     match why.or_else(|| waiting?.message.as_deref()) {
         Some(why) => format!("waiting for the pod {name}: {why}"),
-        None => format!("waiting for the pod {name} to start"),
+        None => format!("waiting for the pod {name} to start; if this lasts, see its events"),
     }
 }
 

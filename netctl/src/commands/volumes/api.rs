@@ -34,6 +34,16 @@ impl Api<'_> {
         Ok(decode::<List<K>>(list)?.items)
     }
 
+    /// The objects of the namespace that a field selector selects. It is already encoded for a URL.
+    pub(super) async fn select<K: Resource + DeserializeOwned>(
+        &self,
+        selector: &str,
+    ) -> anyhow::Result<Vec<K>> {
+        let all = collection::<K>(Some(self.namespace));
+        let path = format!("{all}?fieldSelector={selector}");
+        Ok(decode::<List<K>>(self.client.get(&path).await?)?.items)
+    }
+
     /// An object of the namespace, if it exists.
     pub(super) async fn get<K: Resource + DeserializeOwned>(
         &self,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use fairlead_api::{
-    k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod},
+    k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod},
     volume_backup::{
         BackupPhase, VolumeBackup, VolumeBackupRun, VolumeBackupRunSpec, backup_rule, mover::Line,
         source_rule,
@@ -143,8 +143,14 @@ pub(super) async fn follow(
         tell(&mut message, run.status.message.clone());
         if !run.status.pod_name.is_empty() && last_progress.elapsed() >= PROGRESS_PERIOD {
             // Only the status decides: the pod may not have started, or be gone.
-            let tail = log(api, &run, "?tailLines=5").await.unwrap_or_default();
-            tell(&mut progress, progress_in(&tail).unwrap_or_default());
+            let news = if run.status.message.is_empty() {
+                progress_in(&log(api, &run, "?tailLines=5").await.unwrap_or_default())
+            } else {
+                let pod = &run.status.pod_name;
+                let selector = format!("involvedObject.name%3D{pod}%2Ctype%3DWarning");
+                newest_message(api.select(&selector).await.unwrap_or_default())
+            };
+            tell(&mut progress, news.unwrap_or_default());
             last_progress = Instant::now();
         }
         sleep(WAIT_PERIOD).await;
@@ -189,6 +195,12 @@ pub(super) fn tell(last: &mut String, text: String) {
     }
 }
 
+/// Only a pod's events say why it cannot mount a volume.
+fn newest_message(mut events: Vec<Event>) -> Option<String> {
+    events.sort_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
+    events.pop()?.message
+}
+
 fn progress_in(lines: &[Line]) -> Option<String> {
     lines.iter().rev().find_map(|line| match line {
         Line::Progress { done, total: 0 } => Some(format!("{} done", size(*done))),
@@ -223,6 +235,17 @@ mod tests {
             let chosen = chosen.map_or_else(|error| error.to_string(), str::to_owned);
             assert!(chosen.starts_with(expected), "{chosen}");
         }
+    }
+
+    #[test]
+    fn newest_warning_of_a_waiting_pod_is_told() {
+        let events = [(2, "no mount"), (1, "no node")].map(|(day, message)| {
+            let time = format!("2030-01-0{day}T00:00:00Z");
+            let event = json!({"metadata": {}, "involvedObject": {}, "lastTimestamp": time, "message": message});
+            from_value::<Event>(event).unwrap()
+        });
+        assert_eq!(newest_message(events.to_vec()).unwrap(), "no mount");
+        assert_eq!(newest_message(Vec::new()), None);
     }
 
     #[test]
