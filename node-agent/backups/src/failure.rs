@@ -76,7 +76,7 @@ const REMEDIES: [(&[&str], &str); 13] = [
         "check that the destination may be read and written",
     ),
     // restic may have named a cause before its time was over, so this comes last.
-    (&[NOT_OPENED, "timeout", "deadline exceeded"], NO_ANSWER),
+    (&[NOT_OPENED, "i/o timeout", "deadline exceeded"], NO_ANSWER),
 ];
 
 /// The first and the last lines of restic's standard error.
