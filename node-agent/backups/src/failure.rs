@@ -68,8 +68,8 @@ const REMEDIES: [(&[&str], &str); 13] = [
     // restic often ends before it has passed on what ssh said.
     (
         &["unable to start the sftp session"],
-        "ssh cannot log in: check spec.destination.sftp, the Secret's known_hosts and ssh-privatekey, and that \
-         policies let the mover out",
+        "ssh cannot connect or log in: check that the server runs, spec.destination.sftp, the Secret's known_hosts \
+         and ssh-privatekey, and that policies let the mover out",
     ),
     (
         &["permission denied", "read-only file system"],
