@@ -2,7 +2,7 @@
 
 use fairlead_api::{
     placement, storage,
-    volume_backup::{VolumeBackup, VolumeBackupRun},
+    volume_backup::{BackupOperation, VolumeBackup, VolumeBackupRun},
 };
 use fairlead_objects::{Cache, Object, ObjectName, pools, trusted};
 use k8s_openapi::api::core::v1::{
@@ -11,6 +11,9 @@ use k8s_openapi::api::core::v1::{
 use serde_json::{Value, json};
 
 use super::mover::Place;
+
+/// A volume that more nodes reach does not lie on the nodes' own disks.
+const HOME_NODES_MAX: usize = 2;
 
 /// Writes a pod's `nodeName`, `nodeSelector` and `affinity`.
 pub(super) fn confine(
@@ -25,6 +28,12 @@ pub(super) fn confine(
     }
     let mut terms = trusted_terms(run, cache);
     match place {
+        Place::Anywhere if run.spec.operation == BackupOperation::Restore => {
+            if let Some(preferred) = near_source(run, cache) {
+                spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
+                    preferred;
+            }
+        }
         Place::Anywhere | Place::AtVolume => {}
         Place::Beside(node) => spec["nodeName"] = node.into(),
         Place::Scheduled(node) => {
@@ -94,6 +103,24 @@ pub(super) fn check(
     Err(format!(
         "{fault} {rule}: label a node that you trust, or change the selector"
     ))
+}
+
+/// Prefers the nodes that hold the saved claim, because its pods could run there.
+fn near_source(run: &VolumeBackupRun, cache: &Cache) -> Option<Value> {
+    let (namespace, repository) = (run.namespace_name(), run.repository());
+    let (_, name) = repository.split_once('/').filter(|it| it.0 == namespace)?;
+    let key = ObjectName::new(namespace, name);
+    let found = cache.persistent_volume_claims.get(&key);
+    let claim = found.filter(|claim| cache.volume_of(claim).is_some())?;
+    let nodes = cache.nodes.iter().map(|node| &**node);
+    let homes = nodes.filter(|node| reaches(claim, node, cache));
+    let terms = Vec::from_iter(homes.take(HOME_NODES_MAX + 1).map(|node| {
+        let field =
+            json!({"key": "metadata.name", "operator": "In", "values": [node.metadata.name]});
+        json!({"weight": 100, "preference": {"matchFields": [field]}})
+    }));
+    let is_local = (1..=HOME_NODES_MAX).contains(&terms.len());
+    is_local.then_some(Value::Array(terms))
 }
 
 /// A claim that is new or gone has the terms of the claim whose backups it reads, if that is in the namespace.

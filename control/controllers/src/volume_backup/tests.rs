@@ -11,7 +11,7 @@ use fairlead_api::{
     tenancy::TENANT,
     volume_backup::{
         AFTER, BEFORE, COMMAND, COMMAND_FILE, CONTAINER, ClaimBackups, RESTORE_AT_ONCE,
-        RESTORE_BACKUP, RESTORE_OR_EMPTY, VOLUME, VolumeBackupRun, mover::Work,
+        RESTORE_BACKUP, RESTORE_FROM, RESTORE_OR_EMPTY, VOLUME, VolumeBackupRun, mover::Work,
     },
 };
 use fairlead_objects::{Cache, Object, ObjectName, Table, annotation};
@@ -617,6 +617,33 @@ fn mover_may_leave_a_claim_empty_only_if_the_claim_says_so() {
         let backup = String::new();
         assert_eq!(work, Work::Restore { backup, or_empty });
     }
+}
+
+#[test]
+fn restore_without_a_pod_prefers_the_node_of_the_saved_claim() {
+    let mut shop = Shop::new(json!({}));
+    let term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]});
+    let home = spec(json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}));
+    put(
+        &mut shop.cache.persistent_volumes,
+        volume("v", &[taken(), csi(), home]),
+    );
+    let source = json!({"apiGroup": "net.fairlead.io", "kind": "VolumeBackup", "name": "all"});
+    let patches = [
+        json!({"metadata": {"name": "copy", "uid": "c2"}}),
+        of_class("local"),
+        spec(json!({"dataSourceRef": source})),
+        annotated(json!({RESTORE_AT_ONCE: "true", RESTORE_FROM: "data"})),
+    ];
+    put(&mut shop.cache.persistent_volume_claims, claim(&patches));
+    shop.settle();
+    let mover = json!(shop.pod(&format!("mover-{}", shop.only_open_run())));
+    let preferred = json!([{"weight": 100, "preference": term}]);
+    assert_eq!(
+        mover["spec"]["affinity"]["nodeAffinity"],
+        json!({"preferredDuringSchedulingIgnoredDuringExecution": preferred})
+    );
 }
 
 #[test]

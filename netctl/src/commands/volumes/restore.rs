@@ -40,6 +40,9 @@ pub(super) struct Options {
     /// Make it a block volume. Needed if the saved claim was one, and no longer exists.
     #[arg(long)]
     block: bool,
+    /// Only create the claim, and fill it on the node of its first pod. Otherwise the node may be one that the pod cannot use.
+    #[arg(long)]
+    with_pod: bool,
     /// Only create the claim.
     #[arg(long)]
     no_wait: bool,
@@ -63,8 +66,11 @@ pub(super) async fn run(api: &Api<'_>, options: &Options, global: &Global) -> an
         ),
         created => created?,
     };
-    if options.no_wait {
+    if options.no_wait || options.with_pod {
         eprintln!("The claim {name} is Pending until it is filled.");
+        if options.with_pod {
+            eprintln!("Start its pod now.");
+        }
         return match global.output.is_for_people() {
             true => Ok(()),
             false => output::document(global.output, &[claim]),
@@ -113,8 +119,10 @@ fn new_claim(name: &str, options: &Options, found: &Found) -> anyhow::Result<Val
     }
     spec["dataSourceRef"] =
         json!({"apiGroup": GROUP, "kind": "VolumeBackup", "name": found.volume_backup});
-    let annotations = json!({RESTORE_FROM: options.saved.claim, RESTORE_AT_ONCE: "true"});
-    let mut metadata = json!({"name": name, "annotations": annotations});
+    let mut metadata = json!({"name": name, "annotations": {RESTORE_FROM: options.saved.claim}});
+    if !options.with_pod {
+        metadata["annotations"][RESTORE_AT_ONCE] = json!("true");
+    }
     if let Some(backup) = &options.backup {
         metadata["annotations"][RESTORE_BACKUP] = json!(backup);
     }
@@ -188,6 +196,13 @@ mod tests {
         });
         let new = claim("restore data --backup 0123abcd", old);
         assert_eq!(new.unwrap(), expected);
+    }
+
+    #[test]
+    fn claim_can_leave_its_node_to_its_first_pod() {
+        let new = claim("restore data --size 1Gi --with-pod", Value::Null).unwrap();
+        let expected = json!({RESTORE_FROM: "data"});
+        assert_eq!(new["metadata"]["annotations"], expected);
     }
 
     #[test]
