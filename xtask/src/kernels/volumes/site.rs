@@ -333,7 +333,11 @@ impl Drop for Site<'_> {
 }
 
 fn boot(parts: &Parts, netns: &NetNs) -> Result<Guest> {
-    let mut guest = parts.boot(netns)?;
+    let mut guest = match parts.boot(netns) {
+        // A booting kernel patches its own code. Now and then, qemu's other processor still runs the old code, which ends the machine.
+        Err(error) if format!("{error:#}").contains("int3: 0000") => parts.boot(netns),
+        booted => booted,
+    }?;
     guest.shell(AFTER_BOOT)?;
     Ok(guest)
 }
