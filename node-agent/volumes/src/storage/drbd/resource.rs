@@ -18,16 +18,18 @@ const MINOR_MIN: u32 = 1000;
 /// The exit code of `drbdsetup primary` for a copy that is not up to date.
 const NO_DATA: i32 = 17;
 const SECTOR_BYTES: i64 = 512;
-/// Linux 6.1 holds a thin volume's limit for discards in 32 bits, where it becomes 0. A resync then fills the volume.
+/// Linux 6.1 holds a thin volume's limit for discards in 32 bits, where it becomes 0. DRBD then passes no discard on.
 const DISCARD_BYTES_MAX: &str = "1073741824";
 
-/// A resync leaves zeroes unmapped, and goes on at `c-min-rate` while pods write.
+/// A resync goes on at `c-min-rate` while pods write. `rs-discard-granularity` must stay off: with it, a disk that
+/// fails during a resync crashes the kernel, in `receive_rs_deallocated`.
 const DISK_OPTIONS: &str = "--fencing=resource-and-stonith --on-io-error=detach --discard-zeroes-if-aligned=yes \
-    --rs-discard-granularity=65536 --c-plan-ahead=0 --resync-rate=100M --c-min-rate=20M";
+    --c-plan-ahead=0 --resync-rate=100M --c-min-rate=20M";
 /// The kernel never chooses between two copies that differ. Timeouts are in tenths of a second, intervals in seconds.
+/// With `csums-alg`, a resync writes only the blocks that differ, so a new copy's zeroes stay unmapped.
 const NET_OPTIONS: &str = "--protocol=C --cram-hmac-alg=sha256 --verify-alg=crc32c --after-sb-0pri=disconnect \
     --after-sb-1pri=disconnect --after-sb-2pri=disconnect --rr-conflict=disconnect \
-    --ping-int=5 --ping-timeout=40 --timeout=40 --connect-int=5";
+    --csums-alg=sha256 --ping-int=5 --ping-timeout=40 --timeout=40 --connect-int=5";
 
 #[derive(Clone)]
 pub(super) struct Resource {
