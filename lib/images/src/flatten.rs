@@ -2,10 +2,14 @@
 //!
 //! Files are hard links into the layers. The directory takes almost no space, needs no mount, and stays
 //! intact if the image is removed. Nobody may write to its files.
+//!
+//! An image can have millions of long paths, so the walk keeps its notes beside the target, and none in memory.
+//! For a tenant, that is the pod's own disk.
 
-use std::collections::HashMap;
-use std::fs::{self, Metadata};
-use std::io;
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 
@@ -18,26 +22,38 @@ pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
     let partial = target.with_added_extension("partial");
     remove_tree_if_any(&partial)?;
     fs::create_dir_all(&partial)?;
+    let notes = target.with_added_extension("notes");
+    remove_tree_if_any(&notes)?;
     for layer in layers {
-        let mut pending = vec![(layer.clone(), partial.clone())];
-        let mut copies = HashMap::new();
-        while let Some((from, to)) = pending.pop() {
-            copy_attributes(&fs::metadata(&from)?, &to)?;
-            for entry in fs::read_dir(&from)? {
-                let name = entry?.file_name();
-                let (from, to) = (from.join(&name), to.join(&name));
-                if apply(&from, &to, &mut copies)? {
-                    pending.push((from, to));
-                }
-            }
-        }
+        fs::create_dir(&notes)?;
+        apply_layer(layer, &partial, &notes)?;
+        remove_tree_if_any(&notes)?;
     }
     fs::rename(partial, target)
 }
 
+fn apply_layer(layer: &Path, target: &Path, notes: &Path) -> io::Result<()> {
+    // The directories that are still to be walked, each followed by a zero byte. The layer's root has an empty path.
+    let queue = notes.join("directories");
+    let mut pending = File::create_new(&queue)?;
+    pending.write_all(b"\0")?;
+    for directory in BufReader::new(File::open(&queue)?).split(0) {
+        let directory = PathBuf::from(OsString::from_vec(directory?));
+        let from = layer.join(&directory);
+        copy_attributes(&fs::metadata(&from)?, &target.join(&directory))?;
+        for entry in fs::read_dir(&from)? {
+            let path = directory.join(entry?.file_name());
+            if apply(&layer.join(&path), &target.join(&path), notes)? {
+                pending.write_all(&[path.as_os_str().as_bytes(), b"\0"].concat())?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Applies one entry of a layer in overlayfs' format, and returns whether it is a directory.
-/// `copies` has the layer's copied files by inode, so that a file with many names is copied once.
-fn apply(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) -> io::Result<bool> {
+/// `notes` has links to the layer's copied files, named by inode, so that a file with many names is copied once.
+fn apply(from: &Path, to: &Path, notes: &Path) -> io::Result<bool> {
     let metadata = fs::symlink_metadata(from)?;
     let kind = metadata.file_type();
     let onto_directory = fs::symlink_metadata(to).is_ok_and(|old| old.is_dir());
@@ -51,11 +67,14 @@ fn apply(from: &Path, to: &Path, copies: &mut HashMap<u64, PathBuf>) -> io::Resu
         symlink(fs::read_link(from)?, to)?;
     } else if kind.is_file() && fs::hard_link(from, to).is_err() {
         // The pods' directory is on another file system, or the file has too many links.
-        let copy = copies.get(&metadata.ino());
-        if copy.is_none_or(|copy| fs::hard_link(copy, to).is_err()) {
+        let copy = notes.join(metadata.ino().to_string());
+        if fs::hard_link(&copy, to).is_err() {
             copy_sparse(from, to)?;
             copy_attributes(&metadata, to)?;
-            copies.insert(metadata.ino(), to.to_owned());
+            if metadata.nlink() > 1 {
+                remove_tree_if_any(&copy)?;
+                fs::hard_link(to, copy)?;
+            }
         }
     }
     // A whiteout is a character device, and adds nothing. Real devices and pipes are left out as well.
@@ -71,4 +90,38 @@ fn is_opaque(directory: &Path) -> bool {
 fn copy_attributes(metadata: &Metadata, to: &Path) -> io::Result<()> {
     lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
     fs::set_permissions(to, metadata.permissions())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peak_kib() -> u64 {
+        let status = fs::read_to_string("/proc/self/status").unwrap();
+        let (_, rest) = status.split_once("VmHWM:").unwrap();
+        rest.split_whitespace().next().unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn copy_of_many_long_paths_takes_no_memory_and_keeps_links() {
+        let layer = tempfile::tempdir().unwrap();
+        let disk = tempfile::tempdir_in("/dev/shm").unwrap();
+        let long = PathBuf::from_iter(vec!["d".repeat(250); 14]);
+        for index in 0..3000 {
+            let directory = layer.path().join(&long).join(index.to_string());
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("one"), "").unwrap();
+            fs::hard_link(directory.join("one"), directory.join("two")).unwrap();
+        }
+        let (target, before) = (disk.path().join("volume"), peak_kib());
+        flatten(&[layer.path().to_owned()], &target).unwrap();
+        // The files' paths alone have 10 MiB.
+        assert!(peak_kib() < before + (4 << 10));
+        for index in 0..3000 {
+            let directory = target.join(&long).join(index.to_string());
+            let inode = |name| fs::metadata(directory.join(name)).unwrap().ino();
+            assert_eq!(inode("one"), inode("two"));
+        }
+        assert_eq!(fs::read_dir(disk.path()).unwrap().count(), 1);
+    }
 }
