@@ -51,8 +51,10 @@ pub struct Images {
     state: Mutex<State>,
     /// Held while archives are imported. Their layers are in no index yet.
     importing: tokio::sync::Mutex<()>,
-    /// Held while files are removed. A pull takes it to lease its layers, and can then rely on them.
+    /// Held while unused files are chosen. A pull takes it to lease its layers, and can then rely on them.
     sweeping: tokio::sync::Mutex<()>,
+    /// Held while the chosen layers are deleted.
+    removing: tokio::sync::Mutex<()>,
     /// Keeps pulls from unpacking the same layer twice.
     unpacking: pull::Turns,
     changed: watch::Sender<u64>,
@@ -138,6 +140,7 @@ impl Images {
             promised_bytes: AtomicU64::new(0),
             importing: tokio::sync::Mutex::default(),
             sweeping: tokio::sync::Mutex::default(),
+            removing: tokio::sync::Mutex::default(),
             unpacking: pull::Turns::default(),
             changed: watch::Sender::new(0),
         })

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry};
 use std::io;
+use std::os::unix::fs::DirEntryExt;
 use std::path::Path;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +13,7 @@ use fairlead_files::remove_tree_if_any;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Images;
+use super::room::Supply;
 use crate::unpack::{EMPTY_LAYER, UNFINISHED};
 use crate::{Error, blocking, cannot};
 
@@ -19,6 +21,8 @@ use crate::{Error, blocking, cannot};
 pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a blob without an image stays: a partial download, or what the node's registry fetched for others.
 const RECENT: Duration = Duration::from_secs(24 * 3600);
+/// How the name of a layer begins while it is removed.
+const DOOMED: &str = ".removed";
 
 /// Which blobs without an image a sweep leaves alone.
 pub(super) enum Spare {
@@ -95,6 +99,14 @@ impl Images {
 
     /// Removes the layers and blobs that no name, lease or container refers to.
     pub(super) async fn sweep(&self, spare: Spare) -> Result<(), Error> {
+        self.give_up_unused(spare).await?;
+        // A layer can have millions of files, so pulls and imports do not wait for this.
+        let _removing = self.removing.lock().await;
+        let layers = self.layers_dir();
+        blocking(move || remove_doomed(&layers).map_err(cannot("clean", &layers))).await
+    }
+
+    async fn give_up_unused(&self, spare: Spare) -> Result<(), Error> {
         let _importing = self.importing.lock().await;
         let _sweeping = self.sweeping.lock().await;
         let mut kept = BTreeSet::from([EMPTY_LAYER.to_owned()]);
@@ -109,15 +121,15 @@ impl Images {
         kept.extend(self.layers_in_use().await?);
         let (layers, blobs) = (self.layers_dir(), self.blobs.dir.clone());
         blocking(move || {
-            sweep_layers(&layers, &kept).map_err(cannot("clean", &layers))?;
+            doom_layers(&layers, &kept).map_err(cannot("clean", &layers))?;
             sweep_blobs(&blobs, &kept, &spare).map_err(cannot("clean", &blobs))
         })
         .await
     }
 }
 
-/// Whether more than `percent` of the file system at `dir` is used. As for kubelet, the blocks that are reserved for
-/// root count as used.
+/// Whether more than `percent` of the space or of the inodes at `dir` is used. As for kubelet, the blocks that are
+/// reserved for root count as used.
 ///
 /// # Errors
 /// The directory is missing.
@@ -126,31 +138,31 @@ pub fn is_fuller_than(dir: &Path, percent: u8) -> Result<bool, Error> {
 }
 
 fn is_fuller_with(promised_bytes: u64, dir: &Path, percent: u8) -> Result<bool, Error> {
-    let disk = nix::sys::statvfs::statvfs(dir);
-    let disk = disk.map_err(|error| cannot("measure", dir)(error.into()))?;
-    let promised = promised_bytes / disk.fragment_size().max(1);
-    let free = disk.blocks_available().saturating_sub(promised);
-    let used = disk.blocks().saturating_sub(free);
-    Ok(u128::from(used) * 100 > u128::from(disk.blocks()) * u128::from(percent))
+    let supplies = Supply::at(dir, promised_bytes).map_err(cannot("measure", dir))?;
+    Ok(supplies.iter().any(|one| one.is_fuller_than(percent)))
 }
 
-fn sweep_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {
-    let removed = dir.join(".removed");
-    remove_tree_if_any(&removed)?;
+/// Renames the layers that are not kept, because half a layer must never be found under its name.
+fn doom_layers(dir: &Path, kept: &BTreeSet<String>) -> io::Result<()> {
     for (name, entry) in entries(dir)? {
         let step = name.strip_prefix(UNFINISHED);
         let is_at_work = step.is_some_and(|pid| Path::new("/proc").join(pid).exists());
-        if kept.contains(&name) || is_at_work {
+        if kept.contains(&name) || is_at_work || name.starts_with(DOOMED) {
             continue;
         }
-        // Half a layer must never be found under its name.
-        match fs::rename(entry.path(), &removed) {
+        match fs::rename(entry.path(), dir.join(format!("{DOOMED}-{}", entry.ino()))) {
             // A step has finished since the listing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed.and_then(|()| remove_tree_if_any(&removed))?,
+            renamed => renamed?,
         }
     }
     Ok(())
+}
+
+fn remove_doomed(dir: &Path) -> io::Result<()> {
+    let all = entries(dir)?;
+    let mut doomed = all.iter().filter(|(name, _)| name.starts_with(DOOMED));
+    doomed.try_for_each(|(_, entry)| remove_tree_if_any(&entry.path()))
 }
 
 fn sweep_blobs(dir: &Path, kept: &BTreeSet<String>, spare: &Spare) -> io::Result<()> {

@@ -1,5 +1,7 @@
 //! Ends a pull before it fills the disk so far that the node evicts pods.
 
+use std::io;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -16,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A file system's bytes, or its inodes.
 #[derive(Clone, Copy)]
-struct Supply {
+pub(super) struct Supply {
     total: u64,
     free: u64,
     /// The part of `free` that counts as used.
@@ -25,18 +27,29 @@ struct Supply {
 
 impl Supply {
     fn of(images: &Images) -> Option<[Self; 2]> {
-        let disk = rustix::fs::statvfs(&images.dir).ok()?;
+        Self::at(&images.dir, images.promised_bytes.load(Ordering::Relaxed)).ok()
+    }
+
+    /// The bytes and the inodes. A file system without a limit says that it has 0 in all.
+    pub(super) fn at(dir: &Path, promised_bytes: u64) -> io::Result<[Self; 2]> {
+        let disk = rustix::fs::statvfs(dir)?;
         let bytes = Self {
             total: disk.f_blocks.saturating_mul(disk.f_frsize),
             free: disk.f_bavail.saturating_mul(disk.f_frsize),
-            promised: images.promised_bytes.load(Ordering::Relaxed),
+            promised: promised_bytes,
         };
         let inodes = Self {
             total: disk.f_files,
             free: disk.f_ffree,
             promised: 0,
         };
-        Some([bytes, inodes])
+        Ok([bytes, inodes])
+    }
+
+    pub(super) fn is_fuller_than(self, percent: u8) -> bool {
+        let free = self.free.saturating_sub(self.promised);
+        let used = self.total.saturating_sub(free);
+        u128::from(used) * 100 > u128::from(self.total) * u128::from(percent)
     }
 
     /// Whether more than `granted` has gone since `before`, and the rest is within 1 % of the eviction's threshold.

@@ -306,6 +306,27 @@ fn full_disk_costs_only_pulled_images_without_containers() {
 }
 
 #[test]
+fn disk_without_inodes_is_full_for_the_collection() {
+    on_node(|_node| async move {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = fairlead_files::Tmpfs {
+            path: dir.path().to_owned(),
+            files_max: Some(100),
+            ..Default::default()
+        };
+        fairlead_files::mount_tmpfs(&disk).unwrap();
+        let is_full_with = [80, 90].map(|files| {
+            for name in 0..files {
+                fs::write(disk.path.join(name.to_string()), "").unwrap();
+            }
+            fairlead_images::is_fuller_than(&disk.path, 85).unwrap()
+        });
+        nix::mount::umount(&disk.path).unwrap();
+        assert_eq!(is_full_with, [false, true]);
+    });
+}
+
+#[test]
 fn stalled_registry_holds_up_neither_imports_nor_deletion() {
     on_node(|mut node| async move {
         let listener = TcpListener::bind(Registry::HOST).await.unwrap();
