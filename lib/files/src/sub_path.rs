@@ -72,7 +72,7 @@ pub fn open_beneath(root: &Path, path: &str) -> io::Result<File> {
         .components()
         .filter(|one| *one != Component::RootDir)
     {
-        let next = follow(found, Path::new(name.as_os_str()), &mut parts_left).ok();
+        let next = follow(&root, found, Path::new(name.as_os_str()), &mut parts_left).ok();
         found = next
             .filter(|next| next.starts_with(&root))
             .ok_or(Errno::ENOENT)?;
@@ -109,7 +109,7 @@ fn open_sub_path(root: &Path, sub_path: &str) -> io::Result<File> {
         }
         // As with kubelet, a link may be absolute if it leads into the volume. This path is only a proposal: the
         // kernel opens it beneath the volume, and refuses it if it has a link by now.
-        path = follow(path, name, &mut parts_left)?;
+        path = follow(&root, path, name, &mut parts_left)?;
         let inside = path.strip_prefix(&root).map_err(|_| leaves())?;
         held = open_without_links(&volume, &Path::new(".").join(inside), OFlag::O_PATH)?;
     }
@@ -118,7 +118,12 @@ fn open_sub_path(root: &Path, sub_path: &str) -> io::Result<File> {
 
 /// Appends `rest` to a path without links, and replaces the links in it. `Path::canonicalize` has no such bound, and
 /// takes seconds for long links in a deep tree.
-fn follow(mut path: PathBuf, rest: &Path, parts_left: &mut usize) -> io::Result<PathBuf> {
+fn follow(
+    root: &Path,
+    mut path: PathBuf,
+    rest: &Path,
+    parts_left: &mut usize,
+) -> io::Result<PathBuf> {
     for part in rest.components() {
         if *parts_left == 0 {
             return Err(io::Error::other(format!(
@@ -133,10 +138,12 @@ fn follow(mut path: PathBuf, rest: &Path, parts_left: &mut usize) -> io::Result<
             match fs::read_link(&path) {
                 Ok(target) => {
                     path.pop();
-                    path = follow(path, &target, parts_left)?;
+                    path = follow(root, path, &target, parts_left)?;
                 }
                 // It is no link.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                // The pod must not learn which files the node has.
+                Err(_) if !path.starts_with(root) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -181,6 +188,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (volume, outside) = volume_and_outside(dir.path());
         symlink(&outside, volume.join("escape")).unwrap();
+        symlink(outside.join("missing"), volume.join("dangling")).unwrap();
         symlink("real", volume.join("alias")).unwrap();
         symlink(volume.join("real"), volume.join("absolute")).unwrap();
         for sub_path in ["alias/new", "absolute/new", "./real/new/"] {
@@ -191,6 +199,7 @@ mod tests {
         for sub_path in [
             "escape",
             "escape/new",
+            "dangling",
             "../outside",
             outside.to_str().unwrap(),
         ] {
