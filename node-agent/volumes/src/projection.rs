@@ -27,6 +27,12 @@ impl Volumes<'_> {
         objects: &'a Objects,
         budget: &mut Budget,
     ) -> Result<Content<'a>, VolumeError> {
+        if self.is_of_tenant {
+            tenants::check_paths(self.pod).map_err(|why| VolumeError::Unusable {
+                volume: volume.name.clone(),
+                why,
+            })?;
+        }
         let mut files = Projection {
             volumes: self,
             objects,

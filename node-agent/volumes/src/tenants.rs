@@ -49,14 +49,32 @@ pub(crate) fn check_tokens(pod: &Pod) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses a mount whose expanded paths are too deep, or whose pod has too many `subPath`s.
-pub(crate) fn check_mount(pod: &Pod, target: &str, sub_path: Option<&str>) -> Result<(), String> {
-    let mut paths = sub_path.into_iter().chain([target]);
-    if paths.any(|path| path.trim_matches('/').split('/').count() > PATH_PARTS_MAX) {
+/// Refuses a pod whose paths are too deep as they are written. The agent makes their mount points in its own volumes.
+pub(crate) fn check_paths(pod: &Pod) -> Result<(), String> {
+    let lasting = roles(pod).map(|(_, one)| (&one.volume_mounts, &one.termination_message_path));
+    let added = ephemeral::all(pod).map(|one| (&one.volume_mounts, &one.termination_message_path));
+    let mut paths = lasting.chain(added).flat_map(|(mounts, message)| {
+        let targets = mounts.iter().flatten().map(|mount| &mount.mount_path);
+        targets.chain(message)
+    });
+    paths.try_for_each(|path| check_depth(path))
+}
+
+fn check_depth(path: &str) -> Result<(), String> {
+    if path.trim_matches('/').split('/').count() > PATH_PARTS_MAX {
         return Err(format!(
-            "in a tenant's pod, a mountPath or a subPath has at most {PATH_PARTS_MAX} parts: choose a shorter one"
+            "in a tenant's pod, a mountPath, a subPath or a terminationMessagePath has at most {PATH_PARTS_MAX} parts: choose a shorter one"
         ));
     }
+    Ok(())
+}
+
+/// Refuses a mount whose expanded paths are too deep, or whose pod has too many `subPath`s.
+pub(crate) fn check_mount(pod: &Pod, target: &str, sub_path: Option<&str>) -> Result<(), String> {
+    sub_path
+        .into_iter()
+        .chain([target])
+        .try_for_each(check_depth)?;
     let lasting = roles(pod).map(|(_, one)| &one.volume_mounts);
     let lists = lasting.chain(ephemeral::all(pod).map(|one| &one.volume_mounts));
     let with_sub_path = lists.flatten().flatten().filter(|one| has_sub_path(one));

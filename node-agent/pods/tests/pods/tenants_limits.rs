@@ -48,7 +48,10 @@ fn pod_over_a_limit_gets_an_event_that_names_it_and_its_neighbour_runs() {
         let token = |path: u32| json!({"serviceAccountToken": {"path": path.to_string(), "expirationSeconds": 600}});
         let tokens =
             json!({"name": "v", "projected": {"sources": Vec::from_iter((0..17).map(token))}});
+        let mut deep_message = with_mounts(secret(1), whole());
+        deep_message["containers"][0]["terminationMessagePath"] = json!("/v".repeat(33));
         let cases = [
+            (deep_message, "FailedMount", "at most 32 parts"),
             (
                 with_mounts(tokens, whole()),
                 "FailedMount",
