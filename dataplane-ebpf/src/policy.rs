@@ -370,6 +370,14 @@ fn try_recognize(ctx: &TcContext, subject_id: u32, sends: bool) -> Result<u32, D
     if idle > IDLE_MAX_NS && !protocol::has_connections(flow.protocol) {
         return Ok(request);
     }
+    // The host also answers forged packets, so its entry admits only what the host itself sends to the pod.
+    if entry.begun_by == BEGUN_BY_NODE
+        && !sends
+        && subject_id != SUBJECT_NODE
+        && is_forwarded(ctx.skb.skb)
+    {
+        return Ok(request);
+    }
     if idle > SEEN_EVERY_NS {
         entry.seen_ns = with_tag(now, entry.seen_ns as u32);
     }

@@ -471,6 +471,22 @@ fn pods_own_node_reaches_it_whatever_policies_say() {
 }
 
 #[test]
+fn what_the_host_sends_opens_no_port_for_forwarded_packets() {
+    let Some(mut world) = World::open() else {
+        return;
+    };
+    let both = SUBJECT_ISOLATED_INGRESS | SUBJECT_ISOLATED_EGRESS;
+    isolate(&mut world, both, 1);
+    let (host, pod) = ((Ipv4Addr::new(172, 17, 0, 1), 7), (POD_1, 8080));
+    for frame in [udp(host, pod, b"?"), tcp(host, pod, ACK, b"")] {
+        assert_eq!(world.run(TO_POD, &frame).verdict, Pass);
+        let forwarded = world.run_forwarded(TO_POD, &frame).verdict;
+        assert!(matches!(forwarded, Drop(_)), "{forwarded:?}");
+    }
+    assert_eq!(world.run(FROM_POD, &udp(pod, host, b"!")).verdict, Pass);
+}
+
+#[test]
 fn pod_without_known_policies_opens_only_the_dns_of_its_node() {
     let Some(mut world) = World::open() else {
         return;
