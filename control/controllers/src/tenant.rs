@@ -9,6 +9,7 @@ use fairlead_api::{
     tenancy::{self, SETTINGS_NAMESPACE},
     tenant::{OBJECT_NAME, POLICY_PREFIX, QUOTA, policy_name},
 };
+use fairlead_ingress::EntranceName;
 use fairlead_objects::{
     Cache, Change, Changed, Grace, Object, ObjectName, WriteError, Writer, annotation,
 };
@@ -123,6 +124,12 @@ fn is_entrance(service: &Service) -> bool {
 /// The Services of the IngressClasses, and those of the namespace's own Gateways.
 fn entrances<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a Service> {
     let shared = cache.services.in_namespace(SETTINGS_NAMESPACE);
+    let shared = shared.filter(|service| {
+        matches!(
+            EntranceName::of_service(service),
+            Some(EntranceName::Class(_))
+        )
+    });
     let services = shared.chain(cache.services.in_namespace(namespace));
     let entrances = services.filter(|service| is_entrance(service));
     entrances.map(|service| &**service).collect()

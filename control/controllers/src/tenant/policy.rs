@@ -25,9 +25,10 @@ const ITEMS_MAX: usize = 25;
 /// A policy has at most 25 rules in a direction, and each entrance may need one.
 const ENTRANCES_MAX: usize = 20;
 /// The ranges that the Internet does not route. Most clouds' metadata services lie in them, and Azure's has an entry.
-const PRIVATE_RANGES: [&str; 13] = [
+const PRIVATE_RANGES: [&str; 15] = [
     "10.0.0.0/8",
     "100.64.0.0/10",
+    "127.0.0.0/8",
     "168.63.129.16/32",
     "169.254.0.0/16",
     "172.16.0.0/12",
@@ -38,6 +39,7 @@ const PRIVATE_RANGES: [&str; 13] = [
     "64:ff9b:1::/48",
     "fc00::/7",
     "fe80::/10",
+    "fec0::/10",
     "ff00::/8",
 ];
 
