@@ -22,6 +22,8 @@ pub struct HostRights {
     tenants: BTreeSet<String>,
     /// The namespaces that have each entry.
     grants: BTreeMap<String, BTreeSet<String>>,
+    /// For each wildcard with entries below it, the namespaces that have all of those. The empty host is above all entries.
+    below: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// What the grants say about one namespace and one host.
@@ -56,6 +58,12 @@ impl HostRights {
                 }
             }
         }
+        for (entry, holders) in rights.grants.iter().filter(|(entry, _)| *entry != ANY) {
+            for wider in host_grant::wildcards_above(entry).chain([String::new()]) {
+                let common = rights.below.entry(wider).or_insert_with(|| holders.clone());
+                common.retain(|namespace| holders.contains(namespace));
+            }
+        }
         rights
     }
 
@@ -86,10 +94,22 @@ impl HostRights {
         }
         let mut entries = iter::once(host.to_owned()).chain(host_grant::wildcards_above(host));
         let why = match entries.find_map(|entry| self.grants.get(&entry)) {
-            Some(holders) if holders.contains(namespace) => return Right::Granted,
-            Some(_) => "is granted to another namespace",
-            None if !self.is_tenant(namespace) || self.has_any(namespace) => return Right::Open,
-            None => "is not granted to this tenant",
+            Some(holders) if !holders.contains(namespace) => "is granted to another namespace",
+            None if self.is_tenant(namespace) && !self.has_any(namespace) => {
+                "is not granted to this tenant"
+            }
+            _ if self.is_too_wide(namespace, host) => {
+                let what = if host.is_empty() {
+                    "a rule without a host"
+                } else {
+                    host
+                };
+                return Right::Denied(format!(
+                    "{what} covers a host that is granted to another namespace; name each of your hosts instead"
+                ));
+            }
+            Some(_) => return Right::Granted,
+            None => return Right::Open,
         };
         let grant = format!(
             "ask an administrator to add it to the annotation {ANNOTATION} of the namespace {namespace}"
@@ -100,6 +120,12 @@ impl HostRights {
             ),
             _ => format!("{host} {why}; use another host, or {grant}"),
         })
+    }
+
+    /// A wildcard gets the requests that no narrower rule takes, so a tenant's must not cover another's grant.
+    fn is_too_wide(&self, namespace: &str, host: &str) -> bool {
+        let holders = self.below.get(host);
+        self.is_tenant(namespace) && holders.is_some_and(|holders| !holders.contains(namespace))
     }
 
     fn has_any(&self, namespace: &str) -> bool {
@@ -134,6 +160,8 @@ pub(crate) mod tests {
             ("red", true, "*.red.example,both.example"),
             ("blue", true, "both.example"),
             ("free", true, "*"),
+            ("pay", true, "pay.deep.apps.test"),
+            ("apps", true, "*.apps.test,a.own.apps.test"),
         ];
         let rights = rights("tenants", &namespaces);
         for (namespace, host, expected) in [
@@ -148,7 +176,14 @@ pub(crate) mod tests {
             ("blue", "*.example", "Denied"),
             ("blue", "a.test", "Denied"),
             ("blue", "", "Denied"),
-            ("free", "", "Open"),
+            ("free", "", "Denied"),
+            ("free", "*.test", "Denied"),
+            ("free", "*.free.test", "Open"),
+            ("apps", "*.apps.test", "Denied"),
+            ("apps", "*.deep.apps.test", "Denied"),
+            ("apps", "*.own.apps.test", "Granted"),
+            ("apps", "a.deep.apps.test", "Granted"),
+            ("wide", "*.example", "Granted"),
             ("free", "a.example", "Denied"),
             ("plain", "a.example", "Denied"),
             ("plain", "", "Open"),

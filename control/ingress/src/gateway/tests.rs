@@ -1071,6 +1071,17 @@ fn route_gets_only_granted_hosts_of_a_gateway_in_another_namespace() {
 }
 
 #[test]
+fn tenants_wildcard_ends_when_a_host_below_it_goes_to_another() {
+    let mut world = World::http();
+    make_tenant(&mut world, "/other", "*.apps.example");
+    world.route(HTTP_ROUTE, "other/r", "{hostnames: ['*.apps.example']}");
+    assert_eq!(world.verdict(HTTP_ROUTE, "other/r"), "");
+    make_tenant(&mut world, "/tenant", "pay.apps.example");
+    let verdict = world.verdict(HTTP_ROUTE, "other/r");
+    assert_eq!(verdict, "Accepted!NotAllowedByListeners");
+}
+
+#[test]
 fn listener_set_does_not_hold_a_host_that_is_granted_to_another_namespace() {
     let mut world = World::http();
     let listeners = "[{name: http, port: 80, protocol: HTTP}]";
