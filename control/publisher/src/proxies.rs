@@ -3,6 +3,8 @@
 mod sources;
 mod upstream;
 
+pub(crate) use upstream::is_proxy;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

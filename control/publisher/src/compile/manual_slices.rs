@@ -3,6 +3,9 @@
 //! A node gives the address of a pod that has gone to a later pod, of any namespace. In a separated namespace, an
 //! endpoint in a range of pods therefore counts only while the right pod has the address. The controller of
 //! EndpointSlices sees to that in its own slices, but a tenant can make its writes fail, for example by a full quota.
+//!
+//! A proxy's port goes to a later listener in the same way. So a tenant's stored slices never lead to a proxy: those of
+//! its present entrances are derived afterwards.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -14,7 +17,7 @@ use fairlead_api::tenancy::Standing;
 use fairlead_objects::{Cache, Object, ObjectName, annotate, annotation, held_addresses};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
-use crate::set_aside::Problem;
+use crate::{proxies::is_proxy, set_aside::Problem};
 
 /// On a shortened copy, the first endpoint that it lacks. No stored object can have this key.
 const LEFT_OUT: &str = "left out";
@@ -89,7 +92,8 @@ impl ManualSlices {
         let ranges = cache.ranges_of(cache.vpc_name_of(namespace));
         let needs_pod = |address: &IpAddr| ranges.iter().any(|range| range.contains(*address));
         let listed = slice.endpoints.as_deref().unwrap_or_default();
-        if !listed.iter().flat_map(addresses).any(|it| needs_pod(&it)) {
+        let is_barred = |endpoint: &Endpoint| standing == Standing::Tenant && is_proxy(endpoint);
+        if !(listed.iter()).any(|one| is_barred(one) || addresses(one).any(|it| needs_pod(&it))) {
             return;
         }
         let own = held.entry(namespace.clone()).or_insert_with(|| {
@@ -97,10 +101,11 @@ impl ManualSlices {
             pods.flat_map(|pod| held_addresses(pod)).collect()
         });
         let counts = |endpoint: &&Endpoint| {
-            addresses(endpoint).filter(needs_pod).all(|address| {
-                own.contains(&address)
-                    || (standing != Standing::Tenant && target_has(cache, endpoint, address))
-            })
+            !is_barred(endpoint)
+                && addresses(endpoint).filter(needs_pod).all(|address| {
+                    own.contains(&address)
+                        || (standing != Standing::Tenant && target_has(cache, endpoint, address))
+                })
         };
         let (kept, lost): (Vec<&Endpoint>, Vec<&Endpoint>) = listed.iter().partition(counts);
         if let Some(first) = lost.first() {
@@ -109,7 +114,7 @@ impl ManualSlices {
                 ..EndpointSlice::clone(slice)
             };
             // The controller's slices lag behind each pod that goes, which is worth no event.
-            if is_manual(slice) {
+            if is_manual(slice) && !is_barred(first) {
                 annotate(&mut now, LEFT_OUT, &first.addresses.join(", "));
             }
             let same = earlier.filter(|earlier| **earlier == now);

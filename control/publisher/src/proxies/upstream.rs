@@ -78,7 +78,7 @@ fn is_inside(address: IpAddr, subnets: &[IpNetwork]) -> bool {
 }
 
 /// The endpoints of a Gateway's own Service are the proxies. A route to it would pass one request around without end.
-fn is_proxy(endpoint: &Endpoint) -> bool {
+pub(crate) fn is_proxy(endpoint: &Endpoint) -> bool {
     let target = endpoint.target_ref.as_ref();
     target.is_some_and(|target| target.kind.as_deref() == Some("Node"))
 }

@@ -122,3 +122,17 @@ fn service_is_told_of_an_endpoint_that_does_not_count() {
     stored.endpoint_slices = fairlead_objects::Table::default();
     assert_eq!(told(&stored), "");
 }
+
+#[test]
+fn tenants_stale_slice_leads_to_no_later_listener() {
+    let (mut memory, mut cache) = (Memory::default(), shop());
+    let slice = json!({
+        "metadata": {"name": "manual", "namespace": "shop", "labels": {SERVICE_LABEL: "front"}},
+        "addressType": "IPv4", "ports": [{"port": 1025}],
+        "endpoints": [{"addresses": [OUTSIDE], "targetRef": {"kind": "Node", "name": "a"}}],
+    });
+    set::<EndpointSlice>(&mut cache.endpoint_slices, slice);
+    assert_eq!(published(&mut memory, &cache), [OUTSIDE]);
+    label(&mut cache, "shop", TENANT, "true");
+    assert_eq!(published(&mut memory, &cache), Vec::<String>::new());
+}
