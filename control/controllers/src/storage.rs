@@ -7,6 +7,7 @@ mod binder;
 mod claim;
 mod copies;
 mod ephemeral;
+mod leftovers;
 mod pool_volume;
 mod snapshot;
 #[cfg(test)]

@@ -57,7 +57,14 @@ impl Controller for SnapshotController {
             }
             Changed::VolumeSnapshotContent(delta) => {
                 let named = delta.sides().map(|it| content::snapshot_name(it));
-                named.chain([change.name.clone()]).collect()
+                let mut names = Vec::from_iter(named);
+                if let (None, Some(former)) = (&delta.current, names.first().cloned()) {
+                    // A tenant's snapshots may wait for its leftovers to go.
+                    let all = snapshots.in_namespace(&former.namespace);
+                    names.extend(all.filter(|it| is_busy(it)).map(|it| it.object_name()));
+                }
+                names.push(change.name.clone());
+                names
             }
             Changed::PersistentVolumeClaim(delta) => {
                 let waiting = snapshots.in_namespace(namespace).filter(|it| is_busy(it));

@@ -218,6 +218,30 @@ fn local_claim_that_cannot_be_met_gets_no_volume() {
 }
 
 #[test]
+fn tenant_gets_no_volume_while_its_deleted_claims_have_left_too_many() {
+    for (is_tenant, left, is_provisioned) in
+        [(true, 99, true), (true, 100, false), (false, 100, true)]
+    {
+        let mut cache = world();
+        let labels = json!({"fairlead.io/tenant": is_tenant.to_string()});
+        let home = json!({"metadata": {"name": "shop", "labels": labels}});
+        put(&mut cache.namespaces, patched(home, &[]));
+        for number in 0..left {
+            let uid = format!("earlier-{number}");
+            let named =
+                spec(json!({"claimRef": {"namespace": "shop", "name": "data", "uid": uid}}));
+            let made = json!({"metadata": {"annotations": {super::PROVISIONED_BY: local::DRIVER}}});
+            put(&mut cache.persistent_volumes, volume(&uid, &[named, made]));
+        }
+        let own = claim(&[of_class("local"), selected("n2")]);
+        put(&mut cache.persistent_volume_claims, own.clone());
+        let plan = claim::plan(&own, &cache, now());
+        assert_eq!(plan.volume.is_some(), is_provisioned, "{is_tenant} {left}");
+        assert_ne!(plan.events[0].2.contains("limit of 100"), is_provisioned);
+    }
+}
+
+#[test]
 fn volume_moves_only_after_its_node_has_let_go() {
     let mut cache = world();
     put(

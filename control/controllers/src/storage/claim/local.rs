@@ -1,7 +1,7 @@
 //! The control plane's part in local volumes: it writes the PersistentVolume, and the node follows it. For a
 //! volume in a pool, `pool_volume` goes on from there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::storage::{
     self, RESIZE_PENDING, SELECTED_NODE,
@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 
 use super::Plan;
 use crate::{
-    storage::{PROVISIONED_BY, pool_volume::check_room, remove_annotation},
+    storage::{PROVISIONED_BY, leftovers, pool_volume::check_room, remove_annotation},
     workload::identity,
 };
 
@@ -52,7 +52,9 @@ pub(super) fn provision(
     let obstacle = match (&node, in_pool) {
         (Some(_), _) => {
             let takes_source = in_pool.is_some() && !pools::is_populated(&plan.claim);
-            unsupported(&spec, takes_source).map(str::to_owned)
+            let namespace = plan.claim.object_name().namespace;
+            let unsupported = unsupported(&spec, takes_source).map(str::to_owned);
+            unsupported.or_else(|| leftovers::check_volumes(cache, &namespace).err())
         }
         (None, Some(parameters)) => check_source(&plan.claim, parameters, cache).err(),
         (None, None) => None,
@@ -86,7 +88,7 @@ pub(super) fn provision(
     let volume = json!({
         "metadata": {"name": name, "annotations": {PROVISIONED_BY: driver, CONFIRMED_BYTES: "0"}},
         "spec": {
-            "accessModes": spec.access_modes,
+            "accessModes": spec.access_modes.map(BTreeSet::from_iter),
             "capacity": {"storage": spec.resources.and_then(|resources| resources.requests?.remove("storage"))},
             "claimRef": volume_matching::reference(&plan.claim),
             "csi": {"driver": driver, "volumeHandle": name, "volumeAttributes": attributes},

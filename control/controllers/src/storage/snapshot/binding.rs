@@ -19,7 +19,7 @@ use k8s_openapi::{
 };
 
 use super::{Drivers, content, set_error};
-use crate::storage::set_finalizer;
+use crate::storage::{leftovers, set_finalizer};
 
 /// Keeps a snapshot until its content is deleted, or is known to stay.
 const BOUND_PROTECTION: &str = "snapshot.storage.kubernetes.io/volumesnapshot-bound-protection";
@@ -200,6 +200,7 @@ fn new_content(snapshot: &VolumeSnapshot, cache: &Cache) -> Result<VolumeSnapsho
         refuse("has a volume without snapshots: only pools and CSI drivers take them")
     })?;
     let class = class(snapshot, &source.driver, cache)?;
+    leftovers::check_contents(cache, &snapshot.object_name().namespace)?;
     let mut content = VolumeSnapshotContent::default();
     content.metadata.name = Some(content_name(snapshot).name);
     let mode = if storage::is_block(volume) {
