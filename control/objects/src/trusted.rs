@@ -13,6 +13,8 @@ use crate::{Cache, Object, ObjectName, pools};
 const TERMS_MAX: usize = 64;
 /// The keys and values that are read for one claim, with all repetitions. Each attempt to schedule a pod reads them.
 const WORDS_MAX: usize = 4_096;
+/// A longer text counts as several words, because each volume and each snapshot stores the terms.
+const WORD_BYTES: usize = 48;
 
 /// Whether these terms allow a node.
 pub fn allows(terms: &[NodeSelectorTerm], node: &Node) -> bool {
@@ -94,7 +96,8 @@ fn of_pods<'a>(pods: impl Iterator<Item = &'a Pod>) -> Vec<NodeSelectorTerm> {
     let (mut terms, mut words) = (Vec::new(), 0_usize);
     for rules in pods.flat_map(rules_of_terms) {
         for rule in &rules {
-            words += 1 + rule.values.as_ref().map_or(0, Vec::len);
+            let texts = rule.values.iter().flatten().chain([&rule.key]);
+            words += texts.map(|text| 1 + text.len() / WORD_BYTES).sum::<usize>();
         }
         let term = NodeSelectorTerm {
             match_expressions: Some(rules),

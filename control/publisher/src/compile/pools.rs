@@ -89,11 +89,12 @@ fn wanted<'a>(cache: &'a Cache, node: &str) -> BTreeSet<&'a str> {
     names
 }
 
-/// Without what changes often and means nothing to a node.
+/// Without what means nothing to a node, and changes often or can be large.
 fn abridged(volume: &PoolVolume) -> PoolVolume {
     let mut volume = volume.clone();
     volume.metadata.managed_fields = None;
     volume.metadata.resource_version = None;
+    volume.spec.trusted_nodes.clear();
     for copy in &mut volume.status.copies {
         copy.synced_percent = None;
     }
