@@ -1,5 +1,6 @@
 //! `pods/proxy`, `services/proxy` and `nodes/proxy`.
 
+mod confinement;
 pub(crate) mod html;
 mod links;
 mod node;
@@ -10,9 +11,10 @@ use fairlead_access::User;
 use fairlead_api::{
     resource::{Proxied, Resource},
     status::Status,
+    tenancy::Standing,
 };
 use fairlead_outbound::{Cause, Destination, Endpoint, PodPort, Port, Target, Tls, Trust};
-use fairlead_registry::Subject;
+use fairlead_registry::{SnapshotState, Subject};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use hyper::body::Incoming;
 use serde_json::Value;
@@ -62,6 +64,7 @@ pub(crate) async fn proxy(
         namespace: path.namespace,
         name: address.name,
     };
+    let is_below = !rest.is_empty();
     let rest = &*admission::proxy(api, user, subject, rest).await?;
     let port = match proxied {
         Proxied::Pod => of_pod(&pod::read(api, &subject).await?, &address)?,
@@ -84,6 +87,7 @@ pub(crate) async fn proxy(
         return Ok(response);
     }
     let rest = if rest.is_empty() { "/" } else { rest };
+    let standing = Standing::of(&SnapshotState(&api.store.snapshot()), &port.namespace);
     // HTTP/2 has the host in the request's target.
     let host = request
         .headers()
@@ -106,13 +110,14 @@ pub(crate) async fn proxy(
         destination: Destination::Endpoint(Endpoint::Pod(port)),
         path: format!("{rest}{query}"),
     };
-    links
-        .rewrite(
-            forwarding::send(api, &target, request, added).await?,
-            &api.buffers,
-            Payer::of(user),
-        )
-        .await
+    let answer = forwarding::send(api, &target, request, added).await?;
+    let answer = (links.clone())
+        .rewrite(answer, &api.buffers, Payer::of(user))
+        .await?;
+    Ok(match standing {
+        Standing::Tenant => confinement::confine(answer, &links, is_below),
+        Standing::Separated | Standing::Trusted => answer,
+    })
 }
 
 impl<'a> Address<'a> {

@@ -29,6 +29,10 @@ async fn site(request: Request<Incoming>) -> Response<Full<Bytes>> {
             .status(302)
             .header("location", "/new?a")
             .body(Full::default()),
+        "/away" => response
+            .status(307)
+            .header("location", &request.headers()["x-to"])
+            .body(Full::default()),
         "/chat" => {
             tokio::spawn(async move {
                 let socket = TokioIo::new(upgrade::on(request).await.unwrap());
@@ -96,6 +100,35 @@ async fn links_and_redirects_stay_inside_the_proxy() {
     }
     let seen = client.get(&format!("{proxy}/")).await.expect(200);
     assert_eq!(seen["headers"]["x-forwarded-uri"], format!("{proxy}/"));
+}
+
+#[tokio::test]
+async fn tenants_pod_gets_no_use_of_its_callers_credentials() {
+    let server = Server::start().await;
+    let (client, backend) = (server.admin(), backend::serve(None, site));
+    expose(&client, "a", backend.port()).await;
+    let path = format!("{CORE}/pods/a/proxy/away");
+    let redirect = async |to| client.send("GET", &path, &[("x-to", to)], "").await;
+    assert_eq!(redirect("https://other.example/").await.code, 307);
+    let tenant = json!({"metadata": {"labels": {"fairlead.io/tenant": "true"}}});
+    client.patch(CORE, "merge", &tenant).await.expect(200);
+    for (to, code) in [
+        ("/login?back=https://a.example/../b", 307),
+        ("login/", 307),
+        ("https://other.example/", 502),
+        ("HTTP://other.example", 502),
+        ("//other.example", 502),
+        ("\\\\other.example", 502),
+        ("../../b/eviction", 502),
+        ("/%2E./.%2e/b", 502),
+    ] {
+        assert_eq!(redirect(to).await.code, code, "{to}");
+    }
+    let page = client
+        .get(&format!("{CORE}/services/a:web/proxy/page"))
+        .await;
+    let policy = page.header(header::CONTENT_SECURITY_POLICY);
+    assert_eq!(policy, "sandbox allow-downloads");
 }
 
 #[tokio::test]

@@ -21,6 +21,7 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 const WORK_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
 /// Where the proxy is.
+#[derive(Clone)]
 pub(super) struct Links {
     /// Its path, which ends in `/proxy`.
     pub(super) prefix: String,
