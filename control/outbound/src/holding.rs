@@ -12,6 +12,7 @@ pub fn holding<F: Future>(guard: impl Send + 'static, work: F) -> impl Future<Ou
     HELD.scope(Cell::new(Some(Box::new(guard))), work)
 }
 
-pub(crate) fn release() {
+/// Drops the guard of the present task, before any other long wait.
+pub fn release_held() {
     let _nothing_held = HELD.try_with(Cell::take);
 }

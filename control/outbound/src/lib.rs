@@ -37,7 +37,7 @@ pub use body::{ANSWER_BYTES_MAX, Body};
 pub use endpoint::{Endpoint, PodPort, Port};
 pub use error::{Cause, Error};
 pub use front_proxy::{FrontProxy, REMOTE_GROUP, REMOTE_USER};
-pub use holding::holding;
+pub use holding::{holding, release_held};
 pub use nodes::{Nodes, ask_each, ask_nodes};
 pub use outbound::{Config, Outbound};
 pub use socket::Socket;

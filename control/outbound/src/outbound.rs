@@ -101,7 +101,7 @@ impl Outbound {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
-            holding::release();
+            holding::release_held();
             let separator = if target.path.contains('?') { '&' } else { '?' };
             let seconds = timeout.as_millis().div_ceil(1000);
             let target = Target {

@@ -97,6 +97,8 @@ pub(super) async fn check_grep(search: &Search) -> Result<(), Status> {
     let Some(source) = &search.grep else {
         return Ok(());
     };
+    // Otherwise a queue of searches would take all seats of their priority level.
+    fairlead_outbound::release_held();
     let _turn = COMPILING.acquire().await;
     let compiled = step_aside(|| LogPattern::new(source, search.ignore_case));
     compiled.map(drop).map_err(Status::bad_request)
