@@ -1,11 +1,12 @@
 //! The entries of `metadata.managedFields`.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::field_set::FieldSet;
+use crate::path::shortened;
 
 /// Beyond this number, the oldest `Update` entries merge into one entry named [`ANCIENT`].
 const UPDATERS_MAX: usize = 10;
@@ -102,10 +103,10 @@ impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.manager)?;
         if !self.subresource.is_empty() {
-            write!(f, " with subresource {:?}", self.subresource)?;
+            write!(f, " with subresource {:?}", shortened(&self.subresource))?;
         }
         if self.operation == Operation::Update {
-            write!(f, " using {}", self.api_version)?;
+            write!(f, " using {}", shortened(&self.api_version))?;
         }
         Ok(())
     }
@@ -136,6 +137,16 @@ impl Managers {
             !entry.api_version.is_empty() && entry.manager.len() <= Manager::NAME_LENGTH_MAX
         };
         entries.iter().all(is_valid).then_some(Self(entries))
+    }
+
+    /// The fields that anybody owns, by the API version that spells them.
+    pub(super) fn by_version(&self) -> BTreeMap<&str, FieldSet> {
+        let mut owned = BTreeMap::<_, FieldSet>::new();
+        for entry in &self.0 {
+            let fields = owned.entry(entry.api_version.as_str()).or_default();
+            fields.extend(entry.fields.clone());
+        }
+        owned
     }
 
     /// Removes a manager's `Apply` entry and returns it.

@@ -1,6 +1,6 @@
 //! The steps by which one write changes the owners of an object's fields.
 
-use std::{borrow::Cow, mem};
+use std::mem;
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -110,17 +110,14 @@ impl<'a> Tracker<'a> {
             .map_or(!fields.is_empty(), |entry| !is_same(entry))
         {
             self.has_new_owners = true;
-            if let Some(previous) = &previous {
-                let previous = self.own_paths(previous, &merged);
-                let others = Vec::from_iter(
-                    self.managers
-                        .0
-                        .iter()
-                        .map(|entry| self.own_paths(entry, &merged)),
-                );
-                let owners: Vec<&FieldSet> =
-                    others.iter().map(|it| &**it).chain([&fields]).collect();
-                merge::prune(layout, &mut merged, &previous, &owners);
+            if let Some(previous) = previous {
+                let previous = self.own_paths(&previous.api_version, previous.fields, &merged);
+                // A translation can be as large as the object, and a client can write thousands of entries.
+                let mut others = FieldSet::default();
+                for (version, owned) in self.managers.by_version() {
+                    others.extend(self.own_paths(version, owned, &merged));
+                }
+                merge::prune(layout, &mut merged, &previous, &[&others, &fields]);
             }
         }
         self.applied = Some(Applied {
@@ -227,12 +224,12 @@ impl<'a> Tracker<'a> {
     }
 
     /// An entry's fields as paths of `object`, which has the write's version.
-    fn own_paths<'e>(&self, entry: &'e Entry, object: &Value) -> Cow<'e, FieldSet> {
+    fn own_paths(&self, api_version: &str, fields: FieldSet, object: &Value) -> FieldSet {
         let translated = self.versions.and_then(|versions| {
-            let other = versions.other(self.resource, &entry.api_version)?;
-            versions.translate(self.resource, other, object, &entry.fields)
+            let other = versions.other(self.resource, api_version)?;
+            versions.translate(self.resource, other, object, &fields)
         });
-        translated.map_or(Cow::Borrowed(&entry.fields), Cow::Owned)
+        translated.unwrap_or(fields)
     }
 
     /// The control plane writes spec and status at once. Its entries look as if it had used `/status`.

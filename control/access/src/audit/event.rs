@@ -95,6 +95,7 @@ impl Body {
             (decode::weight::of_protobuf(&bytes) <= decode::weight::BYTES_MAX).then_some(())?;
             decode::protobuf(&bytes).ok()?
         } else if self.media_type.contains("yaml") {
+            (decode::weight::of_yaml(&bytes) <= decode::weight::BYTES_MAX).then_some(())?;
             decode::yaml_value(&bytes).ok()?
         } else {
             serde_json::from_slice(&bytes).ok()?

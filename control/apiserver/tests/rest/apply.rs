@@ -73,6 +73,23 @@ async fn apply_creates_conflicts_and_forces() {
 }
 
 #[tokio::test]
+async fn conflict_does_not_repeat_a_managers_long_texts() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let mut stored = apply(&client, MAP, "a", &map("data: {color: red}"))
+        .await
+        .expect(201);
+    let entry = &mut stored["metadata"]["managedFields"][0];
+    entry["operation"] = json!("Update");
+    entry["subresource"] = json!("s".repeat(100_000));
+    entry["apiVersion"] = json!("v".repeat(100_000));
+    client.put(MAP, &stored).await.expect(200);
+    let refused = apply(&client, MAP, "b", &map("data: {color: blue}")).await;
+    assert_eq!(refused.code, 409);
+    assert!(refused.text.contains("sss...") && refused.text.len() < 10_000);
+}
+
+#[tokio::test]
 async fn bad_apply_is_refused_and_changes_nothing() {
     let server = Server::start().await;
     let client = server.admin();

@@ -1,5 +1,7 @@
 use serde_json::Value;
 
+use crate::metadata::ANNOTATIONS_BYTES_MAX;
+
 /// Where `kubectl apply` keeps the whole configuration that it sent last.
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
@@ -19,7 +21,11 @@ pub(super) fn configurations(base: &Value, patch: &Value) -> Option<(Value, Valu
             .get("metadata")?
             .get("annotations")?
             .get(ANNOTATION)?;
-        serde_json::from_str(text.as_str()?).ok()
+        // Validation refuses a longer one, but only after the patch.
+        let text = text
+            .as_str()
+            .filter(|text| text.len() <= ANNOTATIONS_BYTES_MAX)?;
+        serde_json::from_str(text).ok()
     };
     let now = read(patch)?;
     Some((read(base).unwrap_or_default(), now))
