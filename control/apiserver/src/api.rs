@@ -33,7 +33,7 @@ tokio::task_local! {
 pub(crate) struct Api {
     pub(crate) store: Store,
     pub(crate) registry: Registry,
-    pub(crate) authorizer: Authorizer,
+    pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) admission: Chain,
     pub(crate) authenticator: Arc<Authenticator>,
     /// See [`Config::trust`](crate::Config::trust).

@@ -27,6 +27,7 @@ pub(crate) mod review;
 pub(crate) mod root;
 pub(crate) mod scale;
 pub(crate) mod scrape;
+mod tenure;
 pub(crate) mod token;
 pub(crate) mod trigger;
 pub(crate) mod update;

@@ -174,7 +174,7 @@ async fn try_answer(
     let query = Query::parse(parts.uri.query());
     let target = Target::parse(&path);
     let Sender { user, passed_on } =
-        access::check_request(api, peer, &parts, target, &query).await?;
+        access::check_request(api, peer.clone(), &parts, target, &query).await?;
     *is_exempt = user.is_administrator();
     let count_nodes = || {
         api.store
@@ -236,6 +236,10 @@ async fn try_answer(
     let begun = Instant::now();
     let reading = whole_body::read_charged(&api.bodies, || Payer::of(&user), incoming, timeout);
     let (body, _charge) = reading.await?;
+    // A client could otherwise hold its body back, and act after its rights have ended.
+    if begun.elapsed().as_secs() > 0 {
+        Box::pin(access::check_request(api, peer, &parts, target, &query)).await?;
+    }
     let request = Request {
         user,
         method: parts.method,

@@ -92,7 +92,7 @@ async fn run(
     let stopping = CancellationToken::new();
     let aggregator = Arc::new(Aggregator::new(store.clone(), config.outbound.clone()));
     let api = Arc::new(Api {
-        authorizer: Authorizer::new(store.clone()),
+        authorizer: Arc::new(Authorizer::new(store.clone())),
         admission: Chain::new(
             store.clone(),
             config.registry.clone(),

@@ -12,6 +12,7 @@ use fairlead_store::{Entry, RevisionError, Snapshot};
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
+use super::tenure;
 use crate::{
     accept::Form,
     api::Api,
@@ -52,6 +53,7 @@ pub(crate) async fn list(
             }
         }
     };
+    tenure::check_revision(api, &request.user, namespace, snapshot.revision())?;
     let limit = limit
         .and_then(|limit| usize::try_from(limit).ok())
         .unwrap_or(usize::MAX);

@@ -19,6 +19,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_unti
 use tokio_util::sync::CancellationToken;
 
 use self::relation::Relation;
+use super::tenure::{self, Tenure};
 use crate::{
     accept::Form,
     api::Api,
@@ -115,6 +116,7 @@ pub(crate) async fn watch(
     };
     let name = selection.required_name();
     let relation = Relation::of(api, &request.user, resource, namespace, name)?;
+    let tenure = Tenure::of(api, &request.user, resource, namespace, name)?;
     let start = Start::of(&request.query)?;
     let seconds = match request.query.number("timeoutSeconds")? {
         Some(seconds) if seconds > 0 => seconds.min(u32::MAX.into()),
@@ -138,7 +140,8 @@ pub(crate) async fn watch(
             (Some(snapshot), revision, marked)
         }
     };
-    let watch = match open(api, &prefix, after).await {
+    let opened = open(api, &prefix, after).await;
+    let watch = match tenure::check_revision(api, &request.user, namespace, after).and(opened) {
         Ok(watch) => watch,
         // Report the error inside a successful stream, as for a watch that expires later.
         Err(status) if status.code == 410 => {
@@ -162,6 +165,7 @@ pub(crate) async fn watch(
         initial,
         user: Arc::clone(&request.user),
         relation,
+        tenure,
         outbound: api.outbound.clone(),
         mark: marked.then_some(after),
         encoder,
@@ -211,6 +215,7 @@ struct Following {
     encoder: Encoder,
     user: Arc<User>,
     relation: Option<Relation>,
+    tenure: Option<Tenure>,
     outbound: Outbound,
     watch: Watch,
     deadline: Instant,
@@ -285,6 +290,9 @@ impl Following {
         // The check reads the namespace's pods, so events outside the selection skip it.
         if let (Some(_), Some(relation)) = (&piece, &self.relation) {
             relation.check()?;
+        }
+        if let (Some(_), Some(tenure)) = (&piece, &mut self.tenure) {
+            tenure.check()?;
         }
         Ok(piece)
     }

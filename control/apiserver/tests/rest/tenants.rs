@@ -186,3 +186,57 @@ async fn tenant_has_a_limit_on_its_stored_and_its_decoded_bytes() {
     make_tenant(&server, "fairlead.io/stored-bytes=none").await;
     admin.post(&maps, &map("b")).await.expect(201);
 }
+
+#[tokio::test]
+async fn tenant_reads_nothing_from_before_or_after_its_own_time() {
+    const SHOP: &str = "/api/v1/namespaces/shop";
+    const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop/rolebindings";
+    let server = Server::start().await;
+    let (admin, ann) = (server.admin(), server.client("ann", None));
+    let secrets = format!("{SHOP}/secrets");
+    let home = json!({"metadata": {"name": "shop", "labels": {"fairlead.io/tenant": "true"}}});
+    let binding = json!({
+        "metadata": {"name": "ann"}, "roleRef": {"kind": "ClusterRole", "name": "admin"},
+        "subjects": [{"kind": "User", "name": "ann"}],
+    });
+    let add_secret = async |name: &str| {
+        let secret = json!({"metadata": {"name": name}});
+        let stored = admin.post(&secrets, &secret).await.expect(201);
+        let revision = stored["metadata"]["resourceVersion"].as_str().unwrap();
+        format!("{secrets}?resourceVersion={revision}")
+    };
+    admin.post("/api/v1/namespaces", &home).await.expect(201);
+    admin.post(BINDINGS, &binding).await.expect(201);
+    let then = add_secret("first").await;
+    let (watch, list) = (
+        format!("{then}&watch=true"),
+        format!("{then}&resourceVersionMatch=Exact"),
+    );
+
+    let mut open = ann.watch(&watch).await;
+    let note = json!({"metadata": {"annotations": {"owner": "ann"}}});
+    admin.patch(SHOP, "merge", &note).await.expect(200);
+    add_secret("second").await;
+    assert_eq!(open.next_named().await.1, "second");
+    ann.get(&list).await.expect(200);
+
+    // No controller runs, so the binding stays, as if the next tenant had a user of the same name.
+    let mut gone = admin.delete(SHOP).await.expect(200);
+    gone["spec"]["finalizers"] = json!([]);
+    admin
+        .put(&format!("{SHOP}/finalize"), &gone)
+        .await
+        .expect(200);
+    admin.post("/api/v1/namespaces", &home).await.expect(201);
+    let now = add_secret("successors").await;
+    assert_eq!(open.next().await.unwrap()["object"]["code"], 403);
+    assert_eq!(open.next().await, None);
+    ann.get(&list).await.expect(410);
+    let replayed = ann.watch(&watch).await.next().await;
+    assert_eq!(replayed.unwrap()["object"]["code"], 410);
+
+    let mut open = ann.watch(&format!("{now}&watch=true")).await;
+    admin.delete(&format!("{BINDINGS}/ann")).await.expect(200);
+    add_secret("after-the-lockout").await;
+    assert_eq!(open.next().await.unwrap()["object"]["code"], 403);
+}
