@@ -38,7 +38,10 @@ export function qualifiedName(resource: string): string {
 export function commandLine(...words: string[]): string {
   const quoted = (word: string) =>
     /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
-  return words.map(quoted).join(' ');
+  // A terminal may obey a control character even between quotes.
+  const escaped = (control: string) =>
+    `'$'\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}''`;
+  return words.map((word) => quoted(word).replace(/\p{Cc}/gu, escaped)).join(' ');
 }
 
 export function kubectl(namespace: string | undefined, ...words: string[]): string {

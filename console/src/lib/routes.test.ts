@@ -37,5 +37,6 @@ test('a subresource follows the name', () => {
 });
 
 test('a command quotes the words that a shell would read', () => {
+  expect(kubectl(undefined, 'get', 'a\x1bb')).toBe(`kubectl get 'a'$'\\u001b''b'`);
   expect(kubectl('shop', 'get', "a'$(b)", '')).toBe(`kubectl -n shop get 'a'\\''$(b)' ''`);
 });

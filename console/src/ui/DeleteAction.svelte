@@ -22,7 +22,7 @@
 <Action
   label="Delete"
   title="Delete {kind} {name}"
-  command={kubectl(namespace, 'delete', qualifiedName(resource), name)}
+  command={kubectl(namespace, 'delete', `${qualifiedName(resource)}/${name}`)}
   allowed={can('delete', resource, namespace, name)}
   done="Deleted {name}"
   danger

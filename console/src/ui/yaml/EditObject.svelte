@@ -46,7 +46,7 @@
           {#if mayEdit}
             <Review
               changes={() => [edit({ resource, namespace, name }, object, objectsIn(text))]}
-              command={kubectl(namespace, 'edit', qualifiedName(resource), name)}
+              command={kubectl(namespace, 'edit', `${qualifiedName(resource)}/${name}`)}
               disabled={text === original}
               ondone={reload}
             />
