@@ -1,11 +1,11 @@
 //! Removes the pods that nothing else will: those of deleted nodes, ended pods beyond a limit, and deleted pods that
-//! are not bound, or whose node is out of service.
+//! are not bound, or whose node is out of service. It also ends a tenant's pods that only finalizers keep.
 //!
 //! Source: `k8s.io/kubernetes/pkg/controller/podgc`.
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
-use fairlead_api::{Revision, kinds};
+use fairlead_api::{Revision, kinds, tenancy::Standing};
 use fairlead_objects::{Cache, Change, Changed, Grace, Object, ObjectName, WriteError, pod_state};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -19,6 +19,8 @@ use crate::{
 const LOOK_AGAIN: Duration = Duration::from_secs(20);
 /// How long a node must be missing before its pods count as orphans: it may be registering anew.
 const QUARANTINE: SignedDuration = SignedDuration::from_secs(40);
+/// How long a node may take to stop a pod that was deleted by force, and to report its end.
+const LAST_REPORT: SignedDuration = SignedDuration::from_secs(90);
 /// The taint by which an operator says that a node is switched off.
 pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -140,25 +142,35 @@ fn is_stranded(pod: &Pod, cache: &Cache) -> bool {
     pod.is_terminating() && node().is_some_and(|node| is_out_of_service(node))
 }
 
+/// Such a pod counts towards no quota, but holds its node's room until it has ended. Its tenant can make every report
+/// of that end too large.
+fn is_abandoned(pod: &Pod, cache: &Cache, now: Timestamp) -> bool {
+    let deleted = pod.metadata.deletion_timestamp.as_ref();
+    pod.metadata.deletion_grace_period_seconds == Some(0)
+        && deleted.is_some_and(|at| now.duration_since(at.0) > LAST_REPORT)
+        && cache.standing_of(&pod.object_name().namespace) == Standing::Tenant
+}
+
 fn plan<'a>(
     cache: &'a Cache,
     missing: &mut HashMap<String, Timestamp>,
     ended_max: usize,
     now: Timestamp,
 ) -> Vec<&'a Pod> {
-    missing.retain(|node, _| is_missing(cache, node));
+    let earlier = std::mem::take(missing);
     let mut doomed: Vec<&Pod> = Vec::new();
     let mut ended: Vec<&Pod> = Vec::new();
     for pod in cache.pods.iter() {
         match pod_state::node(pod) {
             Some(node) if is_missing(cache, node) => {
-                let since = *missing.entry(node.to_owned()).or_insert(now);
+                let since = earlier.get(node).copied().unwrap_or(now);
+                missing.insert(node.to_owned(), since);
                 if now.duration_since(since) >= QUARANTINE {
                     doomed.push(pod);
                 }
             }
             None if pod.is_terminating() => doomed.push(pod),
-            _ if is_stranded(pod, cache) => doomed.push(pod),
+            _ if is_stranded(pod, cache) || is_abandoned(pod, cache, now) => doomed.push(pod),
             _ if pod_state::has_ended(pod) => ended.push(pod),
             _ => {}
         }
@@ -220,6 +232,27 @@ mod tests {
             names(plan(&cache, &mut missing, 1, start + QUARANTINE)),
             ["lost", "old"]
         );
+    }
+
+    #[test]
+    fn tenants_removed_pod_ends_although_its_node_reports_nothing() {
+        let start = Timestamp::UNIX_EPOCH;
+        for (is_tenant, seconds, expected) in [("true", 90, 0), ("true", 91, 1), ("false", 91, 0)] {
+            let node = serde_json::from_value(json!({"metadata": {"name": "n1"}})).unwrap();
+            let mut kept = pod("kept", Some("n1"), "Pending");
+            kept.metadata.deletion_timestamp =
+                serde_json::from_value(json!(start.to_string())).unwrap();
+            kept.metadata.deletion_grace_period_seconds = Some(0);
+            let mut cache = Cache::with([node], [kept]);
+            let home =
+                json!({"metadata": {"name": "shop", "labels": {"fairlead.io/tenant": is_tenant}}});
+            control_fixtures::storage::put(
+                &mut cache.namespaces,
+                serde_json::from_value(home).unwrap(),
+            );
+            let now = start + SignedDuration::from_secs(seconds);
+            assert_eq!(plan(&cache, &mut HashMap::new(), 9, now).len(), expected);
+        }
     }
 
     #[test]

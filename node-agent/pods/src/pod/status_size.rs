@@ -1,4 +1,4 @@
-//! Bounds a pod's status. The control plane ends a session at a message of 4 MiB, and each new session would repeat it.
+//! Bounds a pod's status. The control plane refuses one of more than 512 KiB.
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PodStatus};
 
@@ -6,7 +6,8 @@ use crate::report::shorten;
 
 /// For the present states of all containers, and again for their last states. Kubelet allows 12 KiB.
 const MESSAGES_BYTES_MAX: usize = 32 << 10;
-const JSON_BYTES_MAX: usize = 1 << 20;
+/// Other writers' conditions need some room too.
+const JSON_BYTES_MAX: usize = 500 << 10;
 
 /// Cuts each container's messages to its share. If that is not enough, leaves out what repeats the spec.
 /// Returns whether the status may be sent.

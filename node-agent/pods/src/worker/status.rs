@@ -86,7 +86,7 @@ impl StatusReporter {
         }
         self.reported.send_replace(Some(status.clone()));
         if !fits {
-            let message = "The pod's status exceeds 1 MiB, and is not reported: shorten its images' names or its lists of resources";
+            let message = "The pod's status exceeds 500 KiB, and is not reported: shorten its images' names or its lists of resources";
             cx.events.warning("StatusTooLarge", message).await;
             return;
         }
