@@ -14,6 +14,9 @@ use tracing::{Instrument, debug, info, info_span, warn};
 
 use crate::{Config, queue::WorkQueue};
 
+/// No object that another can refer to has a longer name.
+const KEY_BYTES_MAX: usize = 1024;
+
 /// The result of a reconcile, and when to run it again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcome {
@@ -126,7 +129,10 @@ pub(crate) fn start<C: Controller>(
     }
     Box::new(move |change, cache| {
         let affected = contain(C::NAME, &change.name, || controller.affected(change, cache));
-        for name in affected.into_iter().flatten() {
+        // A reference can be any text, which the queue would keep after its object has gone.
+        let may_exist =
+            |name: &ObjectName| *name == change.name || name.name.len() <= KEY_BYTES_MAX;
+        for name in affected.into_iter().flatten().filter(may_exist) {
             match C::DELAY {
                 Some(delay) => queue.add_after(name, delay),
                 None => queue.add(name),

@@ -128,6 +128,7 @@ impl Controller for NodeLifecycle {
         outcome.wrote(written);
         // A node that has rebooted needs some time to report that its pods are no longer ready.
         let has_reported = self.answered_for(&name.name, health, now) > grace;
+        let mut contention = None;
         for pod in cache.pods_on(&name.name) {
             let change: fn(&mut Pod, Timestamp) = match health {
                 Health::Unreachable if pod_state::is_serving(pod) => marks::set,
@@ -144,12 +145,14 @@ impl Controller for NodeLifecycle {
             {
                 // An error of this kind would end the looks at the node.
                 Err(WriteError::Missing(_)) => {}
+                // Its owner may keep changing it, which must not hold up the other pods.
+                Err(error @ WriteError::Contended { .. }) => contention = Some(error),
                 written => outcome.wrote(written?),
             }
         }
         self.evict(context, &cache, &judged, now, &mut outcome)
             .await?;
-        Ok(outcome)
+        contention.map_or(Ok(outcome), Err)
     }
 }
 
