@@ -26,6 +26,8 @@ pub(super) struct HostName {
 
 #[derive(Default)]
 pub(super) struct Host {
+    /// The canaries that name it, with or without a path.
+    canaries: usize,
     /// Its Ingresses but the canaries, in the order in which they have claimed it.
     members: BTreeMap<Age, Arc<Reading>>,
     paths: BTreeMap<Path, Claims>,
@@ -86,7 +88,9 @@ impl Terms {
 impl Host {
     pub(super) fn enter(&mut self, name: &str, reading: &Arc<Reading>) {
         let age = reading.age_at(name);
-        if !reading.is_canary() {
+        if reading.is_canary() {
+            self.canaries += 1;
+        } else {
             self.members.insert(age.clone(), Arc::clone(reading));
         }
         for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
@@ -98,6 +102,7 @@ impl Host {
     pub(super) fn withdraw(&mut self, name: &str, reading: &Reading) {
         let age = reading.age_at(name);
         self.members.remove(&age);
+        self.canaries -= usize::from(reading.is_canary());
         for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
             let claims = self.paths.get_mut(&rule.path).expect("it was entered");
             claims.remove(&(rule.rank, age.clone(), index));
@@ -112,7 +117,7 @@ impl Host {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.paths.is_empty()
+        self.members.is_empty() && self.canaries == 0
     }
 
     /// The Ingresses that have a rule for `path`.

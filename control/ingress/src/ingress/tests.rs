@@ -546,6 +546,23 @@ fn canary_goes_by_header_then_cookie_then_weight() {
 }
 
 #[test]
+fn canary_without_a_path_harms_nobody() {
+    let mut world = World::new();
+    let (canary, bare) = (
+        json!({"canary": "true"}),
+        json!({"rules": [{"host": HOST}]}),
+    );
+    world.ingress("shop/canary", canary.clone(), bare.clone());
+    world.expect(&[("http://shop.example/", "404")]);
+    world.ingress("shop/main", json!({}), prefix("/", "web"));
+    world.expect(&[("http://shop.example/", "shop/web 1 /")]);
+    world.cache.ingresses.set(named("shop/main"), None);
+    world.expect(&[("http://shop.example/", "404")]);
+    world.ingress("shop/canary", canary, bare);
+    world.expect(&[("http://shop.example/", "404")]);
+}
+
+#[test]
 fn annotations_imply_redirects_and_aliases() {
     let mut world = World::new();
     let annotations =
