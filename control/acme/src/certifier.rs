@@ -150,6 +150,9 @@ impl Pass<'_> {
             entrance.or_insert_with(|| self.reach(&wish.entrance));
             // From the store, because the cache may lack the last order's result.
             for name in wish.secrets.keys() {
+                if secrets.contains_key(name.as_str()) {
+                    continue;
+                }
                 let stored = writer.get::<Secret>(&ObjectName::new(self.namespace, name))?;
                 secrets.extend(stored.map(|secret| (name.as_str(), Certificate::of(&secret))));
             }

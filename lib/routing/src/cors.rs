@@ -20,6 +20,9 @@ pub struct Cors {
     max_age_seconds: u32,
 }
 
+/// Of a name in the DNS. It bounds what each wildcard reads of a request.
+const NAME_BYTES_MAX: usize = 253;
+
 enum Origin {
     Any,
     Exact(String),
@@ -133,7 +136,8 @@ impl Origin {
                 let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
                 (origin.strip_prefix(before.as_str()))
                     .and_then(|rest| rest.strip_suffix(after.as_str()))
-                    .is_some_and(|labels| !labels.is_empty() && labels.bytes().all(is_name))
+                    .filter(|labels| (1..=NAME_BYTES_MAX).contains(&labels.len()))
+                    .is_some_and(|labels| labels.bytes().all(is_name))
             }
         }
     }

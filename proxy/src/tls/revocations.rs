@@ -25,6 +25,11 @@ use x509_parser::{
 
 use super::PROVIDER;
 
+/// How many authorities of `ca.crt` a chain may pass. Each costs a handshake one search of that file.
+const AUTHORITIES_MAX: usize = 16;
+/// A message leaves out a longer name of an authority.
+const NAME_BYTES_MAX: usize = 1024;
+
 #[derive(Debug)]
 pub(super) struct Revocations {
     /// By the issuer's name. Several lists of one issuer are merged.
@@ -33,7 +38,7 @@ pub(super) struct Revocations {
     strict: HashSet<Bytes>,
     anchors: Vec<TrustAnchor<'static>>,
     /// One for each of `anchors`.
-    authorities: Vec<Link>,
+    authorities: Vec<Arc<Link>>,
 }
 
 #[derive(Debug, Default)]
@@ -52,14 +57,14 @@ struct Scope {
 }
 
 /// One certificate of a chain. The names are in DER.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug)]
 struct Link {
     subject: Vec<u8>,
     issuer: Vec<u8>,
     serial: Vec<u8>,
     is_authority: bool,
     /// Its distribution points, which name the lists that cover it.
-    points: Vec<Vec<u8>>,
+    points: HashSet<Vec<u8>>,
 }
 
 /// Why nobody can tell whether a certificate is revoked.
@@ -92,7 +97,7 @@ impl Revocations {
         }
         let usable = trusted.iter().filter_map(|certificate| {
             let anchor = anchor_from_trusted_cert(certificate).ok()?;
-            Some((anchor.to_owned(), Link::of(certificate)?))
+            Some((anchor.to_owned(), Arc::new(Link::of(certificate)?)))
         });
         let (anchors, authorities) = usable.unzip();
         Self {
@@ -116,8 +121,8 @@ impl Revocations {
         if chain.iter().any(|link| self.is_revoked(link)) {
             return Err(CertificateError::Revoked.into());
         }
-        let is_strict = |link: &Link| self.strict.contains(&link.subject[..]);
-        let unknown = |pair: &[Link]| self.unknown(&pair[1].subject, Some(&pair[0]), now);
+        let is_strict = |link: &Arc<Link>| self.strict.contains(&link.subject[..]);
+        let unknown = |pair: &[Arc<Link>]| self.unknown(&pair[1].subject, Some(&pair[0]), now);
         if chain[1..].iter().any(is_strict)
             && let Some(unknown) = chain.windows(2).find_map(unknown)
         {
@@ -147,8 +152,10 @@ impl Revocations {
 
     /// For one `certificate` of the issuer, or for any.
     fn unknown(&self, issuer: &[u8], certificate: Option<&Link>, now: UnixTime) -> Option<Unknown> {
-        let name =
-            || X509Name::from_der(issuer).map_or(String::new(), |(_, name)| name.to_string());
+        let name = || match X509Name::from_der(&issuer[..issuer.len().min(NAME_BYTES_MAX)]) {
+            Ok((_, name)) => name.to_string(),
+            Err(_) => "an authority".to_owned(),
+        };
         let Some(list) = self.lists.get(issuer) else {
             return Some(Unknown::Missing(name()));
         };
@@ -175,27 +182,28 @@ impl Revocations {
         intermediates: &[CertificateDer<'_>],
         usage: KeyUsage,
         now: UnixTime,
-    ) -> Option<Vec<Link>> {
+    ) -> Option<Vec<Arc<Link>>> {
         let (end, all) = (
             EndEntityCert::try_from(leaf).ok()?,
             PROVIDER.signature_verification_algorithms.all,
         );
         let path = end.verify_for_usage(all, &self.anchors, intermediates, now, usage, None, None);
         let path = path.ok()?;
-        let mut chain = vec![Link::of(leaf)?];
+        let mut chain = vec![Arc::new(Link::of(leaf)?)];
         for certificate in path.intermediate_certificates() {
-            chain.push(Link::of(&certificate.der())?);
+            chain.push(Arc::new(Link::of(&certificate.der())?));
         }
         let anchor = self.anchors.iter().position(|one| one == path.anchor())?;
         let mut top = &self.authorities[anchor];
-        loop {
-            chain.push(top.clone());
+        for _ in 0..AUTHORITIES_MAX {
+            chain.push(Arc::clone(top));
             let mut issuers = (self.authorities.iter()).filter(|one| one.subject == top.issuer);
-            match issuers.find(|one| !chain.contains(one)) {
+            match issuers.find(|one| !chain.iter().any(|link| Arc::ptr_eq(link, one))) {
                 Some(issuer) if top.subject != top.issuer => top = issuer,
                 Some(_) | None => return Some(chain),
             }
         }
+        None
     }
 }
 
@@ -206,7 +214,7 @@ impl Scope {
         } else {
             self.omits_leaves
         };
-        let is_named = |point: &Bytes| certificate.points.iter().any(|own| own == point);
+        let is_named = |point: &Bytes| certificate.points.contains(&point[..]);
         !is_omitted && (self.points.is_empty() || self.points.iter().any(is_named))
     }
 }
@@ -224,8 +232,8 @@ impl Link {
     }
 }
 
-fn points(certificate: &X509Certificate<'_>) -> Vec<Vec<u8>> {
-    let mut found = Vec::new();
+fn points(certificate: &X509Certificate<'_>) -> HashSet<Vec<u8>> {
+    let mut found = HashSet::new();
     for extension in certificate.extensions() {
         let ParsedExtension::CRLDistributionPoints(points) = extension.parsed_extension() else {
             continue;

@@ -36,7 +36,11 @@ pub(super) fn read(
     anchors: &[X509Certificate<'_>],
     checks_left: &mut Option<usize>,
 ) -> Result<Vec<RevocationList>, String> {
-    let all = split(file).filter(|all| !all.is_empty()).ok_or(MALFORMED)?;
+    // One list too many is enough for the refusal.
+    let lists_max = checks_left.map_or(usize::MAX, |left| left + 1);
+    let all = split(file, lists_max)
+        .filter(|all| !all.is_empty())
+        .ok_or(MALFORMED)?;
     let read = |der: &Vec<u8>| match parse_x509_crl(der) {
         Ok(([], list)) => check(&list, anchors, checks_left).map(|()| summary(&list)),
         _ => Err(MALFORMED.to_owned()),
@@ -45,27 +49,29 @@ pub(super) fn read(
 }
 
 /// The DER of each list. People join files of both encodings, so only plain text may lie between the lists.
-fn split(mut rest: &[u8]) -> Option<Vec<Vec<u8>>> {
+fn split(mut rest: &[u8], lists_max: usize) -> Option<Vec<Vec<u8>>> {
     let mut lists = Vec::new();
-    while !rest.is_empty() {
+    while !rest.is_empty() && lists.len() < lists_max {
+        if let Ok((after, _)) = parse_x509_crl(rest) {
+            lists.push(rest[..rest.len() - after.len()].to_vec());
+            rest = after;
+            continue;
+        }
         let line = rest.split_inclusive(|byte| *byte == b'\n').next()?;
-        let length = if let Ok((after, _)) = parse_x509_crl(rest) {
-            let length = rest.len() - after.len();
-            lists.push(rest[..length].to_vec());
-            length
-        } else if let Some(start) = find(line, BEGIN).filter(|start| is_remark(&line[..*start])) {
-            let end = start + find(&rest[start..], END)? + END.len();
-            let block = &rest[start..end];
-            // The parser would skip a list that was cut off, and read the next one.
-            if find(&block[1..], BEGIN).is_some() {
-                return None;
-            }
-            let list = CertificateRevocationListDer::from_pem_slice(block).ok()?;
-            lists.push(list.to_vec());
-            end
-        } else {
-            is_remark(line).then_some(line.len())?
-        };
+        let length =
+            if let Some(start) = find(line, BEGIN).filter(|start| is_remark(&line[..*start])) {
+                let end = start + find(&rest[start..], END)? + END.len();
+                let block = &rest[start..end];
+                // The parser would skip a list that was cut off, and read the next one.
+                if find(&block[1..], BEGIN).is_some() {
+                    return None;
+                }
+                let list = CertificateRevocationListDer::from_pem_slice(block).ok()?;
+                lists.push(list.to_vec());
+                end
+            } else {
+                is_remark(line).then_some(line.len())?
+            };
         rest = &rest[length..];
     }
     Some(lists)

@@ -232,3 +232,27 @@ async fn revoked_pod_gets_no_further_request() {
         assert_eq!(proxy.get("/").await.status, status);
     }
 }
+
+#[tokio::test]
+async fn endless_line_of_authorities_is_refused() {
+    let pod = Pod::start("a").await;
+    let (mut proxy, mut line) = (start(&pod).await, vec![Authority::new()]);
+    for number in 0..16 {
+        line.push(line[number].intermediate(&format!("level {number}"), GOOD));
+    }
+    let lists = Vec::from_iter(line.iter().map(|one| one.list(&[])));
+    assert_eq!(
+        ask(&mut proxy, asking(&Vec::from_iter(&line), &lists)).await,
+        ""
+    );
+    assert_eq!(verdict(&proxy, &line[15].numbered(GOOD)).await, "SUCCESS");
+    assert_eq!(verdict(&proxy, &line[16].numbered(GOOD)).await, "refused");
+}
+
+#[tokio::test]
+async fn fault_leaves_out_a_huge_name() {
+    let pod = Pod::start("a").await;
+    let long = Authority::new().intermediate(&"n".repeat(10_000), GOOD);
+    let fault = ask(&mut start(&pod).await, asking(&[&long], &[])).await;
+    assert!(fault.contains("no usable list of an authority"), "{fault}");
+}
