@@ -38,13 +38,20 @@ pub(crate) async fn view(images: &Images) -> Result<Vec<Image>, Error> {
     Ok(listed.collect())
 }
 
-/// The images for the node's status: as many as kubelet lists, the largest first.
+/// The images for the node's status: as many images and names as kubelet lists, the largest first.
 pub(crate) fn largest(mut listed: Vec<Listed>) -> Vec<ContainerImage> {
     const LISTED_MAX: usize = 50;
+    const NAMES_MAX: usize = 5;
     listed.sort_by_key(|entry| (std::cmp::Reverse(entry.image.bytes), entry.image.id.clone()));
     let images = listed.chunk_by(|one, other| one.image.id == other.image.id);
     let images = images.take(LISTED_MAX).map(|entries| ContainerImage {
-        names: Some(entries.iter().map(|entry| entry.name.clone()).collect()),
+        names: Some(
+            entries
+                .iter()
+                .take(NAMES_MAX)
+                .map(|entry| entry.name.clone())
+                .collect(),
+        ),
         size_bytes: entries[0].image.bytes.map(u64::cast_signed),
     });
     images.collect()

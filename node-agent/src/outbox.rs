@@ -213,8 +213,22 @@ impl Outbox {
             .extend(self.gone.keys().cloned().map(Unsent::Gone));
     }
 
-    /// The next message to send.
+    /// The next message to send. It drops one that is too long, because that would end each new session again.
     pub(crate) fn take(&mut self) -> Option<AgentMessage> {
+        loop {
+            let message = self.take_any()?;
+            if message.fits() {
+                return Some(message);
+            }
+            let start = String::from_iter(format!("{:?}", message.message).chars().take(200));
+            tracing::error!(
+                start,
+                "dropped a report that is too long for the control plane"
+            );
+        }
+    }
+
+    fn take_any(&mut self) -> Option<AgentMessage> {
         if let Some(wake) = self.wake.take() {
             let message = Some(Message::Wake(wake));
             return Some(AgentMessage { message });
@@ -378,5 +392,16 @@ mod tests {
         let sent = drain(&mut outbox);
         assert_eq!(sent.len(), EVENTS_MAX);
         assert_eq!(sent[0], "event 10");
+    }
+
+    #[test]
+    fn report_that_is_too_long_holds_up_no_other() {
+        let mut outbox = Outbox::default();
+        outbox.put_status(PodStatus {
+            status_json: vec![b' '; fairlead_proto_node::REPORT_BYTES_MAX].into(),
+            ..status("long", "")
+        });
+        outbox.put_status(status("short", "Running"));
+        assert_eq!(drain(&mut outbox), ["short Running"]);
     }
 }

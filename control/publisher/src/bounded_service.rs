@@ -7,7 +7,7 @@ use std::{
 };
 
 use fairlead_credentials::{Caller, Claimed, nodes};
-use fairlead_proto_node::node_server::NodeServer;
+use fairlead_proto_node::{REPORT_BYTES_MAX, node_server::NodeServer};
 use tonic::{
     body::Body,
     codegen::{BoxFuture, Service, http},
@@ -16,7 +16,6 @@ use tonic::{
 
 use crate::{Enrollment, calls::Kind, service::NodeService, shared::Shared};
 
-const REPORT_BYTES_MAX: usize = 4 << 20;
 /// Of all calls but the session. A tunnel's frame has at most 16 KiB of data.
 const MESSAGE_BYTES_MAX: usize = 32 << 10;
 /// The unread small frames of a session. Each may keep a read buffer of 16 KiB.

@@ -12,6 +12,8 @@ use crate::wanted::Wanted;
 const FAULT_AGE_MIN: Duration = Duration::from_secs(1);
 /// Each becomes an event, and every node may have the same.
 const FAULTS_MAX: usize = 32;
+/// A reason may quote a user's text, and all of them must fit into one report.
+const REASON_BYTES_MAX: usize = 2048;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
@@ -80,7 +82,9 @@ impl Outlet {
 fn fair_share(faults: impl Iterator<Item = Fault>) -> Vec<Fault> {
     let mut counts = BTreeMap::<String, usize>::new();
     let mut turns = Vec::new();
-    for fault in faults {
+    for mut fault in faults {
+        let end = fault.reason.floor_char_boundary(REASON_BYTES_MAX);
+        fault.reason.truncate(end);
         let count = counts.entry(namespace(&fault.key).to_owned()).or_default();
         *count += 1;
         turns.push((*count, fault));
@@ -116,8 +120,9 @@ mod tests {
         keys.push("route/Ingress/quiet/web/0".to_owned());
         let shared = fair_share(keys.into_iter().map(|key| Fault {
             key,
-            reason: String::new(),
+            reason: "ä".repeat(100_000),
         }));
+        assert_eq!(shared[0].reason.len(), REASON_BYTES_MAX);
         assert_eq!(shared.len(), FAULTS_MAX);
         assert_eq!(shared[1].key, "route/Ingress/quiet/web/0");
     }

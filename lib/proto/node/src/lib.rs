@@ -13,6 +13,16 @@ pub use fairlead_proto::{join::*, tunnel::*};
 
 pub use self::generated::*;
 
+/// The leader ends a session at a longer [`AgentMessage`].
+pub const REPORT_BYTES_MAX: usize = 4 << 20;
+
+impl AgentMessage {
+    /// Whether it has at most [`REPORT_BYTES_MAX`].
+    pub fn fits(&self) -> bool {
+        self.encoded_len() <= REPORT_BYTES_MAX
+    }
+}
+
 /// The [`Endpoint::uid_hash`] of a pod. No user chooses a uid, so the hash needs no key.
 pub fn uid_hash(uid: &str) -> u64 {
     uid.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
