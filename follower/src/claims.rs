@@ -4,12 +4,15 @@
 //! the follower's own folder, in one file for each pipeline and claim.
 
 use std::{
+    cmp::Reverse,
     fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use fairlead_files::remove_file_if_any;
+use fairlead_types::shares::sort_in_turns;
 use ring::digest::{SHA256, digest};
 
 use crate::{
@@ -19,6 +22,10 @@ use crate::{
 
 /// Nobody tells the follower that a claim is gone. This is longer than the pauses of a monthly Job.
 const AGE_MAX: Duration = Duration::from_hours(90 * 24);
+/// For all files. Each new name of a pipeline, a claim or a volume makes another, and no quota counts those.
+const BYTES_MAX: usize = 64 << 20;
+/// A smaller file counts as this much, which also bounds their number.
+const FILE_BYTES_MIN: usize = 16 << 10;
 
 /// One pipeline's places.
 pub(crate) struct Claims {
@@ -41,7 +48,8 @@ impl Claims {
 
     /// The places that the last pod has left.
     pub(crate) fn load(&self, claim: &str) -> io::Result<Vec<SavedLog>> {
-        let path = self.path(claim);
+        let path = Some(self.path(claim)).filter(|path| path.exists());
+        let path = path.unwrap_or_else(|| self.bare_path(claim));
         match store::read::<SavedSource>(&path)?.pop() {
             None if path.exists() => Err(io::Error::other("the file is damaged")),
             source => Ok(source.unwrap_or_default().logs),
@@ -54,22 +62,40 @@ impl Claims {
         if source.logs.is_empty() {
             return Ok(());
         }
-        self.remove_old()?;
-        store::write(&self.path(claim), source).map(drop)
+        store::write(&self.path(claim), source)?;
+        remove_file_if_any(&self.bare_path(claim))?;
+        self.trim()
     }
 
-    fn remove_old(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.folder)?.flatten() {
-            let written = entry.metadata().and_then(|file| file.modified());
-            if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > AGE_MAX)) {
-                fairlead_files::remove_file_if_any(&entry.path())?;
+    /// Removes old files. Beyond [`BYTES_MAX`], the namespace that takes the most loses its oldest ones.
+    fn trim(&self) -> io::Result<()> {
+        let mut files = Vec::from_iter(fs::read_dir(&self.folder)?.flatten().filter_map(|entry| {
+            let file = entry.metadata().ok()?;
+            let bytes = FILE_BYTES_MIN.max(file.len().try_into().ok()?);
+            Some((entry.path(), file.modified().ok()?, bytes))
+        }));
+        files.sort_by_key(|(_, written, _)| Reverse(*written));
+        sort_in_turns(&mut files, |(path, _, bytes)| {
+            (path.extension().map(ToOwned::to_owned), *bytes)
+        });
+        let mut total = 0;
+        for (path, written, bytes) in files {
+            total += bytes;
+            if total > BYTES_MAX || written.elapsed().is_ok_and(|age| age > AGE_MAX) {
+                remove_file_if_any(&path)?;
             }
         }
         Ok(())
     }
 
-    /// The names together may be too long for a file.
+    /// Its extension is the namespace, with which `claim` begins.
     fn path(&self, claim: &str) -> PathBuf {
+        let namespace = claim.split('/').next().unwrap_or_default();
+        self.bare_path(claim).with_extension(namespace)
+    }
+
+    /// The path that version 0.2 has written. The names together may be too long for a file.
+    fn bare_path(&self, claim: &str) -> PathBuf {
         let hash = digest(&SHA256, format!("{}/{claim}", self.pipeline).as_bytes());
         self.folder.join(URL_SAFE_NO_PAD.encode(hash))
     }
@@ -82,19 +108,45 @@ mod tests {
     use super::*;
     use crate::places::SavedSegment;
 
+    fn source() -> SavedSource {
+        SavedSource {
+            key: "pod".into(),
+            logs: vec![SavedLog {
+                segments: vec![SavedSegment::default()],
+                ..SavedLog::default()
+            }],
+        }
+    }
+
+    #[test]
+    fn largest_namespace_gives_way_and_a_file_of_version_0_2_stays() {
+        let root = tempfile::tempdir().unwrap();
+        let state = root.path().join("state");
+        fs::create_dir(folder(&state)).unwrap();
+        let (claims, source) = (Claims::new(&state, "own"), source());
+        let released = folder(&state).join("n3IA0Yf7_zqWj-VGsxevStJMVSBfDvNxqpuXhgjtiHY");
+        store::write(&released, &source).unwrap();
+        claims.save("quiet/db/v", &source).unwrap();
+        for number in 0..100 {
+            let file = fs::File::create(claims.path(&format!("loud/{number}/v"))).unwrap();
+            file.set_len(1 << 20).unwrap();
+            file.set_modified(SystemTime::now() - AGE_MAX / 2).unwrap();
+        }
+        claims.save("loud/newest/v", &source).unwrap();
+
+        assert_eq!(fs::read_dir(folder(&state)).unwrap().count(), 63 + 3);
+        for claim in ["shop/db/v", "quiet/db/v", "loud/newest/v"] {
+            assert_eq!(claims.load(claim).unwrap(), source.logs, "{claim}");
+        }
+    }
+
     #[test]
     fn places_belong_to_one_pipeline_and_expire() {
         let root = tempfile::tempdir().unwrap();
         let state = root.path().join("state");
         fs::create_dir(folder(&state)).unwrap();
         let [own, other] = ["own", "other"].map(|key| Claims::new(&state, key));
-        let source = SavedSource {
-            key: "pod".into(),
-            logs: vec![SavedLog {
-                segments: vec![SavedSegment::default()],
-                ..SavedLog::default()
-            }],
-        };
+        let source = source();
         own.save("shop/old", &source).unwrap();
         let old = fs::File::open(own.path("shop/old")).unwrap();
         old.set_modified(SystemTime::now() - 2 * AGE_MAX).unwrap();
