@@ -16,7 +16,10 @@ use super::{
     legs::Leg,
     listed::{self, Listed},
     output,
-    record::{FollowedPod, Reading, Record, Sources, VolumeKind, container_key, volume_key},
+    record::{
+        FollowedPod, Reading, Record, Sources, TENANTS_MIB_MAX, VolumeKind, container_key,
+        volume_key,
+    },
 };
 
 /// For the sources of one LogPipeline. Those of all 64 then fit into one message to the follower.
@@ -147,6 +150,11 @@ fn sources_of(
     if !sources.namespace.is_empty() && bytes > SOURCES_MIB_MAX << 20 {
         *problem = Some(format!(
             "its containers and volumes on the node, each with its pod's labels, take more than {SOURCES_MIB_MAX} MiB, so some are not read: select fewer"
+        ));
+    }
+    if let Some(tenant) = &sources.crowded_tenant {
+        *problem = Some(format!(
+            "the containers and volumes of the tenant {tenant} on the node, each with its pod's labels, take more than {TENANTS_MIB_MAX} MiB in all pipelines, so some are not read: delete ended pods, or remove labels"
         ));
     }
     for (name, path, namespaces) in [

@@ -20,6 +20,8 @@ const VERSION: u32 = 1;
 const LOOKS_WITHOUT_LOGS_MAX: u32 = 60;
 /// The memory for the ended pods of one LogPipeline. No quota counts them, and a slow receiver keeps them for ever.
 const ENDED_BYTES_MAX: usize = 4 << 20;
+/// For a tenant's pods in all its LogPipelines, and again for them in all ClusterLogPipelines.
+pub(super) const TENANTS_MIB_MAX: usize = 8;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -50,6 +52,9 @@ pub(super) struct Sources {
     counted: (u64, u64),
     #[serde(skip)]
     is_caught_up: bool,
+    /// A tenant of which it lacks pods, because of [`TENANTS_MIB_MAX`].
+    #[serde(skip)]
+    pub(super) crowded_tenant: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -145,6 +150,8 @@ impl Record {
     ) {
         self.pipelines.retain(|uid, _| !deleted.contains(uid));
         let mut readings = BTreeMap::new();
+        // By the namespaces of the pipeline and of the pod.
+        let mut taken_bytes = BTreeMap::<(String, String), usize>::new();
         for (key, sources) in &mut self.pipelines {
             sources.pods.retain(|uid, pod| {
                 // A static pod that returns has new volumes.
@@ -153,6 +160,11 @@ impl Record {
                 }
                 !assigned.contains_key(uid.as_str())
             });
+            sources.crowded_tenant = None;
+            for pod in sources.pods.values() {
+                let payer = (sources.namespace.clone(), pod.namespace.clone());
+                *taken_bytes.entry(payer).or_default() += pod.bytes_with_sources();
+            }
         }
         for (uid, pipeline) in listed {
             let (message, spec) = (&pipeline.message, &pipeline.spec);
@@ -168,7 +180,20 @@ impl Record {
             (sources.access_logs, sources.flows) =
                 (namespaces(spec.access_logs), namespaces(spec.flows));
             let pods = pipeline.pods.iter().filter_map(|own| {
-                let mut pod = FollowedPod::new(assigned.get(own.as_str())?, spec)?;
+                let assigned = assigned.get(own.as_str())?;
+                let namespace = assigned.pod.metadata.namespace.as_ref()?;
+                let payer = (message.namespace.clone(), namespace.clone());
+                let taken = taken_bytes.entry(payer).or_default();
+                let fits = |taken: usize| !assigned.is_of_tenant || taken <= TENANTS_MIB_MAX << 20;
+                let pod = fits(*taken)
+                    .then(|| FollowedPod::new(assigned, spec))
+                    .flatten();
+                *taken += pod.as_ref().map_or(0, FollowedPod::bytes_with_sources);
+                if !fits(*taken) {
+                    sources.crowded_tenant = Some(namespace.clone());
+                    return None;
+                }
+                let mut pod = pod?;
                 let reading = readings.remove(&(uid.clone(), own.clone()));
                 pod.reading = reading.unwrap_or_default();
                 Some((own.clone(), pod))
@@ -189,7 +214,8 @@ impl Record {
         }
         self.pipelines.retain(|_, one| {
             one.limit_ended_pods();
-            !(one.pods.is_empty() && one.access_logs.is_empty() && one.flows.is_empty())
+            one.crowded_tenant.is_some()
+                || !(one.pods.is_empty() && one.access_logs.is_empty() && one.flows.is_empty())
         });
     }
 
@@ -319,6 +345,15 @@ impl FollowedPod {
         let patterns = self.volumes.values().flat_map(|volume| &volume.patterns);
         let texts: usize = labels.chain(patterns).map(|text| text.len() + 32).sum();
         texts + 512 * (1 + self.containers.len() + self.volumes.len())
+    }
+
+    /// With the copy of its labels that each of the follower's sources has.
+    fn bytes_with_sources(&self) -> usize {
+        let labels = self.labels.iter();
+        let labels: usize = labels
+            .map(|(key, value)| key.len() + value.len() + 64)
+            .sum();
+        self.bytes() + labels * (self.containers.len() + self.volumes.len())
     }
 
     fn new(assigned: &Assigned<'_>, pipeline: &LogPipelineSpec) -> Option<Self> {

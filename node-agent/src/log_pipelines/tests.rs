@@ -397,3 +397,39 @@ fn deleted_pods_with_unsent_lines_have_a_limit() {
     let kept = ["p", "q"].map(|uid| record.pipelines[uid].pods.len());
     assert_eq!(kept, [81, 1]);
 }
+
+#[test]
+fn tenants_large_pods_leave_room_in_a_cluster_pipeline() {
+    let pod = |namespace: &str, label_bytes: usize| -> Pod {
+        let metadata = json!({"namespace": namespace, "name": "web", "labels": {"a": "x".repeat(label_bytes)}});
+        let containers = Vec::from_iter((0..60).map(|name| json!({"name": name.to_string()})));
+        serde_json::from_value(json!({"metadata": metadata, "spec": {"containers": containers}}))
+            .unwrap()
+    };
+    let (loud, quiet) = (pod("loud", 50_000), pod("quiet", 1));
+    let mut record = Record::default();
+    // The first pods are deleted with unsent lines, and still count.
+    for uids in [["1", "2", "3", "q"], ["4", "5", "6", "q"]] {
+        let mut sent = sent(&uids, json!({}));
+        sent.pipelines[0].namespace.clear();
+        let assigned = uids.map(|uid| {
+            let pod = if uid == "q" { &quiet } else { &loud };
+            (
+                uid,
+                Assigned {
+                    pod,
+                    logs: "/log".into(),
+                    is_of_tenant: true,
+                },
+            )
+        });
+        let listed = listed::read(&sent, &BTreeMap::new());
+        record.advance(&listed, &[], &assigned.into());
+        assert_eq!(
+            Vec::from_iter(record.pipelines["p"].pods.keys()),
+            ["1", "2", "q"]
+        );
+        let (_, problem) = planned(&record, &Listed::default(), false);
+        assert!(problem.contains("of the tenant loud"), "{problem}");
+    }
+}
