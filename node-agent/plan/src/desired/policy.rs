@@ -354,12 +354,13 @@ impl Subject {
         rules.flat_map(Rule::names).map(String::as_str)
     }
 
-    /// The policies of one direction that have a rule for which `applies` holds, sorted.
+    /// The policies of one direction that have a rule for which `applies` holds, sorted. Each record of a flow repeats
+    /// them, so there are at most 8.
     pub fn policies(&self, is_egress: bool, applies: impl Fn(&Rule) -> bool) -> Vec<String> {
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.is_egress == is_egress && applies(rule));
         let names = BTreeSet::from_iter(rules.map(|rule| &rule.policy));
-        names.into_iter().cloned().collect()
+        names.into_iter().take(8).cloned().collect()
     }
 
     /// The address blocks of all its rules.
