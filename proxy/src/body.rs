@@ -22,6 +22,8 @@ pub(crate) enum BodyError {
     TimedOut,
     #[error("the proxy was short of memory")]
     Shed,
+    #[error("the body cannot be read from the disk")]
+    Disk(#[source] std::io::Error),
 }
 
 /// The bytes of its data. Trailers have none.

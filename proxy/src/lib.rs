@@ -35,6 +35,7 @@ mod shedding;
 mod small_frames;
 mod sockets;
 mod spawn;
+mod spool;
 mod state;
 mod store;
 mod stream;

@@ -32,6 +32,7 @@ use crate::{
     handover::{self, Predecessors},
     shedding::MemoryLimit,
     sockets::Sockets,
+    spool::Spool,
     state::Compiler,
     store::{Saver, Store},
     worker::Common,
@@ -137,6 +138,7 @@ fn start(
     let common = Arc::new(Common {
         access_log: access_log.map(Arc::new),
         allowances: Allowances::default(),
+        spool: Spool::new(store.folder()?),
         unmatched: AtomicU64::new(0),
         dialer: Dialer::open(options.legs.as_deref()).context("cannot open the legs' folder")?,
         drain_max: Duration::from_secs(options.drain_seconds.into()),

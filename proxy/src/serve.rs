@@ -5,6 +5,7 @@
 
 mod authentication;
 mod client_certificate;
+mod collected;
 mod compression;
 mod exchange;
 mod limited;

@@ -89,6 +89,10 @@ impl Store {
         Ok(Self(folder))
     }
 
+    pub(crate) fn folder(&self) -> io::Result<File> {
+        self.0.try_clone()
+    }
+
     /// The last state, if there is one. A file that cannot be read is set aside.
     pub(crate) fn load(&self) -> Option<Update> {
         if let Err(error) = self.remove_unfinished() {

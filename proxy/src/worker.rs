@@ -16,6 +16,7 @@ use crate::{
     port::Port,
     shedding::MemoryLimit,
     small_frames::Inboxes,
+    spool::Spool,
     state::State,
     stream::Outbox,
     upstream::Pool,
@@ -26,6 +27,7 @@ use crate::{
 pub(crate) struct Common {
     pub(crate) access_log: Option<Arc<AccessLog>>,
     pub(crate) allowances: Allowances,
+    pub(crate) spool: Arc<Spool>,
     /// The requests that have met no route.
     pub(crate) unmatched: AtomicU64,
     pub(crate) dialer: Dialer,

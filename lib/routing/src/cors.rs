@@ -18,6 +18,7 @@ pub struct Cors {
     exposed_headers: List,
     credentials: bool,
     max_age_seconds: u32,
+    single_label_wildcards: bool,
 }
 
 /// Of a name in the DNS. It bounds what each wildcard reads of a request.
@@ -45,6 +46,7 @@ impl Cors {
             exposed_headers: List::new(&spec.exposed_headers)?,
             credentials: spec.credentials,
             max_age_seconds: spec.max_age_seconds,
+            single_label_wildcards: spec.single_label_wildcards,
         })
     }
 
@@ -105,7 +107,9 @@ impl Cors {
     fn allow(&self, origin: &HeaderValue, answer: &mut HeaderMap) -> bool {
         let is_allowed = origin.to_str().is_ok_and(|text| {
             let text = canonical(text);
-            self.origins.iter().any(|allowed| allowed.covers(&text))
+            self.origins
+                .iter()
+                .any(|allowed| allowed.covers(&text, self.single_label_wildcards))
         });
         if is_allowed {
             answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
@@ -128,12 +132,16 @@ impl Origin {
         }
     }
 
-    fn covers(&self, origin: &str) -> bool {
+    fn covers(&self, origin: &str, is_single_label: bool) -> bool {
         match self {
             Self::Any => true,
             Self::Exact(text) => text == origin,
             Self::Wildcard(before, after) => {
-                let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+                let is_name = |byte: u8| {
+                    byte.is_ascii_alphanumeric()
+                        || b"-_".contains(&byte)
+                        || (byte == b'.' && !is_single_label)
+                };
                 (origin.strip_prefix(before.as_str()))
                     .and_then(|rest| rest.strip_suffix(after.as_str()))
                     .filter(|labels| (1..=NAME_BYTES_MAX).contains(&labels.len()))

@@ -259,8 +259,10 @@ impl<'a> Trace<'a> {
         if let Some(filters) = &found.route.filters {
             redirect(filters, found, &client, &request)?;
         }
+        let door = (listener, site.map(|site| &**site));
+        let path = table.path_for_pod(door, found.route, &request, asked.uri.path());
         for (account, target) in self.account.targets.iter_mut().zip(&found.route.targets) {
-            account.path = request.target();
+            account.path = Request { path, ..request }.target();
             for filters in [&found.route.filters, &target.filters]
                 .into_iter()
                 .flatten()
@@ -406,13 +408,10 @@ fn redirect(
     client: &Client,
     request: &Request<'_>,
 ) -> Result<(), Answer> {
-    filters.redirect.as_ref().map_or(Ok(()), |redirect| {
-        let url = redirect.location(found.matched(), client, request);
-        Err(Answer(
-            redirect.status,
-            format!("the client is sent to {url}"),
-        ))
-    })
+    match filters.redirection(found.matched(), client, request) {
+        Some((status, url)) => Err(Answer(status, format!("the client is sent to {url}"))),
+        None => Ok(()),
+    }
 }
 
 fn upstream<'a>(items: &Items<'a>, key: &str) -> Option<&'a proto::Upstream> {

@@ -1,13 +1,14 @@
 //! Changes to a request and to its answer.
 
 use fairlead_proto_proxy::{self as proto, path_change::Change};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, uri::PathAndQuery};
+use http::{HeaderValue, StatusCode, header, uri::PathAndQuery};
 
 use crate::{
-    Client, Cors, Matched, Refusal, Request, path,
+    Client, Cors, Derived, HeaderChanges, Matched, Refusal, Request, path,
     peer::usual_port,
     request::host_of,
     rule::PathRule,
+    substitution::Substitution,
     template,
     unusable::{self, Unusable},
 };
@@ -24,15 +25,14 @@ pub struct Filters {
     pub mirrors: Vec<Mirror>,
     /// Answers preflights, and marks other answers.
     pub cors: Option<Cors>,
+    /// Whether a body of unknown length is collected first.
+    pub collects_body: bool,
+    /// Whether a request without `X-Request-ID` gets one.
+    pub adds_request_id: bool,
+    pub(crate) keeps_path: bool,
+    strict_transport_security: Option<HeaderValue>,
+    substitutions: Vec<Substitution>,
     path: Option<Change>,
-}
-
-/// Sets, then adds, then removes header fields.
-#[derive(Default)]
-pub struct HeaderChanges {
-    set: Vec<(HeaderName, HeaderValue)>,
-    add: Vec<(HeaderName, HeaderValue)>,
-    remove: Vec<HeaderName>,
 }
 
 /// Sends the client elsewhere.
@@ -61,17 +61,11 @@ impl Filters {
             return Ok(None);
         };
         let rewrite = spec.rewrite.clone().unwrap_or_default();
-        let mut request_headers = HeaderChanges::new(spec.request_headers.as_ref())?;
-        if let Some(host) = hostname(&rewrite.hostname)? {
-            let host = unusable::header_value(&host)?;
-            request_headers.set.push((header::HOST, host));
-        }
-        if (request_headers.add.iter().map(|added| &added.0))
-            .chain(&request_headers.remove)
-            .any(|name| name == header::HOST)
-        {
-            return Err(Unusable::Host);
-        }
+        let host = hostname(&rewrite.hostname)?;
+        let request_headers =
+            HeaderChanges::of_request(spec.request_headers.as_ref(), host.as_deref())?;
+        let security = unusable::header_value(&spec.strict_transport_security)?;
+        let substitutions = spec.substitutions.iter().map(Substitution::new);
         let mirror = |spec: &proto::Mirror| Mirror {
             upstream: spec.upstream.clone(),
             numerator: spec.numerator,
@@ -83,8 +77,45 @@ impl Filters {
             redirect: spec.redirect.as_ref().map(Redirect::new).transpose()?,
             mirrors: spec.mirrors.iter().map(mirror).collect(),
             cors: spec.cors.as_ref().map(Cors::new).transpose()?,
+            collects_body: spec.collects_body,
+            adds_request_id: spec.adds_request_id,
+            keeps_path: spec.keeps_path,
+            strict_transport_security: Some(security).filter(|value| !value.is_empty()),
+            substitutions: substitutions.collect::<Result<_, _>>()?,
             path: path_change(rewrite.path.as_ref())?,
         })))
+    }
+
+    /// The status and the `Location`, if the filters send the client elsewhere.
+    pub fn redirection(
+        &self,
+        matched: Matched<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Option<(StatusCode, String)> {
+        if let Some(own) = self.substitution(request) {
+            return Some((own.status?, own.result(client, request)));
+        }
+        let redirect = self.redirect.as_ref()?;
+        Some((redirect.status, redirect.location(matched, client, request)))
+    }
+
+    /// The answer's headers that depend on the request.
+    pub fn derive_for_answer(
+        &self,
+        matched: Matched<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Derived {
+        let mut derived = self.response_headers.derive(matched, client, request);
+        if let Some(value) = self
+            .strict_transport_security
+            .as_ref()
+            .filter(|_| client.is_https)
+        {
+            derived.push(header::STRICT_TRANSPORT_SECURITY, value.clone());
+        }
+        derived
     }
 
     /// The new path with the query, if the filters rewrite it.
@@ -97,45 +128,19 @@ impl Filters {
         client: &Client,
         request: &Request<'_>,
     ) -> Result<Option<String>, Refusal> {
-        let Some(change) = &self.path else {
-            return Ok(None);
+        let target = match (self.substitution(request), &self.path) {
+            (Some(own), _) => own.result(client, request),
+            (None, Some(change)) => changed_target(change, matched, client, request),
+            (None, None) => return Ok(None),
         };
-        let target = changed_target(change, matched, client, request);
         if path::can_climb(target.split_once('?').map_or(&target, |parts| parts.0)) {
             return Err(Refusal::AmbiguousPath);
         }
         Ok(Some(target))
     }
-}
 
-impl HeaderChanges {
-    fn new(spec: Option<&proto::HeaderChanges>) -> Result<Self, Unusable> {
-        let Some(spec) = spec else {
-            return Ok(Self::default());
-        };
-        let field = |field: &proto::Header| {
-            let name = unusable::changeable_name(&field.name)?;
-            Ok::<_, Unusable>((name, unusable::header_value(&field.value)?))
-        };
-        let removed = spec.remove.iter().map(|name| unusable::header_name(name));
-        Ok(Self {
-            set: spec.set.iter().map(field).collect::<Result<_, _>>()?,
-            add: spec.add.iter().map(field).collect::<Result<_, _>>()?,
-            remove: removed.collect::<Result<_, _>>()?,
-        })
-    }
-
-    /// Changes `headers`.
-    pub fn apply(&self, headers: &mut HeaderMap) {
-        for (name, value) in &self.set {
-            headers.insert(name, value.clone());
-        }
-        for (name, value) in &self.add {
-            headers.append(name, value.clone());
-        }
-        for name in &self.remove {
-            headers.remove(name);
-        }
+    fn substitution(&self, request: &Request<'_>) -> Option<&Substitution> {
+        self.substitutions.iter().find(|one| one.matches(request))
     }
 }
 

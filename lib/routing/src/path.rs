@@ -1,4 +1,4 @@
-//! The one spelling of a path that routes match and pods get (RFC 3986 §6.2.2).
+//! The one spelling of a path that routes match (RFC 3986 §6.2.2).
 
 use std::borrow::Cow;
 
@@ -66,6 +66,15 @@ pub(crate) fn lenient_readings(path: &str) -> Vec<String> {
     readings.dedup();
     readings.retain(|reading| reading.as_str() != path);
     readings
+}
+
+/// How servers that merge no slashes read a path as it was `sent`. `None` if a pod should not get that spelling at all.
+pub(crate) fn unmerged_readings(sent: &str) -> Option<[String; 3]> {
+    if !sent.is_ascii() || sent.len() > SUBJECT_BYTES_MAX || can_climb(sent) {
+        return None;
+    }
+    let spelled = respell(sent)?;
+    Some([sent.to_owned(), decode_reserved(&spelled), spelled])
 }
 
 /// Whether some server finds a dot segment in `path`.

@@ -191,6 +191,44 @@ impl Table {
         Ok(found)
     }
 
+    /// The path that the pod of `route` gets, unless it is rewritten: the normalised one, or the one that was `sent`.
+    #[inline]
+    pub fn path_for_pod<'r>(
+        &self,
+        (listener, site): (&Listener, Option<&Site>),
+        route: &Route,
+        request: &Request<'r>,
+        sent: &'r str,
+    ) -> &'r str {
+        let is_harmless = |path: &str| {
+            let other = self.best(
+                listener,
+                site,
+                &Request { path, ..*request },
+                &mut Effort::default(),
+            );
+            other.is_ok_and(|other| {
+                other.is_none_or(|one| !one.route.is_closed_to_clients_of(route))
+            })
+        };
+        // A parser of URLs takes what follows two leading slashes for a host.
+        let behind_host = || {
+            let rest = sent.strip_prefix("//")?.trim_start_matches('/');
+            path::normalise(rest.find('/').map_or("/", |at| &rest[at..])).ok()
+        };
+        let keeps = route.filters.as_ref().is_some_and(|all| all.keeps_path)
+            && request.path != sent
+            && path::unmerged_readings(sent)
+                .is_some_and(|all| all.iter().all(|one| is_harmless(one)))
+            && behind_host().is_none_or(|path| {
+                is_harmless(&path)
+                    && path::lenient_readings(&path)
+                        .iter()
+                        .all(|one| is_harmless(one))
+            });
+        if keeps { sent } else { request.path }
+    }
+
     /// The route for a connection to a site that is not HTTP.
     pub fn stream_route(
         &self,

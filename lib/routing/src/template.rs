@@ -1,12 +1,14 @@
 //! Text with nginx's variables.
 
+use http::HeaderName;
+
 use crate::{Client, Matched, Request, path, rule::PathRule};
 
 /// No URL is this long. A template that repeats a variable could otherwise make gigabytes of one request.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
-/// Replaces `$scheme`, `$host`, `$http_host`, `$request_uri`, `$escaped_request_uri`, and `$1` to `$9` by the groups of
-/// the pattern that matched. Any other `$` stays. What is put in is not searched again.
+/// Replaces the variables below, `$http_NAME` by a header of the request, and `$1` to `$9` by the groups of the pattern
+/// that matched. Any other `$` stays. What is put in is not searched again.
 pub(crate) fn expand(
     template: &str,
     matched: Matched<'_>,
@@ -27,6 +29,17 @@ pub(crate) fn expand(
             ("http_host", _) => text.push_str(request.authority),
             ("request_uri", _) => text.push_str(&request.target()),
             ("escaped_request_uri", _) => text.push_str(&path::escape(&request.target())),
+            ("request_method", _) => text.push_str(request.method.as_str()),
+            ("uri", _) => text.push_str(request.path),
+            ("is_args", _) => text.extend(request.query.map(|_| '?')),
+            ("args", _) => text.extend(request.query),
+            ("remote_addr", _) => text.push_str(&client.address.to_string()),
+            ("server_port", _) => text.push_str(&client.port.to_string()),
+            _ if let Some(header) = name.strip_prefix("http_") => {
+                let header = HeaderName::try_from(header.replace('_', "-"));
+                let value = header.ok().and_then(|header| request.header(&header));
+                text.extend(value.as_deref().map(String::from_utf8_lossy));
+            }
             (_, [digit @ b'1'..=b'9']) => {
                 if let Some(PathRule::Pattern(pattern)) = matched.0 {
                     let groups = groups.get_or_insert_with(|| pattern.captures(request.path));

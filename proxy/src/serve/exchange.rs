@@ -3,16 +3,17 @@
 use std::{mem, rc::Rc, sync::atomic::Ordering::Relaxed, time::Instant};
 
 use fairlead_routing::{
-    self as routing, Filters, Found, Guards, Location, Peer, Permit, Refusal, Route, Stop, Table,
-    Target,
+    self as routing, Derived, Filters, Found, Guards, Location, Peer, Permit, Refusal, Route, Stop,
+    Table, Target,
 };
 use http::{
-    HeaderValue, Method, Response, StatusCode, Uri, header, request::Parts, uri::PathAndQuery,
+    HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header, request::Parts,
+    uri::PathAndQuery,
 };
 use hyper::body::Body as _;
 
 use super::{
-    authentication, client_certificate, compression,
+    authentication, client_certificate, collected, compression,
     limited::Limited,
     mirror,
     own_answer::{self, OwnAnswer},
@@ -46,6 +47,8 @@ pub(super) struct Exchange<'a> {
     origin: Option<HeaderValue>,
     /// For `Set-Cookie`.
     cookies: Vec<HeaderValue>,
+    /// For the answer.
+    derived: Derived,
     permit: Option<Permit>,
     entry: Option<Box<Entry>>,
 }
@@ -68,6 +71,7 @@ impl<'a> Exchange<'a> {
             is_preflight: false,
             origin: None,
             cookies: Vec::new(),
+            derived: Derived::default(),
             permit: None,
             entry: lines.map(|lines| Entry::begin(lines, started, request)),
         }
@@ -106,6 +110,15 @@ impl<'a> Exchange<'a> {
         let request = location.request(&head.method, &head.headers);
         let found = self.find(listener, site, &request)?;
         let route = found.route;
+        if let Some(filters) = &route.filters {
+            if filters.adds_request_id {
+                add_request_id(&mut head.headers);
+            }
+            let request = location.request(&head.method, &head.headers);
+            self.derived = filters.derive_for_answer(found.matched(), &client, &request);
+        }
+
+        let request = location.request(&head.method, &head.headers);
         if let Some(guards) = &route.guards {
             *body = self.screen(guards, &client, &request, mem::take(body))?;
         }
@@ -133,10 +146,24 @@ impl<'a> Exchange<'a> {
         self.target = Some(target);
         self.preflight(&target.filters, &request)?;
         redirect(&target.filters, found, &client, &request)?;
-        if let Some(uri) = self.new_uri(found, &client, &request, &head.uri)? {
+        let filters = route.filters.as_deref();
+        let derived = filters.map(|all| {
+            all.request_headers
+                .derive(found.matched(), &client, &request)
+        });
+        let path = (self.table).path_for_pod((listener, site), route, &request, head.uri.path());
+        let respelled = (path != head.uri.path()).then(|| request.target());
+        if let Some(uri) = self.new_uri(found, &client, &request, respelled)? {
             head.uri = uri;
         }
-        self.change(route, head, body);
+        if filters.is_some_and(|all| all.collects_body)
+            && !(self.is_grpc || route.grpc)
+            && collected::lacks_length(&head.headers, body)
+        {
+            let (spool, headers) = (&self.common().spool, &mut head.headers);
+            *body = Box::pin(collected::collect(spool, route, headers, mem::take(body))).await?;
+        }
+        self.change(route, derived, head, body);
         (self.preferred, self.is_https) = (pinned.map(|pinned| pinned.1), client.is_https);
         Ok(Forward {
             upstream: &target.upstream,
@@ -190,6 +217,7 @@ impl<'a> Exchange<'a> {
             }
             filters.response_headers.apply(answer.headers_mut());
         }
+        mem::take(&mut self.derived).apply(answer.headers_mut());
         if self.table.settings().compresses {
             let compressors = &self.common().allowances.compressors;
             answer = compression::compress(compressors, answer, self.accepts_gzip);
@@ -297,15 +325,14 @@ impl<'a> Exchange<'a> {
         Err(OwnAnswer::Whole(Box::new(answer)))
     }
 
-    /// The URI that replaces `sent`, if a filter or the normalisation has changed the path.
+    /// The new URI, if a filter changes the path, or if the normalisation has given it another `target`.
     fn new_uri(
         &self,
         found: Found<'_>,
         client: &routing::Client,
         request: &routing::Request<'_>,
-        sent: &Uri,
+        mut target: Option<String>,
     ) -> Result<Option<Uri>, Refusal> {
-        let mut target = (request.path != sent.path()).then(|| request.target());
         for filters in self.filters() {
             target = filters
                 .rewrite(found.matched(), client, request)?
@@ -316,9 +343,18 @@ impl<'a> Exchange<'a> {
     }
 
     /// Changes the headers, and starts the mirrors.
-    fn change(&self, route: &Route, head: &mut Parts, body: &mut RequestBody) {
+    fn change(
+        &self,
+        route: &Route,
+        derived: Option<Derived>,
+        head: &mut Parts,
+        body: &mut RequestBody,
+    ) {
         for filters in self.filters() {
             filters.request_headers.apply(&mut head.headers);
+        }
+        if let Some(derived) = derived {
+            derived.apply(&mut head.headers);
         }
         for mirror in self.filters().flat_map(|filters| &filters.mirrors) {
             if mirror.takes(fastrand::u64(..)) {
@@ -359,11 +395,20 @@ fn redirect(
     client: &routing::Client,
     request: &routing::Request<'_>,
 ) -> Result<(), OwnAnswer> {
-    match filters.as_ref().and_then(|f| f.redirect.as_ref()) {
-        Some(to) => Err(OwnAnswer::redirect(
-            to.status,
-            to.location(found.matched(), client, request),
-        )),
+    match filters
+        .as_ref()
+        .and_then(|all| all.redirection(found.matched(), client, request))
+    {
+        Some((status, url)) => Err(OwnAnswer::redirect(status, url)),
         None => Ok(()),
+    }
+}
+
+fn add_request_id(headers: &mut HeaderMap) {
+    const NAME: &str = "x-request-id";
+    if headers.get(NAME).is_none_or(HeaderValue::is_empty) {
+        // Each draw has only 64 bits of state behind it, which is enough to tell requests apart.
+        let id = format!("{:032x}", fastrand::u128(..));
+        headers.insert(NAME, id.try_into().expect("digits are printable"));
     }
 }

@@ -245,7 +245,7 @@ impl Upstream {
         let secured = Box::pin(connector.connect(stream, address, protocol, keys));
         secured.await.map_err(|error| {
             tracing::debug!(%address, %error, "the TLS handshake with an endpoint failed");
-            Failure::Tls
+            Failure::of_handshake(&error)
         })
     }
 

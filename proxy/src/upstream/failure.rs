@@ -1,6 +1,11 @@
 //! Why an endpoint has given no answer.
 
+use std::io;
+
 use http::StatusCode;
+use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolVersion};
+
+use crate::body::BodyError;
 
 /// Why there is no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,6 +18,10 @@ pub(crate) enum Failure {
     Connect,
     #[error("the TLS handshake with the endpoint failed")]
     Tls,
+    #[error(
+        "the TLS handshake with the endpoint failed: it must offer TLS 1.2 or 1.3 with ECDHE and an AEAD cipher, have no P-521 key, and get a client's certificate if it asks for one"
+    )]
+    TlsTerms,
     #[error("the endpoint gave no valid answer")]
     Broken,
     #[error("the endpoint did not answer in time")]
@@ -23,6 +32,8 @@ pub(crate) enum Failure {
     BadRequest,
     #[error("the request's body did not arrive in time")]
     SlowClient,
+    #[error("cannot read the request's body from the node's disk")]
+    Disk,
 }
 
 /// Why an attempt has no answer.
@@ -38,13 +49,36 @@ pub(crate) enum Miss {
     Sent(Failure),
 }
 
+impl From<BodyError> for Failure {
+    fn from(of_request: BodyError) -> Self {
+        match of_request {
+            BodyError::TooLarge => Self::TooLarge,
+            BodyError::TimedOut => Self::SlowClient,
+            BodyError::Disk(_) => Self::Disk,
+            BodyError::Client(_) | BodyError::Endpoint(_) | BodyError::Shed => Self::BadRequest,
+        }
+    }
+}
+
 impl Failure {
+    pub(super) fn of_handshake(error: &io::Error) -> Self {
+        match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(
+                rustls::Error::AlertReceived(
+                    HandshakeFailure | InsufficientSecurity | ProtocolVersion,
+                )
+                | rustls::Error::PeerIncompatible(_),
+            ) => Self::TlsTerms,
+            Some(_) | None => Self::Tls,
+        }
+    }
+
     /// The status for the client.
     pub(crate) fn status(self) -> StatusCode {
         match self {
-            Self::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Unknown | Self::Disk => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NoEndpoint => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Connect | Self::Tls | Self::Broken => StatusCode::BAD_GATEWAY,
+            Self::Connect | Self::Tls | Self::TlsTerms | Self::Broken => StatusCode::BAD_GATEWAY,
             Self::TimedOut => StatusCode::GATEWAY_TIMEOUT,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BadRequest => StatusCode::BAD_REQUEST,

@@ -12,7 +12,7 @@ use hyper::body::{Body as _, Frame, SizeHint};
 use tokio::time::Instant;
 
 use super::Failure;
-use crate::{body::BodyError, request_body::RequestBody};
+use crate::request_body::RequestBody;
 
 /// How much of a body is kept for another attempt.
 const KEPT_BYTES_MAX: usize = 64 << 10;
@@ -158,13 +158,7 @@ impl hyper::body::Body for Upload {
                 Some(Ok(frame))
             }
             Some(Err(error)) => {
-                shared.failure = Some(match error {
-                    BodyError::TooLarge => Failure::TooLarge,
-                    BodyError::TimedOut => Failure::SlowClient,
-                    BodyError::Client(_) | BodyError::Endpoint(_) | BodyError::Shed => {
-                        Failure::BadRequest
-                    }
-                });
+                shared.failure = Some(error.into());
                 Some(Err(Unavailable))
             }
             None => {

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::harness::*;
 
-fn filtered(change: impl FnOnce(&mut Filters)) -> Route {
+pub(crate) fn filtered(change: impl FnOnce(&mut Filters)) -> Route {
     let mut route = route("web");
     change(route.filters.get_or_insert_default());
     route

@@ -5,6 +5,7 @@ mod bad_input;
 mod downloads;
 mod filters;
 mod guards;
+mod habits;
 mod harness;
 mod process;
 mod protocols;

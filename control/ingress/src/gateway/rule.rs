@@ -134,6 +134,7 @@ fn filters(given: &[Filter], backends: &mut Backends<'_, '_>) -> Option<Filters>
             .map(rewrite),
         cors: given.iter().find_map(|own| own.cors.as_ref()).map(cors),
         mirrors: mirrors.collect(),
+        ..Filters::default()
     })
 }
 
@@ -146,6 +147,7 @@ fn header_changes(given: &gateway::HeaderChanges) -> HeaderChanges {
         set: given.set.iter().map(header).collect(),
         add: given.add.iter().map(header).collect(),
         remove: given.remove.clone(),
+        templates: Vec::new(),
     }
 }
 
@@ -197,6 +199,7 @@ fn cors(given: &gateway::Cors) -> Cors {
         exposed_headers: given.expose_headers.clone(),
         credentials: given.allow_credentials,
         max_age_seconds: given.max_age.unwrap_or(5),
+        single_label_wildcards: false,
     }
 }
 

@@ -272,6 +272,7 @@ fn cors(options: &Options) -> Cors {
         headers: list(options, Key::CorsHeaders, CORS_HEADERS),
         exposed_headers: list(options, Key::CorsExposed, ""),
         max_age_seconds: number(options, Key::CorsMaxAge).unwrap_or(CORS_MAX_AGE_SECONDS),
+        single_label_wildcards: true,
     }
 }
 

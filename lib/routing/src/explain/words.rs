@@ -167,6 +167,31 @@ pub(super) fn filters(items: &Items<'_>, spec: Option<&proto::Filters>) -> Vec<S
             None => {}
         }
     }
+    for proto::Substitution {
+        pattern,
+        template,
+        status,
+        ..
+    } in &spec.substitutions
+    {
+        let verb = if *status == 0 {
+            "rewrites"
+        } else {
+            "redirects"
+        };
+        lines.add(format!("{verb} the paths {pattern} to {template}"));
+    }
+    for (is_on, what) in [
+        (spec.keeps_path, "passes the path on as it was sent"),
+        (spec.collects_body, "collects a body of unknown length"),
+        (spec.adds_request_id, "gives the request an X-Request-ID"),
+    ] {
+        lines.0.extend(is_on.then(|| what.to_owned()));
+    }
+    lines.unless_unset(
+        "sends Strict-Transport-Security: {}",
+        &spec.strict_transport_security,
+    );
     let both = [
         ("request", &spec.request_headers),
         ("answer", &spec.response_headers),
@@ -181,6 +206,10 @@ pub(super) fn filters(items: &Items<'_>, spec: Option<&proto::Filters>) -> Vec<S
         lines.unless_unset(&format!("adds {{}} to the {what}"), names(&changes.add));
         let removed = changes.remove.join(", ");
         lines.unless_unset(&format!("removes {{}} from the {what}"), removed);
+        lines.unless_unset(
+            &format!("then replaces {{}} in the {what}"),
+            names(&changes.templates),
+        );
     }
     for mirror in &spec.mirrors {
         let to = upstream_name(items, &mirror.upstream);

@@ -145,6 +145,7 @@ fn headers_are_set_added_and_removed() {
             set: header("A", "new"),
             add: header("B", "new"),
             remove: strings(&["C"]),
+            ..Default::default()
         });
     });
     let mut fields = headers("a: 1\na: 2\nb: 1\nc: 1\nc: 2\nhost: outer");
@@ -225,6 +226,7 @@ fn cors_wildcards_repeat_the_question() {
         exposed_headers: strings(&["*"]),
         credentials: true,
         max_age_seconds: 5,
+        ..Default::default()
     };
     let preflight = |text: &str| {
         let answer = with_cors(spec.clone(), text, |cors, request| cors.preflight(request));

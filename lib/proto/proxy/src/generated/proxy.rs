@@ -396,7 +396,7 @@ pub struct BasicAuthentication {
 }
 /// Another server is asked first. 2xx admits the request, 401 and 403 go to the client, and all else is a 500.
 ///
-/// `path` and `sign_in` may contain $scheme, $host, $http_host, $request_uri and $escaped_request_uri.
+/// `path` and `sign_in` may contain variables, such as $host. lib/routing/src/template.rs lists them.
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardAuthentication {
@@ -434,6 +434,39 @@ pub struct Filters {
     pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
     #[prost(message, optional, tag = "6")]
     pub cors: ::core::option::Option<Cors>,
+    /// The fields below count only in a route's own filters.
+    ///
+    /// The first that matches applies, instead of `redirect` and of the path of `rewrite`.
+    #[prost(message, repeated, tag = "7")]
+    pub substitutions: ::prost::alloc::vec::Vec<Substitution>,
+    /// Whether the pod gets the path as it was sent, unless a pod could take that spelling for another route's.
+    #[prost(bool, tag = "8")]
+    pub keeps_path: bool,
+    /// Whether a body of unknown length is collected, so that the pod gets its length. That never holds for gRPC.
+    #[prost(bool, tag = "9")]
+    pub collects_body: bool,
+    /// Whether a request without `X-Request-ID` gets a random one.
+    #[prost(bool, tag = "10")]
+    pub adds_request_id: bool,
+    /// The `Strict-Transport-Security` of answers over HTTPS.
+    #[prost(string, tag = "11")]
+    pub strict_transport_security: ::prost::alloc::string::String,
+}
+/// A rewrite or a redirect for only some paths.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Substitution {
+    /// A regular expression for the whole path.
+    #[prost(string, tag = "1")]
+    pub pattern: ::prost::alloc::string::String,
+    /// A path, or a redirect's URL. It may contain variables, and $1 to $9 for the groups of `pattern`.
+    #[prost(string, tag = "2")]
+    pub template: ::prost::alloc::string::String,
+    /// If not 0, it is a redirect with this status.
+    #[prost(uint32, tag = "3")]
+    pub status: u32,
+    #[prost(bool, tag = "4")]
+    pub drops_query: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -444,6 +477,9 @@ pub struct HeaderChanges {
     pub add: ::prost::alloc::vec::Vec<Header>,
     #[prost(string, repeated, tag = "3")]
     pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set last, and only by a route's own filters. A value may contain variables, and an empty result removes the field.
+    #[prost(message, repeated, tag = "4")]
+    pub templates: ::prost::alloc::vec::Vec<Header>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -530,6 +566,9 @@ pub struct Cors {
     pub credentials: bool,
     #[prost(uint32, tag = "6")]
     pub max_age_seconds: u32,
+    /// Whether a wildcard in an origin stands for exactly one label. Otherwise it stands for one or more.
+    #[prost(bool, tag = "7")]
+    pub single_label_wildcards: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

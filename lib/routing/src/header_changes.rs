@@ -1,0 +1,104 @@
+//! Changes to the header fields of a request or of an answer.
+
+use fairlead_proto_proxy as proto;
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+
+use crate::{
+    Client, Matched, Request,
+    peer::{is_like, remove_where},
+    template,
+    unusable::{self, Unusable},
+};
+
+/// Sets, then adds, then removes header fields.
+#[derive(Default)]
+pub struct HeaderChanges {
+    set: Vec<(HeaderName, HeaderValue)>,
+    add: Vec<(HeaderName, HeaderValue)>,
+    remove: Vec<HeaderName>,
+    templates: Vec<(HeaderName, String)>,
+}
+
+/// Header fields whose values follow from one request.
+#[derive(Default)]
+pub struct Derived(Vec<(HeaderName, HeaderValue)>);
+
+impl HeaderChanges {
+    pub(crate) fn new(spec: Option<&proto::HeaderChanges>) -> Result<Self, Unusable> {
+        let Some(spec) = spec else {
+            return Ok(Self::default());
+        };
+        let field = |field: &proto::Header| {
+            let name = unusable::changeable_name(&field.name)?;
+            Ok::<_, Unusable>((name, unusable::header_value(&field.value)?))
+        };
+        let template = |one: &proto::Header| field(one).map(|(name, _)| (name, one.value.clone()));
+        let removed = spec.remove.iter().map(|name| unusable::header_name(name));
+        Ok(Self {
+            set: spec.set.iter().map(field).collect::<Result<_, _>>()?,
+            add: spec.add.iter().map(field).collect::<Result<_, _>>()?,
+            remove: removed.collect::<Result<_, _>>()?,
+            templates: spec
+                .templates
+                .iter()
+                .map(template)
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Those of a request, which must keep exactly one `Host`. `host` replaces that.
+    pub(crate) fn of_request(
+        spec: Option<&proto::HeaderChanges>,
+        host: Option<&str>,
+    ) -> Result<Self, Unusable> {
+        let mut changes = Self::new(spec)?;
+        if let Some(host) = host {
+            changes
+                .set
+                .push((header::HOST, unusable::header_value(host)?));
+        }
+        let added = changes.add.iter().map(|one| &one.0);
+        let derived = changes.templates.iter().map(|one| &one.0);
+        if (added.chain(derived).chain(&changes.remove)).any(|name| name == header::HOST) {
+            return Err(Unusable::Host);
+        }
+        Ok(changes)
+    }
+
+    /// Makes the changes that are the same for all requests.
+    pub fn apply(&self, headers: &mut HeaderMap) {
+        for (name, value) in &self.set {
+            headers.insert(name, value.clone());
+        }
+        for (name, value) in &self.add {
+            headers.append(name, value.clone());
+        }
+        for name in &self.remove {
+            headers.remove(name);
+        }
+    }
+
+    /// The changes that follow those of [`apply`](Self::apply).
+    pub fn derive(&self, matched: Matched<'_>, client: &Client, request: &Request<'_>) -> Derived {
+        Derived(Vec::from_iter(self.templates.iter().map(|(name, text)| {
+            let value = HeaderValue::try_from(template::expand(text, matched, client, request));
+            (name.clone(), value.unwrap_or(HeaderValue::from_static("")))
+        })))
+    }
+}
+
+impl Derived {
+    pub(crate) fn push(&mut self, name: HeaderName, value: HeaderValue) {
+        self.0.push((name, value));
+    }
+
+    /// Each replaces the fields of its name, also those with `_` for `-`. An empty value only removes them.
+    pub fn apply(self, headers: &mut HeaderMap) {
+        for (name, value) in self.0 {
+            remove_where(headers, |other| is_like(other, name.as_str()));
+            if !value.is_empty() {
+                headers.insert(name, value);
+            }
+        }
+    }
+}
