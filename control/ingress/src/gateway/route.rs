@@ -256,12 +256,14 @@ impl<'a> Sketch<'a> {
                         ..Route::default()
                     };
                 }
+                let grpc = object.source.kind == GRPC_ROUTE;
                 let route = Route {
                     origin: Some(object.origin(own, position)),
                     matches: matches.clone(),
                     created: created(object.metadata),
                     position,
-                    grpc: object.source.kind == GRPC_ROUTE,
+                    grpc,
+                    timeouts: action.timeouts.or(grpc.then(rule::grpc_timeouts)),
                     is_metered: self.is_tenants,
                     ..action
                 };

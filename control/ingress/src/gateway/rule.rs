@@ -203,6 +203,14 @@ fn cors(given: &gateway::Cors) -> Cors {
     }
 }
 
+/// A GRPCRoute has no field for a time-out, because each call brings its own deadline.
+pub(super) fn grpc_timeouts() -> Timeouts {
+    Timeouts {
+        idle_ms: IDLE_MS_MIN,
+        ..Timeouts::default()
+    }
+}
+
 fn timeouts(given: &gateway::Timeouts) -> Timeouts {
     let request_ms = milliseconds(given.request.as_deref());
     let attempt_ms = milliseconds(given.backend_request.as_deref());

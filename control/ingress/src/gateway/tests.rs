@@ -1116,3 +1116,11 @@ fn route_beyond_its_tenants_budget_says_so_and_returns_when_there_is_room() {
     assert_eq!(world.verdict(HTTP_ROUTE, "b"), "");
     assert!(world.plan.notices.is_empty());
 }
+
+#[test]
+fn grpc_call_may_be_silent_for_an_hour() {
+    let mut world = World::http();
+    world.route(GRPC_ROUTE, "r", "{rules: [{}]}");
+    let route = format!("{:?}", world.item("route/GRPCRoute/shop/r/0"));
+    assert!(route.contains("idle_ms: 3600000"), "{route}");
+}
