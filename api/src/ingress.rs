@@ -3,11 +3,14 @@
 mod options;
 mod path;
 mod pattern;
+mod snippet;
 mod syntax;
 mod table;
 #[cfg(test)]
 mod tests;
+mod traefik;
 mod url;
+mod variables;
 
 use k8s_openapi::api::networking::v1::Ingress;
 use serde::Deserialize;
@@ -16,8 +19,10 @@ use serde_json::Value;
 pub use options::{Finding, Options};
 pub use path::Path;
 pub use pattern::{anywhere, at_start, check_pattern};
+pub use snippet::{HeaderEdit, Location, Rewrite, Snippet};
 pub use syntax::is_token;
 pub use table::Key;
+pub use traefik::SERVERS_SCHEME;
 pub use url::Url;
 pub(crate) use url::authority;
 
@@ -29,6 +34,10 @@ pub const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 pub const IS_DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 /// The annotation of an IngressClass that asks for its VIP: one address.
 pub const ADDRESSES: &str = "net.fairlead.io/addresses";
+/// The annotation of an IngressClass that names the controller whose defaults its Ingresses get.
+pub const PROFILE: &str = "fairlead.io/profile";
+/// The [`PROFILE`] with the defaults of ingress-nginx.
+pub const NGINX_PROFILE: &str = "nginx";
 
 /// The name of an Ingress's class. The field counts before the annotation.
 pub fn class_name(ingress: &Ingress) -> Option<&str> {

@@ -1,11 +1,14 @@
 //! The annotations of one Ingress, parsed.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::api::networking::v1::Ingress;
 
 use super::syntax::Parsed;
-use super::table::{self, FOREIGN_DOMAINS, HONOURED, Key, PREFIX, PROTECTING_WORDS, Weight};
+use super::table::{
+    self, FOREIGN_DOMAINS, HONOURED, Honoured, Key, PREFIX, PROTECTING_WORDS, Weight,
+};
+use super::{Snippet, traefik};
 
 /// The valid annotations that are honoured.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,12 +36,23 @@ impl Options {
             let (text, name) = (text.trim(), annotation.strip_prefix(PREFIX));
             let problem = match name {
                 Some(name) => options.take(name, text, namespace).err(),
+                None if traefik::is_honoured(annotation, text) => None,
                 None => foreign(annotation, annotations).filter(|_| !text.is_empty()),
             };
             findings.extend(problem.map(|(weight, why)| {
                 let field = format!("metadata.annotations[{annotation}]");
                 Finding::new(weight != Weight::Optional, &field, &why)
             }));
+        }
+        if annotations
+            .iter()
+            .any(|(name, text)| traefik::demands_tls(name, text.trim()))
+        {
+            options.0.insert(Key::ForceSslRedirect, Parsed::Number(1));
+        }
+        for key in [Key::ConfigurationSnippet, Key::ServerSnippet] {
+            let refusal = options.take_settings(key, namespace).err();
+            findings.extend(refusal.map(|why| Finding::new(true, &key.field(), &why)));
         }
         findings.extend(options.unmet_needs(annotations));
         findings.extend(options.contradictions(ingress));
@@ -51,7 +65,7 @@ impl Options {
         match self.0.get(&key) {
             None | Some(Parsed::Number(0)) => false,
             Some(Parsed::Text(text)) => key != Key::AuthTlsVerify || text != "off",
-            Some(Parsed::Number(_) | Parsed::List(_)) => true,
+            Some(Parsed::Number(_) | Parsed::List(_) | Parsed::Snippet(_)) => true,
         }
     }
 
@@ -65,7 +79,7 @@ impl Options {
         match self.0.get(&key)? {
             Parsed::Number(number) => Some(*number),
             Parsed::Text(text) => text.parse().ok(),
-            Parsed::List(_) => None,
+            Parsed::List(_) | Parsed::Snippet(_) => None,
         }
     }
 
@@ -73,16 +87,31 @@ impl Options {
     pub fn text(&self, key: Key) -> Option<&str> {
         match self.0.get(&key)? {
             Parsed::Text(text) => Some(text),
-            Parsed::Number(_) | Parsed::List(_) => None,
+            Parsed::Number(_) | Parsed::List(_) | Parsed::Snippet(_) => None,
         }
     }
 
-    /// A list, which is never empty.
+    /// A list. Only that of origins can be empty.
     pub fn list(&self, key: Key) -> Option<&[String]> {
         match self.0.get(&key)? {
             Parsed::List(items) => Some(items),
-            Parsed::Number(_) | Parsed::Text(_) => None,
+            Parsed::Number(_) | Parsed::Text(_) | Parsed::Snippet(_) => None,
         }
+    }
+
+    /// A translated snippet.
+    pub fn snippet(&self, key: Key) -> Option<&Arc<Snippet>> {
+        match self.0.get(&key)? {
+            Parsed::Snippet(snippet) => Some(snippet),
+            Parsed::Number(_) | Parsed::Text(_) | Parsed::List(_) => None,
+        }
+    }
+
+    /// Whether `ingress` has this annotation, with a value that is not honoured.
+    pub fn has_refused(&self, key: Key, ingress: &Ingress) -> bool {
+        let annotations = ingress.metadata.annotations.as_ref();
+        let given = annotations.and_then(|all| all.get(&format!("{PREFIX}{}", key.entry().name)));
+        !self.0.contains_key(&key) && given.is_some_and(|text| !text.trim().is_empty())
     }
 
     /// The annotations that it has.
@@ -93,7 +122,10 @@ impl Options {
     /// The annotations that restrict who is served.
     pub fn guards(&self) -> impl Iterator<Item = Key> {
         let keys = self.0.keys().copied();
-        keys.filter(|key| key.entry().weight == Weight::Guard && self.is_on(*key))
+        keys.filter(|key| match self.snippet(*key) {
+            Some(snippet) => snippet.guards(),
+            None => key.entry().weight == Weight::Guard && self.is_on(*key),
+        })
     }
 
     /// A guard that `other` lacks, or has with another value.
@@ -110,10 +142,7 @@ impl Options {
     fn take(&mut self, name: &str, text: &str, namespace: &str) -> Result<(), (Weight, String)> {
         match HONOURED.iter().find(|entry| entry.name == name) {
             Some(entry) if !text.is_empty() || entry.weight == Weight::Guard => {
-                let parsed = entry.syntax.parse(text, namespace);
-                self.0
-                    .insert(entry.key, parsed.map_err(|rule| (entry.weight, rule))?);
-                Ok(())
+                self.take_honoured(entry, text, namespace)
             }
             // Charts write an empty text for a value that is not set.
             _ if text.is_empty() => Ok(()),
@@ -123,6 +152,50 @@ impl Options {
                 None => Err((guessed_weight(name), unknown(name))),
             },
         }
+    }
+
+    fn take_honoured(
+        &mut self,
+        entry: &Honoured,
+        text: &str,
+        namespace: &str,
+    ) -> Result<(), (Weight, String)> {
+        let (parsed, outcome) = match entry.syntax.parse(text, namespace) {
+            Ok(parsed) => (parsed, Ok(())),
+            Err(rule) if entry.key == Key::ServerSnippet => {
+                return Err((
+                    entry.weight,
+                    format!("{rule}; this stops its hosts' other Ingresses too"),
+                ));
+            }
+            Err(rule) => match entry.syntax.fallback(text) {
+                Some((parsed, effect)) => {
+                    (parsed, Err((Weight::Optional, format!("{rule}; {effect}"))))
+                }
+                None => return Err((entry.weight, rule)),
+            },
+        };
+        self.0.insert(entry.key, parsed);
+        outcome
+    }
+
+    /// Takes the directives of a snippet that stand for annotations. An annotation of the Ingress itself wins.
+    fn take_settings(&mut self, of: Key, namespace: &str) -> Result<(), String> {
+        let ranges = GUARDS_OF_STREAMS.into_iter().find(|key| self.is_on(*key));
+        for (key, text) in &self.snippet(of).cloned().unwrap_or_default().settings {
+            if let Some(own) = ranges.filter(|_| GUARDS_OF_STREAMS.contains(key)) {
+                return Err(format!(
+                    "cannot refuse clients beside {}; use only one of the two",
+                    own.entry().name
+                ));
+            }
+            let Honoured { name, syntax, .. } = key.entry();
+            let parsed = syntax.parse(text, namespace);
+            let parsed =
+                parsed.map_err(|rule| format!("a directive stands for {name}, which {rule}"))?;
+            self.0.entry(*key).or_insert(parsed);
+        }
+        Ok(())
     }
 
     /// Authentication or verification that is half set up stops the Ingress: its author expects a protection.
@@ -163,7 +236,10 @@ impl Options {
                 findings.push(Finding::new(true, &key.field(), why));
             }
         }
-        if !matches!(self.text(Key::BackendProtocol), Some("HTTPS" | "GRPCS")) {
+        if !matches!(
+            self.text(Key::BackendProtocol),
+            Some("HTTPS" | "AUTO_HTTP" | "GRPCS")
+        ) {
             let keys = [Key::ProxySslSecret, Key::ProxySslName].into_iter();
             let why = "needs the backend-protocol HTTPS or GRPCS";
             let unused = keys.filter(|key| self.is_on(*key));

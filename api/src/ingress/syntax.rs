@@ -1,11 +1,12 @@
 //! The syntax of annotations' values.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
 use ipnetwork::IpNetwork;
 
 use super::{
-    Url, pattern,
+    Snippet, Url, pattern,
+    snippet::Context,
     url::{self, is_host, is_spelled_well, is_visible},
 };
 
@@ -16,7 +17,7 @@ pub(super) enum Syntax {
     Switch,
     /// From the least to the greatest.
     Number(u64, u64),
-    /// Bytes, with nginx's suffixes.
+    /// Bytes, with the suffixes of nginx or of Kubernetes.
     Size,
     /// In any case.
     OneOf(&'static [&'static str]),
@@ -45,6 +46,8 @@ pub(super) enum Syntax {
     Server,
     /// The conditions of nginx's `proxy_next_upstream`.
     Failures,
+    /// A snippet of nginx's configuration.
+    Directives(Context),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -53,6 +56,7 @@ pub(super) enum Parsed {
     Number(u64),
     Text(String),
     List(Vec<String>),
+    Snippet(Arc<Snippet>),
 }
 
 const FAILURES: &[&str] = &[
@@ -139,7 +143,8 @@ impl Syntax {
             ),
             Self::Pattern => pattern::check_pattern(text, &pattern::anywhere(text))
                 .map(|()| Parsed::Text(text.to_owned())),
-            Self::Location => url::check_location(text).map(|()| Parsed::Text(text.to_owned())),
+            Self::Location => url::location(text).map(Parsed::Text),
+            Self::Directives(context) => Ok(Parsed::Snippet(Snippet::read(text, context)?.into())),
             Self::Server => Url::parse(text).map(|_| Parsed::Text(text.to_owned())),
             Self::Failures => {
                 let words = text.split_whitespace();
@@ -148,6 +153,21 @@ impl Syntax {
                 }
                 Err(format!("must be some of {}", FAILURES.join(" ")))
             }
+        }
+    }
+
+    /// What ingress-nginx goes on with if a text is invalid, and that in words.
+    pub(super) fn fallback(self, text: &str) -> Option<(Parsed, &'static str)> {
+        match self {
+            Self::Size => Some((Parsed::Number(1 << 20), "the limit is 1m")),
+            Self::Origins => {
+                let valid = text.split(',').map(str::trim).filter_map(origin);
+                Some((
+                    Parsed::List(valid.collect()),
+                    "only the valid ones are allowed",
+                ))
+            }
+            _ => None,
         }
     }
 }
@@ -175,11 +195,13 @@ fn is_template(text: &str) -> bool {
 
 fn size(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(char::is_alphabetic);
-    let unit: u64 = match &text[digits.len()..] {
-        "" | "b" | "B" => 1,
-        "k" | "K" => 1 << 10,
-        "m" | "M" => 1 << 20,
-        "g" | "G" => 1 << 30,
+    let unit = text[digits.len()..].to_ascii_lowercase();
+    let unit: u64 = match unit.strip_suffix('b').unwrap_or(&unit) {
+        "" => 1,
+        "k" | "ki" => 1 << 10,
+        "m" | "mi" => 1 << 20,
+        "g" | "gi" => 1 << 30,
+        "t" | "ti" => 1 << 40,
         _ => return None,
     };
     digits.parse::<u64>().ok()?.checked_mul(unit)

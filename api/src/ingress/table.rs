@@ -1,6 +1,9 @@
 //! The annotations of ingress-nginx, and what Fairlead does with each. `docs/ingress.md` lists them too.
 
-use super::syntax::Syntax::{self, *};
+use super::{
+    snippet::Context,
+    syntax::Syntax::{self, *},
+};
 
 pub(super) const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
@@ -65,6 +68,8 @@ honoured! {
     UpstreamVhost "upstream-vhost" Vital Authority;
     CustomHeaders "custom-headers" Vital Reference;
     ServerAlias "server-alias" Optional Hosts;
+    ConfigurationSnippet "configuration-snippet" Vital Directives(Context::Paths);
+    ServerSnippet "server-snippet" Vital Directives(Context::Server);
 
     SslRedirect "ssl-redirect" Optional Flag;
     ForceSslRedirect "force-ssl-redirect" Vital Flag;
@@ -75,12 +80,13 @@ honoured! {
     TemporalRedirect "temporal-redirect" Vital Location;
     TemporalRedirectCode "temporal-redirect-code" Optional REDIRECT_CODE => TemporalRedirect;
 
-    BackendProtocol "backend-protocol" Vital OneOf(&["HTTP", "HTTPS", "GRPC", "GRPCS"]);
+    BackendProtocol "backend-protocol" Vital OneOf(&["HTTP", "HTTPS", "AUTO_HTTP", "GRPC", "GRPCS"]);
     SslPassthrough "ssl-passthrough" Vital Flag;
     ProxySslSecret "proxy-ssl-secret" Vital Reference;
     ProxySslVerify "proxy-ssl-verify" Vital Switch => ProxySslSecret;
     ProxySslName "proxy-ssl-name" Vital Host;
     BodySize "proxy-body-size" Vital Size;
+    RequestBuffering "proxy-request-buffering" Optional Switch;
     ConnectTimeout "proxy-connect-timeout" Optional SECONDS;
     ReadTimeout "proxy-read-timeout" Optional SECONDS;
     SendTimeout "proxy-send-timeout" Optional SECONDS;
@@ -112,6 +118,7 @@ honoured! {
     AuthMethod "auth-method" Vital Token => AuthUrl;
     AuthSignin "auth-signin" Vital Location => AuthUrl;
     AuthResponseHeaders "auth-response-headers" Vital Tokens => AuthUrl;
+    AuthSnippet "auth-snippet" Vital Directives(Context::Question) => AuthUrl;
     AuthTlsSecret "auth-tls-secret" Guard Reference;
     AuthTlsVerify "auth-tls-verify-client" Vital OneOf(&["on", "off", "optional", "optional_no_ca"]) => AuthTlsSecret;
     AuthTlsPass "auth-tls-pass-certificate-to-upstream" Optional Flag => AuthTlsSecret;
@@ -135,14 +142,9 @@ honoured! {
 
 pub(super) const LACKING: &[Lacking] = &[
     Lacking {
-        names: &[
-            "configuration-snippet",
-            "server-snippet",
-            "stream-snippet",
-            "auth-snippet",
-        ],
+        names: &["stream-snippet"],
         weight: Weight::Guard,
-        why: "the proxy is not nginx, and runs no snippet; use other annotations or an HTTPRoute",
+        why: "the proxy is not nginx; use a Service of the type LoadBalancer, or a TCPRoute",
     },
     Lacking {
         names: &[
@@ -176,7 +178,6 @@ pub(super) const LACKING: &[Lacking] = &[
     Lacking {
         names: &[
             "proxy-buffering=off",
-            "proxy-request-buffering=off",
             "proxy-buffer-size",
             "proxy-buffers-number",
             "proxy-busy-buffers-size",
@@ -184,7 +185,7 @@ pub(super) const LACKING: &[Lacking] = &[
             "client-body-buffer-size",
         ],
         weight: Weight::Optional,
-        why: "the proxy streams bodies, and needs no buffer sizes",
+        why: "the proxy streams answers, and needs no buffer sizes",
     },
     Lacking {
         names: &[

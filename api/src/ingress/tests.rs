@@ -33,9 +33,11 @@ fn only_a_missing_protection_stops_an_ingress() {
         ("proxy-buffering", "on", IGNORED),
         ("proxy-read-timeout", "60s", IGNORED),
         ("proxy-next-upstream", "error non_idempotent", IGNORED),
-        ("proxy-body-size", "8Mi", STOPS),
+        ("proxy-body-size", "8Mi", FINE),
+        ("proxy-body-size", "5t", FINE),
+        ("proxy-body-size", "1.5g", IGNORED),
         ("configuration-snippet", "", FINE),
-        ("configuration-snippet", "deny all;", STOPS),
+        ("configuration-snippet", "sub_filter a b;", STOPS),
         ("enable-modsecurity", "false", FINE),
         ("enable-modsecurity", "true", STOPS),
         ("whitelist-source-range", "10.0.0.0/8, ::1,", FINE),
@@ -73,7 +75,16 @@ fn only_a_missing_protection_stops_an_ingress() {
         ("permanent-redirect", "https://a\r\nb: c", STOPS),
         ("backend-protocol", "grpc", FINE),
         ("backend-protocol", "FCGI", STOPS),
-        ("cors-allow-origin", "shop.example", STOPS),
+        (
+            "traefik.ingress.kubernetes.io/router.entrypoints",
+            "web, websecure",
+            FINE,
+        ),
+        (
+            "traefik.ingress.kubernetes.io/router.entrypoints",
+            "internal",
+            IGNORED,
+        ),
         ("cors-allow-origin", "https://*.a.example:8443", IGNORED),
         ("canary-by-header-pattern", "(?=a)", STOPS),
         ("nginx.org/websocket-services", "a", IGNORED),
@@ -168,4 +179,83 @@ fn manual_names_every_annotation_that_works_or_stops() {
     for name in HONOURED.iter().map(|entry| entry.name).chain(stopping) {
         assert!(manual.contains(&format!("`{name}`")), "{name}");
     }
+}
+
+#[test]
+fn invalid_origins_are_left_out_and_never_mean_all() {
+    for (given, expected) in [
+        (
+            "localhost:3000, https://a.example",
+            &["https://a.example"][..],
+        ),
+        ("a.example", &[]),
+    ] {
+        let (options, findings) = read(&[("enable-cors", "true"), ("cors-allow-origin", given)]);
+        assert_eq!(options.list(Key::CorsOrigins).unwrap(), expected);
+        assert!(!findings[0].stops);
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn snippet_that_cannot_be_translated_whole_says_why() {
+    for (name, text, expected) in [
+        ("configuration", "server_tokens off; sub_filter a b;", "\"sub_filter\""),
+        ("configuration", "if ($host = a) { return 403; }", "\"if\""),
+        ("configuration", "server_tokens off\ndeny all;", "\"server_tokens\""),
+        ("configuration", "deny all", "lacks its semicolon"),
+        ("configuration", "add_header A 'b;", "quote"),
+        ("configuration", "} location /a { deny all;", "} too many"),
+        ("configuration", r#"add_header A "b\r\nC: d";"#, "one line"),
+        ("configuration", "more_set_headers -s 404 'A: b';", "\"-s\""),
+        ("configuration", "more_clear_headers 'X-*';", "\"X-*\""),
+        ("configuration", "proxy_set_header A $ssl_client_s_dn;", "$ssl_client_s_dn"),
+        ("configuration", "proxy_set_header Transfer-Encoding chunked;", "only the proxy"),
+        ("configuration", "rewrite ^/a /b last;", "must end in break"),
+        ("configuration", "rewrite ^/(?!a) /b break;", "RE2"),
+        ("configuration", "allow 10.0.0.1; deny 10.0.0.0/8;", "before each `allow`"),
+        ("configuration", "allow 10.0.0.256; deny all;", "allowlist-source-range"),
+        ("configuration", &"add_header A b;".repeat(33), "32 headers"),
+        ("configuration", &"a {".repeat(5000), "nested"),
+        ("server", "deny all;", "other Ingresses"),
+        ("server", "location /a { allow 10.0.0.0/8; deny all; }", "\"allow\""),
+        ("server", "location /a { access_log off; }", "must have `return`"),
+        ("server", "location @named { return 403; }", "must have a path"),
+        ("auth", "proxy_set_header X-Required-Group admins;", "usual headers"),
+    ] {
+        let (_, findings) = read(&[(&format!("{name}-snippet"), text)]);
+        assert!(findings[0].stops && findings[0].message.contains(expected), "{text}: {findings:?}");
+    }
+}
+
+#[test]
+fn snippet_reads_alike_however_it_is_spelled() {
+    let of = |text| read(&[("configuration-snippet", text)]);
+    let plain = of("proxy_set_header x-a 'b; #${http_host}'; proxy_read_timeout 3600;");
+    assert_eq!(
+        (plain.0.number(Key::ReadTimeout), &plain.1[..]),
+        (Some(3600), &[][..])
+    );
+    let odd = "# it's a comment {\r\n\tproxy_set_header\r\n  \"X-A\" \"b; #${best_http_host}\" ;\r\nproxy_read_timeout 1h; # end";
+    assert_eq!(of(odd), plain);
+}
+
+#[test]
+fn guides_for_sign_in_are_taken_as_written() {
+    let (options, findings) = read(&[
+        ("auth-url", "http://login.shop.svc/check"),
+        (
+            "auth-signin",
+            "https://$best_http_host/start?rm=$request_method",
+        ),
+        (
+            "auth-snippet",
+            "proxy_set_header X-Forwarded-Host $http_host;\nproxy_set_header X-Forwarded-Method $request_method;",
+        ),
+    ]);
+    assert_eq!(findings, []);
+    assert_eq!(
+        options.text(Key::AuthSignin),
+        Some("https://$http_host/start?rm=$request_method")
+    );
 }

@@ -2,16 +2,8 @@
 
 use std::net::Ipv6Addr;
 
+use super::variables::{self, Use};
 use crate::names;
-
-/// The variables of nginx that the proxy knows.
-const VARIABLES: [&str; 5] = [
-    "scheme",
-    "host",
-    "http_host",
-    "request_uri",
-    "escaped_request_uri",
-];
 
 /// The URL of a server that the proxy asks.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +25,7 @@ impl Url {
     /// The rule that `text` breaks.
     pub fn parse(text: &str) -> Result<Self, String> {
         const RULE: &str = "must begin with http:// or https://, and a host or $host";
-        check_variables(text)?;
+        let text = respell(text)?;
         let (is_tls, rest) = match text.split_once("://") {
             Some(("http", rest)) => (false, rest),
             Some(("https", rest)) => (true, rest),
@@ -61,13 +53,14 @@ impl Url {
     }
 }
 
-/// Checks a URL to which clients are redirected.
-pub(super) fn check_location(text: &str) -> Result<(), String> {
+/// Reads a URL to which clients are redirected.
+pub(super) fn location(text: &str) -> Result<String, String> {
+    let text = respell(text)?;
     let starts = ["http://", "https://", "$scheme://", "/"];
     if !starts.iter().any(|start| text.starts_with(start)) {
         return Err("must begin with http://, https:// or /".to_owned());
     }
-    check_variables(text)
+    Ok(text)
 }
 
 /// Splits `host[:port]`.
@@ -87,18 +80,11 @@ pub(crate) fn authority(text: &str) -> Option<(String, Option<u16>)> {
     is_host(&host).then_some((host, port))
 }
 
-fn check_variables(text: &str) -> Result<(), String> {
-    let is_known = |after: &str| {
-        let end = after.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        VARIABLES.contains(&&after[..end.unwrap_or(after.len())])
-    };
-    if is_visible(text) && text.split('$').skip(1).all(is_known) {
-        return Ok(());
+fn respell(url: &str) -> Result<String, String> {
+    if !is_visible(url) {
+        return Err("must be a URL without spaces".to_owned());
     }
-    let known = VARIABLES.join(", $");
-    Err(format!(
-        "must be a URL without spaces, and with no variables but ${known}"
-    ))
+    variables::respell(url, Use::Url)
 }
 
 pub(super) fn is_host(text: &str) -> bool {

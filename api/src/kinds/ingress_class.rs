@@ -71,6 +71,12 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors.extend(immutable_fields(new, old, &["spec.controller"]));
     let addresses = new["metadata"]["annotations"][ingress::ADDRESSES].as_str();
     errors.extend(addresses.filter(|_| is_ours(new)).and_then(vips));
+    let profile = new["metadata"]["annotations"][ingress::PROFILE].as_str();
+    let unknown = profile.filter(|name| !["fairlead", ingress::NGINX_PROFILE].contains(name));
+    errors.extend(unknown.map(|name| {
+        let field = format!("metadata.annotations[{}]", ingress::PROFILE);
+        FieldError::invalid(field, name, "must be fairlead or nginx")
+    }));
     errors
 }
 

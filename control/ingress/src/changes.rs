@@ -2,6 +2,8 @@
 
 use fairlead_objects::{Cache, ObjectName};
 
+use crate::service::Scheme;
+
 /// The cache of this compilation, and that of the previous one. The first compilation follows an empty cache.
 #[derive(Clone, Copy)]
 pub(crate) struct Changes<'a> {
@@ -10,11 +12,14 @@ pub(crate) struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    /// The Services that came, went, or changed their spec.
+    /// The Services that came, went, or changed their spec or their scheme.
     pub(crate) fn services(self) -> impl Iterator<Item = &'a ObjectName> {
         let changed = self.now.services.since(&self.before.services);
         changed
-            .filter(|(_, old, new)| old.map(|old| &old.spec) != new.map(|new| &new.spec))
+            .filter(|(_, old, new)| {
+                old.map(|old| (&old.spec, Scheme::of(old)))
+                    != new.map(|new| (&new.spec, Scheme::of(new)))
+            })
             .map(|(name, _, _)| name)
     }
 

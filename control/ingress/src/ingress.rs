@@ -4,6 +4,7 @@
 //! Its hosts then settle the claims of all their Ingresses ([`Host`]),
 //! and last each Ingress gets its routes. A step runs only for what the step before it changed.
 
+mod aliases;
 mod backend;
 mod claims;
 mod class;
@@ -11,9 +12,11 @@ mod cost;
 mod extent;
 mod host;
 mod lookup;
+mod profile;
 mod reading;
 mod routes;
 mod screen;
+mod snippets;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -34,6 +37,7 @@ use fairlead_proto_proxy::Item;
 use k8s_openapi::api::networking::v1::Ingress;
 
 use self::{
+    aliases::{Aliases, Declared},
     claims::Ledger,
     class::Class,
     host::{Host, HostName},
@@ -58,6 +62,7 @@ pub(crate) struct Ingresses {
     hosts: HashMap<HostName, Host>,
     rights: Arc<HostRights>,
     ledger: Ledger,
+    aliases: Aliases,
     /// The Ingresses to read again when an object changes.
     readers: HashMap<Need, HashSet<ObjectName>>,
     certificates: Certificates,
@@ -113,6 +118,7 @@ impl Ingresses {
             self.rights = Arc::clone(rights);
             unread.extend(self.entries.keys().cloned());
         }
+        self.update_aliases(changes.now, &mut unread);
         if !self.entries.is_empty() {
             outdated.secrets.extend(changes.secrets());
             let needs = self.changed_needs(changes, &outdated.secrets, draft);
@@ -121,7 +127,13 @@ impl Ingresses {
         }
         for name in &unread {
             let object = ours(changes.now, name).filter(|_| rights.is_tenant(&name.namespace));
-            let cost = object.map(|(object, _)| screen::cost(object, changes.now));
+            let cost = object.map(|(object, class)| {
+                screen::cost(
+                    object,
+                    &self.aliases.inherited_by(object, class),
+                    changes.now,
+                )
+            });
             self.screen.set(&source(name), cost);
         }
         let screened = self.screen.settle(rights, have_rights_changed);
@@ -156,6 +168,23 @@ impl Ingresses {
         for name in outdated.ingresses {
             self.update_routes(name, draft);
         }
+    }
+
+    /// If one of `unread` has other aliases now, all Ingresses of its namespace join them.
+    fn update_aliases(&mut self, cache: &Cache, unread: &mut BTreeSet<ObjectName>) {
+        let mut namespaces = BTreeSet::new();
+        for name in &*unread {
+            let tenure = || self.ledger.tenure(name, &self.rights);
+            let declared =
+                ours(cache, name).and_then(|(one, class)| Declared::of(one, class, tenure));
+            if self.aliases.set(name, declared) {
+                namespaces.insert(name.namespace.clone());
+            }
+        }
+        let all = namespaces
+            .iter()
+            .flat_map(|one| cache.ingresses.in_namespace(one));
+        unread.extend(all.map(|one| ObjectName::of(&one.metadata)));
     }
 
     /// A renewed certificate keeps its key, so it goes into the plan at once, and no Ingress is read again for it
@@ -213,7 +242,10 @@ impl Ingresses {
             let lookup = Lookup::new(cache, &self.rights, &name.namespace, &mut self.certificates);
             let mut reading = match self.screen.cut(&source(&name)) {
                 Some(_) => Reading::unread(object, class, tenure),
-                None => Reading::new(object, class, tenure, lookup, &draft.endpoints),
+                None => {
+                    let aliases = self.aliases.inherited_by(object, class);
+                    Reading::new(object, class, tenure, &aliases, lookup, &draft.endpoints)
+                }
             };
             if let Some(cut) = draft.budget.cut(&source(&name)) {
                 reading.give_way(cut);
@@ -363,14 +395,14 @@ impl Ingresses {
     fn update_routes(&mut self, name: ObjectName, draft: &mut Draft) {
         let entry = self.entries.get_mut(&name);
         let Entry { reading, held } = entry.expect("a claim has its Ingress");
-        let (part, notices) = routes::compile(reading, &self.hosts);
+        let (part, notices, is_served) = routes::compile(reading, &self.hosts);
         draft.replace(held, part);
         draft.set_notices(source(&name), notices);
         draft.set_wish(source(&name), wishes::compile(reading, &self.hosts));
-        let status = if reading.is_refused || reading.hosts.is_empty() {
-            Some(class::status(&[]))
-        } else {
+        let status = if is_served {
             self.classes[&reading.class].status.clone()
+        } else {
+            Some(class::status(&[]))
         };
         draft.set_status(source(&name), status);
     }
@@ -394,7 +426,7 @@ fn ours<'a>(cache: &'a Cache, name: &ObjectName) -> Option<(&'a Ingress, &'a str
     Some((object, class))
 }
 
-/// The Ingresses that changed in more than their status, and those whose class became ours or ceased to be.
+/// The Ingresses that changed in more than their status, and those whose class has another controller or profile.
 fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectName> {
     let is_alike = |old: &Ingress, new: &Ingress| {
         old.spec == new.spec
@@ -408,7 +440,13 @@ fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectNam
         }
     }
     for (class, _, _) in now.ingress_classes.since(&before.ingress_classes) {
-        if class::is_ours(before, &class.name) != class::is_ours(now, &class.name) {
+        let traits = |cache| {
+            (
+                class::is_ours(cache, &class.name),
+                class::imitates_nginx(cache, &class.name),
+            )
+        };
+        if traits(before) != traits(now) {
             let all = now.ingresses.iter();
             let own = all.filter(|one| ingress::class_name(one) == Some(class.name.as_str()));
             names.extend(own.map(|one| ObjectName::of(&one.metadata)));

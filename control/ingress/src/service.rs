@@ -2,8 +2,10 @@
 
 use std::fmt;
 
-use fairlead_objects::{Cache, ObjectName};
+use fairlead_api::ingress::SERVERS_SCHEME;
+use fairlead_objects::{Cache, ObjectName, annotation};
 use fairlead_proto_proxy::Upstream;
+use k8s_openapi::api::core::v1::Service;
 
 use crate::ServicePort;
 
@@ -24,6 +26,24 @@ pub(crate) struct Found {
     pub(crate) number: i32,
     /// Its `appProtocol`, or empty.
     pub(crate) app_protocol: String,
+    /// The protocol that its Service names for Traefik, if that is not plain HTTP/1.
+    pub(crate) scheme: Option<Scheme>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Scheme {
+    Https,
+    H2c,
+}
+
+impl Scheme {
+    pub(crate) fn of(service: &Service) -> Option<Self> {
+        match annotation(service, SERVERS_SCHEME)?.trim() {
+            "https" => Some(Self::Https),
+            "h2c" => Some(Self::H2c),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Wanted<'_> {
@@ -82,6 +102,7 @@ pub(crate) fn find(
         return Err(format!("{missing}; use one of its ports, such as {shown}"));
     };
     Ok(Found {
+        scheme: cache.services.get(service).and_then(|one| Scheme::of(one)),
         port: ServicePort {
             service: service.clone(),
             port_name: found.name.clone().unwrap_or_default(),

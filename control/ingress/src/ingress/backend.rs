@@ -2,7 +2,11 @@
 
 use fairlead_proto_proxy::{Upstream, UpstreamTls, item::Value};
 
-use crate::{keys, part::Part, service::Found};
+use crate::{
+    keys,
+    part::Part,
+    service::{Found, Scheme},
+};
 
 #[derive(Clone, Debug)]
 pub(super) enum Backend {
@@ -22,6 +26,8 @@ pub(super) struct Speech {
     pub(super) http2: bool,
     /// An empty server name stands for the backend's own.
     pub(super) tls: Option<UpstreamTls>,
+    /// Whether the Ingress names no protocol, so that a Service's scheme counts.
+    pub(super) is_open: bool,
     /// Tells this speech from all others, in upstreams' keys.
     pub(super) name: String,
 }
@@ -29,8 +35,13 @@ pub(super) struct Speech {
 impl Backend {
     /// Adds its upstream, and returns the key.
     pub(super) fn add_to(&self, part: &mut Part, speech: &Speech) -> String {
+        let scheme = match self {
+            Self::Pods(found) if speech.is_open => found.scheme,
+            Self::Pods(_) | Self::External { .. } | Self::Missing => None,
+        };
         let tls = |own_name: String| {
-            let mut tls = speech.tls.clone()?;
+            let of_service = (scheme == Some(Scheme::Https)).then(UpstreamTls::default);
+            let mut tls = speech.tls.clone().or(of_service)?;
             if tls.server_name.is_empty() {
                 tls.server_name = own_name;
             }
@@ -39,9 +50,11 @@ impl Backend {
         match self {
             Self::Pods(found) => {
                 let service = &found.port.service;
+                let tls = tls(format!("{}.{}.svc", service.name, service.namespace));
+                let is_h2c = found.is_h2c() || scheme == Some(Scheme::H2c);
                 let upstream = Upstream {
-                    http2: speech.http2 || (found.is_h2c() && speech.tls.is_none()),
-                    tls: tls(format!("{}.{}.svc", service.name, service.namespace)),
+                    http2: speech.http2 || (is_h2c && tls.is_none()),
+                    tls,
                     ..found.upstream()
                 };
                 let is_plain = !upstream.http2 && upstream.tls.is_none();

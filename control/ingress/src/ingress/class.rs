@@ -2,8 +2,11 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use fairlead_api::{ingress::ADDRESSES, proxy_settings::CONTROLLER};
-use fairlead_objects::{Cache, Object, ObjectName};
+use fairlead_api::{
+    ingress::{ADDRESSES, NGINX_PROFILE, PROFILE},
+    proxy_settings::CONTROLLER,
+};
+use fairlead_objects::{Cache, Object, ObjectName, annotation};
 use fairlead_proto_node::Protocol;
 use fairlead_proto_proxy::{Listener, item};
 use k8s_openapi::api::networking::v1::IngressClass;
@@ -71,6 +74,11 @@ impl Class {
 pub(super) fn is_ours(cache: &Cache, name: &str) -> bool {
     let class = cache.ingress_classes.get(&ObjectName::cluster(name));
     class.and_then(|class| class.spec.as_ref()?.controller.as_deref()) == Some(CONTROLLER)
+}
+
+pub(super) fn imitates_nginx(cache: &Cache, name: &str) -> bool {
+    let class = cache.ingress_classes.get(&ObjectName::cluster(name));
+    class.and_then(|class| annotation(&**class, PROFILE)) == Some(NGINX_PROFILE)
 }
 
 /// The status of an Ingress that is served at `addresses`.

@@ -59,6 +59,10 @@ pub(super) fn of(reading: &Reading, lookup: &Lookup<'_>, endpoints: &Endpoints) 
     if reading.is_tenants {
         add_expansion(&mut cost, reading, endpoints);
     }
+    if reading.follows_scheme() {
+        cost.served = 2 * cost.served + cost.closed;
+        cost.repeatable *= 2;
+    }
     if reading.is_refused {
         (cost.served, cost.repeatable) = (0, 0);
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use fairlead_api::ingress::Path;
+use fairlead_api::ingress::{Key, Path, Snippet};
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
     Attachment, ClientAuthentication, Filters, Item, Origin, Redirect, Route, Site, SiteMode,
@@ -47,6 +47,10 @@ pub(super) struct Terms {
     pub(super) certificates: Option<(ObjectName, Vec<ObjectName>)>,
     pub(super) clients: Option<(ObjectName, ClientAuthentication)>,
     pub(super) passthrough: Option<ObjectName>,
+    /// By namespace: its oldest Ingress whose `server-snippet` is not honoured.
+    closers: BTreeMap<String, ObjectName>,
+    /// By namespace: its oldest `server-snippet` with an effect on routes.
+    snippets: BTreeMap<String, Arc<Snippet>>,
 }
 
 /// A rule, with its Ingress.
@@ -87,11 +91,12 @@ impl Terms {
 
 impl Host {
     pub(super) fn enter(&mut self, name: &str, reading: &Arc<Reading>) {
-        let age = reading.age_at(name);
+        let age = reading.age_of_rules(name);
         if reading.is_canary() {
             self.canaries += 1;
         } else {
-            self.members.insert(age.clone(), Arc::clone(reading));
+            self.members
+                .insert(reading.age_at(name), Arc::clone(reading));
         }
         for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
             let claims = self.paths.entry(rule.path.clone()).or_default();
@@ -100,8 +105,8 @@ impl Host {
     }
 
     pub(super) fn withdraw(&mut self, name: &str, reading: &Reading) {
-        let age = reading.age_at(name);
-        self.members.remove(&age);
+        let age = reading.age_of_rules(name);
+        self.members.remove(&reading.age_at(name));
         self.canaries -= usize::from(reading.is_canary());
         for (index, rule) in reading.hosts[name].rules.iter().enumerate() {
             let claims = self.paths.get_mut(&rule.path).expect("it was entered");
@@ -139,6 +144,34 @@ impl Host {
     /// Whether the host belongs to another namespace. The rules without a host belong to nobody.
     pub(super) fn is_guest(&self, name: &str, reading: &Reading) -> bool {
         !name.is_empty() && reading.name().namespace != self.terms.owner
+    }
+
+    /// The Ingress because of whose `server-snippet` this one must not be served.
+    pub(super) fn closer(&self, name: &str, reading: &Reading) -> Option<&ObjectName> {
+        self.heeded(name, reading)
+            .find_map(|namespace| self.terms.closers.get(namespace))
+    }
+
+    /// The host's `server-snippet` for the routes of an Ingress, and that Ingress's own.
+    pub(super) fn snippets<'a>(&'a self, name: &str, reading: &'a Reading) -> Vec<&'a Snippet> {
+        let of_host = self
+            .heeded(name, reading)
+            .find_map(|namespace| self.terms.snippets.get(namespace));
+        let own = reading
+            .options
+            .snippet(Key::ServerSnippet)
+            .filter(|own| Some(*own) != of_host);
+        of_host.into_iter().chain(own).map(Arc::as_ref).collect()
+    }
+
+    /// The namespaces whose snippets hold for an Ingress: its own, and the owner's. A guest can so stop no other namespace.
+    fn heeded<'a>(
+        &'a self,
+        name: &str,
+        reading: &'a Reading,
+    ) -> impl Iterator<Item = &'a String> + use<'a> {
+        let owner = self.is_guest(name, reading).then_some(&self.terms.owner);
+        owner.into_iter().chain([&reading.name().namespace])
     }
 
     /// Whether a guest asks for ACME challenges, with which it could get the host's certificate.
@@ -192,6 +225,20 @@ impl Host {
             });
             terms.certificates = certificates;
             terms.clients = clients.filter(|_| !name.is_empty() && terms.passthrough.is_none());
+        }
+        for reading in self.members.values().rev() {
+            let (ingress, snippet) = (reading.name(), reading.options.snippet(Key::ServerSnippet));
+            if reading.closes_hosts {
+                terms
+                    .closers
+                    .insert(ingress.namespace.clone(), ingress.clone());
+            } else if let Some(snippet) =
+                snippet.filter(|one| one.answer_headers.len() + one.rewrites.len() > 0)
+            {
+                terms
+                    .snippets
+                    .insert(ingress.namespace.clone(), Arc::clone(snippet));
+            }
         }
         let has_changed = terms != self.terms;
         self.terms = terms;

@@ -1,9 +1,10 @@
 //! One Ingress's demands, without regard to the others.
 
+mod implied;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::{
-    host_claims,
     ingress::{Finding, Key, Options, Path},
     kinds,
 };
@@ -13,11 +14,12 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec, Ing
 use prost::Message;
 
 use super::{
+    aliases::Inherited,
     backend::{Backend, Speech},
     claims::Tenure,
-    cost,
+    class, cost,
     lookup::{Lookup, Need},
-    screen, template,
+    screen, snippets, template,
 };
 use crate::{
     EntranceName, Notice, Wish,
@@ -48,6 +50,9 @@ pub(super) struct Reading {
     pub(super) options: Options,
     /// Whether it is not served. It still has its hosts and paths, so that no other route gets their requests.
     pub(super) is_refused: bool,
+    /// Whether it has a `server-snippet` that is not honoured. That may have guarded other Ingresses' paths.
+    pub(super) closes_hosts: bool,
+    pub(super) imitates_nginx: bool,
     /// By name. Rules without a host have the empty one.
     pub(super) hosts: BTreeMap<String, HostRequest>,
     pub(super) clients: Option<ClientAuthentication>,
@@ -70,6 +75,10 @@ pub(super) struct HostRequest {
     /// `None` without TLS. Otherwise the usable Secrets, which may be none.
     pub(super) certificates: Option<Vec<ObjectName>>,
     pub(super) forward: Option<ForwardAuthentication>,
+    /// The host of which this one is an alias.
+    pub(super) original: Option<String>,
+    /// Whether another Ingress declares that alias.
+    pub(super) is_inherited: bool,
 }
 
 #[derive(Clone)]
@@ -86,8 +95,12 @@ pub(super) struct Rule {
 /// Among the rules for one host and path, the rank counts before the age.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Rank {
+    /// It is a `location` of a snippet.
+    Location,
     /// It is in `spec.rules`.
     Written,
+    /// It is in `spec.rules`, for the host of which this one is an alias.
+    Aliased,
     /// It follows from `spec.defaultBackend` or an annotation.
     Implied,
     /// It never wins, but takes a share from the winner.
@@ -98,6 +111,8 @@ pub(super) enum Rank {
 pub(super) enum Action {
     Forward(Backend),
     Redirect(Box<Redirect>),
+    /// With this status.
+    Refuse(u32),
     /// Stands in for a protected path that cannot be matched. It ranks as that path, and matches its plain start.
     Block,
 }
@@ -105,9 +120,12 @@ pub(super) enum Action {
 impl HostRequest {
     /// Roughly what a copy costs.
     fn bytes(&self) -> usize {
-        let paths: usize = self.rules.iter().map(|rule| rule.path.text().len()).sum();
+        let texts = self.rules.iter().map(|rule| match &rule.action {
+            Action::Redirect(redirect) => rule.path.text().len() + redirect.url.len(),
+            Action::Forward(_) | Action::Refuse(_) | Action::Block => rule.path.text().len(),
+        });
         let secrets = self.certificates.as_ref().map_or(0, Vec::len);
-        (1 + self.rules.len() + secrets) * ITEM_BYTES + paths
+        (1 + self.rules.len() + secrets) * ITEM_BYTES + texts.sum::<usize>()
     }
 }
 
@@ -122,6 +140,7 @@ impl Reading {
         ingress: &Ingress,
         class: &str,
         tenure: Tenure,
+        aliases: &[Inherited<'_>],
         mut lookup: Lookup<'_>,
         endpoints: &Endpoints,
     ) -> Self {
@@ -132,6 +151,8 @@ impl Reading {
             is_tenants: lookup.is_tenants(),
             tenure,
             class: class.to_owned(),
+            closes_hosts: options.has_refused(Key::ServerSnippet, ingress),
+            imitates_nginx: class::imitates_nginx(lookup.cache, class),
             options,
             is_refused: findings.iter().any(|finding| finding.stops),
             ..Self::default()
@@ -141,12 +162,17 @@ impl Reading {
         reading.read_rules(spec, &mut lookup);
         // A canary has all else from the Ingress that it takes its share from.
         if reading.is_canary() {
+            reading.inherit(aliases);
             reading.copied_bytes = reading.condition_bytes();
         } else {
             reading.read_wish(ingress, spec, &mut lookup);
             findings.extend(reading.read_certificates(spec, &mut lookup).err());
             reading.imply_rules();
             reading.leave_barred_hosts();
+            reading.inherit(aliases);
+            if reading.is_tenants {
+                findings.extend(reading.check_tenants_snippets().err());
+            }
             findings.extend(reading.read_annotations(&mut lookup).err());
         }
         for Finding { stops, message } in findings {
@@ -198,6 +224,16 @@ impl Reading {
     pub(super) fn age_at(&self, host: &str) -> Age {
         let since = self.tenure.since.get(host).copied();
         (since.unwrap_or(self.age.0), self.name().clone())
+    }
+
+    /// The age of its rules for a host. At an alias, the same rule must win as at the original.
+    pub(super) fn age_of_rules(&self, host: &str) -> Age {
+        self.age_at(self.hosts[host].original.as_deref().unwrap_or(host))
+    }
+
+    /// Whether its pods get TLS only for the requests that came by HTTPS.
+    pub(super) fn follows_scheme(&self) -> bool {
+        self.options.text(Key::BackendProtocol) == Some("AUTO_HTTP")
     }
 
     pub(super) fn name(&self) -> &ObjectName {
@@ -373,65 +409,24 @@ impl Reading {
         Ok(())
     }
 
-    fn imply_rules(&mut self) {
-        let redirect = |id: String, path, status, url| Rule {
-            id,
-            rank: Rank::Implied,
-            path,
-            action: Action::Redirect(Box::new(Redirect {
-                status,
-                url,
-                ..Redirect::default()
-            })),
-            is_rewritten: false,
-        };
-        if let Some(root) = self.options.text(Key::AppRoot).filter(|root| *root != "/") {
-            for (host, request) in &mut self.hosts {
-                let (path, url) = (
-                    Path::Exact("/".into()),
-                    format!("$scheme://$http_host{root}"),
-                );
-                let rule = redirect(format!("root@{host}"), path, 302, url);
-                request.rules.push(rule);
-            }
+    /// A tenant pays for what a request and a route take, and these would have no price.
+    fn check_tenants_snippets(&mut self) -> Result<(), Finding> {
+        for key in [Key::ServerSnippet, Key::ConfigurationSnippet] {
+            let Some(snippet) = self.options.snippet(key) else {
+                continue;
+            };
+            let is_for_host = key == Key::ServerSnippet;
+            let why = if !snippet.rewrites.is_empty() {
+                "a tenant's snippet cannot rewrite or redirect; use rewrite-target or permanent-redirect"
+            } else if is_for_host && !snippet.answer_headers.is_empty() {
+                "a tenant's cannot change headers; move them into configuration-snippet"
+            } else {
+                continue;
+            };
+            self.closes_hosts |= is_for_host;
+            return Err(Finding::new(true, &key.field(), why));
         }
-        let mut further = Vec::new();
-        let mut named = self.hosts.iter().filter(|(host, _)| !host.is_empty());
-        if self.options.is_on(Key::WwwRedirect) {
-            for (host, request) in named.clone() {
-                let Some(twin) = host_claims::www_twin(host) else {
-                    continue;
-                };
-                let url = format!("$scheme://{host}$request_uri");
-                let request = HostRequest {
-                    rules: vec![redirect(format!("www@{twin}"), Path::root(), 308, url)],
-                    certificates: request.certificates.clone(),
-                    forward: None,
-                };
-                further.push((twin, request));
-            }
-        }
-        if let Some((_, original)) = named.next() {
-            let mut aliases = self.options.list(Key::ServerAlias).unwrap_or_default();
-            if aliases.len().saturating_mul(original.bytes()) > COPIES_BYTES_MAX {
-                let why = "too many aliases for this many rules; remove some";
-                let message = Finding::new(false, &Key::ServerAlias.field(), why).message;
-                let reason = "Ignored";
-                self.notices.push(Notice { reason, message });
-                aliases = &[];
-            }
-            for alias in aliases {
-                let mut request = original.clone();
-                for rule in &mut request.rules {
-                    rule.id = format!("{}@{alias}", rule.id);
-                    rule.rank = Rank::Implied;
-                }
-                further.push((alias.clone(), request));
-            }
-        }
-        for (host, request) in further {
-            self.hosts.entry(host).or_insert(request);
-        }
+        Ok(())
     }
 
     fn leave_barred_hosts(&mut self) {
@@ -462,10 +457,18 @@ impl Reading {
         self.template = template::route(options, lookup)?;
         self.speech = template::speech(name, options, lookup, &mut self.part)?;
         let rewrite = options.text(Key::RewriteTarget).map_or(0, str::len);
-        let shared = self.template.encoded_len() + bytes_of(self.speech.tls.as_ref()) + rewrite;
+        let shared = self.template.encoded_len()
+            + bytes_of(self.speech.tls.as_ref())
+            + rewrite
+            + snippets::bytes(options);
         let mut copies = 0;
         for (host, request) in &mut self.hosts {
             if request.rules.iter().any(Rule::forwards) {
+                let host = request
+                    .original
+                    .as_ref()
+                    .filter(|_| request.is_inherited)
+                    .unwrap_or(host);
                 request.forward = template::forward(name, host, options, lookup, &mut self.part)?;
                 copies += request.rules.len() * (shared + bytes_of(request.forward.as_ref()));
                 check_copies(copies)?;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use fairlead_api::ingress::{self, Key, Path};
+use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
     Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value, r#match,
     path_change::Change,
@@ -18,8 +19,9 @@ use super::{
     class::{HTTP, HTTPS},
     extent::{self, CHALLENGES},
     host::{self, Claim, Host, HostName},
+    profile,
     reading::{Action, HostRequest, Rank, Reading, Rule},
-    source,
+    snippets, source,
 };
 use crate::{Notice, budget::ROUTES_MAX, keys, part::Part};
 
@@ -38,7 +40,12 @@ struct Compilation<'a> {
     notices: &'a mut Vec<Notice>,
 }
 
-pub(super) fn compile(reading: &Reading, hosts: &HashMap<HostName, Host>) -> (Part, Vec<Notice>) {
+/// Also returns whether the Ingress is served at any of its hosts.
+pub(super) fn compile(
+    reading: &Reading,
+    hosts: &HashMap<HostName, Host>,
+) -> (Part, Vec<Notice>, bool) {
+    let mut is_served = false;
     let (mut part, mut notices) = (Part::default(), reading.notices.clone());
     if !reading.is_refused {
         part.clone_from(&reading.part);
@@ -53,6 +60,7 @@ pub(super) fn compile(reading: &Reading, hosts: &HashMap<HostName, Host>) -> (Pa
             part: &mut part,
             notices: &mut notices,
         };
+        is_served |= !reading.is_refused && compilation.closer().is_none();
         if reading.is_canary() {
             compilation.explain_canary();
         } else {
@@ -61,7 +69,7 @@ pub(super) fn compile(reading: &Reading, hosts: &HashMap<HostName, Host>) -> (Pa
     }
     notices.sort_by_key(|notice| notice.reason != "NotServed");
     notices.truncate(NOTICES_MAX);
-    (part, notices)
+    (part, notices, is_served)
 }
 
 impl Compilation<'_> {
@@ -99,7 +107,9 @@ impl Compilation<'_> {
             if ptr::eq(winner.rule, rule) {
                 self.add_rule(winner, index, is_blocked);
             } else if rule.rank == Rank::Written
-                || (winner.rule.rank == rule.rank && winner.reading.name() != reading.name())
+                || (winner.rule.rank == rule.rank
+                    && rule.rank != Rank::Location
+                    && winner.reading.name() != reading.name())
             {
                 let why = format!(
                     "an earlier rule of Ingress {} has this path; change or remove one of the two",
@@ -110,10 +120,21 @@ impl Compilation<'_> {
         }
     }
 
+    /// Challenges pass a closed host, so that its certificate does not expire meanwhile.
+    fn closer(&self) -> Option<&ObjectName> {
+        let closer = self.host.closer(&self.name.host, self.reading);
+        closer.filter(|_| !self.request.rules.iter().all(is_challenge))
+    }
+
     /// Why the host's terms keep this Ingress from being served as it asks.
     fn obstacle(&self) -> Option<String> {
         let (reading, terms) = (self.reading, &self.host.terms);
         let only_challenges = self.request.rules.iter().all(is_challenge);
+        if let Some(ingress) = self.closer().filter(|other| *other != reading.name()) {
+            return Some(format!(
+                "the server-snippet of Ingress {ingress} holds for the whole host, and is not honoured; change or remove it"
+            ));
+        }
         match &terms.passthrough {
             Some(ingress) if ingress == reading.name() => return None,
             Some(ingress) if !only_challenges => {
@@ -161,6 +182,10 @@ impl Compilation<'_> {
                 }),
                 ..Route::default()
             },
+            Action::Refuse(status) => Route {
+                status: *status,
+                ..Route::default()
+            },
             Action::Forward(_) | Action::Redirect(_) | Action::Block => Route {
                 status: UNAVAILABLE,
                 ..Route::default()
@@ -170,9 +195,12 @@ impl Compilation<'_> {
         route.origin = Some(host::origin(reading.name(), label));
         route.attachments = attachments;
         route.matches = vec![matching(rule)];
-        route.created = reading.age_at(&self.name.host).0;
+        route.created = reading.age_of_rules(&self.name.host).0;
         route.position = u32::try_from(index * ROUTES_MAX).unwrap_or_default();
-        if host.is_guest(&self.name.host, reading) && extent::may_span_challenges(&rule.path) {
+        if host.is_guest(&self.name.host, reading)
+            && !matches!(rule.action, Action::Refuse(_))
+            && extent::may_span_challenges(&rule.path)
+        {
             self.add(&format!("{}/challenges", rule.id), shield(&route, rule));
         }
         if let Action::Forward(backend) = &rule.action
@@ -182,17 +210,46 @@ impl Compilation<'_> {
                 .as_ref()
                 .is_none_or(|all| all.redirect.is_none())
         {
-            route.targets = vec![self.target(backend, &reading.speech)];
-            if let Some(canary) = host.canary(&self.name.host, claim)
-                && let Action::Forward(backend) = &canary.rule.action
-            {
-                let target = self.target(backend, &reading.speech);
-                for (name, variant) in canary::split(&mut route, target, &canary.reading.options) {
-                    self.add(&format!("{}/{name}", rule.id), variant);
-                }
+            if reading.follows_scheme() {
+                let (mut plain, http) = (route.clone(), self.name.attachment(HTTP));
+                plain.attachments.retain(|one| *one == http);
+                route.attachments.retain(|one| *one != http);
+                let speech = Speech {
+                    name: format!("{}/plain", reading.speech.name),
+                    ..Speech::default()
+                };
+                self.add_forwarding(
+                    &format!("{}/plain", rule.id),
+                    plain,
+                    claim,
+                    backend,
+                    &speech,
+                );
             }
+            return self.add_forwarding(&rule.id, route, claim, backend, &reading.speech);
         }
         self.add(&rule.id, route);
+    }
+
+    /// Gives `route` its targets, and adds it with its canary's variants.
+    fn add_forwarding(
+        &mut self,
+        id: &str,
+        mut route: Route,
+        claim: Claim<'_>,
+        backend: &Backend,
+        speech: &Speech,
+    ) {
+        route.targets = vec![self.target(backend, speech)];
+        if let Some(canary) = self.host.canary(&self.name.host, claim)
+            && let Action::Forward(backend) = &canary.rule.action
+        {
+            let target = self.target(backend, speech);
+            for (name, variant) in canary::split(&mut route, target, &canary.reading.options) {
+                self.add(&format!("{id}/{name}"), variant);
+            }
+        }
+        self.add(id, route);
     }
 
     /// The route to a backend, without its targets.
@@ -212,6 +269,27 @@ impl Compilation<'_> {
         };
         let filters = route.filters.get_or_insert_default();
         filters.rewrite = Some(rewrite).filter(|rewrite| *rewrite != Rewrite::default());
+        let mut all = self.host.snippets(&self.name.host, self.reading);
+        all.extend(options.snippet(Key::ConfigurationSnippet).map(|own| &**own));
+        snippets::apply(&all, filters);
+        // An issuer cannot log in. A rewrite could lead it, and everybody else, to another path.
+        if is_challenge(rule) && target.is_none() {
+            (guards.basic, guards.forward) = (None, None);
+            filters.substitutions.clear();
+            let vouched = options.list(Key::AuthResponseHeaders).unwrap_or_default();
+            for name in vouched {
+                filters
+                    .request_headers
+                    .get_or_insert_default()
+                    .remove
+                    .push(name.clone());
+            }
+        }
+        if self.reading.imitates_nginx {
+            let certificates = self.host.terms.certificates.as_ref();
+            let has_certificate = certificates.is_some_and(|(_, secrets)| !secrets.is_empty());
+            profile::imitate_nginx(&mut route, options, &rule.path, has_certificate);
+        }
         route.filters.take_if(|all| *all == Filters::default());
         route
     }
@@ -331,12 +409,21 @@ fn shield(route: &Route, rule: &Rule) -> Route {
         attachments: route.attachments.clone(),
         matches: vec![Match {
             path: Some(r#match::Path::Pattern(pattern)),
-            pattern_length: u32::try_from(rule.path.text().len() + 1).expect("a path is short"),
+            pattern_length: u32::try_from(pattern_length(rule) + 1).expect("a path is short"),
             ..Match::default()
         }],
         created: route.created,
         status: NOT_FOUND,
         ..Route::default()
+    }
+}
+
+/// The length by which a rule's pattern ranks. nginx takes the first `location` with a pattern before all prefixes.
+fn pattern_length(rule: &Rule) -> usize {
+    const ABOVE_ALL_PATHS: usize = 1 << 24;
+    match (&rule.path, rule.rank) {
+        (Path::Pattern(_), Rank::Location) => ABOVE_ALL_PATHS,
+        (path, _) => path.text().len(),
     }
 }
 
@@ -349,7 +436,10 @@ fn matching(rule: &Rule) -> Match {
         Path::Exact(text) => (r#match::Path::Exact(text), 0),
         Path::Prefix(text) => (r#match::Path::Prefix(text), 0),
         Path::TextPrefix(text) => (r#match::Path::TextPrefix(text), 0),
-        Path::Pattern(text) => (r#match::Path::Pattern(ingress::at_start(&text)), text.len()),
+        Path::Pattern(text) => (
+            r#match::Path::Pattern(ingress::at_start(&text)),
+            pattern_length(rule),
+        ),
     };
     Match {
         path: Some(path),

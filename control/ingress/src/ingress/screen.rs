@@ -10,6 +10,7 @@ use fairlead_objects::{Cache, ObjectName};
 use k8s_openapi::api::networking::v1::{Ingress, IngressSpec};
 
 use super::{
+    aliases::Inherited,
     lookup::Need,
     reading::{created, wildcard_for},
 };
@@ -19,14 +20,15 @@ use crate::{
 };
 
 /// The annotations of which each host gets a copy.
-const OF_EACH_HOST: [Key; 4] = [
+const OF_EACH_HOST: [Key; 5] = [
+    Key::ServerSnippet,
     Key::AppRoot,
     Key::AuthUrl,
     Key::AuthSignin,
     Key::AuthResponseHeaders,
 ];
 
-pub(super) fn cost(ingress: &Ingress, cache: &Cache) -> Cost {
+pub(super) fn cost(ingress: &Ingress, inherited: &[Inherited<'_>], cache: &Cache) -> Cost {
     let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
     let (options, _) = Options::read(namespace, ingress);
     let none = IngressSpec::default();
@@ -49,6 +51,12 @@ pub(super) fn cost(ingress: &Ingress, cache: &Cache) -> Cost {
     let aliases = options.list(Key::ServerAlias).map_or(0, <[String]>::len);
     let original = hosts.iter().find(|(host, _)| !host.is_empty());
     let of_alias = original.map_or(0, |(_, bytes)| bytes + entries * ITEM_BYTES);
+    let originals = inherited.iter().filter_map(|one| hosts.get(one.original));
+    let of_inherited: usize = originals.map(|bytes| bytes + entries * ITEM_BYTES).sum();
+    let snippets = options.keys().filter_map(|key| options.snippet(key));
+    patterns += snippets
+        .map(|one| one.locations.len() + one.rewrites.len())
+        .sum::<usize>();
     let of_hosts = hosts.values().sum::<usize>() + tls_uses(spec, &hosts) * ITEM_BYTES;
     let twins = usize::from(options.is_on(Key::WwwRedirect));
     let files = needs(&options, namespace).filter_map(|need| match need {
@@ -61,6 +69,7 @@ pub(super) fn cost(ingress: &Ingress, cache: &Cache) -> Cost {
             + annotations
             + (1 + twins) * of_hosts
             + aliases * of_alias
+            + of_inherited
             + patterns * PATTERN_BYTES
             + files.map(|json| json.len()).sum::<usize>(),
         ..Cost::of(created(ingress), 0)
@@ -78,7 +87,12 @@ pub(super) fn needs<'a>(options: &'a Options, namespace: &'a str) -> impl Iterat
 fn bytes_of(options: &Options, key: Key) -> usize {
     let items = options.list(key).unwrap_or_default().iter();
     let items = items.map(|item| ELEMENT_BYTES + item.len());
-    options.text(key).map_or(0, str::len) + items.sum::<usize>()
+    let locations = options
+        .snippet(key)
+        .into_iter()
+        .flat_map(|one| &one.locations);
+    let locations = locations.map(|one| ITEM_BYTES + one.path.text().len() + one.url.len());
+    options.text(key).map_or(0, str::len) + items.chain(locations).sum::<usize>()
 }
 
 /// How often an entry of `spec.tls` applies to a host.

@@ -47,6 +47,7 @@ pub(super) fn route(options: &Options, lookup: &mut Lookup<'_>) -> Result<Route,
         response_headers: custom_headers(options, lookup).map_err(stop(Key::CustomHeaders))?,
         redirect: redirect(options),
         cors: options.is_on(Key::Cors).then(|| cors(options)),
+        collects_body: options.is_on(Key::RequestBuffering),
         ..Filters::default()
     };
     Ok(Route {
@@ -67,11 +68,15 @@ pub(super) fn speech(
     lookup: &mut Lookup<'_>,
     part: &mut Part,
 ) -> Result<Speech, Finding> {
-    let is_tls = matches!(options.text(Key::BackendProtocol), Some("HTTPS" | "GRPCS"));
+    let is_tls = matches!(
+        options.text(Key::BackendProtocol),
+        Some("HTTPS" | "AUTO_HTTP" | "GRPCS")
+    );
     let tls = is_tls.then(|| upstream_tls(options, lookup, part));
     Ok(Speech {
         http2: is_grpc(options),
         tls: tls.transpose().map_err(stop(Key::ProxySslSecret))?,
+        is_open: !options.is_on(Key::BackendProtocol),
         name: format!("Ingress/{ingress}"),
     })
 }
@@ -98,6 +103,7 @@ pub(super) fn forward(
     let backend = backend.map_err(stop(Key::AuthUrl))?;
     let speech = Speech {
         http2: false,
+        is_open: false,
         tls: url.is_tls.then(|| UpstreamTls {
             system_authorities: matches!(backend, Backend::External { .. }),
             ..UpstreamTls::default()

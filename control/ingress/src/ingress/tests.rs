@@ -1,6 +1,7 @@
 //! Requests are followed through the proxy's own routing. Every plan is compared with one that is compiled at once.
 
 mod annotations;
+mod moving_in;
 mod separation;
 
 use std::sync::Arc;
@@ -308,7 +309,10 @@ fn pattern_rewrites_and_ranks_by_its_own_length() {
 #[test]
 fn refused_path_does_not_fall_through() {
     for (annotations, path) in [
-        (json!({"configuration-snippet": "deny all;"}), "/admin"),
+        (
+            json!({"configuration-snippet": "auth_request /a;"}),
+            "/admin",
+        ),
         (json!({"whitelist-source-range": "office"}), "/admin"),
         (json!({"auth-type": "basic", "auth-secret": "a"}), "/admin"),
         (json!({"auth-tls-secret": "absent"}), "/admin"),
@@ -829,6 +833,7 @@ fn plan_does_not_depend_on_the_history() {
         json!({"ssl-passthrough": "true"}),
         json!({"auth-tls-secret": "tls"}),
         json!({"server-snippet": "a"}),
+        json!({"server-snippet": "location /a { deny all; } add_header a b;"}),
         json!({"server-alias": "b.example", "app-root": "/a"}),
     ];
     for _ in 0..400 {

@@ -19,7 +19,11 @@ pub(super) fn compile(reading: &Reading, hosts: &HashMap<HostName, Host>) -> Opt
         };
         let mut names = Vec::from_iter(tls.hosts.iter().flatten());
         if names.is_empty() {
-            names.extend(reading.hosts.keys().filter(|host| !host.is_empty()));
+            let own = reading
+                .hosts
+                .iter()
+                .filter(|(_, request)| !request.is_inherited);
+            names.extend(own.map(|(host, _)| host).filter(|host| !host.is_empty()));
         }
         if names.is_empty() {
             let why = "no rule has a host; name one".to_owned();

@@ -11,7 +11,7 @@ fn separate(world: &mut World, separation: &str) {
     put(&mut world.cache.namespaces, "kube-system", namespace);
 }
 
-fn make_tenant(world: &mut World, name: &str, hosts: &str) {
+pub(super) fn make_tenant(world: &mut World, name: &str, hosts: &str) {
     let metadata = json!({"labels": {tenancy::TENANT: "true"}, "annotations": {host_grant::ANNOTATION: hosts}});
     put(
         &mut world.cache.namespaces,

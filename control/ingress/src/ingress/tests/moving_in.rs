@@ -1,0 +1,308 @@
+//! What Ingresses of ingress-nginx and of Traefik rely on.
+
+use fairlead_api::ingress::{PROFILE, SERVERS_SCHEME};
+use fairlead_proto_proxy::Upstream;
+
+use super::{separation::make_tenant, *};
+
+const OTHERS: &str = "198.51.100.0/24";
+
+fn annotate(world: &mut World, name: &str, annotations: &Value) {
+    let mut ingress = json!(**world.cache.ingresses.get(&named(name)).unwrap());
+    ingress["metadata"]["annotations"] = annotations.clone();
+    put(&mut world.cache.ingresses, name, ingress);
+}
+
+fn upstream(world: &mut World, route: &str) -> Upstream {
+    let item::Value::Route(route) = world.item(&format!("route/Ingress/{route}")) else {
+        panic!()
+    };
+    let item::Value::Upstream(upstream) = world.item(&route.targets[0].upstream) else {
+        panic!()
+    };
+    upstream
+}
+
+#[test]
+fn alias_has_the_paths_guards_and_canaries_of_its_whole_host() {
+    let mut world = World::new();
+    world.ingress(
+        "shop/admin",
+        json!({"allowlist-source-range": OTHERS}),
+        prefix("/admin", "web"),
+    );
+    world.ingress(
+        "shop/canary",
+        json!({"canary": "true", "canary-weight": "30"}),
+        prefix("/", "new"),
+    );
+    // Its own rule for the guarded path is younger, and must lose at the alias too.
+    let rules = ["/", "/admin"].map(|path| rule(HOST, "Prefix", path, "web"));
+    world.ingress(
+        "shop/a",
+        json!({"server-alias": "b.example"}),
+        json!({"rules": rules}),
+    );
+    world.expect(&[
+        ("http://b.example/admin", "403"),
+        ("http://b.example/", "shop/web 70 /, shop/new 30 /"),
+    ]);
+    world.cache.ingresses.set(named("shop/a"), None);
+    world.expect(&[("http://b.example/admin", "404")]);
+}
+
+#[test]
+fn nobody_inherits_an_alias_that_is_granted_to_another() {
+    let mut world = World::new();
+    world.ingress(
+        "shop/a",
+        json!({"server-alias": "b.example"}),
+        prefix("/", "web"),
+    );
+    world.ingress("shop/b", json!({}), prefix("/b", "api"));
+    world.expect(&[("http://b.example/b", "shop/api 1 /b")]);
+    make_tenant(&mut world, "bank", "b.example");
+    world.expect(&[("http://b.example/b", "404")]);
+}
+
+#[test]
+fn locations_of_a_server_snippet_hold_for_the_whole_host() {
+    let mut world = World::new();
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    world.ingress(
+        "shop/deep",
+        json!({"use-regex": "true"}),
+        prefix("/files/[a-z]+/of/anybody", "web"),
+    );
+    let snippet = r"
+        location /metrics { return 403; }
+        location ^~ /files/secret { deny all; }
+        location ~* \.bak$ { access_log off; return 404; }
+        location = /dav { return 301 $scheme://$host/remote; }
+        rewrite ^/old/(.*)$ /new/$1 redirect;
+        more_set_headers 'X-Robots-Tag: none';";
+    world.ingress(
+        "shop/b",
+        json!({"server-snippet": snippet}),
+        prefix("/b", "api"),
+    );
+    world.expect(&[
+        ("http://shop.example/metrics/a", "403"),
+        ("http://shop.example//%6detrics", "403"),
+        ("http://shop.example/files/secret/of/anybody", "403"),
+        ("http://shop.example/files/a/of/anybody.BAK", "404"),
+        ("http://shop.example/dav", "301"),
+        ("http://shop.example/old/a", "302"),
+        ("http://shop.example/OLD/a", "shop/web 1 /OLD/a"),
+        ("http://shop.example/b", "shop/api 1 /b"),
+    ]);
+    let for_answers = world.route("shop/a").filters.unwrap().response_headers;
+    assert_eq!(for_answers.unwrap().set[0].name, "x-robots-tag");
+    assert!(world.plan().notices.is_empty());
+}
+
+#[test]
+fn unknown_server_snippet_closes_its_host_but_a_guests_does_not() {
+    let (mut world, snippet) = (
+        World::new(),
+        json!({"server-snippet": "if ($a) { return 403; }"}),
+    );
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    world.ingress(
+        "shop/solver",
+        json!({}),
+        prefix("/.well-known/acme-challenge/t", "api"),
+    );
+    world.ingress("bank/b", snippet.clone(), prefix("/bank", "web"));
+    world.expect(&[
+        ("http://shop.example/", "shop/web 1 /"),
+        ("http://shop.example/bank", "503"),
+    ]);
+    world.ingress("shop/b", snippet, prefix("/b", "web"));
+    world.expect(&[
+        ("http://shop.example/", "503"),
+        (
+            "http://shop.example/.well-known/acme-challenge/t",
+            "shop/api 1 /.well-known/acme-challenge/t",
+        ),
+    ]);
+    assert!(
+        world
+            .message("shop/a")
+            .contains("server-snippet of Ingress shop/b")
+    );
+    world.cache.ingresses.set(named("shop/b"), None);
+    world.expect(&[("http://shop.example/", "shop/web 1 /")]);
+}
+
+#[test]
+fn configuration_snippet_rewrites_redirects_and_refuses() {
+    for (snippet, expected) in [
+        ("chunked_transfer_encoding off;", "shop/web 1 /api/a?q"),
+        ("rewrite ^/api/(.*)$ /v2/$1 break;", "shop/web 1 /v2/a?q"),
+        ("rewrite /(a) /$1? break;", "shop/web 1 /a"),
+        ("rewrite ^/other /b break;", "shop/web 1 /api/a?q"),
+        ("rewrite ^(/api/a)$ $1/ permanent;", "301"),
+        ("return 308 https://b.example$request_uri;", "308"),
+        ("deny all;", "403"),
+        ("allow all; return 403;", "403"),
+        ("deny 192.0.2.1; allow 192.0.2.0/24; deny all;", "403"),
+        ("allow 198.51.100.1; deny all;", "403"),
+        ("allow 192.0.2.0/24; deny all;", "shop/web 1 /api/a?q"),
+        ("allow 198.51.100.1;", "shop/web 1 /api/a?q"),
+    ] {
+        let mut world = World::new();
+        world.ingress(
+            "shop/a",
+            json!({"configuration-snippet": snippet}),
+            prefix("/", "web"),
+        );
+        assert_eq!(
+            world.ask("http://shop.example/api/a?q", &[]),
+            expected,
+            "{snippet}"
+        );
+    }
+}
+
+#[test]
+fn hidden_header_can_get_a_new_value() {
+    let mut world = World::new();
+    let snippet =
+        "add_header A 1; proxy_hide_header A; add_header B 2 always; more_clear_headers C;";
+    world.ingress(
+        "shop/a",
+        json!({"configuration-snippet": snippet}),
+        prefix("/", "web"),
+    );
+    let changes = world
+        .route("shop/a")
+        .filters
+        .unwrap()
+        .response_headers
+        .unwrap();
+    assert_eq!([&changes.set[0].name, &changes.add[0].name], ["a", "b"]);
+    assert_eq!(changes.remove, ["c"]);
+}
+
+#[test]
+fn tenants_snippet_has_no_rewrite() {
+    let mut world = World::new();
+    make_tenant(&mut world, "shop", HOST);
+    world.ingress(
+        "shop/a",
+        json!({"configuration-snippet": "rewrite a /b break;"}),
+        prefix("/", "web"),
+    );
+    world.expect(&[("http://shop.example/", "503")]);
+    assert!(world.message("shop/a").contains("use rewrite-target"));
+}
+
+#[test]
+fn challenge_needs_no_login_unless_it_is_rewritten() {
+    for (path, target, has_login) in [
+        ("/.well-known/acme-challenge/t", "", false),
+        ("/.well-known/acme-challenge/t", "/", true),
+        ("/.well-known", "", true),
+    ] {
+        let mut world = World::new();
+        let annotations = json!({"auth-url": "http://api.shop.svc/", "rewrite-target": target});
+        world.ingress("shop/a", annotations, prefix(path, "web"));
+        let guards = world.route("shop/a").guards.unwrap_or_default();
+        assert_eq!(guards.forward.is_some(), has_login, "{path} {target}");
+    }
+}
+
+#[test]
+fn only_the_profile_brings_the_defaults_of_nginx() {
+    let mut world = World::new();
+    world.tls_secret("shop/tls");
+    world.ingress(
+        "shop/a",
+        json!({"affinity": "cookie"}),
+        with_tls(prefix("/a", "web"), "tls"),
+    );
+    let bare = json!({"rules": [rule("b.example", "Prefix", "/", "web")]});
+    world.ingress("shop/b", json!({"proxy-request-buffering": "off"}), bare);
+    assert_eq!(world.route("shop/a").filters, None);
+    world.expect(&[("http://b.example/a//b", "shop/web 1 /a/b")]);
+
+    let class = json!({"metadata": {"annotations": {PROFILE: "nginx"}}, "spec": {"controller": "fairlead.io/proxy"}});
+    put(&mut world.cache.ingress_classes, "ours", class);
+    world.expect(&[("http://b.example/a//b", "shop/web 1 /a//b")]);
+    assert_eq!(world.route("shop/a").affinity.unwrap().path, "/a");
+    let [secure, bare] = ["shop/a", "shop/b"].map(|name| world.route(name).filters.unwrap());
+    assert!(secure.collects_body && secure.adds_request_id && !bare.collects_body);
+    assert!(
+        secure
+            .strict_transport_security
+            .starts_with("max-age=31536000")
+    );
+    assert_eq!(bare.strict_transport_security, "");
+}
+
+#[test]
+fn traefiks_secure_entry_point_is_never_served_in_plain() {
+    for (name, value, expected) in [
+        ("entrypoints", "websecure", "308"),
+        ("entrypoints", "internal, websecure", "308"),
+        ("tls", "true", "308"),
+        ("entrypoints", "web,websecure", "shop/web 1 /"),
+    ] {
+        let mut world = World::new();
+        world.ingress("shop/a", json!({}), prefix("/", "web"));
+        annotate(
+            &mut world,
+            "shop/a",
+            &json!({format!("traefik.ingress.kubernetes.io/router.{name}"): value}),
+        );
+        world.expect(&[
+            ("http://shop.example/", expected),
+            ("https://shop.example/", "shop/web 1 /"),
+        ]);
+    }
+}
+
+#[test]
+fn pods_get_tls_by_their_services_scheme_or_by_the_clients() {
+    let mut world = World::new();
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    assert!(upstream(&mut world, "shop/a/0.0").tls.is_none());
+    let mut service = json!(**world.cache.services.get(&named("shop/web")).unwrap());
+    service["metadata"]["annotations"] = json!({SERVERS_SCHEME: "https"});
+    put(&mut world.cache.services, "shop/web", service);
+    assert!(upstream(&mut world, "shop/a/0.0").tls.is_some());
+
+    world.ingress(
+        "shop/a",
+        json!({"backend-protocol": "AUTO_HTTP"}),
+        prefix("/", "web"),
+    );
+    assert!(upstream(&mut world, "shop/a/0.0").tls.is_some());
+    assert!(upstream(&mut world, "shop/a/0.0/plain").tls.is_none());
+    world.expect(&[
+        ("http://shop.example/", "shop/web 1 /"),
+        ("https://shop.example/", "shop/web 1 /"),
+    ]);
+}
+
+#[test]
+fn preview_tells_what_the_plan_will() {
+    let mut world = World::new();
+    world.ingress("shop/first", json!({}), prefix("/", "web"));
+    for (annotations, spec, expected) in [
+        (
+            json!({"auth-url": "https://$host/auth"}),
+            prefix("/a", "web"),
+            "externalHosts",
+        ),
+        (json!({}), prefix("/a", "absent"), "does not exist"),
+        (json!({}), prefix("/", "api"), "Ingress shop/first"),
+    ] {
+        world.ingress("shop/a", annotations, spec);
+        let told = crate::preview(&world.cache, &named("shop/a"));
+        assert_eq!(told[0].message, world.message("shop/a"));
+        assert!(told[0].message.contains(expected), "{told:?}");
+    }
+    assert!(crate::preview(&world.cache, &named("shop/first")).is_empty());
+}
