@@ -1,10 +1,11 @@
-//! Tells which recorded flows a change of policies would deny.
+//! Tells which recorded flows a change of policies would deny. [`ingress`] has the forecast for that kind.
 //!
 //! It asks the nodes for their flow history, and compiles the policies twice for the ends of those flows: as they are,
 //! and as they would be. The compiler is the one whose rules the nodes get.
 
 mod ends;
 mod flows;
+mod ingress;
 mod outcome;
 mod report;
 #[cfg(test)]
@@ -55,11 +56,11 @@ static TURNS: Turns = Turns::new();
 /// Tells whether the writer has a permission.
 pub(crate) type Permissions<'a> = dyn Fn(&Action<'_>) -> bool + Sync + 'a;
 
-/// Whether a write of this kind can deny flows.
+/// Whether a write of this kind can deny flows, or leave requests unserved.
 pub fn has_forecast(resource: &Resource) -> bool {
     matches!(
         (resource.group.as_str(), resource.kind.as_str()),
-        ("networking.k8s.io", "NetworkPolicy")
+        ("networking.k8s.io", "NetworkPolicy" | ingress::KIND)
             | (cluster_network_policy::GROUP, "ClusterNetworkPolicy")
             | (NodePolicy::GROUP, NodePolicy::KIND)
     )
@@ -72,6 +73,11 @@ pub(crate) async fn warnings(
     may: &Permissions<'_>,
     wait: Duration,
 ) -> Vec<String> {
+    // Only a deletion has several writes.
+    if let Some(write) = writes.first().filter(|write| write.kind == ingress::KIND) {
+        let warnings = ingress::warnings(shared, write).await;
+        return warnings.unwrap_or_else(|why| vec![format!("the Ingress was not checked: {why}")]);
+    }
     let mut report = Report::new(writes);
     match fill(&mut report, shared, writes, may, wait).await {
         Ok(()) => report.lines(),
