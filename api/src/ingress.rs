@@ -20,9 +20,9 @@ pub use options::{Finding, Options};
 pub use path::Path;
 pub use pattern::{anywhere, at_start, check_pattern};
 pub use snippet::{HeaderEdit, Location, Rewrite, Snippet};
-pub use syntax::is_token;
+pub use syntax::{is_token, network};
 pub use table::Key;
-pub use traefik::SERVERS_SCHEME;
+pub use traefik::{MIDDLEWARES, SERVERS_SCHEME};
 pub use url::Url;
 pub(crate) use url::authority;
 

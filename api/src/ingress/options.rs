@@ -12,7 +12,11 @@ use super::{Snippet, traefik};
 
 /// The valid annotations that are honoured.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Options(BTreeMap<Key, Parsed>);
+pub struct Options {
+    values: BTreeMap<Key, Parsed>,
+    middlewares: Vec<String>,
+    is_plain_only: bool,
+}
 
 /// An annotation that is not honoured.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -48,8 +52,13 @@ impl Options {
             .iter()
             .any(|(name, text)| traefik::demands_tls(name, text.trim()))
         {
-            options.0.insert(Key::ForceSslRedirect, Parsed::Number(1));
+            options
+                .values
+                .insert(Key::ForceSslRedirect, Parsed::Number(1));
         }
+        options.middlewares = traefik::middlewares(annotations);
+        options.is_plain_only =
+            !options.middlewares.is_empty() && traefik::is_plain_only(annotations);
         for key in [Key::ConfigurationSnippet, Key::ServerSnippet] {
             let refusal = options.take_settings(key, namespace).err();
             findings.extend(refusal.map(|why| Finding::new(true, &key.field(), &why)));
@@ -62,7 +71,7 @@ impl Options {
 
     /// Whether an annotation is there, and is not `false`, `off` or 0.
     pub fn is_on(&self, key: Key) -> bool {
-        match self.0.get(&key) {
+        match self.values.get(&key) {
             None | Some(Parsed::Number(0)) => false,
             Some(Parsed::Text(text)) => key != Key::AuthTlsVerify || text != "off",
             Some(Parsed::Number(_) | Parsed::List(_) | Parsed::Snippet(_)) => true,
@@ -76,7 +85,7 @@ impl Options {
 
     /// A number, or a size in bytes.
     pub fn number(&self, key: Key) -> Option<u64> {
-        match self.0.get(&key)? {
+        match self.values.get(&key)? {
             Parsed::Number(number) => Some(*number),
             Parsed::Text(text) => text.parse().ok(),
             Parsed::List(_) | Parsed::Snippet(_) => None,
@@ -85,7 +94,7 @@ impl Options {
 
     /// A text. A reference is its object's bare name.
     pub fn text(&self, key: Key) -> Option<&str> {
-        match self.0.get(&key)? {
+        match self.values.get(&key)? {
             Parsed::Text(text) => Some(text),
             Parsed::Number(_) | Parsed::List(_) | Parsed::Snippet(_) => None,
         }
@@ -93,15 +102,25 @@ impl Options {
 
     /// A list. Only that of origins can be empty.
     pub fn list(&self, key: Key) -> Option<&[String]> {
-        match self.0.get(&key)? {
+        match self.values.get(&key)? {
             Parsed::List(items) => Some(items),
             Parsed::Number(_) | Parsed::Text(_) | Parsed::Snippet(_) => None,
         }
     }
 
+    /// Traefik's names for the Ingress's Middlewares.
+    pub fn middlewares(&self) -> &[String] {
+        &self.middlewares
+    }
+
+    /// Whether it must not be served over HTTPS. Such an Ingress often only redirects, while its twin has the guards.
+    pub fn is_plain_only(&self) -> bool {
+        self.is_plain_only
+    }
+
     /// A translated snippet.
     pub fn snippet(&self, key: Key) -> Option<&Arc<Snippet>> {
-        match self.0.get(&key)? {
+        match self.values.get(&key)? {
             Parsed::Snippet(snippet) => Some(snippet),
             Parsed::Number(_) | Parsed::Text(_) | Parsed::List(_) => None,
         }
@@ -111,17 +130,17 @@ impl Options {
     pub fn has_refused(&self, key: Key, ingress: &Ingress) -> bool {
         let annotations = ingress.metadata.annotations.as_ref();
         let given = annotations.and_then(|all| all.get(&format!("{PREFIX}{}", key.entry().name)));
-        !self.0.contains_key(&key) && given.is_some_and(|text| !text.trim().is_empty())
+        !self.values.contains_key(&key) && given.is_some_and(|text| !text.trim().is_empty())
     }
 
     /// The annotations that it has.
     pub fn keys(&self) -> impl Iterator<Item = Key> {
-        self.0.keys().copied()
+        self.values.keys().copied()
     }
 
     /// The annotations that restrict who is served.
     pub fn guards(&self) -> impl Iterator<Item = Key> {
-        let keys = self.0.keys().copied();
+        let keys = self.values.keys().copied();
         keys.filter(|key| match self.snippet(*key) {
             Some(snippet) => snippet.guards(),
             None => key.entry().weight == Weight::Guard && self.is_on(*key),
@@ -131,7 +150,7 @@ impl Options {
     /// A guard that `other` lacks, or has with another value.
     pub fn guard_missing_in(&self, other: &Self) -> Option<Key> {
         self.guards()
-            .find(|key| self.0.get(key) != other.0.get(key))
+            .find(|key| self.values.get(key) != other.values.get(key))
     }
 
     /// Whether the host's clients are asked for certificates.
@@ -175,7 +194,7 @@ impl Options {
                 None => return Err((entry.weight, rule)),
             },
         };
-        self.0.insert(entry.key, parsed);
+        self.values.insert(entry.key, parsed);
         outcome
     }
 
@@ -193,7 +212,7 @@ impl Options {
             let parsed = syntax.parse(text, namespace);
             let parsed =
                 parsed.map_err(|rule| format!("a directive stands for {name}, which {rule}"))?;
-            self.0.entry(*key).or_insert(parsed);
+            self.values.entry(*key).or_insert(parsed);
         }
         Ok(())
     }
@@ -212,7 +231,7 @@ impl Options {
             let why = format!("needs the annotation {needed}");
             Some(Finding::new(stops, &key.field(), &why))
         };
-        self.0.keys().copied().filter_map(unmet).collect()
+        self.values.keys().copied().filter_map(unmet).collect()
     }
 
     fn contradictions(&self, ingress: &Ingress) -> Vec<Finding> {
@@ -222,6 +241,11 @@ impl Options {
             let unmet = self.guards().filter(|key| !GUARDS_OF_STREAMS.contains(key));
             let why = "with ssl-passthrough the proxy sees no request; remove one of the two";
             findings.extend(unmet.map(|key| Finding::new(true, &key.field(), why)));
+        }
+        let bypasses = [Key::SslPassthrough, Key::Canary].into_iter();
+        for key in bypasses.filter(|key| self.is_on(*key) && !self.middlewares.is_empty()) {
+            let why = "its requests would bypass router.middlewares; remove one of the two";
+            findings.push(Finding::new(true, &key.field(), why));
         }
         let rules = ingress.spec.as_ref().and_then(|spec| spec.rules.as_deref());
         let rules = rules.unwrap_or_default();

@@ -48,6 +48,8 @@ impl Path {
         }
         Ok(match kind {
             "Exact" => Self::Exact(text.to_owned()),
+            // Traefik matches by characters, and so guards `/admin.php` too.
+            "Prefix" if !options.middlewares().is_empty() => Self::text_prefix(text),
             "Prefix" if text != "/" => Self::Prefix(text.trim_end_matches('/').to_owned()),
             _ => Self::text_prefix(text),
         })

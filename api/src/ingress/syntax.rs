@@ -207,8 +207,8 @@ fn size(text: &str) -> Option<u64> {
     digits.parse::<u64>().ok()?.checked_mul(unit)
 }
 
-/// As a CIDR without host bits.
-fn network(text: &str) -> Option<String> {
+/// An address or a CIDR, as a CIDR without host bits.
+pub fn network(text: &str) -> Option<String> {
     let network = match text.split_once('/') {
         Some((address, prefix)) => {
             IpNetwork::new(address.parse().ok()?, prefix.parse().ok()?).ok()?

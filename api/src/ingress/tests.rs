@@ -90,7 +90,7 @@ fn only_a_missing_protection_stops_an_ingress() {
         ("nginx.org/websocket-services", "a", IGNORED),
         ("ingress.kubernetes.io/auth-type", "basic", STOPS),
         (
-            "traefik.ingress.kubernetes.io/router.middlewares",
+            "traefik.ingress.kubernetes.io/router.tls.options",
             "a",
             STOPS,
         ),

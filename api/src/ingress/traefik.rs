@@ -1,5 +1,9 @@
 //! The annotations of Traefik that are honoured.
 
+use std::collections::BTreeMap;
+
+/// The annotation of an Ingress that lists its Middlewares.
+pub const MIDDLEWARES: &str = "traefik.ingress.kubernetes.io/router.middlewares";
 const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
 const TLS: &str = "traefik.ingress.kubernetes.io/router.tls";
 /// The annotation of a Service that names its pods' protocol: `http`, `https` or `h2c`.
@@ -11,7 +15,7 @@ const SECURE: [&str; 3] = ["websecure", "web-secure", "https"];
 
 /// Whether Traefik would serve an Ingress with this annotation only over HTTPS.
 pub(super) fn demands_tls(annotation: &str, value: &str) -> bool {
-    let has = |names: &[&str]| entry_points(value).any(|one| names.contains(&one));
+    let has = |names: &[&str]| items(value).any(|one| names.contains(&one));
     match annotation {
         ENTRY_POINTS => has(&SECURE) && !has(&PLAIN),
         TLS => value.eq_ignore_ascii_case("true"),
@@ -19,12 +23,28 @@ pub(super) fn demands_tls(annotation: &str, value: &str) -> bool {
     }
 }
 
-/// Whether [`demands_tls`] tells all that the annotation means.
+pub(super) fn middlewares(annotations: &BTreeMap<String, String>) -> Vec<String> {
+    let listed = annotations
+        .get(MIDDLEWARES)
+        .into_iter()
+        .flat_map(|list| items(list));
+    listed
+        .filter(|name| !name.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Whether Traefik would serve the Ingress only at port 80.
+pub(super) fn is_plain_only(annotations: &BTreeMap<String, String>) -> bool {
+    let listed = annotations.get(ENTRY_POINTS);
+    listed.is_some_and(|list| items(list).all(|one| PLAIN.contains(&one)))
+}
+
+/// Whether the functions above tell all that the annotation means.
 pub(super) fn is_honoured(annotation: &str, value: &str) -> bool {
     match annotation {
-        ENTRY_POINTS => {
-            entry_points(value).all(|one| PLAIN.contains(&one) || SECURE.contains(&one))
-        }
+        MIDDLEWARES => true,
+        ENTRY_POINTS => items(value).all(|one| PLAIN.contains(&one) || SECURE.contains(&one)),
         TLS => ["true", "false"]
             .iter()
             .any(|one| one.eq_ignore_ascii_case(value)),
@@ -32,6 +52,6 @@ pub(super) fn is_honoured(annotation: &str, value: &str) -> bool {
     }
 }
 
-fn entry_points(value: &str) -> impl Iterator<Item = &str> {
+fn items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim)
 }

@@ -33,6 +33,13 @@ impl<'a> Changes<'a> {
         self.others("/registry/core/configmaps/")
     }
 
+    /// The Middlewares of Traefik that came, went or changed.
+    pub(crate) fn middlewares(self) -> impl Iterator<Item = ObjectName> + 'a {
+        let older = self.others("/registry/traefik.containo.us/middlewares/");
+        self.others("/registry/traefik.io/middlewares/")
+            .chain(older)
+    }
+
     fn others(self, prefix: &'static str) -> impl Iterator<Item = ObjectName> + 'a {
         let keys = self.now.others.since(&self.before.others);
         keys.filter_map(move |key| {

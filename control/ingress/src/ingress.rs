@@ -12,6 +12,7 @@ mod cost;
 mod extent;
 mod host;
 mod lookup;
+mod middlewares;
 mod profile;
 mod reading;
 mod routes;
@@ -199,6 +200,7 @@ impl Ingresses {
         let mut needs = Vec::from_iter(changes.services().cloned().map(Need::Service));
         needs.extend(draft.endpoints.changed.iter().cloned().map(Need::Service));
         needs.extend(changes.config_maps().map(Need::ConfigMap));
+        needs.extend(changes.middlewares().map(Need::Middleware));
         for name in secrets {
             needs.push(Need::Secret(name.clone()));
             if let Some(known) = self.certificates.get_mut(name) {

@@ -6,6 +6,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::Source;
 
+/// The groups of Traefik's Middlewares, the newer one first.
+pub(crate) const MIDDLEWARE_GROUPS: [&str; 2] = ["traefik.io", "traefik.containo.us"];
+pub(crate) const MIDDLEWARES: &str = "middlewares";
+
 const NETWORKING: &str = "networking.k8s.io";
 const GATEWAY: &str = "gateway.networking.k8s.io";
 
@@ -64,7 +68,9 @@ impl Source {
 
 /// Whether a change is of a kind that exists only for the proxies.
 pub fn is_for_proxies(change: &Change) -> bool {
+    let kind = &change.resource;
     Source::of(change).is_some()
+        || (kind.plural == MIDDLEWARES && MIDDLEWARE_GROUPS.contains(&kind.group.as_str()))
 }
 
 /// Whether a change can alter a plan or its [`Wiring`](crate::Wiring).

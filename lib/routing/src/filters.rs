@@ -29,6 +29,8 @@ pub struct Filters {
     pub collects_body: bool,
     /// Whether a request without `X-Request-ID` gets one.
     pub adds_request_id: bool,
+    /// Whether answers are compressed, whatever the settings say.
+    pub compresses: bool,
     pub(crate) keeps_path: bool,
     strict_transport_security: Option<HeaderValue>,
     substitutions: Vec<Substitution>,
@@ -80,6 +82,7 @@ impl Filters {
             collects_body: spec.collects_body,
             adds_request_id: spec.adds_request_id,
             keeps_path: spec.keeps_path,
+            compresses: spec.compresses,
             strict_transport_security: Some(security).filter(|value| !value.is_empty()),
             substitutions: substitutions.collect::<Result<_, _>>()?,
             path: path_change(rewrite.path.as_ref())?,
@@ -93,8 +96,8 @@ impl Filters {
         client: &Client,
         request: &Request<'_>,
     ) -> Option<(StatusCode, String)> {
-        if let Some(own) = self.substitution(request) {
-            return Some((own.status?, own.result(client, request)));
+        if let Some((status, url)) = self.substitute(client, request) {
+            return Some((status?, url));
         }
         let redirect = self.redirect.as_ref()?;
         Some((redirect.status, redirect.location(matched, client, request)))
@@ -128,8 +131,8 @@ impl Filters {
         client: &Client,
         request: &Request<'_>,
     ) -> Result<Option<String>, Refusal> {
-        let target = match (self.substitution(request), &self.path) {
-            (Some(own), _) => own.result(client, request),
+        let target = match (self.substitute(client, request), &self.path) {
+            (Some((_, target)), _) => target,
             (None, Some(change)) => changed_target(change, matched, client, request),
             (None, None) => return Ok(None),
         };
@@ -139,8 +142,14 @@ impl Filters {
         Ok(Some(target))
     }
 
-    fn substitution(&self, request: &Request<'_>) -> Option<&Substitution> {
-        self.substitutions.iter().find(|one| one.matches(request))
+    fn substitute(
+        &self,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Option<(Option<StatusCode>, String)> {
+        self.substitutions
+            .iter()
+            .find_map(|one| one.apply(client, request))
     }
 }
 

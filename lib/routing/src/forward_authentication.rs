@@ -127,6 +127,6 @@ fn compare(name: &HeaderName, other: &HeaderName) -> Ordering {
     compare_alike(name, other).then_with(|| name.cmp(other))
 }
 
-fn original_url(client: &Client, request: &Request<'_>) -> String {
+pub(crate) fn original_url(client: &Client, request: &Request<'_>) -> String {
     [client.scheme(), "://", request.authority, &request.target()].concat()
 }

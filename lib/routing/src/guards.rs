@@ -20,6 +20,10 @@ pub struct Guards {
     pub users: Option<Users>,
     /// The server that is asked about each request.
     pub forward: Option<ForwardAuthentication>,
+    /// Whether the pod gets the password of one of `users`.
+    pub passes_credentials: bool,
+    /// Whether the client gets every answer of `forward` that is not 2xx.
+    pub relays_refusals: bool,
     https_port: Option<u16>,
     allowed: Networks,
     denied: Networks,
@@ -58,6 +62,8 @@ impl Guards {
             body_bytes_max: (spec.body_bytes_max > 0).then_some(spec.body_bytes_max),
             users: users.transpose()?,
             forward: forward.transpose()?,
+            passes_credentials: spec.passes_credentials,
+            relays_refusals: spec.relays_refusals,
             https_port: unusable::port(spec.https_port)?,
             allowed: Networks::new(&spec.allowed_networks)?,
             denied: Networks::new(&spec.denied_networks)?,

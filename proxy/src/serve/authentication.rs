@@ -40,11 +40,15 @@ impl Asked<'_> {
     ) -> Result<(), OwnAnswer> {
         if let Some(users) = &guards.users {
             self.log_in(users, headers).await?;
-            // The password is for the proxy alone.
-            headers.remove(header::AUTHORIZATION);
+            if !guards.passes_credentials {
+                headers.remove(header::AUTHORIZATION);
+            }
         }
         match &guards.forward {
-            Some(server) => self.ask(server, headers, cookies).await,
+            Some(server) => {
+                self.ask(server, guards.relays_refusals, headers, cookies)
+                    .await
+            }
             None => Ok(()),
         }
     }
@@ -72,6 +76,7 @@ impl Asked<'_> {
     async fn ask(
         self,
         server: &ForwardAuthentication,
+        relays_refusals: bool,
         headers: &mut HeaderMap,
         cookies: &mut Vec<HeaderValue>,
     ) -> Result<(), OwnAnswer> {
@@ -93,7 +98,9 @@ impl Asked<'_> {
         let sign_in = (head.status == StatusCode::UNAUTHORIZED)
             .then(|| server.sign_in(self.found.matched(), self.client, &request))
             .flatten();
-        if sign_in.is_none() && matches!(head.status.as_u16(), 401 | 403) {
+        let status = head.status.as_u16();
+        if sign_in.is_none() && (matches!(status, 401 | 403) || (relays_refusals && status >= 300))
+        {
             // If the question was a HEAD, the length is that of a body that does not follow.
             head.headers.remove(header::CONTENT_LENGTH);
             return Err(OwnAnswer::Whole(Box::new(Response::from_parts(head, body))));

@@ -111,6 +111,7 @@ impl<'a> Exchange<'a> {
         let found = self.find(listener, site, &request)?;
         let route = found.route;
         if let Some(filters) = &route.filters {
+            self.accepts_gzip |= filters.compresses && compression::is_accepted(head);
             if filters.adds_request_id {
                 add_request_id(&mut head.headers);
             }
@@ -218,7 +219,7 @@ impl<'a> Exchange<'a> {
             filters.response_headers.apply(answer.headers_mut());
         }
         mem::take(&mut self.derived).apply(answer.headers_mut());
-        if self.table.settings().compresses {
+        if self.table.settings().compresses || self.filters().any(|all| all.compresses) {
             let compressors = &self.common().allowances.compressors;
             answer = compression::compress(compressors, answer, self.accepts_gzip);
         }

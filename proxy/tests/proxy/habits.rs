@@ -1,8 +1,8 @@
-//! The filters for applications that expect nginx before them.
+//! The filters for applications that expect nginx or Traefik before them.
 
 use bytes::Bytes;
 use fairlead_proto_proxy::{
-    Cors, Header, HeaderChanges, Match, Route, Substitution, r#match::Path,
+    Cors, ForwardAuthentication, Header, HeaderChanges, Match, Route, Substitution, r#match::Path,
 };
 use hyper::body::Frame;
 
@@ -143,6 +143,7 @@ async fn first_matching_substitution_rewrites_or_redirects() {
             template: template.into(),
             status,
             drops_query: status == 301,
+            is_for_url: false,
         }));
     }))
     .await;
@@ -181,5 +182,21 @@ async fn wildcard_of_an_origin_can_be_one_label() {
             answer.header("access-control-allow-origin") == origin,
             is_allowed
         );
+    }
+}
+
+#[tokio::test]
+async fn authentication_servers_redirect_reaches_the_client_only_if_asked() {
+    for (relays_refusals, status) in [(true, 302), (false, 500)] {
+        let mut route = route("web");
+        let guards = route.guards.get_or_insert_default();
+        guards.relays_refusals = relays_refusals;
+        guards.forward = Some(ForwardAuthentication {
+            upstream: "web".into(),
+            path: "/status/302".into(),
+            ..ForwardAuthentication::default()
+        });
+        let (_pod, proxy) = serving(route).await;
+        assert_eq!(proxy.get("/").await.status, status);
     }
 }

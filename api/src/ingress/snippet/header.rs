@@ -70,6 +70,21 @@ pub struct HeaderEdit {
 
 impl HeaderEdit {
     pub(super) fn new(name: &str, value: &str, replaces: bool) -> Result<Self, String> {
+        Self::check(name, value)?;
+        let (name, value) = (
+            name.to_ascii_lowercase(),
+            variables::respell(value.trim(), Use::Header)?,
+        );
+        Ok(Self {
+            name,
+            value,
+            replaces,
+        })
+    }
+
+    /// # Errors
+    /// Why a route cannot give a header this value.
+    pub fn check(name: &str, value: &str) -> Result<(), String> {
         if !is_token(name) || name.contains(['*', '$']) || name.starts_with('-') {
             return Err(format!(
                 "{} must be a header's name, and no option or pattern",
@@ -85,12 +100,7 @@ impl HeaderEdit {
         if value.contains(char::is_control) {
             return Err("must have a value of one line".to_owned());
         }
-        let value = variables::respell(value.trim(), Use::Header)?;
-        Ok(Self {
-            name,
-            value,
-            replaces,
-        })
+        Ok(())
     }
 
     /// For the pod. `None` if it gets that value anyway.

@@ -1,6 +1,8 @@
 //! Follows an Ingress's references, within the bounds of its namespace and its VPC. It notes each object that it
 //! looks for, whether that exists or not.
 
+mod middleware;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
@@ -29,6 +31,7 @@ pub(super) type Certificates = HashMap<ObjectName, Result<Arc<Item>, String>>;
 pub(super) enum Need {
     Service(ObjectName),
     ConfigMap(ObjectName),
+    Middleware(ObjectName),
     /// The data of a Secret.
     Secret(ObjectName),
     /// Only whether a Secret is a usable certificate.

@@ -19,7 +19,7 @@ use super::{
     claims::Tenure,
     class, cost,
     lookup::{Lookup, Need},
-    screen, snippets, template,
+    middlewares, screen, snippets, template,
 };
 use crate::{
     EntranceName, Notice, Wish,
@@ -57,6 +57,8 @@ pub(super) struct Reading {
     pub(super) hosts: BTreeMap<String, HostRequest>,
     pub(super) clients: Option<ClientAuthentication>,
     pub(super) template: Route,
+    /// The prefixes that its Middlewares strip.
+    pub(super) stripped: Vec<String>,
     /// What its rules repeat, in all.
     pub(super) copied_bytes: usize,
     pub(super) speech: Speech,
@@ -103,6 +105,8 @@ pub(super) enum Rank {
     Aliased,
     /// It follows from `spec.defaultBackend` or an annotation.
     Implied,
+    /// It is only for plain HTTP.
+    Plain,
     /// It never wins, but takes a share from the winner.
     Canary,
 }
@@ -276,10 +280,14 @@ impl Reading {
     fn read_rules(&mut self, spec: &IngressSpec, lookup: &mut Lookup<'_>) {
         let (written, implied) = if self.is_canary() {
             (Rank::Canary, Rank::Canary)
+        } else if self.options.is_plain_only() {
+            (Rank::Plain, Rank::Plain)
         } else {
             (Rank::Written, Rank::Implied)
         };
-        let is_protected = self.is_refused || self.options.guards().next().is_some();
+        let is_protected = self.is_refused
+            || self.options.guards().next().is_some()
+            || !self.options.middlewares().is_empty();
         for (at, rule) in spec.rules.iter().flatten().enumerate() {
             let mut rules = Vec::new();
             for (index, given) in rule.http.iter().flat_map(|http| &http.paths).enumerate() {
@@ -455,6 +463,8 @@ impl Reading {
             return Err(finding);
         }
         self.template = template::route(options, lookup)?;
+        self.stripped =
+            middlewares::apply(name, options, &mut self.template, lookup, &mut self.part)?;
         self.speech = template::speech(name, options, lookup, &mut self.part)?;
         let rewrite = options.text(Key::RewriteTarget).map_or(0, str::len);
         let shared = self.template.encoded_len()

@@ -163,7 +163,7 @@ impl Compilation<'_> {
         if host.terms.insists_on_tls().is_none() || is_challenge(rule) {
             attachments.push(self.name.attachment(HTTP));
         }
-        if host.terms.passthrough.is_none() {
+        if host.terms.passthrough.is_none() && !reading.options.is_plain_only() {
             attachments.push(self.name.attachment(HTTPS));
         }
         if attachments.is_empty() {
@@ -256,8 +256,13 @@ impl Compilation<'_> {
     fn forwarding(&self, rule: &Rule) -> Route {
         let (options, mut route) = (&self.reading.options, self.reading.template.clone());
         let guards = route.guards.get_or_insert_default();
-        guards.https_port = self.https_port(rule);
-        guards.forward.clone_from(&self.request.forward);
+        if guards.https_port == 0 || is_challenge(rule) {
+            guards.https_port = self.https_port(rule);
+        }
+        guards.forward = guards
+            .forward
+            .take()
+            .or_else(|| self.request.forward.clone());
         let target = options
             .text(Key::RewriteTarget)
             .filter(|_| rule.is_rewritten);
@@ -268,21 +273,27 @@ impl Compilation<'_> {
             }),
         };
         let filters = route.filters.get_or_insert_default();
-        filters.rewrite = Some(rewrite).filter(|rewrite| *rewrite != Rewrite::default());
+        if rewrite != Rewrite::default() {
+            filters.rewrite = Some(rewrite);
+        }
+        if let Some(prefix) =
+            (self.reading.stripped.iter()).find(|one| rule.path.text().starts_with(*one))
+        {
+            let for_pod = filters.request_headers.get_or_insert_default();
+            for_pod
+                .set
+                .insert(0, snippets::header("x-forwarded-prefix", prefix));
+        }
         let mut all = self.host.snippets(&self.name.host, self.reading);
         all.extend(options.snippet(Key::ConfigurationSnippet).map(|own| &**own));
         snippets::apply(&all, filters);
         // An issuer cannot log in. A rewrite could lead it, and everybody else, to another path.
         if is_challenge(rule) && target.is_none() {
-            (guards.basic, guards.forward) = (None, None);
+            guards.basic = None;
             filters.substitutions.clear();
-            let vouched = options.list(Key::AuthResponseHeaders).unwrap_or_default();
-            for name in vouched {
-                filters
-                    .request_headers
-                    .get_or_insert_default()
-                    .remove
-                    .push(name.clone());
+            if let Some(server) = guards.forward.take() {
+                let for_pod = filters.request_headers.get_or_insert_default();
+                for_pod.remove.extend(server.response_headers);
             }
         }
         if self.reading.imitates_nginx {
@@ -301,7 +312,10 @@ impl Compilation<'_> {
         let namespaces = [&terms.owner, &self.reading.name().namespace];
         let has_tls = self.request.certificates.is_some()
             || (terms.certificates.iter()).any(|(one, _)| namespaces.contains(&&one.namespace));
-        let by_default = has_tls && !self.name.host.is_empty() && !options.is_off(Key::SslRedirect);
+        let by_default = has_tls
+            && !options.is_plain_only()
+            && !self.name.host.is_empty()
+            && !options.is_off(Key::SslRedirect);
         if (by_default || options.is_on(Key::ForceSslRedirect)) && !is_challenge(rule) {
             HTTPS.into()
         } else {

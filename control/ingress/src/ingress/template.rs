@@ -93,14 +93,29 @@ pub(super) fn forward(
         return Ok(None);
     };
     let url = Url::parse(url).map_err(stop(Key::AuthUrl))?;
-    let server = url.host.as_deref().unwrap_or(host);
-    if server.is_empty() || server.starts_with('*') {
+    let host = url.host.clone().unwrap_or_else(|| host.to_owned());
+    if host.is_empty() || host.starts_with('*') {
         let why = "$host needs a host without a wildcard in every rule";
         return Err(Finding::new(true, &Key::AuthUrl.field(), why));
     }
+    Ok(Some(ForwardAuthentication {
+        method: text(options, Key::AuthMethod).to_ascii_uppercase(),
+        response_headers: list(options, Key::AuthResponseHeaders, ""),
+        sign_in: text(options, Key::AuthSignin),
+        ..server(ingress, url, &host, lookup, part).map_err(stop(Key::AuthUrl))?
+    }))
+}
+
+/// The plain question to `url`, at `host`. Its upstream goes into `part`.
+pub(super) fn server(
+    ingress: &ObjectName,
+    url: Url,
+    host: &str,
+    lookup: &mut Lookup<'_>,
+    part: &mut Part,
+) -> Result<ForwardAuthentication, String> {
     let port = url.port.unwrap_or(if url.is_tls { HTTPS } else { HTTP });
-    let backend = lookup.server(server, port.into());
-    let backend = backend.map_err(stop(Key::AuthUrl))?;
+    let backend = lookup.server(host, port.into())?;
     let speech = Speech {
         http2: false,
         is_open: false,
@@ -111,14 +126,19 @@ pub(super) fn forward(
         name: format!("Ingress/{ingress}/auth"),
     };
     let port = url.port.map(|port| format!(":{port}")).unwrap_or_default();
-    Ok(Some(ForwardAuthentication {
+    Ok(ForwardAuthentication {
         upstream: backend.add_to(part, &speech),
-        host: bracketed(server) + &port,
+        host: bracketed(host) + &port,
         path: url.path,
-        method: text(options, Key::AuthMethod).to_ascii_uppercase(),
-        response_headers: list(options, Key::AuthResponseHeaders, ""),
-        sign_in: text(options, Key::AuthSignin),
-    }))
+        ..ForwardAuthentication::default()
+    })
+}
+
+/// The lines of a file of htpasswd that name a user.
+pub(super) fn users_in(file: &str) -> Vec<String> {
+    let lines = file.lines().map(str::trim);
+    let lines = lines.filter(|line| !line.starts_with('#') && line.contains(':'));
+    lines.map(str::to_owned).collect()
 }
 
 /// The demands on clients' certificates, and what stops the Ingress. An unusable `ca.crl` gives both, because the host's
@@ -164,10 +184,7 @@ fn basic(
         let lines = entries.map(|(user, hash)| format!("{user}:{}", hash.trim()));
         lines.collect()
     } else {
-        let file = secret::text(lookup.cache, &secret, "auth")?;
-        let lines = file.lines().map(str::trim);
-        let lines = lines.filter(|line| !line.starts_with('#') && line.contains(':'));
-        lines.map(str::to_owned).collect()
+        users_in(&secret::text(lookup.cache, &secret, "auth")?)
     };
     if users.is_empty() {
         return Err(format!("Secret {secret} has no users; use htpasswd -B"));

@@ -182,6 +182,7 @@ pub(super) fn filters(items: &Items<'_>, spec: Option<&proto::Filters>) -> Vec<S
         lines.add(format!("{verb} the paths {pattern} to {template}"));
     }
     for (is_on, what) in [
+        (spec.compresses, "compresses text"),
         (spec.keeps_path, "passes the path on as it was sent"),
         (spec.collects_body, "collects a body of unknown length"),
         (spec.adds_request_id, "gives the request an X-Request-ID"),

@@ -7,7 +7,7 @@ use super::{separation::make_tenant, *};
 
 const OTHERS: &str = "198.51.100.0/24";
 
-fn annotate(world: &mut World, name: &str, annotations: &Value) {
+pub(super) fn annotate(world: &mut World, name: &str, annotations: &Value) {
     let mut ingress = json!(**world.cache.ingresses.get(&named(name)).unwrap());
     ingress["metadata"]["annotations"] = annotations.clone();
     put(&mut world.cache.ingresses, name, ingress);

@@ -6,7 +6,7 @@ use super::*;
 
 const URL: &str = "http://shop.example/";
 
-fn separate(world: &mut World, separation: &str) {
+pub(super) fn separate(world: &mut World, separation: &str) {
     let namespace = json!({"metadata": {"labels": {tenancy::SEPARATION: separation}}});
     put(&mut world.cache.namespaces, "kube-system", namespace);
 }

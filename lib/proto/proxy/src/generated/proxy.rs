@@ -366,6 +366,12 @@ pub struct Guards {
     pub basic: ::core::option::Option<BasicAuthentication>,
     #[prost(message, optional, tag = "7")]
     pub forward: ::core::option::Option<ForwardAuthentication>,
+    /// Whether the pod gets the `Authorization` header that `basic` has checked.
+    #[prost(bool, tag = "8")]
+    pub passes_credentials: bool,
+    /// Whether the client gets every answer of `forward` that is not 2xx, such as a redirect.
+    #[prost(bool, tag = "9")]
+    pub relays_refusals: bool,
 }
 /// For each client address, on each proxy. The routes of one origin share their counts.
 #[allow(clippy::all)]
@@ -451,6 +457,9 @@ pub struct Filters {
     /// The `Strict-Transport-Security` of answers over HTTPS.
     #[prost(string, tag = "11")]
     pub strict_transport_security: ::prost::alloc::string::String,
+    /// As `Settings.compresses`, for this route.
+    #[prost(bool, tag = "12")]
+    pub compresses: bool,
 }
 /// A rewrite or a redirect for only some paths.
 #[allow(clippy::all)]
@@ -467,6 +476,10 @@ pub struct Substitution {
     pub status: u32,
     #[prost(bool, tag = "4")]
     pub drops_query: bool,
+    /// Whether `pattern` and `template` are for the whole URL with its query. It then redirects only to another URL, and
+    /// for any method but GET with the status that keeps the method.
+    #[prost(bool, tag = "5")]
+    pub is_for_url: bool,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]

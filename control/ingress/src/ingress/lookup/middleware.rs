@@ -1,0 +1,103 @@
+//! Finds Traefik's Middlewares. They are custom objects, which exist if the cluster has Traefik's definitions.
+
+use fairlead_objects::ObjectName;
+use fairlead_store::Key;
+
+use super::{Lookup, Need};
+use crate::{
+    reference_grant,
+    source::{MIDDLEWARE_GROUPS, MIDDLEWARES},
+};
+
+impl<'a> Lookup<'a> {
+    /// The Middleware that Traefik calls `NAMESPACE-NAME@kubernetescrd`. Both parts may have hyphens.
+    pub(in crate::ingress) fn middleware_named(
+        &mut self,
+        given: &str,
+    ) -> Result<ObjectName, String> {
+        if self.is_tenants() {
+            return Err(
+                "a tenant's Ingress can have no Middleware; use annotations or an HTTPRoute"
+                    .to_owned(),
+            );
+        }
+        let joined = given.strip_suffix("@kubernetescrd");
+        let joined = joined.ok_or_else(|| {
+            format!("{given:?} must name a Middleware as NAMESPACE-NAME@kubernetescrd")
+        })?;
+        let hyphens = joined.match_indices('-').take_while(|(at, _)| *at < 64);
+        let mut found = Vec::from_iter(
+            hyphens.map(|(at, _)| ObjectName::new(&joined[..at], &joined[at + 1..])),
+        );
+        found.retain(|name| self.stored_middleware(name).is_some());
+        match (
+            found.iter().find(|name| name.namespace == self.namespace),
+            &found[..],
+        ) {
+            (Some(name), _) | (None, [name]) => Ok(name.clone()),
+            (None, []) => Err(format!(
+                "no Middleware has the namespace and the name {joined:?}"
+            )),
+            (None, [one, other, ..]) => Err(format!(
+                "{joined:?} can mean the Middlewares {one} and {other}; rename one"
+            )),
+        }
+    }
+
+    /// The JSON of a Middleware. If its namespace is apart, that must consent, because its Secrets and servers come with it.
+    pub(in crate::ingress) fn middleware(&mut self, name: &ObjectName) -> Result<&'a [u8], String> {
+        let json = self.stored_middleware(name);
+        let json = json.ok_or_else(|| format!("Middleware {name} does not exist"))?;
+        if self.vpc_of(&name.namespace) != self.vpc_of(self.namespace) {
+            return Err(format!("Middleware {name} is in another VPC"));
+        }
+        if self.rights.are_apart(self.namespace, &name.namespace) {
+            self.needs.insert(Need::Grants(name.namespace.clone()));
+            let from = (("networking.k8s.io", "Ingress"), self.namespace);
+            if !reference_grant::permits(
+                self.cache,
+                from,
+                ((MIDDLEWARE_GROUPS[0], "Middleware"), name),
+            ) {
+                return Err(format!(
+                    "Middleware {name} is in another namespace; add a ReferenceGrant there from the kind Ingress in the \
+                     namespace {}, to the kind Middleware of the group traefik.io",
+                    self.namespace
+                ));
+            }
+        }
+        Ok(json)
+    }
+
+    /// Follows the references of a Middleware, which are those of its own namespace.
+    pub(in crate::ingress) fn within<T>(
+        &mut self,
+        namespace: &str,
+        work: impl FnOnce(&mut Lookup<'_>) -> T,
+    ) -> T {
+        let mut inner = Lookup::new(self.cache, self.rights, namespace, self.certificates);
+        let result = work(&mut inner);
+        self.needs.append(&mut inner.needs);
+        result
+    }
+
+    /// Completes `NAME.NAMESPACE` if that is a Service of this namespace, as the search list of Traefik's pod does.
+    pub(in crate::ingress) fn in_full(&self, host: &str) -> String {
+        let is_own = host
+            .split_once('.')
+            .is_some_and(|(_, rest)| rest == self.namespace);
+        [host, if is_own { ".svc" } else { "" }].concat()
+    }
+
+    /// A tenant's never counts, so that none can pose as another namespace's by its hyphens.
+    fn stored_middleware(&mut self, name: &ObjectName) -> Option<&'a [u8]> {
+        self.needs.insert(Need::Middleware(name.clone()));
+        let key = |group| Key::object(group, MIDDLEWARES, Some(&name.namespace), &name.name);
+        let found = MIDDLEWARE_GROUPS
+            .iter()
+            .find_map(|group| self.cache.others.get(&key(group)));
+        found
+            .map(|json| &json[..])
+            .filter(|_| !self.rights.is_tenant(&name.namespace))
+    }
+}

@@ -1,0 +1,173 @@
+//! Traefik's Middlewares.
+
+use fairlead_api::ingress::MIDDLEWARES;
+use fairlead_store::Key;
+
+use super::{
+    moving_in::annotate,
+    separation::{make_tenant, separate},
+    *,
+};
+
+const URL: &str = "http://shop.example/";
+
+fn middleware(world: &mut World, name: &str, spec: &Value) {
+    let name = named(name);
+    let key = Key::object("traefik.io", "middlewares", name.namespace(), &name.name);
+    let json = Serialized(json!({"spec": spec}).to_string().into());
+    world.cache.others.set(&key, Some(Arc::new(json)));
+}
+
+/// The Ingress `shop/a` for `path`, with the Middlewares `shop/m-0` and so on.
+fn behind(path: &str, specs: &[Value]) -> World {
+    let mut world = World::new();
+    world.ingress("shop/a", json!({}), prefix(path, "web"));
+    let names = Vec::from_iter((0..specs.len()).map(|at| format!("shop-m-{at}@kubernetescrd")));
+    annotate(
+        &mut world,
+        "shop/a",
+        &json!({MIDDLEWARES: names.join(",\n")}),
+    );
+    assert!(world.message("shop/a").contains("no Middleware has"));
+    for (at, spec) in specs.iter().enumerate() {
+        middleware(&mut world, &format!("shop/m-{at}"), spec);
+    }
+    world
+}
+
+fn only(range: &str) -> Value {
+    json!({"ipAllowList": {"sourceRange": [range]}})
+}
+
+#[test]
+#[rustfmt::skip]
+fn middleware_rewrites_redirects_or_refuses() {
+    for (spec, expected) in [
+        (json!({"stripPrefix": {"prefixes": ["/other", "/app"]}}), "shop/web 1 /a?q"),
+        (json!({"stripPrefix": {"prefixes": ["/app/a"]}}), "shop/web 1 /?q"),
+        (json!({"addPrefix": {"prefix": "/v2"}}), "shop/web 1 /v2/app/a?q"),
+        (json!({"replacePath": {"path": "/b"}}), "shop/web 1 /b?q"),
+        (json!({"replacePathRegex": {"regex": "p(p)/", "replacement": "${1}i/$2"}}), "shop/web 1 /api/a?q"),
+        (json!({"redirectScheme": {"scheme": "https", "permanent": true}}), "308"),
+        (json!({"redirectRegex": {"regex": "^http://shop(.*)q$", "replacement": "https://b$1", "permanent": true}}), "301"),
+        (json!({"redirectRegex": {"regex": r"^http://(www\.)?", "replacement": "http://"}}), "shop/web 1 /app/a?q"),
+        (only("192.0.2.0/24"), "shop/web 1 /app/a?q"),
+        (json!({"ipWhiteList": {"sourceRange": ["10.0.0.1"]}}), "403"),
+    ] {
+        let seen = behind("/app", std::slice::from_ref(&spec)).ask("http://shop.example/app/a?q", &[]);
+        assert_eq!(seen, expected, "{spec}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn what_is_not_honoured_stops_the_ingress_and_is_named() {
+    let login = json!({"forwardAuth": {"address": "http://api.shop/check"}});
+    for (specs, expected) in [
+        (vec![json!({"plugin": {"geoblock": {}}})], "spec.plugin"),
+        (vec![json!({"ipAllowList": {"sourceRange": ["::1"], "ipStrategy": {"depth": 2}}})], "ipStrategy"),
+        (vec![json!({"ipAllowList": {"sourceRange": []}})], "sourceRange"),
+        (vec![json!({"headers": {"allowedHosts": ["a"]}})], "allowedHosts"),
+        (vec![json!({"basicAuth": {"secret": "absent"}})], "Secret shop/absent"),
+        (vec![json!({"forwardAuth": {"address": "http://login.example"}})], "externalHosts"),
+        (vec![json!({"chain": {"middlewares": [{"name": "m-0"}]}})], "itself"),
+        (vec![only("::1"), only("::2")], "only one list"),
+        (vec![json!({"addPrefix": {"prefix": "/a"}}), login.clone()], "change of the path"),
+        (vec![json!({"headers": {"customRequestHeaders": {"X-Group": "a"}}}), login], "put it first"),
+    ] {
+        let mut world = behind("/", &specs);
+        world.expect(&[(URL, "503")]);
+        let message = world.message("shop/a");
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn chain_gives_its_guards_and_headers_to_the_route() {
+    let mut world = behind(
+        "/app",
+        &[
+            json!({"chain": {"middlewares": [{"name": "login"}, {"name": "users"}]}}),
+            json!({"headers": {"customFrameOptionsValue": "SAMEORIGIN", "stsSeconds": 60, "stsPreload": true}}),
+            json!({"headers": {"frameDeny": true, "customResponseHeaders": {"Server": ""}}}),
+            json!({"rateLimit": {"average": 10, "burst": 25, "period": "1m"}}),
+            json!({"stripPrefix": {"prefixes": ["/app"]}}),
+        ],
+    );
+    middleware(
+        &mut world,
+        "shop/login",
+        &json!({"forwardAuth": {"address": "http://api.shop/check", "trustForwardHeader": true}}),
+    );
+    middleware(
+        &mut world,
+        "shop/users",
+        &json!({"basicAuth": {"secret": "users"}}),
+    );
+    world.secret("shop/users", &[("any", "ann:{SHA}a=\r\n")]);
+    let route = world.route("shop/a");
+    let (guards, filters) = (route.guards.unwrap(), route.filters.unwrap());
+    assert!(guards.relays_refusals && guards.passes_credentials);
+    assert_eq!(guards.forward.unwrap().path, "/check");
+    assert_eq!(guards.basic.unwrap().users, ["ann:{SHA}a="]);
+    let limit = guards.rate_limit.unwrap();
+    assert_eq!((limit.per_minute, limit.burst_multiplier), (10, 3));
+    assert_eq!(filters.strict_transport_security, "max-age=60; preload");
+    let for_answers = filters.response_headers.unwrap();
+    assert_eq!(
+        Vec::from_iter(for_answers.set.iter().map(|one| &one.value)),
+        ["SAMEORIGIN"]
+    );
+    assert_eq!(for_answers.remove, ["server"]);
+    assert_eq!(filters.request_headers.unwrap().set[0].value, "/app");
+}
+
+#[test]
+fn guard_covers_what_it_covers_in_traefik() {
+    let mut world = behind("/admin", &[json!({"redirectScheme": {"scheme": "https"}})]);
+    let at = |entry_point: &str, name: &str| json!({"traefik.ingress.kubernetes.io/router.entrypoints": entry_point, MIDDLEWARES: format!("shop-{name}@kubernetescrd")});
+    // The older Ingress only redirects, and must not serve HTTPS in place of the guarded one.
+    annotate(&mut world, "shop/a", &at("web", "m-0"));
+    world.expect(&[("https://shop.example/admin", "404")]);
+    middleware(&mut world, "shop/office", &only("10.0.0.0/8"));
+    world.ingress("shop/b", json!({}), prefix("/admin", "web"));
+    annotate(&mut world, "shop/b", &at("websecure", "office"));
+    world.ingress("shop/open", json!({}), prefix("/", "web"));
+    world.expect(&[
+        ("http://shop.example/admin", "308"),
+        ("https://shop.example/admin", "403"),
+        ("https://shop.example/admin.php", "403"),
+    ]);
+}
+
+#[test]
+fn other_namespace_must_consent_once_it_is_apart() {
+    let mut world = World::new();
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    annotate(
+        &mut world,
+        "shop/a",
+        &json!({MIDDLEWARES: "kube-system-office@kubernetescrd"}),
+    );
+    middleware(&mut world, "kube-system/office", &only("10.0.0.0/8"));
+    world.expect(&[(URL, "403")]);
+    middleware(&mut world, "kube/system-office", &only("0.0.0.0/0"));
+    world.expect(&[(URL, "503")]);
+    make_tenant(&mut world, "kube", "");
+    world.expect(&[(URL, "403")]);
+
+    separate(&mut world, "strict");
+    assert!(world.message("shop/a").contains("ReferenceGrant"));
+    let spec = json!({
+        "from": [{"group": "networking.k8s.io", "kind": "Ingress", "namespace": "shop"}],
+        "to": [{"group": "traefik.io", "kind": "Middleware"}],
+    });
+    put(
+        &mut world.cache.reference_grants,
+        "kube-system/shop",
+        json!({"spec": spec}),
+    );
+    world.expect(&[(URL, "403")]);
+    make_tenant(&mut world, "shop", HOST);
+    world.expect(&[(URL, "503")]);
+}
