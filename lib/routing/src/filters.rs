@@ -104,13 +104,16 @@ impl Filters {
     }
 
     /// The answer's headers that depend on the request.
+    ///
+    /// # Errors
+    /// Their values are too long.
     pub fn derive_for_answer(
         &self,
         matched: Matched<'_>,
         client: &Client,
         request: &Request<'_>,
-    ) -> Derived {
-        let mut derived = self.response_headers.derive(matched, client, request);
+    ) -> Result<Derived, Refusal> {
+        let mut derived = self.response_headers.derive(matched, client, request)?;
         if let Some(value) = self
             .strict_transport_security
             .as_ref()
@@ -118,7 +121,7 @@ impl Filters {
         {
             derived.push(header::STRICT_TRANSPORT_SECURITY, value.clone());
         }
-        derived
+        Ok(derived)
     }
 
     /// The new path with the query, if the filters rewrite it.

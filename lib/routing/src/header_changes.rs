@@ -4,11 +4,15 @@ use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::{
-    Client, Matched, Request,
+    Client, Matched, Refusal, Request,
     peer::{is_like, remove_where},
     template,
     unusable::{self, Unusable},
 };
+
+/// For the derived values of one request, and again of its answer. Templates can repeat a long header, and the proxy's
+/// estimate of a request's memory does not know of those copies.
+const DERIVED_BYTES_MAX: usize = 32 << 10;
 
 /// Sets, then adds, then removes header fields.
 #[derive(Default)]
@@ -79,11 +83,26 @@ impl HeaderChanges {
     }
 
     /// The changes that follow those of [`apply`](Self::apply).
-    pub fn derive(&self, matched: Matched<'_>, client: &Client, request: &Request<'_>) -> Derived {
-        Derived(Vec::from_iter(self.templates.iter().map(|(name, text)| {
-            let value = HeaderValue::try_from(template::expand(text, matched, client, request));
-            (name.clone(), value.unwrap_or(HeaderValue::from_static("")))
-        })))
+    ///
+    /// # Errors
+    /// The values are too long.
+    pub fn derive(
+        &self,
+        matched: Matched<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Result<Derived, Refusal> {
+        let (mut derived, mut bytes) = (Derived::default(), 0);
+        for (name, text) in &self.templates {
+            let value = template::expand(text, matched, client, request);
+            bytes += value.len();
+            if bytes > DERIVED_BYTES_MAX {
+                return Err(Refusal::LongHeaders);
+            }
+            let value = HeaderValue::try_from(value).unwrap_or(HeaderValue::from_static(""));
+            derived.push(name.clone(), value);
+        }
+        Ok(derived)
     }
 }
 

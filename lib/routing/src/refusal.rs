@@ -17,6 +17,11 @@ pub enum Refusal {
     /// The path is too long to be matched.
     #[error("the path is longer than 8 KiB")]
     LongPath,
+    /// The route's templates would make too much of it.
+    #[error(
+        "the headers that this route derives from the request would exceed 32 KiB; shorten its path, query or headers"
+    )]
+    LongHeaders,
     /// A tenant's routes need too long to match it.
     #[error(
         "this host's routes need too long for this request; shorten its path, query or headers"
@@ -38,6 +43,7 @@ impl Refusal {
                 StatusCode::BAD_REQUEST
             }
             Self::LongPath => StatusCode::URI_TOO_LONG,
+            Self::LongHeaders => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::NoRoute => StatusCode::NOT_FOUND,
         }

@@ -116,7 +116,7 @@ impl<'a> Exchange<'a> {
                 add_request_id(&mut head.headers);
             }
             let request = location.request(&head.method, &head.headers);
-            self.derived = filters.derive_for_answer(found.matched(), &client, &request);
+            self.derived = filters.derive_for_answer(found.matched(), &client, &request)?;
         }
 
         let request = location.request(&head.method, &head.headers);
@@ -152,6 +152,7 @@ impl<'a> Exchange<'a> {
             all.request_headers
                 .derive(found.matched(), &client, &request)
         });
+        let derived = derived.transpose()?;
         let path = (self.table).path_for_pod((listener, site), route, &request, head.uri.path());
         let respelled = (path != head.uri.path()).then(|| request.target());
         if let Some(uri) = self.new_uri(found, &client, &request, respelled)? {

@@ -101,6 +101,22 @@ async fn path_stays_as_sent_unless_it_could_pass_a_guard() {
 }
 
 #[tokio::test]
+async fn templates_cannot_multiply_a_long_header() {
+    let fourfold = || templates(&[("a", "$http_x$http_x"), ("b", "$http_x$http_x")]);
+    for route in [
+        filtered(|filters| filters.request_headers = fourfold()),
+        filtered(|filters| filters.response_headers = fourfold()),
+    ] {
+        let (_pod, proxy) = serving(route).await;
+        for (length, status) in [(1000, 200), (8193, 431)] {
+            let value = "x".repeat(length);
+            let asked = request("GET", "/", &[("x", value.as_str())], full(""));
+            assert_eq!(proxy.http1().await.send(asked).await.status, status);
+        }
+    }
+}
+
+#[tokio::test]
 async fn headers_follow_from_the_request_and_cannot_be_forged() {
     let (_pod, proxy) = serving(filtered(|filters| {
         filters.adds_request_id = true;
