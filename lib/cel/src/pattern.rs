@@ -128,7 +128,7 @@ fn repeats_at_most(tree: &Hir, copies_max: u32) -> bool {
 
 /// Rewrites what RE2 reads differently: its `\d`, `\s`, `\w` and `\b` know only ASCII, it has
 /// `\Q…\E`, its classes neither nest nor have operators, and a stray brace is a literal.
-fn translate(source: &str) -> String {
+pub(crate) fn translate(source: &str) -> String {
     let mut out = String::with_capacity(source.len());
     let mut rest = source;
     let mut class = None;

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use crate::pattern::{AUTOMATON_BYTES_MAX, Pattern};
+use crate::pattern::{AUTOMATON_BYTES_MAX, Pattern, translate};
 
 /// The memory of all of them.
 const BYTES_MAX: usize = 32 << 20;
@@ -60,7 +60,7 @@ impl Patterns {
 
 impl Compiled {
     fn charge(&mut self, source: &str) -> Result<Pattern, String> {
-        let classes = folded_classes(source);
+        let classes = folded_classes(&translate(source));
         if self.folded_classes + classes > FOLDED_CLASSES_MAX {
             return Err(format!(
                 "the regular expressions of this object that ignore case have more than {FOLDED_CLASSES_MAX} classes together: remove the flag i"
@@ -107,6 +107,7 @@ mod tests {
             ("(?s)a?i", true),
             ("(?si)", false),
             ("(?i:a)", false),
+            (r"(?\Qi\E)", false),
         ] {
             let compiled = patterns.compile(&format!("{start}{classes}"));
             assert_eq!(compiled.is_ok(), is_valid, "{start}");
