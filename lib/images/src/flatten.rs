@@ -18,7 +18,12 @@ use fairlead_files::remove_tree_if_any;
 use crate::copy_sparse;
 
 /// Makes `target` from `layers`, the lowest first. It appears only when it is complete.
-pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
+/// `is_cancelled` is asked before each file.
+pub(crate) fn flatten(
+    layers: &[PathBuf],
+    target: &Path,
+    is_cancelled: &dyn Fn() -> bool,
+) -> io::Result<()> {
     let partial = target.with_added_extension("partial");
     remove_tree_if_any(&partial)?;
     fs::create_dir_all(&partial)?;
@@ -26,13 +31,18 @@ pub(crate) fn flatten(layers: &[PathBuf], target: &Path) -> io::Result<()> {
     remove_tree_if_any(&notes)?;
     for layer in layers {
         fs::create_dir(&notes)?;
-        apply_layer(layer, &partial, &notes)?;
+        apply_layer(layer, &partial, &notes, is_cancelled)?;
         remove_tree_if_any(&notes)?;
     }
     fs::rename(partial, target)
 }
 
-fn apply_layer(layer: &Path, target: &Path, notes: &Path) -> io::Result<()> {
+fn apply_layer(
+    layer: &Path,
+    target: &Path,
+    notes: &Path,
+    is_cancelled: &dyn Fn() -> bool,
+) -> io::Result<()> {
     // The directories that are still to be walked, each followed by a zero byte. The layer's root has an empty path.
     let queue = notes.join("directories");
     let mut pending = File::create_new(&queue)?;
@@ -42,6 +52,9 @@ fn apply_layer(layer: &Path, target: &Path, notes: &Path) -> io::Result<()> {
         let from = layer.join(&directory);
         copy_attributes(&fs::metadata(&from)?, &target.join(&directory))?;
         for entry in fs::read_dir(&from)? {
+            if is_cancelled() {
+                return Err(io::Error::other("the copy was cancelled"));
+            }
             let path = directory.join(entry?.file_name());
             if apply(&layer.join(&path), &target.join(&path), notes)? {
                 pending.write_all(&[path.as_os_str().as_bytes(), b"\0"].concat())?;
@@ -103,6 +116,20 @@ mod tests {
     }
 
     #[test]
+    fn cancelled_copy_stops_at_once_and_can_be_repeated() {
+        let (layer, disk) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        for index in 0..10 {
+            fs::write(layer.path().join(index.to_string()), "").unwrap();
+        }
+        let (layers, target) = ([layer.path().to_owned()], disk.path().join("volume"));
+        let count = |name: &str| fs::read_dir(disk.path().join(name)).unwrap().count();
+        flatten(&layers, &target, &|| count("volume.partial") == 3).unwrap_err();
+        assert_eq!((count("volume.partial"), target.exists()), (3, false));
+        flatten(&layers, &target, &|| false).unwrap();
+        assert_eq!(count("volume"), 10);
+    }
+
+    #[test]
     fn copy_of_many_long_paths_takes_no_memory_and_keeps_links() {
         let layer = tempfile::tempdir().unwrap();
         let disk = tempfile::tempdir_in("/dev/shm").unwrap();
@@ -114,7 +141,7 @@ mod tests {
             fs::hard_link(directory.join("one"), directory.join("two")).unwrap();
         }
         let (target, before) = (disk.path().join("volume"), peak_kib());
-        flatten(&[layer.path().to_owned()], &target).unwrap();
+        flatten(&[layer.path().to_owned()], &target, &|| false).unwrap();
         // The files' paths alone have 10 MiB.
         assert!(peak_kib() < before + (4 << 10));
         for index in 0..3000 {

@@ -212,12 +212,18 @@ impl Images {
     /// Lays out an image's files in the new directory `target`, which must be mounted read-only.
     ///
     /// # Errors
-    /// The directory cannot be written.
-    pub async fn flatten(&self, image: Arc<Image>, target: PathBuf) -> Result<(), Error> {
+    /// The directory cannot be written, or `is_cancelled` has returned true. That is asked before each file.
+    pub async fn flatten(
+        &self,
+        image: Arc<Image>,
+        target: PathBuf,
+        is_cancelled: impl Fn() -> bool + Send + 'static,
+    ) -> Result<(), Error> {
         let dir = self.layers_dir();
         blocking(move || {
             let layers: Vec<_> = image.layers.iter().map(|name| dir.join(name)).collect();
-            crate::flatten::flatten(&layers, &target).map_err(cannot("lay out", &target))
+            crate::flatten::flatten(&layers, &target, &is_cancelled)
+                .map_err(cannot("lay out", &target))
         })
         .await
     }

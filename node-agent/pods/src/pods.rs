@@ -270,6 +270,7 @@ impl Pods {
             pull_turns: Turns::default(),
             walk_turns: Turns::default(),
             page_turns: Turns::default(),
+            copy_turns: Turns::default(),
             tenants: Tenants::default(),
             mount_lookups: KeyedLocks::default(),
             namespaces: Namespaces::default(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use fairlead_api::cluster_dns;
 use fairlead_files::remove_tree_if_any;
+use fairlead_images::Image;
 use fairlead_runtime::Runtime;
 use fairlead_shim::{PodCgroups, Users};
 use fairlead_volumes::PodDisk;
@@ -71,8 +72,33 @@ impl Context {
 
     /// Whether the pod was deleted or evicted after `desired` was read.
     pub(super) fn is_overtaken(&self, desired: &Desired) -> bool {
-        let is_ending = |one: &Desired| one.terminating || one.termination.is_some();
-        !is_ending(desired) && is_ending(&self.latest.borrow())
+        !desired.is_ending() && self.latest.borrow().is_ending()
+    }
+
+    /// Lays out an image volume in `dir`. That can take many minutes, so a tenant's pods do it one at a time, and stop
+    /// when they are told to end.
+    pub(super) async fn lay_out(
+        &self,
+        desired: &Desired,
+        image: Arc<Image>,
+        dir: PathBuf,
+    ) -> Result<(), String> {
+        let is_of_tenant = desired.is_of_tenant();
+        let _turn = if is_of_tenant {
+            let mut latest = self.latest.clone();
+            let ending = async move {
+                // An error means that the node has forgotten the pod.
+                let _ = latest.wait_for(Desired::is_ending).await;
+            };
+            let turn = self.shared.copy_turns.take_only(&self.namespace, ending);
+            Some(turn.await.ok_or("the pod is being stopped")?)
+        } else {
+            None
+        };
+        let latest = self.latest.clone();
+        let is_cancelled = move || is_of_tenant && latest.borrow().is_ending();
+        let laid_out = self.shared.images.flatten(image, dir, is_cancelled).await;
+        laid_out.map_err(|error| error.to_string())
     }
 
     pub(super) fn data_dir(&self) -> PathBuf {

@@ -56,6 +56,11 @@ impl Desired {
         self.is_of_tenant
     }
 
+    /// Whether the pod was deleted or evicted.
+    pub(super) fn is_ending(&self) -> bool {
+        self.terminating || self.termination.is_some()
+    }
+
     /// Whether the pod's spec sets a flag.
     pub(super) fn sets(&self, flag: impl Fn(&PodSpec) -> Option<bool>) -> bool {
         self.pod.spec.as_ref().and_then(flag) == Some(true)

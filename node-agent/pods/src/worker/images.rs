@@ -153,7 +153,7 @@ impl Pulls {
                 else {
                     return Ok(None);
                 };
-                let laid_out = cx.shared.images.flatten(image, dir.clone()).await;
+                let laid_out = cx.lay_out(desired, image, dir.clone()).await;
                 laid_out.map_err(|error| unusable(&error))?;
             }
             if let Some(path) = mount

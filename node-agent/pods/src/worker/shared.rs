@@ -36,6 +36,8 @@ pub(crate) struct Shared {
     /// For the walks that measure a tenant's files.
     pub(crate) walk_turns: Turns,
     pub(crate) page_turns: Turns,
+    /// For the copies of a tenant's image volumes.
+    pub(crate) copy_turns: Turns,
     pub(crate) network: Arc<dyn PodNetwork>,
     pub(crate) issuer: Arc<dyn TokenIssuer>,
     pub(crate) storage: Arc<Storage>,
