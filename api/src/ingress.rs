@@ -1,5 +1,6 @@
 //! An Ingress's demands on the proxy: its class, its annotations and its paths.
 
+mod class_settings;
 mod options;
 mod path;
 mod pattern;
@@ -16,6 +17,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 use serde::Deserialize;
 use serde_json::Value;
 
+pub use class_settings::{ClassSettings, DEFAULTS, REQUEST_HEADERS, RESPONSE_HEADERS};
 pub use options::{Finding, Options};
 pub use path::Path;
 pub use pattern::{anywhere, at_start, check_pattern};

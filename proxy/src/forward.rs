@@ -49,7 +49,19 @@ pub(crate) struct Outcome {
     pub(crate) attempts: u32,
 }
 
-impl Forward<'_> {
+impl<'a> Forward<'a> {
+    /// Turns to the upstream `spare` if its own has no endpoints, and prefers the endpoint for `hash`.
+    pub(crate) fn steer(&mut self, client: &Client, spare: Option<&'a str>, hash: Option<u64>) {
+        if let Some(spare) = spare
+            && self.find(client).is_some_and(|own| own.is_empty())
+        {
+            self.upstream = spare;
+        }
+        if let Some(hash) = hash {
+            self.preferred = self.find(client).and_then(|own| own.token_for(hash));
+        }
+    }
+
     fn find(&self, client: &Client) -> Option<Arc<Upstream>> {
         let earlier = || self.routed_by?.upstreams.get(self.upstream).cloned();
         find(client, self.upstream).or_else(earlier)

@@ -7,6 +7,7 @@ mod authentication;
 mod client_certificate;
 mod collected;
 mod compression;
+mod error_page;
 mod exchange;
 mod limited;
 mod mirror;
@@ -34,15 +35,21 @@ pub(crate) async fn serve(
     body: &mut RequestBody,
 ) -> Response<AnswerBody> {
     let mut exchange = Exchange::new(client, &state.table, head);
-    let forward = match exchange.prepare(head, body).await {
-        Ok(forward) => Forward {
-            routed_by: Some(state),
-            ..forward
-        },
-        Err(own) => return exchange.finish(Err(own)),
+    let prepared = exchange.prepare(head, body).await;
+    let mut answer = match prepared {
+        Ok(forward) => {
+            let forward = Forward {
+                routed_by: Some(state),
+                ..forward
+            };
+            let outcome = forward::send(client, forward, head, std::mem::take(body)).await;
+            exchange.receive(outcome)
+        }
+        Err(own) => Err(own),
     };
-    let outcome = forward::send(client, forward, head, std::mem::take(body)).await;
-    let answer = exchange.receive(outcome);
+    if let Some(page) = exchange.error_page_for(&answer) {
+        answer = Ok(Box::pin(page.fetch(client, answer)).await);
+    }
     exchange.finish(answer)
 }
 

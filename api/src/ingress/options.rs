@@ -8,7 +8,7 @@ use super::syntax::Parsed;
 use super::table::{
     self, FOREIGN_DOMAINS, HONOURED, Honoured, Key, PREFIX, PROTECTING_WORDS, Weight,
 };
-use super::{Snippet, traefik};
+use super::{ClassSettings, Snippet, traefik};
 
 /// The valid annotations that are honoured.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -67,6 +67,31 @@ impl Options {
         findings.extend(options.contradictions(ingress));
         findings.sort_by_key(|finding| !finding.stops);
         (options, findings)
+    }
+
+    /// Takes its class's defaults for the annotations that it lacks. The class's denied networks hold beside its own.
+    /// A canary takes no more than that, because its requests keep the annotations of the main Ingress.
+    pub fn inherit(&mut self, class: &ClassSettings) -> Option<Finding> {
+        let is_canary = self.is_on(Key::Canary);
+        let has_allowlist = self.is_on(Key::Allowlist) || self.is_on(Key::Whitelist);
+        for (key, default) in &class.defaults {
+            match (key, self.values.get_mut(key), default) {
+                (Key::Denylist, Some(Parsed::List(own)), Parsed::List(more)) => {
+                    own.extend_from_slice(more);
+                }
+                (Key::Allowlist, ..) if has_allowlist => {}
+                (_, None, _) if !is_canary => {
+                    self.values.insert(*key, default.clone());
+                }
+                _ => {}
+            }
+        }
+        // In nginx, the class's list would come first, and refuse the clients that only the snippet allows.
+        let mut settings = self.snippet(Key::ConfigurationSnippet)?.settings.iter();
+        let widens = class.defaults.contains_key(&Key::Allowlist)
+            && settings.any(|(key, _)| *key == Key::Allowlist);
+        let why = "cannot allow clients beside the source ranges of its class; use allowlist-source-range";
+        widens.then(|| Finding::new(true, &Key::ConfigurationSnippet.field(), why))
     }
 
     /// Whether an annotation is there, and is not `false`, `off` or 0.

@@ -8,6 +8,7 @@ use super::{
     Snippet, Url, pattern,
     snippet::Context,
     url::{self, is_host, is_spelled_well, is_visible},
+    variables::{self, Use},
 };
 
 #[derive(Clone, Copy)]
@@ -46,6 +47,12 @@ pub(super) enum Syntax {
     Server,
     /// The conditions of nginx's `proxy_next_upstream`.
     Failures,
+    /// HTTP's statuses that are no success.
+    Statuses,
+    /// A text with variables, by which a pod is chosen.
+    HashKey,
+    /// The beginning of a URL, or `off`.
+    UrlStart,
     /// A snippet of nginx's configuration.
     Directives(Context),
 }
@@ -146,6 +153,20 @@ impl Syntax {
             Self::Location => url::location(text).map(Parsed::Text),
             Self::Directives(context) => Ok(Parsed::Snippet(Snippet::read(text, context)?.into())),
             Self::Server => Url::parse(text).map(|_| Parsed::Text(text.to_owned())),
+            Self::Statuses => list("statuses from 300 to 599", |one| {
+                let status = one.parse::<u16>().ok()?;
+                (300..600).contains(&status).then(|| status.to_string())
+            }),
+            Self::HashKey => {
+                let text = text.replace("binary_remote_addr", "remote_addr");
+                short_template(&text, Use::Key)
+            }
+            // With `default`, nginx replaces an upstream's name that no pod knows.
+            Self::UrlStart if matches!(text, "off" | "default") => Ok(Parsed::Number(0)),
+            Self::UrlStart if text.starts_with('~') => {
+                Err("must be the beginning of a URL, and no regular expression".to_owned())
+            }
+            Self::UrlStart => short_template(text, Use::Url),
             Self::Failures => {
                 let words = text.split_whitespace();
                 if words.clone().all(|word| FAILURES.contains(&word)) {
@@ -176,6 +197,14 @@ impl Syntax {
 pub fn is_token(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !text.is_empty() && text.bytes().all(is_allowed)
+}
+
+/// Each variable can repeat a request's longest header.
+fn short_template(text: &str, used: Use) -> Result<Parsed, String> {
+    if !is_visible(text) || text.len() > 1024 || text.matches('$').count() > 8 {
+        return Err("must have at most 1024 characters and 8 variables, and no space".to_owned());
+    }
+    variables::respell(text, used).map(Parsed::Text)
 }
 
 fn is_local_path(text: &str) -> bool {

@@ -92,6 +92,12 @@ honoured! {
     SendTimeout "proxy-send-timeout" Optional SECONDS;
     NextUpstream "proxy-next-upstream" Optional Failures;
     NextUpstreamTries "proxy-next-upstream-tries" Optional Number(0, 10);
+    HashBy "upstream-hash-by" Optional HashKey;
+    RedirectFrom "proxy-redirect-from" Optional UrlStart => RedirectTo;
+    RedirectTo "proxy-redirect-to" Optional UrlStart => RedirectFrom;
+    CustomErrors "custom-http-errors" Optional Statuses;
+    SparesPodsErrors "disable-proxy-intercept-errors" Optional Flag;
+    DefaultBackend "default-backend" Optional Reference;
 
     Affinity "affinity" Optional OneOf(&["cookie"]);
     CookieName "session-cookie-name" Optional Token => Affinity;
@@ -218,13 +224,12 @@ pub(super) const LACKING: &[Lacking] = &[
     Lacking {
         names: &[
             "load-balance",
-            "upstream-hash-by",
             "upstream-hash-by-subset=false",
             "upstream-hash-by-subset-size",
             "service-upstream=false",
         ],
         weight: Weight::Optional,
-        why: "the proxy chooses a pod with few requests; to keep a client at one pod, use affinity",
+        why: "the proxy chooses a pod with few requests; to keep a client at one pod, use affinity or upstream-hash-by",
     },
     Lacking {
         names: &[
@@ -262,9 +267,6 @@ pub(super) const LACKING: &[Lacking] = &[
             "auth-signin-redirect-param=rd",
             "auth-tls-error-page",
             "connection-proxy-header",
-            "custom-http-errors",
-            "default-backend",
-            "disable-proxy-intercept-errors=true",
             "fastcgi-index",
             "fastcgi-params-configmap",
             "http2-push-preload=false",
@@ -275,8 +277,6 @@ pub(super) const LACKING: &[Lacking] = &[
             "proxy-cookie-path=off",
             "proxy-http-version=1.1",
             "proxy-next-upstream-timeout=0",
-            "proxy-redirect-from=off",
-            "proxy-redirect-to=off",
             "relative-redirects=false",
             "use-port-in-redirects=false",
         ],
@@ -321,6 +321,11 @@ pub(super) const PROTECTING_WORDS: &[&str] = &[
 impl Key {
     pub(super) fn entry(self) -> &'static Honoured {
         &HONOURED[self as usize]
+    }
+
+    /// Its name, without the prefix.
+    pub fn name(self) -> &'static str {
+        self.entry().name
     }
 
     /// Its place in an Ingress, for messages.

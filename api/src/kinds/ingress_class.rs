@@ -77,6 +77,13 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let field = format!("metadata.annotations[{}]", ingress::PROFILE);
         FieldError::invalid(field, name, "must be fairlead or nginx")
     }));
+    let annotation = |name: &str| new["metadata"]["annotations"][name].as_str();
+    if is_ours(new)
+        && let Err((name, why)) = ingress::ClassSettings::read(annotation)
+    {
+        let field = format!("metadata.annotations[{name}]");
+        errors.push(FieldError::invalid(field, annotation(name).unwrap_or_default(), &why));
+    }
     errors
 }
 

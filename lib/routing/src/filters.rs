@@ -4,7 +4,7 @@ use fairlead_proto_proxy::{self as proto, path_change::Change};
 use http::{HeaderValue, StatusCode, header, uri::PathAndQuery};
 
 use crate::{
-    Client, Cors, Derived, HeaderChanges, Matched, Refusal, Request, path,
+    Client, Cors, Derived, ErrorPages, HeaderChanges, LocationChange, Matched, Refusal, Request, fnv, path,
     peer::usual_port,
     request::host_of,
     rule::PathRule,
@@ -31,6 +31,12 @@ pub struct Filters {
     pub adds_request_id: bool,
     /// Whether answers are compressed, whatever the settings say.
     pub compresses: bool,
+    /// Replace some errors.
+    pub error_pages: Option<Box<ErrorPages>>,
+    /// The key of the upstream that gets the requests while the target's has no endpoints.
+    pub spare_upstream: Option<String>,
+    hash_key: Option<String>,
+    location_change: Option<Box<proto::LocationChange>>,
     pub(crate) keeps_path: bool,
     strict_transport_security: Option<HeaderValue>,
     substitutions: Vec<Substitution>,
@@ -81,6 +87,10 @@ impl Filters {
             cors: spec.cors.as_ref().map(Cors::new).transpose()?,
             collects_body: spec.collects_body,
             adds_request_id: spec.adds_request_id,
+            error_pages: spec.error_pages.as_ref().map(ErrorPages::new).transpose()?.map(Box::new),
+            spare_upstream: Some(spec.spare_upstream.clone()).filter(|key| !key.is_empty()),
+            hash_key: Some(spec.hash_key.clone()).filter(|text| !text.is_empty()),
+            location_change: spec.location_change.clone().map(Box::new),
             keeps_path: spec.keeps_path,
             compresses: spec.compresses,
             strict_transport_security: Some(security).filter(|value| !value.is_empty()),
@@ -122,6 +132,26 @@ impl Filters {
             derived.push(header::STRICT_TRANSPORT_SECURITY, value.clone());
         }
         Ok(derived)
+    }
+
+    /// The number that chooses the request's endpoint, if one does. It is the same on every proxy.
+    pub fn hash(&self, matched: Matched<'_>, client: &Client, request: &Request<'_>) -> Option<u64> {
+        let key = template::expand(self.hash_key.as_ref()?, matched, client, request);
+        Some(fnv::hash(fnv::START, key.as_bytes()))
+    }
+
+    /// The change of the redirects with which a target answers this request.
+    pub fn location_change(
+        &self,
+        matched: Matched<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Option<Box<LocationChange>> {
+        // The request holds both texts until its answer comes.
+        const BYTES_MAX: usize = 16 << 10;
+        let spec = self.location_change.as_ref()?;
+        let [from, to] = [&spec.from, &spec.to].map(|text| template::expand(text, matched, client, request));
+        (from.len() + to.len() <= BYTES_MAX).then(|| Box::new(LocationChange { from, to }))
     }
 
     /// The new path with the query, if the filters rewrite it.

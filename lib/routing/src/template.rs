@@ -7,7 +7,8 @@ use crate::{Client, Matched, Request, path, rule::PathRule};
 /// No URL is this long. A template that repeats a variable could otherwise make gigabytes of one request.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
-/// Replaces the variables below, `$http_NAME` by a header of the request, and `$1` to `$9` by the groups of the pattern
+/// Replaces the variables below, `$http_NAME`, `$cookie_NAME` and `$arg_NAME` by those parts of the request,
+/// and `$1` to `$9` by the groups of the pattern
 /// that matched. Any other `$` stays. What is put in is not searched again.
 pub(crate) fn expand(
     template: &str,
@@ -39,6 +40,14 @@ pub(crate) fn expand(
                 let header = HeaderName::try_from(header.replace('_', "-"));
                 let value = header.ok().and_then(|header| request.header(&header));
                 text.extend(value.as_deref().map(String::from_utf8_lossy));
+            }
+            _ if let Some(cookie) = name.strip_prefix("cookie_") => {
+                text.extend(request.cookie(cookie).map(String::from_utf8_lossy));
+            }
+            // It stays encoded, as in nginx.
+            _ if let Some(parameter) = name.strip_prefix("arg_") => {
+                let mut pairs = request.query.unwrap_or_default().split('&');
+                text.extend(pairs.find_map(|pair| pair.strip_prefix(parameter)?.strip_prefix('=')));
             }
             (_, [digit @ b'1'..=b'9']) => {
                 if let Some(PathRule::Pattern(pattern)) = matched.0 {

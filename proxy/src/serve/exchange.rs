@@ -3,7 +3,7 @@
 use std::{mem, rc::Rc, sync::atomic::Ordering::Relaxed, time::Instant};
 
 use fairlead_routing::{
-    self as routing, Derived, Filters, Found, Guards, Location, Peer, Permit, Refusal, Route, Stop,
+    self as routing, Derived, Filters, Found, Guards, Location, LocationChange, Peer, Permit, Refusal, Route, Stop,
     Table, Target,
 };
 use http::{
@@ -14,6 +14,7 @@ use hyper::body::Body as _;
 
 use super::{
     authentication, client_certificate, collected, compression,
+    error_page::ErrorPage,
     limited::Limited,
     mirror,
     own_answer::{self, OwnAnswer},
@@ -49,6 +50,8 @@ pub(super) struct Exchange<'a> {
     cookies: Vec<HeaderValue>,
     /// For the answer.
     derived: Derived,
+    location_change: Option<Box<LocationChange>>,
+    error_page: Option<ErrorPage<'a>>,
     permit: Option<Permit>,
     entry: Option<Box<Entry>>,
 }
@@ -72,6 +75,8 @@ impl<'a> Exchange<'a> {
             origin: None,
             cookies: Vec::new(),
             derived: Derived::default(),
+            location_change: None,
+            error_page: None,
             permit: None,
             entry: lines.map(|lines| Entry::begin(lines, started, request)),
         }
@@ -110,6 +115,7 @@ impl<'a> Exchange<'a> {
         let request = location.request(&head.method, &head.headers);
         let found = self.find(listener, site, &request)?;
         let route = found.route;
+        let mut hash = None;
         if let Some(filters) = &route.filters {
             self.accepts_gzip |= filters.compresses && compression::is_accepted(head);
             if filters.adds_request_id {
@@ -117,6 +123,10 @@ impl<'a> Exchange<'a> {
             }
             let request = location.request(&head.method, &head.headers);
             self.derived = filters.derive_for_answer(found.matched(), &client, &request)?;
+            self.location_change = filters.location_change(found.matched(), &client, &request);
+            let pages = filters.error_pages.as_deref().filter(|_| !(self.is_grpc || route.grpc));
+            self.error_page = pages.map(|pages| ErrorPage::new(pages, &client, &request));
+            hash = filters.hash(found.matched(), &client, &request);
         }
 
         let request = location.request(&head.method, &head.headers);
@@ -167,14 +177,19 @@ impl<'a> Exchange<'a> {
         }
         self.change(route, derived, head, body);
         (self.preferred, self.is_https) = (pinned.map(|pinned| pinned.1), client.is_https);
-        Ok(Forward {
+        let mut forward = Forward {
             upstream: &target.upstream,
             routed_by: None,
             timeouts: route.timeouts,
             retry: route.retry.as_ref(),
             is_grpc: route.grpc,
             preferred: self.preferred,
-        })
+        };
+        if let Some(filters) = filters {
+            let hash = hash.filter(|_| route.affinity.is_none());
+            forward.steer(self.connection, filters.spare_upstream.as_deref(), hash);
+        }
+        Ok(forward)
     }
 
     /// Takes the result of sending the prepared request.
@@ -185,7 +200,10 @@ impl<'a> Exchange<'a> {
             let endpoint = outcome.endpoint.as_ref().map(|endpoint| &*endpoint.name);
             entry.outcome(&target.upstream, endpoint, outcome.attempts);
         }
-        let answer = outcome.answer?;
+        let mut answer = outcome.answer?;
+        if let Some(change) = &self.location_change {
+            change.apply(answer.headers_mut());
+        }
         if let (Some(affinity), Some(endpoint)) = (&route.affinity, &outcome.endpoint)
             && self.preferred != Some(endpoint.token)
         {
@@ -193,6 +211,18 @@ impl<'a> Exchange<'a> {
             self.cookies.push(cookie);
         }
         Ok(answer)
+    }
+
+    /// The page that replaces `answer`, if the route has one.
+    pub(super) fn error_page_for(
+        &mut self,
+        answer: &Result<Response<AnswerBody>, OwnAnswer>,
+    ) -> Option<ErrorPage<'a>> {
+        let page = self.error_page.take_if(|page| page.replaces(answer))?;
+        if let (Some(entry), Err(OwnAnswer::Error(error))) = (&mut self.entry, answer) {
+            entry.text("error", error.reason.as_bytes());
+        }
+        Some(page)
     }
 
     /// Changes, counts and logs the answer.

@@ -164,6 +164,23 @@ impl Upstream {
         self.endpoints.iter().any(|own| own.id == endpoint.id)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.endpoints.is_empty()
+    }
+
+    /// The token of the endpoint for `hash`, by rendezvous hashing: only the hashes of an endpoint that comes or goes move.
+    pub(crate) fn token_for(&self, hash: u64) -> Option<u64> {
+        // The finaliser of SplitMix64. Proxies of different versions must agree, so it must never change.
+        let score = |token: &u64| {
+            let mixed = hash ^ token;
+            let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+            mixed ^ (mixed >> 31)
+        };
+        let fit = self.endpoints.iter().filter(|endpoint| !endpoint.is_ejected());
+        fit.map(|endpoint| endpoint.token).max_by_key(score)
+    }
+
     /// The less busy of two random endpoints, by active requests. It is not among the ids in `tried`, and it is
     /// ejected only if all others are.
     pub(crate) fn choose(&self, preferred: Option<u64>, tried: &[u64]) -> Option<&Arc<Endpoint>> {
@@ -433,6 +450,16 @@ mod tests {
         drop(busy);
         let _overloaded = Lease::new(c);
         assert_eq!(of_c(&[]), 0);
+    }
+
+    #[test]
+    fn hashes_spread_evenly_and_only_those_of_a_lost_endpoint_move() {
+        let (all, fewer) = (upstream("abc", None), upstream("ba", None));
+        let lost = Some(all.endpoints[2].token);
+        let moved = (0..3_000).filter(|hash| all.token_for(*hash) != fewer.token_for(*hash));
+        let moved = Vec::from_iter(moved);
+        assert!((850..1_150).contains(&moved.len()), "{}", moved.len());
+        assert!(moved.iter().all(|hash| all.token_for(*hash) == lost));
     }
 
     #[test]

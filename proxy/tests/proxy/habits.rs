@@ -216,3 +216,18 @@ async fn authentication_servers_redirect_reaches_the_client_only_if_asked() {
         assert_eq!(proxy.get("/").await.status, status);
     }
 }
+
+#[tokio::test]
+async fn requests_with_one_key_reach_one_pod() {
+    let (a, b) = (Pod::start("a").await, Pod::start("b").await);
+    let route = filtered(|filters| filters.hash_key = "$arg_user".into());
+    let proxy = Proxy::with([item("route", route), item("web", upstream(&[&a, &b]))]).await;
+    let (mut client, mut used) = (proxy.http1().await, std::collections::BTreeSet::new());
+    for user in 0..40 {
+        let first = client.get(&format!("/a?user={user}")).await;
+        let second = client.get(&format!("/b?c=d&user={user}")).await;
+        assert_eq!(first.header("pod"), second.header("pod"));
+        used.insert(first.header("pod").to_owned());
+    }
+    assert_eq!(used.len(), 2);
+}

@@ -3,6 +3,7 @@
 mod access_log;
 mod bad_input;
 mod downloads;
+mod error_pages;
 mod filters;
 mod guards;
 mod habits;

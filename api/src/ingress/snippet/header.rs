@@ -69,7 +69,7 @@ pub struct HeaderEdit {
 }
 
 impl HeaderEdit {
-    pub(super) fn new(name: &str, value: &str, replaces: bool) -> Result<Self, String> {
+    pub(in crate::ingress) fn new(name: &str, value: &str, replaces: bool) -> Result<Self, String> {
         Self::check(name, value)?;
         let (name, value) = (
             name.to_ascii_lowercase(),
@@ -104,7 +104,7 @@ impl HeaderEdit {
     }
 
     /// For the pod. `None` if it gets that value anyway.
-    pub(super) fn of_request(name: &str, value: &str) -> Result<Option<Self>, String> {
+    pub(in crate::ingress) fn of_request(name: &str, value: &str) -> Result<Option<Self>, String> {
         let is_the_proxys = FRAMING.iter().any(|one| one.eq_ignore_ascii_case(name));
         if is_the_proxys && is_among(&USUAL, name, value) {
             return Ok(None);

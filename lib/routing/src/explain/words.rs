@@ -193,6 +193,21 @@ pub(super) fn filters(items: &Items<'_>, spec: Option<&proto::Filters>) -> Vec<S
         "sends Strict-Transport-Security: {}",
         &spec.strict_transport_security,
     );
+    lines.unless_unset("chooses the pod by {}", &spec.hash_key);
+    if !spec.spare_upstream.is_empty() {
+        let spare = upstream_name(items, &spec.spare_upstream);
+        lines.add(format!("uses {spare} while there is no ready pod"));
+    }
+    if let Some(proto::LocationChange { from, to }) = &spec.location_change {
+        lines.add(format!("turns a pod's redirects to {from} into {to}"));
+    }
+    if let Some(pages) = &spec.error_pages {
+        let statuses = Vec::from_iter(pages.statuses.iter().map(u32::to_string)).join(", ");
+        lines.add(match pages.upstream.as_str() {
+            "" => format!("replaces the answers {statuses} by a line of text"),
+            key => format!("asks {} for the pages of {statuses}", upstream_name(items, key)),
+        });
+    }
     let both = [
         ("request", &spec.request_headers),
         ("answer", &spec.response_headers),

@@ -460,6 +460,42 @@ pub struct Filters {
     /// As `Settings.compresses`, for this route.
     #[prost(bool, tag = "12")]
     pub compresses: bool,
+    #[prost(message, optional, tag = "13")]
+    pub error_pages: ::core::option::Option<ErrorPages>,
+    /// The key of the upstream that gets the requests while the target's has no endpoints.
+    #[prost(string, tag = "14")]
+    pub spare_upstream: ::prost::alloc::string::String,
+    /// A text with variables. Requests for which it is the same go to the same endpoint, on every proxy. `Route.affinity`
+    /// counts before it.
+    #[prost(string, tag = "15")]
+    pub hash_key: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "16")]
+    pub location_change: ::core::option::Option<LocationChange>,
+}
+/// Replaces answers with some statuses, the proxy's own errors too. It never applies to gRPC.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErrorPages {
+    #[prost(uint32, repeated, tag = "1")]
+    pub statuses: ::prost::alloc::vec::Vec<u32>,
+    /// The key of the upstream that is asked for `/`. If it is empty or fails, the client gets a line of text.
+    #[prost(string, tag = "2")]
+    pub upstream: ::prost::alloc::string::String,
+    /// For that upstream, besides `X-Code`, `X-Format` and `X-Original-URI`.
+    #[prost(message, repeated, tag = "3")]
+    pub headers: ::prost::alloc::vec::Vec<Header>,
+    /// Whether the answers of the route's targets pass.
+    #[prost(bool, tag = "4")]
+    pub spares_targets: bool,
+}
+/// Replaces the beginning of the URL in a target's `Location` and `Refresh`. Both texts may contain variables.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocationChange {
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub to: ::prost::alloc::string::String,
 }
 /// A rewrite or a redirect for only some paths.
 #[allow(clippy::all)]

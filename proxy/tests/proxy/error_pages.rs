@@ -1,0 +1,63 @@
+//! Error pages, and the upstream that stands in for one without endpoints.
+
+use fairlead_proto_proxy::{ErrorPages, Route};
+
+use crate::{filters::filtered, harness::*};
+
+fn with_pages(spares_targets: bool) -> Route {
+    filtered(|filters| {
+        filters.error_pages = Some(ErrorPages {
+            statuses: vec![404, 503],
+            upstream: "pages".into(),
+            spares_targets,
+            ..ErrorPages::default()
+        });
+    })
+}
+
+#[tokio::test]
+async fn listed_errors_get_a_page_whose_server_sees_no_credentials() {
+    let (web, pages) = (Pod::start("web").await, Pod::start("pages").await);
+    let mut proxy = Proxy::with([
+        item("route", with_pages(false)),
+        item("web", upstream(&[&web])),
+        item("pages", upstream(&[&pages])),
+    ])
+    .await;
+    let headers = [("accept", "text/html"), ("cookie", "a=1")];
+    let missing = request("GET", "/status/404?a", &headers, full(""));
+    let answer = proxy.http1().await.send(missing).await;
+    let names = ["pod", "target", "got-x-code", "got-x-format", "got-x-original-uri", "got-cookie"];
+    let expected = ["pages", "/", "404", "text/html", "/status/404?a", ""];
+    assert_eq!(names.map(|name| answer.header(name)), expected);
+    assert_eq!(proxy.get("/status/500").await.header("pod"), "web");
+
+    proxy.put([item("route", with_pages(true))]).await;
+    assert_eq!(proxy.get("/status/404").await.header("pod"), "web");
+    proxy.put([item("web", upstream(&[]))]).await;
+    assert_eq!(proxy.get("/").await.header("got-x-code"), "503");
+}
+
+#[tokio::test]
+async fn error_stays_hidden_without_a_server_for_pages() {
+    let web = Pod::start("web").await;
+    let items = [item("route", with_pages(false)), item("web", upstream(&[&web]))];
+    let proxy = Proxy::with(items).await;
+    let answer = proxy.get("/status/404").await;
+    assert_eq!((answer.status, answer.header("pod")), (404, ""));
+}
+
+#[tokio::test]
+async fn spare_upstream_serves_only_while_there_is_no_endpoint() {
+    let (web, spare) = (Pod::start("web").await, Pod::start("spare").await);
+    let mut proxy = Proxy::with([
+        item("route", filtered(|all| all.spare_upstream = "spare".into())),
+        item("web", upstream(&[])),
+        item("spare", upstream(&[&spare])),
+    ])
+    .await;
+    let answer = proxy.get("/a").await;
+    assert_eq!([answer.header("pod"), answer.header("target")], ["spare", "/a"]);
+    proxy.put([item("web", upstream(&[&web]))]).await;
+    assert_eq!(proxy.get("/a").await.header("pod"), "web");
+}
