@@ -89,7 +89,8 @@ impl ClassSettings {
                 return Err("a class cannot change it; use upstream-vhost".to_owned());
             }
             REQUEST_HEADERS => {
-                self.request_headers.extend(HeaderEdit::of_request(name, value)?);
+                self.request_headers
+                    .extend(HeaderEdit::of_request(name, value)?);
             }
             _ if name.eq_ignore_ascii_case("strict-transport-security") => {
                 HeaderEdit::check(name, value)?;
@@ -97,7 +98,8 @@ impl ClassSettings {
             }
             _ => {
                 let edit = HeaderEdit::new(name, value, true)?;
-                self.answer_headers.retain(|earlier| earlier.name != edit.name);
+                self.answer_headers
+                    .retain(|earlier| earlier.name != edit.name);
                 self.answer_headers.push(edit);
             }
         }
@@ -107,7 +109,10 @@ impl ClassSettings {
     fn take_default(&mut self, name: &str, value: &str) -> Result<(), String> {
         if name == Key::DefaultBackend.name() {
             let (namespace, name) = value.split_once('/').unwrap_or_default();
-            if [namespace, name].into_iter().any(|part| names::dns_1123_label(part).is_some()) {
+            if [namespace, name]
+                .into_iter()
+                .any(|part| names::dns_1123_label(part).is_some())
+            {
                 return Err("must name a Service as NAMESPACE/NAME".to_owned());
             }
             self.default_backend = Some((namespace.to_owned(), name.to_owned()));
@@ -124,7 +129,10 @@ impl ClassSettings {
         if value.is_empty() {
             return Err("needs a value".to_owned());
         }
-        match self.defaults.insert(key, key.entry().syntax.parse(value, "")?) {
+        match self
+            .defaults
+            .insert(key, key.entry().syntax.parse(value, "")?)
+        {
             Some(_) => Err("is set twice; remove one line".to_owned()),
             None => Ok(()),
         }
@@ -139,18 +147,39 @@ mod tests {
     fn invalid_line_is_named() {
         for (of, text, expected) in [
             (DEFAULTS, "proxy-body-size 8m", "NAME: VALUE"),
-            (DEFAULTS, "proxy-body-size: big", "proxy-body-size: must be a size"),
-            (DEFAULTS, "auth-url: http://a", "auth-url: can have no default"),
+            (
+                DEFAULTS,
+                "proxy-body-size: big",
+                "proxy-body-size: must be a size",
+            ),
+            (
+                DEFAULTS,
+                "auth-url: http://a",
+                "auth-url: can have no default",
+            ),
             (DEFAULTS, "allowlist-source-range:", "needs a value"),
-            (DEFAULTS, "allowlist-source-range: ::1\nwhitelist-source-range: ::2", "twice"),
+            (
+                DEFAULTS,
+                "allowlist-source-range: ::1\nwhitelist-source-range: ::2",
+                "twice",
+            ),
             (DEFAULTS, "default-backend: pages", "NAMESPACE/NAME"),
             (DEFAULTS, "custom-http-errors: 404,200", "from 300 to 599"),
-            (DEFAULTS, "upstream-hash-by: $ssl_session_id", "$ssl_session_id"),
-            (DEFAULTS, "proxy-redirect-from: ~^http:", "no regular expression"),
+            (
+                DEFAULTS,
+                "upstream-hash-by: $ssl_session_id",
+                "$ssl_session_id",
+            ),
+            (
+                DEFAULTS,
+                "proxy-redirect-from: ~^http:",
+                "no regular expression",
+            ),
             (REQUEST_HEADERS, "Host: a", "upstream-vhost"),
             (RESPONSE_HEADERS, "X-A: $msec", "$msec"),
         ] {
-            let (field, why) = ClassSettings::read(|name| (name == of).then_some(text)).unwrap_err();
+            let (field, why) =
+                ClassSettings::read(|name| (name == of).then_some(text)).unwrap_err();
             assert!(field == of && why.contains(expected), "{text}: {why}");
         }
     }

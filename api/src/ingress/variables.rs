@@ -52,7 +52,9 @@ pub(super) fn respell(text: &str, used: Use) -> Result<String, String> {
         let is_further = match used {
             Use::Url => false,
             Use::Replacement => matches!(own.as_bytes(), [b'1'..=b'9']),
-            Use::Key => ["http_", "cookie_", "arg_"].iter().any(|kind| own.starts_with(kind)),
+            Use::Key => ["http_", "cookie_", "arg_"]
+                .iter()
+                .any(|kind| own.starts_with(kind)),
             Use::Header => own.starts_with("http_"),
         };
         if !is_further && !OF_URLS.contains(&own) {

@@ -82,7 +82,11 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         && let Err((name, why)) = ingress::ClassSettings::read(annotation)
     {
         let field = format!("metadata.annotations[{name}]");
-        errors.push(FieldError::invalid(field, annotation(name).unwrap_or_default(), &why));
+        errors.push(FieldError::invalid(
+            field,
+            annotation(name).unwrap_or_default(),
+            &why,
+        ));
     }
     errors
 }

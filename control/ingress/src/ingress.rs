@@ -8,7 +8,9 @@ mod aliases;
 mod backend;
 mod claims;
 mod class;
+mod class_headers;
 mod cost;
+mod error_pages;
 mod extent;
 mod host;
 mod lookup;
@@ -428,7 +430,7 @@ fn ours<'a>(cache: &'a Cache, name: &ObjectName) -> Option<(&'a Ingress, &'a str
     Some((object, class))
 }
 
-/// The Ingresses that changed in more than their status, and those whose class has another controller or profile.
+/// The Ingresses that changed in more than their status, and those whose class has another controller, profile or settings.
 fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectName> {
     let is_alike = |old: &Ingress, new: &Ingress| {
         old.spec == new.spec
@@ -445,6 +447,7 @@ fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectNam
         let traits = |cache| {
             (
                 class::is_ours(cache, &class.name),
+                class::settings(cache, &class.name),
                 class::imitates_nginx(cache, &class.name),
             )
         };

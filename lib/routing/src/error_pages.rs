@@ -43,7 +43,8 @@ impl ErrorPages {
 
     /// Whether a page replaces an answer with this status, of a target or else of the proxy itself.
     pub fn replace(&self, status: StatusCode, is_of_target: bool) -> bool {
-        !(is_of_target && self.spares_targets) && self.statuses.contains(&u32::from(status.as_u16()))
+        !(is_of_target && self.spares_targets)
+            && self.statuses.contains(&u32::from(status.as_u16()))
     }
 
     /// The headers that ask for a page, still without `X-Code`.

@@ -4,7 +4,8 @@ use fairlead_proto_proxy::{self as proto, path_change::Change};
 use http::{HeaderValue, StatusCode, header, uri::PathAndQuery};
 
 use crate::{
-    Client, Cors, Derived, ErrorPages, HeaderChanges, LocationChange, Matched, Refusal, Request, fnv, path,
+    Client, Cors, Derived, ErrorPages, HeaderChanges, LocationChange, Matched, Refusal, Request,
+    fnv, path,
     peer::usual_port,
     request::host_of,
     rule::PathRule,
@@ -87,7 +88,12 @@ impl Filters {
             cors: spec.cors.as_ref().map(Cors::new).transpose()?,
             collects_body: spec.collects_body,
             adds_request_id: spec.adds_request_id,
-            error_pages: spec.error_pages.as_ref().map(ErrorPages::new).transpose()?.map(Box::new),
+            error_pages: spec
+                .error_pages
+                .as_ref()
+                .map(ErrorPages::new)
+                .transpose()?
+                .map(Box::new),
             spare_upstream: Some(spec.spare_upstream.clone()).filter(|key| !key.is_empty()),
             hash_key: Some(spec.hash_key.clone()).filter(|text| !text.is_empty()),
             location_change: spec.location_change.clone().map(Box::new),
@@ -135,7 +141,12 @@ impl Filters {
     }
 
     /// The number that chooses the request's endpoint, if one does. It is the same on every proxy.
-    pub fn hash(&self, matched: Matched<'_>, client: &Client, request: &Request<'_>) -> Option<u64> {
+    pub fn hash(
+        &self,
+        matched: Matched<'_>,
+        client: &Client,
+        request: &Request<'_>,
+    ) -> Option<u64> {
         let key = template::expand(self.hash_key.as_ref()?, matched, client, request);
         Some(fnv::hash(fnv::START, key.as_bytes()))
     }
@@ -150,7 +161,8 @@ impl Filters {
         // The request holds both texts until its answer comes.
         const BYTES_MAX: usize = 16 << 10;
         let spec = self.location_change.as_ref()?;
-        let [from, to] = [&spec.from, &spec.to].map(|text| template::expand(text, matched, client, request));
+        let [from, to] =
+            [&spec.from, &spec.to].map(|text| template::expand(text, matched, client, request));
         (from.len() + to.len() <= BYTES_MAX).then(|| Box::new(LocationChange { from, to }))
     }
 

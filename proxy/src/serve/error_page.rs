@@ -45,7 +45,9 @@ impl<'a> ErrorPage<'a> {
         client: &Client,
         error: Result<Response<AnswerBody>, OwnAnswer>,
     ) -> Response<AnswerBody> {
-        let (error, body) = error.unwrap_or_else(|own| own.into_response(false)).into_parts();
+        let (error, body) = error
+            .unwrap_or_else(|own| own.into_response(false))
+            .into_parts();
         drop(body);
         let code = HeaderValue::from(error.status.as_u16());
         self.question.headers.insert("x-code", code);

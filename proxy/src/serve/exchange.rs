@@ -3,8 +3,8 @@
 use std::{mem, rc::Rc, sync::atomic::Ordering::Relaxed, time::Instant};
 
 use fairlead_routing::{
-    self as routing, Derived, Filters, Found, Guards, Location, LocationChange, Peer, Permit, Refusal, Route, Stop,
-    Table, Target,
+    self as routing, Derived, Filters, Found, Guards, Location, LocationChange, Peer, Permit,
+    Refusal, Route, Stop, Table, Target,
 };
 use http::{
     HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header, request::Parts,
@@ -124,7 +124,10 @@ impl<'a> Exchange<'a> {
             let request = location.request(&head.method, &head.headers);
             self.derived = filters.derive_for_answer(found.matched(), &client, &request)?;
             self.location_change = filters.location_change(found.matched(), &client, &request);
-            let pages = filters.error_pages.as_deref().filter(|_| !(self.is_grpc || route.grpc));
+            let pages = filters
+                .error_pages
+                .as_deref()
+                .filter(|_| !(self.is_grpc || route.grpc));
             self.error_page = pages.map(|pages| ErrorPage::new(pages, &client, &request));
             hash = filters.hash(found.matched(), &client, &request);
         }

@@ -177,7 +177,10 @@ impl Upstream {
             let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
             mixed ^ (mixed >> 31)
         };
-        let fit = self.endpoints.iter().filter(|endpoint| !endpoint.is_ejected());
+        let fit = self
+            .endpoints
+            .iter()
+            .filter(|endpoint| !endpoint.is_ejected());
         fit.map(|endpoint| endpoint.token).max_by_key(score)
     }
 

@@ -27,7 +27,14 @@ async fn listed_errors_get_a_page_whose_server_sees_no_credentials() {
     let headers = [("accept", "text/html"), ("cookie", "a=1")];
     let missing = request("GET", "/status/404?a", &headers, full(""));
     let answer = proxy.http1().await.send(missing).await;
-    let names = ["pod", "target", "got-x-code", "got-x-format", "got-x-original-uri", "got-cookie"];
+    let names = [
+        "pod",
+        "target",
+        "got-x-code",
+        "got-x-format",
+        "got-x-original-uri",
+        "got-cookie",
+    ];
     let expected = ["pages", "/", "404", "text/html", "/status/404?a", ""];
     assert_eq!(names.map(|name| answer.header(name)), expected);
     assert_eq!(proxy.get("/status/500").await.header("pod"), "web");
@@ -41,7 +48,10 @@ async fn listed_errors_get_a_page_whose_server_sees_no_credentials() {
 #[tokio::test]
 async fn error_stays_hidden_without_a_server_for_pages() {
     let web = Pod::start("web").await;
-    let items = [item("route", with_pages(false)), item("web", upstream(&[&web]))];
+    let items = [
+        item("route", with_pages(false)),
+        item("web", upstream(&[&web])),
+    ];
     let proxy = Proxy::with(items).await;
     let answer = proxy.get("/status/404").await;
     assert_eq!((answer.status, answer.header("pod")), (404, ""));
@@ -57,7 +67,10 @@ async fn spare_upstream_serves_only_while_there_is_no_endpoint() {
     ])
     .await;
     let answer = proxy.get("/a").await;
-    assert_eq!([answer.header("pod"), answer.header("target")], ["spare", "/a"]);
+    assert_eq!(
+        [answer.header("pod"), answer.header("target")],
+        ["spare", "/a"]
+    );
     proxy.put([item("web", upstream(&[&web]))]).await;
     assert_eq!(proxy.get("/a").await.header("pod"), "web");
 }

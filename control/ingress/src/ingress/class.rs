@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use fairlead_api::{
-    ingress::{ADDRESSES, NGINX_PROFILE, PROFILE},
+    ingress::{ADDRESSES, ClassSettings, Finding, NGINX_PROFILE, PROFILE},
     proxy_settings::CONTROLLER,
 };
 use fairlead_objects::{Cache, Object, ObjectName, annotation};
@@ -79,6 +79,16 @@ pub(super) fn is_ours(cache: &Cache, name: &str) -> bool {
 pub(super) fn imitates_nginx(cache: &Cache, name: &str) -> bool {
     let class = cache.ingress_classes.get(&ObjectName::cluster(name));
     class.and_then(|class| annotation(&**class, PROFILE)) == Some(NGINX_PROFILE)
+}
+
+/// Invalid settings stop the class's Ingresses, because they may have been meant to guard them.
+pub(super) fn settings(cache: &Cache, name: &str) -> Result<ClassSettings, Finding> {
+    let class = cache.ingress_classes.get(&ObjectName::cluster(name));
+    let annotations = class.and_then(|class| class.metadata.annotations.as_ref());
+    ClassSettings::read(|key| annotations?.get(key).map(String::as_str)).map_err(|(key, why)| {
+        let field = format!("metadata.annotations[{key}] of IngressClass {name}");
+        Finding::new(true, &field, &why)
+    })
 }
 
 /// The status of an Ingress that is served at `addresses`.

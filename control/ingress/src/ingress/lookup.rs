@@ -118,6 +118,14 @@ impl<'a> Lookup<'a> {
         self.service(ObjectName::new(self.namespace, &service.name), wanted)
     }
 
+    /// A Service's first port. Only a class may name a Service of another namespace.
+    pub(super) fn first_port(&mut self, name: ObjectName) -> Result<Backend, String> {
+        let service = self.cache.services.get(&name);
+        let first = service.and_then(|one| one.spec.as_ref()?.ports.as_ref()?.first());
+        let number = first.map_or(80, |port| port.port);
+        self.service(name, Wanted::Number(number))
+    }
+
     /// The server of a URL. It may be a Service of another namespace, if that is in the same VPC. If
     /// the two are apart, that namespace must consent, because its policies admit the proxy as such.
     pub(super) fn server(&mut self, host: &str, port: i32) -> Result<Backend, String> {

@@ -5,7 +5,7 @@ mod implied;
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairlead_api::{
-    ingress::{Finding, Key, Options, Path},
+    ingress::{ClassSettings, Finding, Key, Options, Path},
     kinds,
 };
 use fairlead_objects::ObjectName;
@@ -17,7 +17,7 @@ use super::{
     aliases::Inherited,
     backend::{Backend, Speech},
     claims::Tenure,
-    class, cost,
+    class, class_headers, cost, error_pages,
     lookup::{Lookup, Need},
     middlewares, screen, snippets, template,
 };
@@ -46,6 +46,7 @@ pub(super) struct Reading {
     pub(super) tenure: Tenure,
     pub(super) cost: Cost,
     pub(super) class: String,
+    pub(super) class_settings: ClassSettings,
     pub(super) is_tenants: bool,
     pub(super) options: Options,
     /// Whether it is not served. It still has its hosts and paths, so that no other route gets their requests.
@@ -149,12 +150,18 @@ impl Reading {
         endpoints: &Endpoints,
     ) -> Self {
         let name = ObjectName::of(&ingress.metadata);
-        let (options, mut findings) = Options::read(&name.namespace, ingress);
+        let (mut options, mut findings) = Options::read(&name.namespace, ingress);
+        let class_settings = class::settings(lookup.cache, class).unwrap_or_else(|finding| {
+            findings.push(finding);
+            ClassSettings::default()
+        });
+        findings.extend(options.inherit(&class_settings));
         let mut reading = Self {
             age: (created(ingress), name),
             is_tenants: lookup.is_tenants(),
             tenure,
             class: class.to_owned(),
+            class_settings,
             closes_hosts: options.has_refused(Key::ServerSnippet, ingress),
             imitates_nginx: class::imitates_nginx(lookup.cache, class),
             options,
@@ -466,10 +473,15 @@ impl Reading {
         self.stripped =
             middlewares::apply(name, options, &mut self.template, lookup, &mut self.part)?;
         self.speech = template::speech(name, options, lookup, &mut self.part)?;
+        let filters = self.template.filters.get_or_insert_default();
+        let settings = &self.class_settings;
+        let missing = error_pages::apply(name, options, settings, filters, lookup, &mut self.part);
+        self.notices.extend(missing);
         let rewrite = options.text(Key::RewriteTarget).map_or(0, str::len);
         let shared = self.template.encoded_len()
             + bytes_of(self.speech.tls.as_ref())
             + rewrite
+            + class_headers::bytes(settings)
             + snippets::bytes(options);
         let mut copies = 0;
         for (host, request) in &mut self.hosts {

@@ -17,6 +17,7 @@ use fairlead_proto_proxy::{
 use super::{
     backend::{Backend, Speech},
     class::{HTTP, HTTPS},
+    class_headers, error_pages,
     extent::{self, CHALLENGES},
     host::{self, Claim, Host, HostName},
     profile,
@@ -191,6 +192,11 @@ impl Compilation<'_> {
                 ..Route::default()
             },
         };
+        if !is_blocked {
+            let certificates = host.terms.certificates.as_ref();
+            let has_certificate = certificates.is_some_and(|(_, secrets)| !secrets.is_empty());
+            class_headers::apply(reading, has_certificate, &mut route);
+        }
         let label = format!("{}{}", self.name.host, rule.path.text());
         route.origin = Some(host::origin(reading.name(), label));
         route.attachments = attachments;
@@ -241,6 +247,7 @@ impl Compilation<'_> {
         speech: &Speech,
     ) {
         route.targets = vec![self.target(backend, speech)];
+        error_pages::name_service(backend, &mut route);
         if let Some(canary) = self.host.canary(&self.name.host, claim)
             && let Action::Forward(backend) = &canary.rule.action
         {

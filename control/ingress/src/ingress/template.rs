@@ -4,7 +4,8 @@ use fairlead_api::ingress::{Finding, Key, Options, Url, is_token};
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
     Affinity, BasicAuthentication, ClientAuthentication, Cors, Filters, ForwardAuthentication,
-    Guards, Header, HeaderChanges, RateLimit, Redirect, Retry, Route, Timeouts, UpstreamTls,
+    Guards, Header, HeaderChanges, LocationChange, RateLimit, Redirect, Retry, Route, Timeouts,
+    UpstreamTls,
 };
 
 use super::{
@@ -48,6 +49,8 @@ pub(super) fn route(options: &Options, lookup: &mut Lookup<'_>) -> Result<Route,
         redirect: redirect(options),
         cors: options.is_on(Key::Cors).then(|| cors(options)),
         collects_body: options.is_on(Key::RequestBuffering),
+        hash_key: text(options, Key::HashBy),
+        location_change: location_change(options),
         ..Filters::default()
     };
     Ok(Route {
@@ -281,6 +284,13 @@ fn redirect(options: &Options) -> Option<Redirect> {
             status: number(options, code).unwrap_or(usual),
             ..Redirect::default()
         })
+    })
+}
+
+fn location_change(options: &Options) -> Option<LocationChange> {
+    Some(LocationChange {
+        from: options.text(Key::RedirectFrom)?.to_owned(),
+        to: options.text(Key::RedirectTo)?.to_owned(),
     })
 }
 

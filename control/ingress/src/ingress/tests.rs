@@ -1,6 +1,7 @@
 //! Requests are followed through the proxy's own routing. Every plan is compared with one that is compiled at once.
 
 mod annotations;
+mod class_settings;
 mod middlewares;
 mod moving_in;
 mod separation;

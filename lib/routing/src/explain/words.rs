@@ -205,7 +205,10 @@ pub(super) fn filters(items: &Items<'_>, spec: Option<&proto::Filters>) -> Vec<S
         let statuses = Vec::from_iter(pages.statuses.iter().map(u32::to_string)).join(", ");
         lines.add(match pages.upstream.as_str() {
             "" => format!("replaces the answers {statuses} by a line of text"),
-            key => format!("asks {} for the pages of {statuses}", upstream_name(items, key)),
+            key => format!(
+                "asks {} for the pages of {statuses}",
+                upstream_name(items, key)
+            ),
         });
     }
     let both = [
