@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use http::header;
 use serde_json::json;
 
 use crate::{
@@ -102,4 +103,16 @@ async fn nodes_own_logs_come_from_its_agent() {
             ("node-log", json!({"path": below}))
         );
     }
+}
+
+#[tokio::test]
+async fn nodes_list_of_logs_runs_no_script() {
+    let server = Server::start().await;
+    let client = server.admin();
+    let node = json!({"metadata": {"name": "node-1"}});
+    client.post("/api/v1/nodes", &node).await.expect(201);
+    *server.nodes.pieces.lock().unwrap() = vec![Ok(Bytes::from("<pre>"))];
+    let page = client.get("/api/v1/nodes/node-1/proxy/logs/").await;
+    let policy = page.header(header::CONTENT_SECURITY_POLICY);
+    assert_eq!((page.code, policy), (200, "sandbox; default-src 'none'"));
 }

@@ -5,7 +5,7 @@ use fairlead_api::{NodeName, kinds::POD, status::Status};
 use fairlead_registry::Subject;
 use fairlead_store::Key;
 use fairlead_views::usage::{NODE_LOG, NodeLogRequest, PAGE, Page, PageRequest};
-use http::{Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode, header};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -36,10 +36,15 @@ pub(super) async fn answer(
             .open(&NodeName::new(node.name), NODE_LOG, json!(request))
             .await?;
         let relayed = relay(request.media_type(), stream, api.stopping.clone()).await;
-        return relayed.map_err(|Status { message, .. }| Status {
+        let mut page = relayed.map_err(|Status { message, .. }| Status {
             message,
             ..Status::unknown_path()
-        });
+        })?;
+        // The node writes a folder's HTML. Behind `kubectl proxy`, its scripts would have the visitor's rights.
+        let policy = HeaderValue::from_static("sandbox; default-src 'none'");
+        let headers = page.headers_mut();
+        headers.insert(header::CONTENT_SECURITY_POLICY, policy);
+        return Ok(page);
     }
     match path.trim_matches('/') {
         "healthz" => {
