@@ -166,12 +166,18 @@ impl Cache {
     }
 }
 
-/// The addresses that a pod's node reported.
+/// The addresses that a pod's node reported, but only the first of each family. No agent gives a pod more, and each
+/// would take room in the maps of all nodes.
 pub fn pod_addresses(pod: &Pod) -> Vec<IpAddr> {
     let status = pod.status.as_ref();
     let listed = status.and_then(|status| status.pod_ips.as_deref());
     let listed = listed.unwrap_or_default().iter();
-    listed.filter_map(|one| one.ip.parse().ok()).collect()
+    let mut parsed = listed.filter_map(|one| one.ip.parse::<IpAddr>().ok());
+    let Some(first) = parsed.next() else {
+        return Vec::new();
+    };
+    let other = parsed.find(|address| address.is_ipv4() != first.is_ipv4());
+    [first].into_iter().chain(other).collect()
 }
 
 /// The addresses that are a pod's now. Its node has freed those of a pod that has ended.
@@ -213,6 +219,21 @@ mod tests {
     fn set<K: Object>(table: &mut Table<K>, value: Value) {
         let object: K = serde_json::from_value(value).unwrap();
         table.set(object.object_name(), Some(Arc::new(object)));
+    }
+
+    #[test]
+    fn pod_has_one_address_of_each_family() {
+        for (reported, expected) in [
+            ("", ""),
+            ("10.0.0.2 10.0.0.3", "10.0.0.2"),
+            ("fd00::2 fd00::3 10.0.0.2 10.0.0.3", "fd00::2 10.0.0.2"),
+        ] {
+            let listed = Vec::from_iter(reported.split_whitespace().map(|ip| json!({"ip": ip})));
+            let pod = json!({"metadata": {}, "status": {"podIPs": listed}});
+            let pod: Pod = serde_json::from_value(pod).unwrap();
+            let found = Vec::from_iter(pod_addresses(&pod).iter().map(ToString::to_string));
+            assert_eq!(found.join(" "), expected);
+        }
     }
 
     #[test]
