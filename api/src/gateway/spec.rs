@@ -180,6 +180,24 @@ parts! {
         pub request_redirect: Option<Redirect>,
         pub url_rewrite: Option<Rewrite>,
         pub cors: Option<Cors>,
+        pub external_auth: Option<ExternalAuth>,
+    }
+
+    pub struct ExternalAuth {
+        pub protocol: String,
+        pub backend_ref: Reference,
+        pub http: HttpAuth,
+        pub forward_body: ForwardBody,
+    }
+
+    pub struct HttpAuth {
+        pub path: String,
+        pub allowed_headers: Vec<String>,
+        pub allowed_response_headers: Vec<String>,
+    }
+
+    pub struct ForwardBody {
+        pub max_size: i64,
     }
 
     pub struct HeaderChanges {

@@ -85,5 +85,12 @@ fn of_guards(guards: &Guards) -> usize {
     let exempt = (guards.rate_limit.iter()).map(|limit| limit.exempt_networks.len());
     let users = guards.basic.iter().map(|basic| 2 * basic.users.len());
     let networks = guards.allowed_networks.len() + guards.denied_networks.len();
-    ELEMENT_BYTES * (networks + exempt.chain(users).sum::<usize>())
+    let headers = guards.forward.iter().map(|server| {
+        let sent = server
+            .external
+            .as_ref()
+            .map_or(0, |all| all.request_headers.len());
+        sent + server.response_headers.len()
+    });
+    ELEMENT_BYTES * (networks + exempt.chain(users).chain(headers).sum::<usize>())
 }

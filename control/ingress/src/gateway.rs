@@ -6,6 +6,7 @@ mod backend;
 mod class;
 mod condition;
 mod decoded;
+mod external_auth;
 mod front;
 mod input;
 mod links;

@@ -3,10 +3,12 @@
 use std::cmp::Ordering;
 
 use fairlead_proto_proxy as proto;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 
 use crate::{
-    Client, Matched, Request, path,
+    Client, Matched, Request,
+    external_auth::{self, ExternalAuth},
+    path,
     peer::{compare_alike, is_like, remove_where},
     template,
     unusable::{self, Unusable},
@@ -22,12 +24,14 @@ pub struct ForwardAuthentication {
     /// Sorted by [`compare`], so that a request's work hardly grows with their number.
     response_headers: Vec<HeaderName>,
     sign_in: String,
+    external: Option<ExternalAuth>,
 }
 
 impl ForwardAuthentication {
     pub(crate) fn new(spec: &proto::ForwardAuthentication) -> Result<Self, Unusable> {
         let method = match spec.method.as_str() {
             "" => Method::GET,
+            _ if spec.external.is_some() => Method::GET,
             other => (other.try_into().ok().filter(|m| *m != Method::CONNECT))
                 .ok_or_else(|| Unusable::value("method", other))?,
         };
@@ -40,7 +44,10 @@ impl ForwardAuthentication {
         let copied = copied.map(|name| unusable::changeable_name(name));
         let mut response_headers = copied.collect::<Result<Vec<_>, _>>()?;
         response_headers.sort_unstable_by(compare);
+        let external = spec.external.as_ref();
+        let external = external.map(|own| ExternalAuth::new(own, &spec.path));
         Ok(Self {
+            external: external.transpose()?,
             upstream: spec.upstream.clone(),
             host: unusable::header_value(&spec.host)?,
             path,
@@ -58,6 +65,9 @@ impl ForwardAuthentication {
         client: &Client,
         request: &Request<'_>,
     ) -> Option<http::Request<()>> {
+        if let Some(external) = &self.external {
+            return external.question(request);
+        }
         let uri = Uri::try_from(template::expand(&self.path, matched, client, request)).ok()?;
         let method = request.method.as_str();
         let about = [
@@ -87,18 +97,23 @@ impl ForwardAuthentication {
         Some(question)
     }
 
+    /// Whether an answer with this status lets the request pass.
+    pub fn admits(&self, status: StatusCode) -> bool {
+        match self.external {
+            Some(_) => status == StatusCode::OK,
+            None => status.is_success(),
+        }
+    }
+
     /// Replaces the client's own values of the chosen headers by those in the server's `answer`.
     pub fn copy(&self, answer: &HeaderMap, request: &mut HeaderMap) {
-        let chosen = &self.response_headers;
-        remove_where(request, |name| {
-            let found = chosen.binary_search_by(|other| compare_alike(other.as_str(), name));
-            found.is_ok()
-        });
-        for (name, value) in answer {
-            let found = chosen.binary_search_by(|other| compare(other, name));
-            if found.is_ok() {
-                request.append(name, value.clone());
-            }
+        if self.external.is_some() && self.response_headers.is_empty() {
+            let names = answer.keys().filter(|name| external_auth::is_for_pod(name));
+            let mut all = Vec::from_iter(names.cloned());
+            all.sort_unstable_by(compare);
+            copy_chosen(&all, answer, request);
+        } else {
+            copy_chosen(&self.response_headers, answer, request);
         }
     }
 
@@ -118,6 +133,20 @@ impl ForwardAuthentication {
             url.extend(["rd=", &path::escape(&original_url(client, request))]);
         }
         Some(url)
+    }
+}
+
+/// `chosen` is sorted by [`compare`].
+fn copy_chosen(chosen: &[HeaderName], answer: &HeaderMap, request: &mut HeaderMap) {
+    remove_where(request, |name| {
+        let found = chosen.binary_search_by(|other| compare_alike(other.as_str(), name));
+        found.is_ok()
+    });
+    for (name, value) in answer {
+        let found = chosen.binary_search_by(|other| compare(other, name));
+        if found.is_ok() {
+            request.append(name, value.clone());
+        }
     }
 }
 

@@ -15,6 +15,7 @@ mod counters;
 mod effort;
 mod error_pages;
 mod explain;
+mod external_auth;
 mod filters;
 mod fnv;
 mod forward_authentication;

@@ -108,7 +108,7 @@ impl Asked<'_> {
         if !body.is_end_stream() {
             spawn_local(timeout(DRAIN_TIME_MAX, drain(body)));
         }
-        if sign_in.is_none() && !head.status.is_success() {
+        if sign_in.is_none() && !server.admits(head.status) {
             return Err(failed(format!("it answered {}", head.status.as_u16())));
         }
         // Servers renew and clear their sessions' cookies in these answers.

@@ -295,6 +295,7 @@ async fn authentication_server_decides() {
                 method: String::new(),
                 response_headers: vec!["got-x-original-url".into(), "x-user".into()],
                 sign_in: sign_in.into(),
+                external: None,
             });
         })
     };

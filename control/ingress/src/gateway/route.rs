@@ -17,7 +17,7 @@ use super::{
     GATEWAY, GRPC_ROUTE, HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE, UDP_ROUTE,
     backend::{Approach, Backends},
     condition::{Conditions, Problem},
-    created,
+    created, external_auth,
     front::Parent,
     input::{Input, Reader},
     listener::{ListenerName, Slot},
@@ -228,7 +228,7 @@ impl<'a> Sketch<'a> {
         groups
     }
 
-    /// A refused route has items only for rules with an unknown filter: such a filter may guard its requests, so they get
+    /// A refused route has items only for rules with a filter that may guard their requests. Those get
     /// 500 instead of falling to a wider rule of another route.
     fn add_routes(
         &mut self,
@@ -247,7 +247,7 @@ impl<'a> Sketch<'a> {
             for ((own, matches), position) in object.spec.rules.iter().zip(matches).zip(0_u32..) {
                 let mut action = rule::compile(own, backends);
                 let Ok(matches) = matches else { continue };
-                if sites.is_empty() || (is_refused && rule::unknown_filter(own).is_none()) {
+                if sites.is_empty() || (is_refused && !rule::may_guard(own)) {
                     continue;
                 }
                 if is_refused {
@@ -465,6 +465,7 @@ impl<'a> Object<'a> {
         let filter = spec.rules.iter().enumerate().find_map(|(position, own)| {
             let part = match (rule::unknown_filter(own), rule::invalid_path(own)) {
                 (Some(kind), _) => format!("the filter {kind}"),
+                (None, _) if let Some(part) = external_auth::unsupported(own) => part.to_owned(),
                 (None, Some((field, path))) => format!("the {field} {path:?}"),
                 (None, None) => format!(
                     "this change of the header {:?}",

@@ -11,15 +11,16 @@ use fairlead_proto_proxy::{
 };
 use http::uri::PathAndQuery;
 
-use super::backend::Backends;
+use super::{backend::Backends, external_auth};
 
-const FILTERS: [&str; 6] = [
+const FILTERS: [&str; 7] = [
     "RequestHeaderModifier",
     "ResponseHeaderModifier",
     "RequestMirror",
     "RequestRedirect",
     "URLRewrite",
     "CORS",
+    external_auth::TYPE,
 ];
 /// The headers that belong to one connection.
 const FRAMING: [&str; 7] = [
@@ -40,6 +41,11 @@ pub(super) fn unknown_filter(rule: &Rule) -> Option<&str> {
     all_filters(rule)
         .map(|filter| filter.r#type.as_str())
         .find(|kind| !FILTERS.contains(kind))
+}
+
+/// Whether one of its filters keeps requests from its backends, or may be meant to.
+pub(super) fn may_guard(rule: &Rule) -> bool {
+    unknown_filter(rule).is_some() || all_filters(rule).any(external_auth::is_it)
 }
 
 /// The name of the first header that a proxy would refuse to change in the rule's way.
@@ -90,13 +96,15 @@ pub(super) fn compile(rule: &Rule, backends: &mut Backends<'_, '_>) -> Route {
         filters: filters(&backend.filters, backends),
     };
     let targets = rule.backend_refs.iter().map(target).collect();
-    Route {
+    let mut route = Route {
         targets,
         filters: filters(&rule.filters, backends),
         timeouts: rule.timeouts.as_ref().map(timeouts),
         retry: rule.retry.as_ref().map(retry),
         ..Route::default()
-    }
+    };
+    external_auth::apply(rule, &mut route, backends);
+    route
 }
 
 fn all_filters(rule: &Rule) -> impl Iterator<Item = &Filter> {

@@ -1,4 +1,5 @@
 mod budget;
+mod external_auth;
 
 use fairlead_api::{
     decode::yaml_value,
@@ -772,7 +773,7 @@ fn unsupported_part_is_named_and_guards_fail_closed() {
             None,
         ),
         (
-            "{filters: [{type: ExternalAuth, externalAuth: {}}]}",
+            "{filters: [{type: ExternalAuth, externalAuth: {backendRef: {name: web, port: 80}}}]}",
             "ExternalAuth",
             Some(500),
         ),

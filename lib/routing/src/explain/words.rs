@@ -136,7 +136,8 @@ pub(super) fn guards(items: &Items<'_>, spec: &proto::Guards) -> Vec<String> {
     }
     if let Some(forward) = &spec.forward {
         let server = upstream_name(items, &forward.upstream);
-        lines.add(format!("asks {server} at {}", forward.path));
+        let rest = forward.external.as_ref().map_or("", |_| "$request_uri");
+        lines.add(format!("asks {server} at {}{rest}", forward.path));
     }
     lines.0
 }

@@ -252,3 +252,36 @@ fn chosen_headers_are_found_among_thousands() {
     let expected = "x-29999: 5\nx-30000: kept\nx-a: 1\nx-a: 2\nx_a: 3\nx_b: 4";
     assert_eq!(lines(&fields), expected);
 }
+
+#[test]
+fn external_auth_gets_the_request_with_only_the_allowed_headers() {
+    let spec = proto::ForwardAuthentication {
+        path: "/$host/".into(),
+        method: "(own)".into(),
+        external: Some(proto::ExternalAuth {
+            request_headers: strings(&["Cookie", "cookie", "Content-Length"]),
+        }),
+        ..Default::default()
+    };
+    let server = ForwardAuthentication::new(&spec).unwrap();
+    let table = table([route("r", prefix("/"), |_| {})]);
+    let sent = "POST shop/a?b\nauthorization: t\ncontent-length: 5\ncookie: s=1\nx-other: 1";
+    let question = ask(&table, sent, |found, r| {
+        server.question(found.matched(), &CLIENT, r)
+    });
+    let question = question.unwrap().unwrap();
+    assert_eq!(question.method(), "POST");
+    assert_eq!(question.uri(), "/$host/a?b");
+    let expected = "authorization: t\ncontent-length: 0\ncookie: s=1\nhost: shop";
+    assert_eq!(lines(question.headers()), expected);
+    assert!(server.admits(http::StatusCode::OK) && !server.admits(http::StatusCode::ACCEPTED));
+
+    let mut fields = headers("content-type: image/png\nhost: shop\nx_user: root");
+    let answer =
+        "content-length: 2\ncontent-type: text/plain\nhost: login\nset-cookie: s=2\nx-user: ali";
+    server.copy(&headers(answer), &mut fields);
+    assert_eq!(
+        lines(&fields),
+        "content-type: image/png\nhost: shop\nx-user: ali"
+    );
+}

@@ -20,10 +20,11 @@ pub(super) fn of_reading(spec: &RouteSpec) -> usize {
     let mut bytes = spec.parent_refs.len() * (PARENT_BYTES + hostnames.sum::<usize>());
     for rule in &spec.rules {
         let of_backends = rule.backend_refs.iter().flat_map(|one| &one.filters);
-        let is_mirror = |filter: &&Filter| filter.request_mirror.is_some();
-        let mirrors = rule.filters.iter().chain(of_backends).filter(is_mirror);
+        let has_backend =
+            |filter: &&Filter| filter.request_mirror.is_some() || filter.external_auth.is_some();
+        let further = rule.filters.iter().chain(of_backends).filter(has_backend);
         let patterns: usize = rule.matches.iter().map(patterns_in).sum();
-        bytes += (1 + rule.backend_refs.len() + mirrors.count()) * ACTION_BYTES
+        bytes += (1 + rule.backend_refs.len() + further.count()) * ACTION_BYTES
             + rule.matches.len() * ENTRY_BYTES
             + patterns * PATTERN_BYTES;
     }

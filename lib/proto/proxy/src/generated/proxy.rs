@@ -423,6 +423,19 @@ pub struct ForwardAuthentication {
     /// If set, a 401 becomes a 302 to this URL, with the request's URL in the parameter `rd` unless it has one.
     #[prost(string, tag = "6")]
     pub sign_in: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "7")]
+    pub external: ::core::option::Option<ExternalAuth>,
+}
+/// Makes a `ForwardAuthentication` follow the Gateway API. The server gets the request's own method and host, and its path
+/// after `path`, which has no variables. Only 200 admits the request. Without `response_headers`, all are copied.
+///
+/// `method` must then be invalid, so that a proxy of 0.2 refuses the route instead of asking another question.
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExternalAuth {
+    /// The request's headers that the server gets, besides `Authorization`.
+    #[prost(string, repeated, tag = "1")]
+    pub request_headers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
