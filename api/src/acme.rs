@@ -1,7 +1,11 @@
 //! The settings and annotations for certificates that are ordered by ACME (RFC 8555).
 
+pub mod dns;
+
 use k8s_openapi::ByteString;
 use serde::{Deserialize, Serialize};
+
+use self::dns::Zone;
 
 /// On an Ingress, a Gateway or a ListenerSet: `true`, `false`, or the name of a [`Challenge`].
 pub const ANNOTATION: &str = "net.fairlead.io/acme";
@@ -41,15 +45,55 @@ pub struct Issuer {
     /// Defaults to 25.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace_limit: Option<i32>,
+    /// The account at the issuer to which new ACME accounts are bound, if the issuer demands that. Defaults to none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external_account: Option<ExternalAccount>,
+    /// The names of cert-manager's Issuers and ClusterIssuers that this issuer replaces. Objects whose annotations name
+    /// one get certificates, and its Secrets are renewed. Defaults to none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cert_manager_issuers: Vec<String>,
+    /// The DNS zones in which the challenge `dns-01` is answered. A host that a zone can prove is proved in no other
+    /// way, unless its object names a challenge. Defaults to none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dns_zones: Vec<Zone>,
+    /// The resolvers that find the zones' name servers and the CNAMEs of delegated domains, each as an address with an
+    /// optional port. They must give the answers that the issuer gets. Defaults to those of the members' machines.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dns_resolvers: Vec<String>,
 }
 
-/// A way to prove that a host leads to this cluster.
+/// An external account binding (RFC 8555 §7.3.4).
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename = "AcmeExternalAccount")]
+pub struct ExternalAccount {
+    /// Required. The identifier of the key.
+    #[serde(rename = "keyID")]
+    pub key_id: String,
+    /// Required. The entry that holds the HMAC key, in base64url as the issuer shows it.
+    pub secret: SecretEntry,
+}
+
+/// Names one entry of a Secret.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename = "AcmeSecretEntry")]
+pub struct SecretEntry {
+    /// Required. The Secret's namespace.
+    pub namespace: String,
+    /// Required. The Secret's name.
+    pub name: String,
+    /// Required. The entry's key.
+    pub key: String,
+}
+
+/// A way to prove that this cluster controls a host.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Challenge {
     /// RFC 8555 §8.3.
     Http01,
     /// RFC 8737.
     TlsAlpn01,
+    /// RFC 8555 §8.4.
+    Dns01,
 }
 
 /// The objects that get certificates.
@@ -97,7 +141,8 @@ impl Challenge {
 
     /// The one with this name.
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.name() == name)
+        let mut known = Self::ALL.into_iter().chain([Self::Dns01]);
+        known.find(|one| one.name() == name)
     }
 
     /// Its name in the RFC.
@@ -105,6 +150,7 @@ impl Challenge {
         match self {
             Self::Http01 => "http-01",
             Self::TlsAlpn01 => "tls-alpn-01",
+            Self::Dns01 => "dns-01",
         }
     }
 
@@ -113,6 +159,7 @@ impl Challenge {
         match self {
             Self::Http01 => 80,
             Self::TlsAlpn01 => 443,
+            Self::Dns01 => 53,
         }
     }
 }

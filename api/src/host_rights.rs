@@ -122,10 +122,15 @@ impl HostRights {
         })
     }
 
+    /// Whether `host` is a wildcard above a host that is granted only to other namespaces.
+    pub fn covers_others(&self, namespace: &str, host: &str) -> bool {
+        let holders = self.below.get(host);
+        holders.is_some_and(|holders| !holders.contains(namespace))
+    }
+
     /// A wildcard gets the requests that no narrower rule takes, so a tenant's must not cover another's grant.
     fn is_too_wide(&self, namespace: &str, host: &str) -> bool {
-        let holders = self.below.get(host);
-        self.is_tenant(namespace) && holders.is_some_and(|holders| !holders.contains(namespace))
+        self.is_tenant(namespace) && self.covers_others(namespace, host)
     }
 
     fn has_any(&self, namespace: &str) -> bool {

@@ -1,5 +1,7 @@
 //! The settings of all HTTP proxies.
 
+mod acme;
+
 use std::net::IpAddr;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -69,6 +71,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     }
     errors.extend(at!(acme.challenge).one_of(&Challenge::ALL.map(Challenge::name)));
     errors.extend(at!(acme.scope).one_of(&["Annotated", "All", "None"]));
+    acme::validate(&acme, &mut errors);
     for host in at!(spec.external_hosts).items() {
         if host.text().parse::<IpAddr>().is_err() {
             errors.extend(host.follows(host_rule));

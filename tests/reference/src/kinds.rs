@@ -28,6 +28,7 @@ const SOURCES: &[&str] = &[
     "prefix_list.rs",
     "proxy_settings.rs",
     "acme.rs",
+    "acme/dns.rs",
     "log_pipeline.rs",
     "log_pipeline/output.rs",
     "trigger.rs",
