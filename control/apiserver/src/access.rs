@@ -169,7 +169,13 @@ pub(crate) fn check_write(
         movers::check_write(context, &decision.object)?;
     }
     let is_signing_request = *context.subject.resource == *CERTIFICATE_SIGNING_REQUEST;
-    if (user.is_administrator() && !is_signing_request) || decision.effect != Effect::Put {
+    let is_checked = match decision.effect {
+        Effect::Put => true,
+        // An update removes a deleted object by taking its last finalizer, which a node may not do.
+        Effect::Remove => user.node_name().is_some(),
+        Effect::Unchanged => false,
+    };
+    if (user.is_administrator() && !is_signing_request) || !is_checked {
         return Ok(());
     }
     let policy = api.authorizer.policy()?;

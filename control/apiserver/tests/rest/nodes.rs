@@ -277,6 +277,25 @@ async fn node_records_events_only_about_its_own() {
 }
 
 #[tokio::test]
+async fn node_cannot_take_the_last_finalizer_of_a_deleted_object() {
+    let server = Server::start().await;
+    let (node, admin) = (two_nodes(&server).await, server.admin());
+    let held = json!({"metadata": {"finalizers": ["example.com/hold"]}});
+    let released = json!({"metadata": {"finalizers": null}});
+    for path in ["/api/v1/namespaces/default/pods/a", "/api/v1/nodes/a"] {
+        admin.patch(path, "merge", &held).await.expect(200);
+        let (at_once, status) = (
+            format!("{path}?gracePeriodSeconds=0"),
+            format!("{path}/status"),
+        );
+        admin.delete(&at_once).await.expect(200);
+        let answer = node.patch(&status, "merge", &released).await;
+        assert_refused(answer, 403, "finalizers");
+        admin.get(path).await.expect(200);
+    }
+}
+
+#[tokio::test]
 async fn node_cannot_grow_an_object_by_its_managed_fields() {
     let server = Server::start().await;
     let node = two_nodes(&server).await;
