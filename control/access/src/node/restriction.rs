@@ -162,12 +162,20 @@ pub fn restrict_token(
         &pod,
         "spec.volumes.*.projected.sources.*.serviceAccountToken",
     );
-    if mounted.iter().any(|one| text(&one["audience"]) == audience) {
-        return Ok(());
+    let mounted = mounted
+        .into_iter()
+        .filter(|one| text(&one["audience"]) == audience);
+    // A system that only verifies the signature accepts a token after the deletion of its pod and its node.
+    let lifetime_s = |token: &Value| token["expirationSeconds"].as_i64();
+    match mounted.map(lifetime_s).max() {
+        None => refuse(&format!(
+            "audience {audience:?} not found in pod spec volume"
+        )),
+        Some(Some(most)) if lifetime_s(spec) > Some(most) => refuse(&format!(
+            "spec.expirationSeconds: the pod's volume asks for {most} s; give at most that"
+        )),
+        Some(_) => Ok(()),
     }
-    refuse(&format!(
-        "audience {audience:?} not found in pod spec volume"
-    ))
 }
 
 fn foreign_deletion(node: &str) -> String {

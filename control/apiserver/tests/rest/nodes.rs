@@ -404,6 +404,9 @@ async fn node_gets_only_tokens_that_its_pods_mount() {
         let request = json!({"spec": {"audiences": [audience], "boundObjectRef": bound}});
         let path = format!("{DEFAULT}/serviceaccounts/{account}/token");
         node.post(&path, &request).await.expect(code);
+        let mut longer = request;
+        longer["spec"]["expirationSeconds"] = 3601.into();
+        node.post(&path, &longer).await.expect(403);
     }
 }
 
