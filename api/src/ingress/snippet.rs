@@ -1,10 +1,14 @@
 //! Translates the snippets of nginx's configuration in annotations. A snippet is translated whole, or not at all.
 
+mod answer;
 mod directive;
 mod header;
 mod location;
 
-use self::directive::{Directive, quoted};
+use self::{
+    answer::Answer,
+    directive::{Directive, quoted},
+};
 pub use self::{
     header::HeaderEdit,
     location::{Location, Rewrite},
@@ -43,6 +47,8 @@ pub(super) enum Context {
 pub struct Snippet {
     /// For the pod.
     pub request_headers: Vec<HeaderEdit>,
+    /// The headers of the authentication server's answer that `request_headers` read as the request's. In lower case.
+    pub copied_headers: Vec<String>,
     /// For the client.
     pub answer_headers: Vec<HeaderEdit>,
     /// The first that matches applies.
@@ -70,8 +76,17 @@ impl Snippet {
             return Err(format!("may have {} KiB; shorten it", BYTES_MAX >> 10));
         }
         let (mut snippet, mut access) = (Self::default(), Access::default());
-        for directive in directive::parse(text)?.iter().filter(|one| !is_tuning(one)) {
-            let taken = snippet.take(directive, context, &mut access);
+        let mut directives = directive::parse(text)?;
+        let answer = match context {
+            Context::Paths => Answer::take_from(&mut directives)?,
+            Context::Server | Context::Question => Answer::default(),
+        };
+        directives.retain(|one| !is_tuning(one) && !answer.passes_cookies(one));
+        for directive in &mut directives {
+            let taken = answer.substitute(directive).and_then(|copied| {
+                snippet.copied_headers.extend(copied);
+                snippet.take(directive, context, &mut access)
+            });
             taken.map_err(|why| format!("the directive {}: {why}", quoted(&directive.words[0])))?;
             snippet.check_size()?;
         }

@@ -69,7 +69,7 @@ pub(super) fn respell(text: &str, used: Use) -> Result<String, String> {
 }
 
 /// The name in the text that follows a `$`.
-fn name_in(part: &str) -> &str {
+pub(super) fn name_in(part: &str) -> &str {
     if let Some((name, _)) = part.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
         return name;
     }

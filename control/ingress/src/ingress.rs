@@ -124,7 +124,8 @@ impl Ingresses {
         self.update_aliases(changes.now, &mut unread);
         if !self.entries.is_empty() {
             outdated.secrets.extend(changes.secrets());
-            let needs = self.changed_needs(changes, &outdated.secrets, draft);
+            let mut needs = self.changed_needs(changes, &outdated.secrets, draft);
+            needs.extend(hosts_of(&unread, changes).map(|host| Need::Host(host.clone())));
             let readers = needs.iter().filter_map(|need| self.readers.get(need));
             unread.extend(readers.flatten().cloned());
         }
@@ -243,7 +244,8 @@ impl Ingresses {
     ) {
         let reading = ours(cache, &name).map(|(object, class)| {
             let tenure = self.ledger.tenure(&name, &self.rights);
-            let lookup = Lookup::new(cache, &self.rights, &name.namespace, &mut self.certificates);
+            let lookup = Lookup::new(cache, &self.rights, &name.namespace, &mut self.certificates)
+                .with_ledger(&self.ledger);
             let mut reading = match self.screen.cut(&source(&name)) {
                 Some(_) => Reading::unread(object, class, tenure),
                 None => {
@@ -458,6 +460,22 @@ fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectNam
         }
     }
     names
+}
+
+/// The hosts of these Ingresses' rules, before and after a change. Each comes once.
+fn hosts_of<'a>(
+    names: &BTreeSet<ObjectName>,
+    changes: Changes<'a>,
+) -> impl Iterator<Item = &'a String> + use<'a> {
+    let mut hosts = BTreeSet::new();
+    for cache in [changes.before, changes.now] {
+        let specs = names
+            .iter()
+            .filter_map(|name| cache.ingresses.get(name)?.spec.as_ref());
+        let rules = specs.flat_map(|spec| &spec.rules).flatten();
+        hosts.extend(rules.filter_map(|rule| rule.host.as_ref()));
+    }
+    hosts.into_iter()
 }
 
 fn source(name: &ObjectName) -> Source {

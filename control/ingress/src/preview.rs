@@ -2,18 +2,24 @@
 
 use std::collections::BTreeSet;
 
+use fairlead_api::ingress::{Key, Options, Url};
 use fairlead_objects::{Cache, Object, ObjectName, Table};
 use k8s_openapi::api::networking::v1::Ingress;
 
 use crate::{Compiler, Notice, Source};
 
-/// The notices that an Ingress of `cache` gets. Only the Ingresses with one of its rules' hosts are compiled with it, so
-/// this cannot tell whether it fits into the proxies' budget.
+/// The notices that an Ingress of `cache` gets. Only the Ingresses with a host of its rules or of its `auth-url` are
+/// compiled with it, so this cannot tell whether it fits into the proxies' budget.
 pub fn preview(cache: &Cache, name: &ObjectName) -> Vec<Notice> {
     let Some(own) = cache.ingresses.get(name) else {
         return Vec::new();
     };
-    let (own_hosts, mut few) = (hosts(own), cache.clone());
+    let (options, _) = Options::read(&name.namespace, own);
+    let login = options
+        .text(Key::AuthUrl)
+        .and_then(|url| Url::parse(url).ok()?.host);
+    let (mut own_hosts, mut few) = (hosts(own), cache.clone());
+    own_hosts.extend(login.as_deref());
     few.ingresses = Table::default();
     // Without classes, no Gateway is compiled.
     few.gateway_classes = Table::default();

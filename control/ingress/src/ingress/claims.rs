@@ -99,6 +99,31 @@ impl Ledger {
         tenure
     }
 
+    /// The Ingresses whose claims to `host` hold, each with the claim's time. They are those of `class` if it has any, and
+    /// else those of the first class by name that has.
+    pub(super) fn holders(
+        &self,
+        class: &str,
+        host: &str,
+        rights: &HostRights,
+    ) -> Vec<(i64, ObjectName)> {
+        let with_host =
+            (self.registers.iter()).filter(|(_, register)| !register.holders(host).is_empty());
+        let Some((_, register)) = with_host.min_by_key(|&(name, _)| (name != class, name)) else {
+            return Vec::new();
+        };
+        let mut holders = Vec::new();
+        for (namespace, claims) in register.holders(host) {
+            if register.obstacle(rights, namespace, host).is_none() {
+                let named = claims
+                    .iter()
+                    .map(|(name, claim)| (claim.since, ObjectName::new(namespace, name)));
+                holders.extend(named);
+            }
+        }
+        holders
+    }
+
     fn note(&mut self, class: &str, claims: &Claims) {
         let hosts = claims.keys().map(|host| (class.to_owned(), host.clone()));
         self.changed.extend(hosts);

@@ -1,6 +1,7 @@
 //! Follows an Ingress's references, within the bounds of its namespace and its VPC. It notes each object that it
 //! looks for, whether that exists or not.
 
+mod login;
 mod middleware;
 
 use std::{
@@ -16,7 +17,7 @@ use fairlead_proto_proxy::Item;
 use k8s_openapi::api::{core::v1::ConfigMap, networking::v1::IngressBackend};
 use prost::Message;
 
-use super::backend::Backend;
+use super::{backend::Backend, claims::Ledger};
 use crate::{
     reference_grant, secret,
     service::{self, Wanted},
@@ -40,6 +41,8 @@ pub(super) enum Need {
     Vpc(String),
     /// The ReferenceGrants of a namespace.
     Grants(String),
+    /// The Ingresses that have a rule for a host.
+    Host(String),
     Settings,
 }
 
@@ -49,6 +52,10 @@ pub(super) struct Lookup<'a> {
     rights: &'a HostRights,
     namespace: &'a str,
     certificates: &'a mut Certificates,
+    /// Without it, no Ingress is known to serve an authentication server.
+    ledger: Option<&'a Ledger>,
+    /// What the search for those has taken so far.
+    effort: usize,
 }
 
 impl<'a> Lookup<'a> {
@@ -64,7 +71,14 @@ impl<'a> Lookup<'a> {
             rights,
             namespace,
             certificates,
+            ledger: None,
+            effort: 0,
         }
+    }
+
+    pub(super) fn with_ledger(mut self, ledger: &'a Ledger) -> Self {
+        self.ledger = Some(ledger);
+        self
     }
 
     pub(super) fn is_tenants(&self) -> bool {
@@ -109,13 +123,8 @@ impl<'a> Lookup<'a> {
     }
 
     pub(super) fn backend(&mut self, given: &IngressBackend) -> Result<Backend, String> {
-        let service = given.service.as_ref().ok_or(ONLY_SERVICES)?;
-        let port = service.port.as_ref();
-        let wanted = match port.and_then(|port| port.name.as_deref()) {
-            None | Some("") => Wanted::Number(port.and_then(|port| port.number).unwrap_or(0)),
-            Some(name) => Wanted::Name(name),
-        };
-        self.service(ObjectName::new(self.namespace, &service.name), wanted)
+        let (service, wanted) = wanted_by(given)?;
+        self.service(ObjectName::new(self.namespace, service), wanted)
     }
 
     /// A Service's first port. Only a class may name a Service of another namespace.
@@ -126,19 +135,25 @@ impl<'a> Lookup<'a> {
         self.service(name, Wanted::Number(number))
     }
 
-    /// The server of a URL. It may be a Service of another namespace, if that is in the same VPC. If
-    /// the two are apart, that namespace must consent, because its policies admit the proxy as such.
+    /// The server of a URL.
     pub(super) fn server(&mut self, host: &str, port: i32) -> Result<Backend, String> {
         let Some(service) = service_named(host) else {
             return self.external(host, port);
         };
+        self.check_consent(&service)?;
+        self.service(service, Wanted::Number(port))
+    }
+
+    /// An authentication server may be a Service of another namespace, if that is in the same VPC. If the two are
+    /// apart, that namespace must consent, because its policies admit the proxy as such.
+    fn check_consent(&mut self, service: &ObjectName) -> Result<(), String> {
         if self.vpc_of(&service.namespace) != self.vpc_of(self.namespace) {
             return Err(format!("Service {service} is in another VPC"));
         }
         if self.rights.are_apart(self.namespace, &service.namespace) {
             self.needs.insert(Need::Grants(service.namespace.clone()));
             let from = (("networking.k8s.io", "Ingress"), self.namespace);
-            if !reference_grant::permits(self.cache, from, (("", "Service"), &service)) {
+            if !reference_grant::permits(self.cache, from, (("", "Service"), service)) {
                 return Err(format!(
                     "Service {service} is in another namespace; add a ReferenceGrant there for the kind Ingress of \
                      the group networking.k8s.io in the namespace {}",
@@ -146,7 +161,17 @@ impl<'a> Lookup<'a> {
                 ));
             }
         }
-        self.service(service, Wanted::Number(port))
+        Ok(())
+    }
+
+    /// Whether `alias`, an ExternalName Service of this namespace, may stand for a Service of another. A grant for
+    /// Ingresses is not enough, because it allows only the questions to an authentication server.
+    fn may_publish(&mut self, alias: &ObjectName, target: &ObjectName) -> bool {
+        const SERVICE: (&str, &str) = ("", "Service");
+        self.needs.insert(Need::Grants(target.namespace.clone()));
+        alias.namespace == self.namespace
+            && self.vpc_of(&target.namespace) == self.vpc_of(self.namespace)
+            && reference_grant::permits(self.cache, (SERVICE, self.namespace), (SERVICE, target))
     }
 
     fn service(&mut self, name: ObjectName, wanted: Wanted<'_>) -> Result<Backend, String> {
@@ -169,13 +194,17 @@ impl<'a> Lookup<'a> {
         let host = host.trim_end_matches('.');
         match service_named(host) {
             None => self.external(host, port),
-            Some(target) if target.namespace == name.namespace => {
+            Some(target)
+                if target.namespace == name.namespace || self.may_publish(&name, &target) =>
+            {
                 self.needs.insert(Need::Service(target.clone()));
                 service::find(cache, &target, Wanted::Number(port), "TCP").map(Backend::Pods)
             }
             // Policies admit the proxy as such, so this would publish another namespace's pods.
             Some(target) => Err(format!(
-                "Service {name} stands for {target}; create the Ingress in that namespace"
+                "Service {name} stands for {target}; create the Ingress in that namespace or, within one VPC, \
+                 add a ReferenceGrant there for the kind Service in the namespace {}",
+                name.namespace
             )),
         }
     }
@@ -202,6 +231,17 @@ impl<'a> Lookup<'a> {
         self.needs.insert(Need::Vpc(namespace.to_owned()));
         self.cache.vpc_name_of(namespace)
     }
+}
+
+/// The name of a backend's Service, and its port.
+fn wanted_by(given: &IngressBackend) -> Result<(&str, Wanted<'_>), String> {
+    let service = given.service.as_ref().ok_or(ONLY_SERVICES)?;
+    let port = service.port.as_ref();
+    let wanted = match port.and_then(|port| port.name.as_deref()) {
+        None | Some("") => Wanted::Number(port.and_then(|port| port.number).unwrap_or(0)),
+        Some(name) => Wanted::Name(name),
+    };
+    Ok((service.name.as_str(), wanted))
 }
 
 /// A certificate's size in whole KiB, so that a renewal seldom changes the cost of its Ingresses.

@@ -491,7 +491,12 @@ impl Reading {
                     .as_ref()
                     .filter(|_| request.is_inherited)
                     .unwrap_or(host);
-                request.forward = template::forward(name, host, options, lookup, &mut self.part)?;
+                let place = template::Place {
+                    class: &self.class,
+                    host,
+                    original: request.original.as_ref().unwrap_or(host),
+                };
+                request.forward = template::forward(name, place, options, lookup, &mut self.part)?;
                 copies += request.rules.len() * (shared + bytes_of(request.forward.as_ref()));
                 check_copies(copies)?;
             }

@@ -300,6 +300,11 @@ impl Compilation<'_> {
             filters.substitutions.clear();
             if let Some(server) = guards.forward.take() {
                 let for_pod = filters.request_headers.get_or_insert_default();
+                // Without an answer, a snippet would read the client's own values of these.
+                for name in &server.response_headers {
+                    let variable = format!("http_{}", name.to_ascii_lowercase().replace('-', "_"));
+                    (for_pod.templates).retain(|one| !one.value.contains(&variable));
+                }
                 for_pod.remove.extend(server.response_headers);
             }
         }

@@ -30,6 +30,16 @@ const TENANTS_HEADERS_MAX: usize = 1_000;
 /// Each answer that waits for its client holds a copy.
 const TENANTS_HEADER_BYTES_MAX: usize = 64 << 10;
 
+/// A host of an Ingress.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) class: &'a str,
+    /// What `$host` stands for in `auth-url`.
+    pub(super) host: &'a str,
+    /// The host that rules name. It differs for an alias.
+    pub(super) original: &'a str,
+}
+
 /// The parts that all routes of the Ingress share.
 pub(super) fn route(options: &Options, lookup: &mut Lookup<'_>) -> Result<Route, Finding> {
     let allowed = either_list(options, Key::Allowlist, Key::Whitelist);
@@ -84,28 +94,59 @@ pub(super) fn speech(
     })
 }
 
-/// The forward authentication of the routes of `host`. Its upstream goes into `part`.
+/// The forward authentication of the routes of one host. Its upstream goes into `part`.
 pub(super) fn forward(
     ingress: &ObjectName,
-    host: &str,
+    place: Place<'_>,
     options: &Options,
     lookup: &mut Lookup<'_>,
     part: &mut Part,
 ) -> Result<Option<ForwardAuthentication>, Finding> {
+    let snippet = options.snippet(Key::ConfigurationSnippet);
+    let copied = snippet.map_or(&[][..], |snippet| snippet.copied_headers.as_slice());
     let Some(url) = options.text(Key::AuthUrl) else {
-        return Ok(None);
+        if copied.is_empty() {
+            return Ok(None);
+        }
+        // The pod would get the client's own values.
+        let why = "auth_request_set needs the annotation auth-url; add it";
+        return Err(Finding::new(true, &Key::ConfigurationSnippet.field(), why));
     };
     let url = Url::parse(url).map_err(stop(Key::AuthUrl))?;
-    let host = url.host.clone().unwrap_or_else(|| host.to_owned());
+    let host = url.host.clone().unwrap_or_else(|| place.host.to_owned());
     if host.is_empty() || host.starts_with('*') {
         let why = "$host needs a host without a wildcard in every rule";
         return Err(Finding::new(true, &Key::AuthUrl.field(), why));
     }
+    let served = if host == place.host {
+        place.original
+    } else {
+        host.as_str()
+    };
+    // A host that externalHosts lists is dialled, whoever else serves it.
+    let login = match lookup.lists(&host) {
+        true => Ok(None),
+        false => lookup.login(place.class, served, served == place.original, &url),
+    };
+    let question = match login.map_err(stop(Key::AuthUrl))? {
+        Some(login) => {
+            let speech = Speech {
+                http2: false,
+                is_open: login.is_tls.is_none(),
+                tls: (login.is_tls == Some(true)).then(UpstreamTls::default),
+                name: format!("Ingress/{ingress}/auth/{served}"),
+            };
+            question_to(login.backend.add_to(part, &speech), url, &host)
+        }
+        None => server(ingress, url, &host, lookup, part).map_err(stop(Key::AuthUrl))?,
+    };
+    let mut response_headers = list(options, Key::AuthResponseHeaders, "");
+    response_headers.extend_from_slice(copied);
     Ok(Some(ForwardAuthentication {
         method: text(options, Key::AuthMethod).to_ascii_uppercase(),
-        response_headers: list(options, Key::AuthResponseHeaders, ""),
+        response_headers,
         sign_in: text(options, Key::AuthSignin),
-        ..server(ingress, url, &host, lookup, part).map_err(stop(Key::AuthUrl))?
+        ..question
     }))
 }
 
@@ -128,13 +169,17 @@ pub(super) fn server(
         }),
         name: format!("Ingress/{ingress}/auth"),
     };
+    Ok(question_to(backend.add_to(part, &speech), url, host))
+}
+
+fn question_to(upstream: String, url: Url, host: &str) -> ForwardAuthentication {
     let port = url.port.map(|port| format!(":{port}")).unwrap_or_default();
-    Ok(ForwardAuthentication {
-        upstream: backend.add_to(part, &speech),
+    ForwardAuthentication {
+        upstream,
         host: bracketed(host) + &port,
         path: url.path,
         ..ForwardAuthentication::default()
-    })
+    }
 }
 
 /// The lines of a file of htpasswd that name a user.

@@ -5,6 +5,7 @@ mod class_settings;
 mod middlewares;
 mod moving_in;
 mod separation;
+mod sign_in;
 
 use std::sync::Arc;
 

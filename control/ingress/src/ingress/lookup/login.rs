@@ -1,0 +1,184 @@
+//! Finds the Service behind an `auth-url` at a host that the cluster serves itself. The proxy asks that Service directly.
+
+use std::cmp::Reverse;
+
+use fairlead_api::{
+    host_rights::Right,
+    ingress::{Key, Options, Url},
+};
+use fairlead_objects::ObjectName;
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress};
+
+use super::{Lookup, Need, service_named, wanted_by};
+use crate::ingress::{
+    backend::Backend,
+    class::{HTTP, HTTPS},
+    extent,
+};
+
+/// Bounds the rules, paths and bytes of annotations that one Ingress makes the leader look at.
+const EFFORT_MAX: usize = 1 << 18;
+const INSTEAD: &str = "name the Service as NAME.NAMESPACE.svc";
+/// With one of these, a request through the Ingress is not the one that its Service would get directly.
+const DETOURS: [Key; 9] = [
+    Key::RewriteTarget,
+    Key::UpstreamVhost,
+    Key::PermanentRedirect,
+    Key::TemporalRedirect,
+    Key::SslPassthrough,
+    Key::ProxySslSecret,
+    Key::AuthUrl,
+    Key::AuthType,
+    Key::AuthTlsSecret,
+];
+
+/// An authentication server behind an Ingress.
+pub(in crate::ingress) struct Login {
+    pub(in crate::ingress) backend: Backend,
+    /// Whether its pods speak TLS, if that Ingress names a protocol.
+    pub(in crate::ingress) is_tls: Option<bool>,
+}
+
+impl<'a> Lookup<'a> {
+    /// Whether the Ingress may dial `host` outside the cluster.
+    pub(in crate::ingress) fn lists(&mut self, host: &str) -> bool {
+        self.external(host, HTTPS.into()).is_ok()
+    }
+
+    /// `None` if `host` is a Service, or if no Ingress has the URL's path there. `is_own` says
+    /// whether it is the host that the server guards.
+    pub(in crate::ingress) fn login(
+        &mut self,
+        class: &str,
+        host: &str,
+        is_own: bool,
+        url: &Url,
+    ) -> Result<Option<Login>, String> {
+        let is_ours = url.port.is_none_or(|port| [HTTP, HTTPS].contains(&port));
+        if !is_ours || service_named(host).is_some() {
+            return Ok(None);
+        }
+        self.needs.insert(Need::Host(host.to_owned()));
+        let path = url.path.split(['?', '$']).next().unwrap_or_default();
+        let Some((name, ingress, rule)) = self.best_rule(class, host, path)? else {
+            return Ok(None);
+        };
+        // That is the application itself, whose 200 for any path would admit everybody.
+        if is_own && text_of(rule) == "/" {
+            return Ok(None);
+        }
+        let annotations = ingress.metadata.annotations.iter().flatten();
+        self.spend(annotations.map(|(_, value)| 1 + value.len() / 16).sum())?;
+        let (options, findings) = Options::read(&name.namespace, ingress);
+        let (protocol, snippet) = (
+            options.text(Key::BackendProtocol),
+            options.snippet(Key::ConfigurationSnippet),
+        );
+        let is_direct = !findings.iter().any(|finding| finding.stops)
+            && !DETOURS.iter().any(|key| options.is_on(*key))
+            && options.middlewares().is_empty()
+            && snippet.is_none_or(|one| one.rewrites.is_empty() && one.request_headers.is_empty())
+            && matches!(protocol, None | Some("HTTP" | "HTTPS"))
+            && !may_be_pattern(rule);
+        if !is_direct {
+            return Err(format!(
+                "Ingress {name} does not pass {host}{path} on unchanged and without a login; \
+                 give that path a plain Ingress of its own, or {INSTEAD}"
+            ));
+        }
+        let (service, port) = wanted_by(&rule.backend)?;
+        let service = ObjectName::new(&name.namespace, service);
+        self.check_consent(&service)?;
+        Ok(Some(Login {
+            backend: self.service(service, port)?,
+            is_tls: protocol.map(|protocol| protocol == "HTTPS"),
+        }))
+    }
+
+    /// The rule that would get a request for `path`.
+    fn best_rule(
+        &mut self,
+        class: &str,
+        host: &str,
+        path: &str,
+    ) -> Result<Option<(ObjectName, &'a Ingress, &'a HTTPIngressPath)>, String> {
+        let (cache, rights, own) = (self.cache, self.rights, self.namespace);
+        let holders = self.ledger.map(|all| all.holders(class, host, rights));
+        let holders = holders.unwrap_or_default();
+        self.spend(holders.len())?;
+        let shares_host = holders.iter().any(|(_, name)| name.namespace == own);
+        let mut candidates = Vec::new();
+        for (since, name) in holders {
+            let Some(ingress) = cache.ingresses.get(&name) else {
+                continue;
+            };
+            let ingress: &Ingress = ingress;
+            let rules = ingress.spec.iter().flat_map(|spec| &spec.rules).flatten();
+            for rule in rules {
+                let is_for_host = rule.host.as_deref() == Some(host);
+                let http = rule.http.as_ref().filter(|_| is_for_host);
+                let paths = http.map_or(&[][..], |http| http.paths.as_slice());
+                self.spend(1 + paths.len())?;
+                for given in paths.iter().filter(|given| may_match(given, path)) {
+                    let rank = (
+                        given.path_type != "Exact",
+                        Reverse(text_of(given).len()),
+                        since,
+                    );
+                    candidates.push((rank, name.clone(), ingress, given));
+                }
+            }
+        }
+        let best = (candidates.into_iter()).min_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
+        let Some((_, name, ingress, rule)) = best else {
+            return Ok(None);
+        };
+        // Anybody may be the first to claim a host that really is elsewhere, and would then decide who is admitted.
+        if rights.are_apart(own, &name.namespace)
+            && !shares_host
+            && rights.right(&name.namespace, host) != Right::Granted
+        {
+            return Err(format!(
+                "the namespace {} serves {host} without a grant; have an administrator grant it that host, or {INSTEAD}",
+                name.namespace
+            ));
+        }
+        Ok(Some((name, ingress, rule)))
+    }
+
+    fn spend(&mut self, effort: usize) -> Result<(), String> {
+        self.effort += effort;
+        if self.effort > EFFORT_MAX {
+            return Err(format!("too many rules may have its path; {INSTEAD}"));
+        }
+        Ok(())
+    }
+}
+
+fn text_of(given: &HTTPIngressPath) -> &str {
+    given
+        .path
+        .as_deref()
+        .filter(|text| !text.is_empty())
+        .unwrap_or("/")
+}
+
+/// A dot is left out, because it matches itself.
+fn may_be_pattern(given: &HTTPIngressPath) -> bool {
+    given.path_type != "Exact"
+        && text_of(given).contains(['*', '(', '[', '|', '\\', '?', '^', '{', '+', '$'])
+}
+
+fn may_match(given: &HTTPIngressPath, path: &str) -> bool {
+    let text = text_of(given);
+    match given.path_type.as_str() {
+        "Exact" => path == text,
+        _ if may_be_pattern(given) => {
+            let start = extent::start(text).to_ascii_lowercase();
+            path.to_ascii_lowercase().starts_with(&start)
+        }
+        "Prefix" => (path.strip_prefix(text.trim_end_matches('/')))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
+        _ => path.starts_with(text),
+    }
+}
