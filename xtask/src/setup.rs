@@ -15,6 +15,7 @@ mod keepalived;
 pub(crate) mod kernels;
 mod kubectl;
 mod kubernetes;
+mod oauth2_proxy;
 mod packages;
 mod prometheus;
 mod proxies;
@@ -235,6 +236,14 @@ const NEEDS_OF_BACKUPS: [Need; 3] = [
     },
     NEED_OF_POSTGRES,
 ];
+
+/// The server that only the long tests of sign-in need.
+const NEED_OF_SIGN_IN: Need = Need {
+    name: "oauth2-proxy",
+    purpose: "an authentication server, in target/tools/bin/oauth2-proxy",
+    find: oauth2_proxy::find,
+    install: oauth2_proxy::install,
+};
 
 /// The receiver that only the long tests of log pipelines need.
 const NEED_OF_LOGS: Need = Need {
@@ -482,6 +491,14 @@ pub(crate) fn ensure_proxies(
 /// One could not be installed; the error says what to do.
 pub(crate) fn ensure_backups(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_BACKUPS, workspace, progress, false)
+}
+
+/// Finds or installs oauth2-proxy, and reports only what changed.
+///
+/// # Errors
+/// It could not be installed; the error says what to do.
+pub(crate) fn ensure_sign_in(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide(&[NEED_OF_SIGN_IN], workspace, progress, false)
 }
 
 /// Finds or installs the tools of the example pipeline, and reports only what changed.

@@ -10,5 +10,6 @@ mod habits;
 mod harness;
 mod process;
 mod protocols;
+mod sign_in;
 mod tls;
 mod upstreams;

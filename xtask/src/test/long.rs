@@ -89,7 +89,13 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
         Part::Rollouts => at_full_size("package(cluster-tests) & test(/^(rollouts|datagrams)::/)"),
         Part::Bgp => at_full_size("package(cluster-tests) & test(/^bgp::/)"),
-        Part::Ingress => at_full_size("package(cluster-tests) & test(/^ingress_load::/)"),
+        Part::Ingress => {
+            setup::ensure_sign_in(workspace, progress)?;
+            at_full_size(
+                "(package(cluster-tests) & test(/^ingress_load::/)) \
+                 | (package(fairlead-proxy) & test(/^sign_in::/))",
+            )
+        }
         Part::Combinations => at_full_size(COMBINATIONS),
         Part::Layouts => at_full_size("package(cluster-tests) & test(/^layouts::/)"),
         Part::Takeovers => at_full_size(TAKEOVERS),
