@@ -4,6 +4,7 @@ mod class_settings;
 mod options;
 mod path;
 mod pattern;
+pub mod route;
 mod snippet;
 mod syntax;
 mod table;
@@ -24,7 +25,7 @@ pub use pattern::{anywhere, at_start, check_pattern};
 pub use snippet::{HeaderEdit, Location, Rewrite, Snippet};
 pub use syntax::{is_token, network};
 pub use table::Key;
-pub use traefik::{MIDDLEWARES, SERVERS_SCHEME};
+pub use traefik::{MIDDLEWARES, PRIORITY, SERVERS_SCHEME};
 pub use url::Url;
 pub(crate) use url::authority;
 
@@ -40,6 +41,8 @@ pub const ADDRESSES: &str = "net.fairlead.io/addresses";
 pub const PROFILE: &str = "fairlead.io/profile";
 /// The [`PROFILE`] with the defaults of ingress-nginx.
 pub const NGINX_PROFILE: &str = "nginx";
+/// The [`PROFILE`] with the defaults of Traefik. Only such a class serves IngressRoutes.
+pub const TRAEFIK_PROFILE: &str = "traefik";
 
 /// The name of an Ingress's class. The field counts before the annotation.
 pub fn class_name(ingress: &Ingress) -> Option<&str> {

@@ -8,7 +8,7 @@ use super::syntax::Parsed;
 use super::table::{
     self, FOREIGN_DOMAINS, HONOURED, Honoured, Key, PREFIX, PROTECTING_WORDS, Weight,
 };
-use super::{ClassSettings, Snippet, traefik};
+use super::{ClassSettings, Snippet, route, traefik};
 
 /// The valid annotations that are honoured.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -57,8 +57,14 @@ impl Options {
                 .insert(Key::ForceSslRedirect, Parsed::Number(1));
         }
         options.middlewares = traefik::middlewares(annotations);
+        let is_route = ingress
+            .metadata
+            .name
+            .as_deref()
+            .and_then(route::source)
+            .is_some();
         options.is_plain_only =
-            !options.middlewares.is_empty() && traefik::is_plain_only(annotations);
+            (is_route || !options.middlewares.is_empty()) && traefik::is_plain_only(annotations);
         for key in [Key::ConfigurationSnippet, Key::ServerSnippet] {
             let refusal = options.take_settings(key, namespace).err();
             findings.extend(refusal.map(|why| Finding::new(true, &key.field(), &why)));

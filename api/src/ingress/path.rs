@@ -1,6 +1,7 @@
 //! How a path of an Ingress matches requests.
 
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
+use serde::{Deserialize, Serialize};
 
 use super::{
     Key, Options,
@@ -14,7 +15,7 @@ const SPECIAL: [char; 10] = ['*', '(', '[', '|', '\\', '?', '^', '{', '+', '$'];
 const UNLIKELY: [char; 5] = ['*', '(', '[', '|', '\\'];
 
 /// Paths that are equal match the same requests.
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 pub enum Path {
     /// The whole path.
     Exact(String),
@@ -88,7 +89,8 @@ impl Path {
         }
     }
 
-    fn text_prefix(text: &str) -> Self {
+    /// Matches the paths that begin with these characters.
+    pub fn text_prefix(text: &str) -> Self {
         match text {
             "" | "/" => Self::root(),
             _ => Self::TextPrefix(text.to_owned()),

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 
 /// The annotation of an Ingress that lists its Middlewares.
 pub const MIDDLEWARES: &str = "traefik.ingress.kubernetes.io/router.middlewares";
-const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
+/// The annotation that ranks the paths of an Ingress, if its class has the profile of Traefik.
+pub const PRIORITY: &str = "traefik.ingress.kubernetes.io/router.priority";
+pub(super) const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
 const TLS: &str = "traefik.ingress.kubernetes.io/router.tls";
 /// The annotation of a Service that names its pods' protocol: `http`, `https` or `h2c`.
 pub const SERVERS_SCHEME: &str = "traefik.ingress.kubernetes.io/service.serversscheme";
 
 /// The usual names of the entry points for the ports 80 and 443.
-const PLAIN: [&str; 2] = ["web", "http"];
-const SECURE: [&str; 3] = ["websecure", "web-secure", "https"];
+pub(super) const PLAIN: [&str; 2] = ["web", "http"];
+pub(super) const SECURE: [&str; 3] = ["websecure", "web-secure", "https"];
 
 /// Whether Traefik would serve an Ingress with this annotation only over HTTPS.
 pub(super) fn demands_tls(annotation: &str, value: &str) -> bool {
@@ -44,6 +46,7 @@ pub(super) fn is_plain_only(annotations: &BTreeMap<String, String>) -> bool {
 pub(super) fn is_honoured(annotation: &str, value: &str) -> bool {
     match annotation {
         MIDDLEWARES => true,
+        PRIORITY => value.parse::<i64>().is_ok(),
         ENTRY_POINTS => items(value).all(|one| PLAIN.contains(&one) || SECURE.contains(&one)),
         TLS => ["true", "false"]
             .iter()

@@ -72,10 +72,11 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let addresses = new["metadata"]["annotations"][ingress::ADDRESSES].as_str();
     errors.extend(addresses.filter(|_| is_ours(new)).and_then(vips));
     let profile = new["metadata"]["annotations"][ingress::PROFILE].as_str();
-    let unknown = profile.filter(|name| !["fairlead", ingress::NGINX_PROFILE].contains(name));
+    let known = ["fairlead", ingress::NGINX_PROFILE, ingress::TRAEFIK_PROFILE];
+    let unknown = profile.filter(|name| !known.contains(name));
     errors.extend(unknown.map(|name| {
         let field = format!("metadata.annotations[{}]", ingress::PROFILE);
-        FieldError::invalid(field, name, "must be fairlead or nginx")
+        FieldError::invalid(field, name, "must be fairlead, nginx or traefik")
     }));
     let annotation = |name: &str| new["metadata"]["annotations"][name].as_str();
     if is_ours(new)

@@ -1,10 +1,11 @@
-//! The kinds of the Gateway API, the network policy API and volume snapshots. They behave as custom kinds whose
+//! The kinds of the Gateway API, the network policy API, volume snapshots and Traefik. They behave as custom kinds whose
 //! definitions every cluster has, and a stored CustomResourceDefinition of the same name replaces one.
 
 mod gateway_api;
 mod policy;
 mod schema;
 mod snapshot;
+mod traefik;
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -46,7 +47,7 @@ pub fn preinstalled() -> &'static [Resource] {
     static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| {
         let (patterns, stamp) = (Patterns::of_stored(), schema::stamp());
         let mut resources = Vec::new();
-        for api in [gateway_api::API, policy::API, snapshot::API] {
+        for api in [gateway_api::API, policy::API, snapshot::API, traefik::API] {
             for kind in api.kinds {
                 resources.extend(kind.resources(&api, &patterns, stamp));
             }
@@ -86,7 +87,10 @@ impl Kind {
     fn definition(&self, api: &Api, versions: &[(&str, &str)]) -> Value {
         let column = |&(name, kind, path, is_wide): &Column| json!({"name": name, "type": kind, "jsonPath": path, "priority": u8::from(is_wide)});
         let columns: Vec<Value> = self.columns.iter().map(column).collect();
-        let has_status = !matches!(self.name, "ReferenceGrant" | "VolumeSnapshotClass");
+        let has_status = !matches!(
+            self.name,
+            "ReferenceGrant" | "VolumeSnapshotClass" | "IngressRoute" | "Middleware"
+        );
         let status = has_status.then(|| json!({}));
         let version = |&(name, _): &(&str, &str)| {
             json!({

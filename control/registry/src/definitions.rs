@@ -4,11 +4,12 @@ use std::collections::HashMap;
 
 use fairlead_api::{
     Revision,
+    ingress::route::GROUPS,
     kinds::{self, CUSTOM_RESOURCE_DEFINITION, custom_resource_definition},
     object::without_managed_fields,
     resource::Resource,
 };
-use fairlead_store::{Entry, Key, Store, Watch};
+use fairlead_store::{Entry, Key, Snapshot, Store, Watch};
 use serde_json::Value;
 
 use crate::key_prefix;
@@ -69,20 +70,24 @@ impl Definitions {
                 compiled.update(entry, &mut change);
             }
         }
-        self.replace_preinstalled(&mut change);
+        self.replace_preinstalled(&snapshot, &mut change);
         change
     }
 
     /// A preinstalled kind is served unless an established definition has its keys. One takes the other's place in
     /// a single change, so the kind and its objects are never missing.
-    fn replace_preinstalled(&mut self, change: &mut Change) {
+    fn replace_preinstalled(&mut self, snapshot: &Snapshot, change: &mut Change) {
         let stored: Vec<&Resource> = (self.compiled.values())
             .filter_map(|compiled| compiled.resources.first())
             .collect();
+        // Charts would switch to Traefik's newer group, which an older Traefik does not read.
+        let [newer, older] = GROUPS;
+        let in_newer = format!("/registry/{newer}/");
+        let hides_newer = stored.iter().any(|other| other.group == older)
+            && snapshot.range(&in_newer, None).next().is_none();
         for own in kinds::preinstalled() {
-            let is_replaced = stored
-                .iter()
-                .any(|other| other.group == own.group && other.plural == own.plural);
+            let is_own = |other: &&Resource| other.group == own.group && other.plural == own.plural;
+            let is_replaced = stored.iter().any(is_own) || (hides_newer && own.group == newer);
             match (self.replaced.contains(own), is_replaced) {
                 (false, true) => {
                     self.replaced.push(own.clone());

@@ -8,7 +8,8 @@ const TYPES: &str = concat!(
     include_str!("common.txt"),
     include_str!("gateway_api.txt"),
     include_str!("policy.txt"),
-    include_str!("snapshot.txt")
+    include_str!("snapshot.txt"),
+    include_str!("traefik.txt")
 );
 
 /// Changes whenever a schema does.

@@ -18,15 +18,17 @@ fn spec(text: &str) -> Value {
 #[test]
 fn every_schema_would_pass_as_a_definition() {
     let patterns = Patterns::default();
-    let is_distinct = |own: &&Resource| matches!(own.version.as_str(), "v1" | "v1alpha2");
+    let is_distinct = |own: &&Resource| {
+        matches!(own.version.as_str(), "v1" | "v1alpha2") || own.group == "traefik.io"
+    };
     for resource in preinstalled().iter().filter(is_distinct) {
         let Schema::OpenApi(schema) = &resource.schema else {
             panic!("{resource:?} has no schema");
         };
         assert_eq!(structural::check(schema, "", &patterns).err(), None);
         assert!(schema["description"].is_string(), "{resource:?}");
-        let is_policy = resource.kind == "ClusterNetworkPolicy";
-        assert_eq!(resource.stored().version != "v1", is_policy);
+        let is_alpha = resource.kind == "ClusterNetworkPolicy" || resource.group == "traefik.io";
+        assert_eq!(resource.stored().version != "v1", is_alpha);
         assert_eq!(
             resource.has_status(),
             schema["properties"]["status"].is_object()

@@ -1,0 +1,282 @@
+//! Reads the `match` of a route, in the syntax of Traefik 2 or 3.
+//!
+//! A matcher that is not honoured counts as true. The stopped route then still takes its requests from the others.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::networking::v1::HTTPIngressPath;
+use serde::{Deserialize, Serialize};
+
+use crate::ingress::{Options, Path, is_token, url::is_host};
+
+const TERMS_MAX: usize = 256;
+/// For the matchers of one term, and for the nesting.
+const PARTS_MAX: usize = 16;
+const ARGUMENT_BYTES_MAX: usize = 1024;
+/// The usual ways to make `HostRegexp` match every host.
+const ANY_HOST: [&str; 7] = [
+    ".+",
+    ".*",
+    "^.+$",
+    "^.*$",
+    "{host:.+}",
+    "{any:.+}",
+    "{any:.*}",
+];
+
+/// One alternative of a match. All its parts must hold.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub struct Term {
+    /// Empty for any host.
+    pub host: String,
+    /// A pattern is still unchecked. It may match anywhere, and heeds case.
+    pub path: Option<Path>,
+    /// Empty for any method.
+    pub method: String,
+    /// The headers that a request must have.
+    pub headers: Vec<Condition>,
+    /// The parameters that its query must have.
+    pub query: Vec<Condition>,
+}
+
+/// A header or a parameter.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct Condition {
+    /// Its name.
+    pub name: String,
+    /// Its value.
+    pub value: String,
+    /// Whether `value` is an unchecked pattern that may match anywhere.
+    pub is_pattern: bool,
+}
+
+enum Matcher {
+    Host(String),
+    Path(Path),
+    Method(String),
+    Header(Condition),
+    Query(Condition),
+    Any,
+}
+
+/// Each lists places in [`Parser::matchers`].
+type Alternatives = Vec<Vec<usize>>;
+
+struct Parser<'a> {
+    rest: &'a str,
+    matchers: Vec<Matcher>,
+    flaw: Option<String>,
+}
+
+/// The terms, and why the route must be stopped. `None` if the text is malformed or too complex.
+pub(super) fn parse(text: &str) -> Option<(Vec<Term>, Option<String>)> {
+    let mut parser = Parser {
+        rest: text,
+        matchers: Vec::new(),
+        flaw: None,
+    };
+    let all = parser.either(PARTS_MAX)?;
+    if !parser.rest.trim().is_empty() {
+        return None;
+    }
+    let terms = Vec::from_iter(all.iter().filter_map(|places| parser.term(places)));
+    Some((terms, parser.flaw))
+}
+
+/// The hosts that a text names, even if it is malformed.
+pub(super) fn hosts_in(text: &str) -> BTreeSet<String> {
+    let text = text.to_ascii_lowercase();
+    let calls = text.split(')').filter_map(|call| call.rsplit_once('('));
+    let lists =
+        calls.filter(|(name, _)| name.trim_end().trim_end_matches("header").ends_with("host"));
+    let names = lists.flat_map(|(_, list)| list.split(['`', '"', '\'', ',', ' ']));
+    names.filter_map(host).collect()
+}
+
+impl<'a> Parser<'a> {
+    fn either(&mut self, depth: usize) -> Option<Alternatives> {
+        let mut all = self.both(depth)?;
+        while all.len() <= TERMS_MAX && self.skip("||") {
+            all.extend(self.both(depth)?);
+        }
+        (all.len() <= TERMS_MAX).then_some(all)
+    }
+
+    fn both(&mut self, depth: usize) -> Option<Alternatives> {
+        let mut all = self.operand(depth)?;
+        while self.skip("&&") {
+            let more = self.operand(depth)?;
+            if all.len() * more.len() > TERMS_MAX {
+                return None;
+            }
+            let pairs = all.iter().flat_map(|one| {
+                more.iter()
+                    .map(move |other| [one.as_slice(), other.as_slice()].concat())
+            });
+            all = pairs.collect();
+            if all.iter().any(|one| one.len() > PARTS_MAX) {
+                return None;
+            }
+        }
+        Some(all)
+    }
+
+    fn operand(&mut self, depth: usize) -> Option<Alternatives> {
+        let depth = depth.checked_sub(1)?;
+        let found = if self.skip("!") {
+            self.operand(depth)?;
+            self.stop(
+                "! is not honoured; give the excluded requests a route with a higher priority",
+            );
+            vec![Matcher::Any]
+        } else if self.skip("(") {
+            let all = self.either(depth)?;
+            return self.skip(")").then_some(all);
+        } else {
+            let (name, arguments) = self.call()?;
+            self.interpret(name, &arguments)
+        };
+        let first = self.matchers.len();
+        self.matchers.extend(found);
+        Some(Vec::from_iter(
+            (first..self.matchers.len()).map(|at| vec![at]),
+        ))
+    }
+
+    fn call(&mut self) -> Option<(&'a str, Vec<&'a str>)> {
+        let (name, rest) = self.rest.split_once('(')?;
+        let (name, mut arguments) = (name.trim(), Vec::new());
+        self.rest = rest;
+        while arguments.is_empty() || self.skip(",") {
+            let rest = self.rest.trim_start();
+            let quote = rest.chars().next().filter(|c| matches!(c, '`' | '"'))?;
+            let (argument, rest) = rest[1..].split_once(quote)?;
+            if argument.len() > ARGUMENT_BYTES_MAX || (quote == '"' && argument.contains('\\')) {
+                return None;
+            }
+            arguments.push(argument);
+            self.rest = rest;
+        }
+        let is_word = name.len() < 32 && name.bytes().all(|byte| byte.is_ascii_alphabetic());
+        (is_word && self.skip(")")).then_some((name, arguments))
+    }
+
+    /// One of the results must hold.
+    fn interpret(&mut self, name: &str, arguments: &[&str]) -> Vec<Matcher> {
+        let kind = name.to_ascii_lowercase();
+        let condition = |name: &str, value: &str| Condition {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            is_pattern: kind.ends_with("regexp"),
+        };
+        let one = match (kind.as_str(), arguments) {
+            ("host" | "hostheader", _) => {
+                let hosts = Vec::from_iter(arguments.iter().copied().filter_map(host));
+                if hosts.len() < arguments.len() {
+                    self.stop("Host must have a DNS name without a port");
+                }
+                return hosts.into_iter().map(Matcher::Host).collect();
+            }
+            ("path" | "pathprefix", _) => {
+                let paths = arguments.iter().map(|text| self.path(text, kind == "path"));
+                return paths.map(Matcher::Path).collect();
+            }
+            ("method", _) if arguments.iter().copied().all(is_token) => {
+                let methods = arguments.iter().map(|one| one.to_ascii_uppercase());
+                return methods.map(Matcher::Method).collect();
+            }
+            ("hostregexp", [any]) if ANY_HOST.contains(any) => Matcher::Any,
+            ("pathregexp", &[pattern]) => Matcher::Path(Path::Pattern(pattern.to_owned())),
+            ("header" | "headers" | "headerregexp" | "headersregexp", &[header, value])
+                if is_matchable(header) =>
+            {
+                Matcher::Header(condition(header, value))
+            }
+            ("query", &[pair]) if !pair.contains('{') => {
+                let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+                Matcher::Query(condition(key, value))
+            }
+            ("query" | "queryregexp", &[key, value]) if !key.contains('=') => {
+                Matcher::Query(condition(key, value))
+            }
+            ("clientip", _) => {
+                self.stop("ClientIP is not honoured; use the Middleware ipAllowList");
+                Matcher::Any
+            }
+            _ => {
+                self.stop(&format!("{name} is not honoured in this form; remove it"));
+                Matcher::Any
+            }
+        };
+        vec![one]
+    }
+
+    fn path(&mut self, text: &str, is_exact: bool) -> Path {
+        let given = HTTPIngressPath {
+            path: Some(text.to_owned()),
+            path_type: "Exact".to_owned(),
+            ..HTTPIngressPath::default()
+        };
+        let is_plain = text.starts_with('/') && !text.contains('{');
+        match Path::of(&given, &Options::default()) {
+            Ok(path) if is_plain && is_exact => path,
+            Ok(_) if is_plain => Path::text_prefix(text),
+            Ok(_) | Err(_) => {
+                self.stop(
+                    "Path and PathPrefix must have a plain path; for a pattern, use PathRegexp",
+                );
+                // Unlike a quantifier, a brace of Traefik 2 leaves the text before it alone.
+                let start = text
+                    .split('{')
+                    .next()
+                    .filter(|start| start.starts_with('/'));
+                Path::plain_start(start.unwrap_or("/"))
+            }
+        }
+    }
+
+    /// `None` if no request has all its hosts.
+    fn term(&mut self, places: &[usize]) -> Option<Term> {
+        let (mut term, mut is_repeated) = (Term::default(), false);
+        for place in places {
+            match &self.matchers[*place] {
+                Matcher::Host(host) if term.host.is_empty() => term.host.clone_from(host),
+                Matcher::Host(host) if *host == term.host => {}
+                Matcher::Host(host) if !host.starts_with('*') && !term.host.starts_with('*') => {
+                    return None;
+                }
+                Matcher::Path(path) if term.path.is_none() => term.path = Some(path.clone()),
+                Matcher::Method(method) if term.method.is_empty() => term.method.clone_from(method),
+                Matcher::Host(_) | Matcher::Path(_) | Matcher::Method(_) => is_repeated = true,
+                Matcher::Header(condition) => term.headers.push(condition.clone()),
+                Matcher::Query(condition) => term.query.push(condition.clone()),
+                Matcher::Any => {}
+            }
+        }
+        if is_repeated {
+            self.stop("&& joins two hosts, two paths or two methods; keep one");
+        }
+        Some(term)
+    }
+
+    fn skip(&mut self, token: &str) -> bool {
+        let rest = self.rest.trim_start().strip_prefix(token);
+        self.rest = rest.unwrap_or(self.rest);
+        rest.is_some()
+    }
+
+    fn stop(&mut self, why: &str) {
+        self.flaw.get_or_insert_with(|| why.to_owned());
+    }
+}
+
+fn host(text: &str) -> Option<String> {
+    let host = text.trim_end_matches('.').to_ascii_lowercase();
+    is_host(host.strip_prefix("*.").unwrap_or(&host)).then_some(host)
+}
+
+/// Traefik and the proxy give the other headers different values.
+fn is_matchable(header: &str) -> bool {
+    let name = header.to_ascii_lowercase();
+    is_token(header) && !name.starts_with("x-forwarded-") && name != "x-real-ip"
+}

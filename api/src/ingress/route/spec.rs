@@ -1,0 +1,241 @@
+//! The fields of an IngressRoute. An unknown one may guard something, so it stops the route.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::networking::v1::{IngressBackend, IngressServiceBackend, ServiceBackendPort};
+use serde_json::Value;
+
+use super::{Route, rule};
+use crate::{
+    ingress::{
+        traefik::{ENTRY_POINTS, MIDDLEWARES, PLAIN, SECURE},
+        url::is_host as is_name,
+    },
+    json::{list, text},
+};
+
+pub(super) type Annotations = BTreeMap<String, String>;
+
+const SERVICES_MAX: usize = 16;
+const UNKNOWN: &str = "this field or its value is not honoured; remove it";
+
+/// Tells whether a field's value is honoured.
+type Check = fn(&Value) -> bool;
+
+const OF_SPEC: [(&str, Check); 4] = [
+    ("entryPoints", Value::is_array),
+    ("ingressClassName", Value::is_string),
+    ("routes", Value::is_array),
+    ("tls", Value::is_object),
+];
+const OF_TLS: [(&str, Check); 4] = [
+    ("certResolver", Value::is_string),
+    ("domains", Value::is_array),
+    ("secretName", |name| {
+        name.as_str()
+            .is_some_and(|name| name.is_empty() || is_name(name))
+    }),
+    ("store", Value::is_object),
+];
+const OF_ROUTE: [(&str, Check); 7] = [
+    ("kind", |kind| kind == "Rule"),
+    ("match", Value::is_string),
+    ("middlewares", Value::is_array),
+    ("observability", Value::is_object),
+    ("priority", Value::is_i64),
+    ("services", |all| {
+        all.as_array().is_some_and(|all| all.len() <= SERVICES_MAX)
+    }),
+    ("syntax", Value::is_string),
+];
+const OF_SERVICE: [(&str, Check); 10] = [
+    ("kind", |kind| kind == "Service"),
+    ("name", |name| name.as_str().is_some_and(is_name)),
+    ("namespace", Value::is_string),
+    ("nativeLB", Value::is_boolean),
+    ("passHostHeader", |passes| passes.as_bool() == Some(true)),
+    ("port", |port| {
+        port.is_u64() || port.as_str().is_some_and(is_name)
+    }),
+    ("responseForwarding", Value::is_object),
+    ("scheme", |scheme| {
+        matches!(scheme.as_str(), Some("http" | "https" | "h2c"))
+    }),
+    ("strategy", |way| {
+        matches!(way.as_str(), Some("RoundRobin" | "wrr" | "p2c"))
+    }),
+    ("weight", |weight| {
+        weight.as_u64().is_some_and(|weight| weight <= 1_000_000)
+    }),
+];
+
+/// The fields that hold for all routes.
+pub(super) struct Shared {
+    pub(super) secret: Option<String>,
+    /// The only entry point.
+    only: Option<&'static str>,
+    /// Only its problem, whether that closes the hosts, and its remarks count.
+    verdict: Route,
+}
+
+impl Shared {
+    pub(super) fn of(spec: &Value) -> Self {
+        let (mut verdict, tls) = (Route::default(), &spec["tls"]);
+        check(&mut verdict, "spec.tls", tls, &OF_TLS);
+        // Traefik's TLS options hold for a server name, and may ask for client certificates.
+        verdict.closes_hosts = !tls["options"].is_null();
+        check(&mut verdict, "spec", spec, &OF_SPEC);
+        let points = list(spec, "/entryPoints");
+        let has = |names: &[&str]| {
+            points.is_empty()
+                || points
+                    .iter()
+                    .filter_map(Value::as_str)
+                    .any(|one| names.contains(&one))
+        };
+        let only = match (has(&PLAIN) && tls.is_null(), has(&SECURE)) {
+            (true, true) => None,
+            (true, false) => Some(PLAIN[0]),
+            (false, true) => Some(SECURE[0]),
+            (false, false) => {
+                verdict.stop(
+                    "spec.entryPoints",
+                    "must have websecure, or web without spec.tls",
+                );
+                None
+            }
+        };
+        let secret = Some(text(tls, "/secretName")).filter(|name| is_name(name));
+        if secret.is_none() && !(tls["certResolver"].is_null() && tls["store"].is_null()) {
+            let why =
+                "ignored: certResolver and store give no certificate; name a Secret in secretName";
+            verdict.remarks.push(format!("spec.tls: {why}"));
+        }
+        Self {
+            secret: secret.map(str::to_owned),
+            only,
+            verdict,
+        }
+    }
+
+    /// Reads `spec.routes[at]`, and returns the annotations of its Ingress too.
+    pub(super) fn route(&self, namespace: &str, at: usize, entry: &Value) -> (Route, Annotations) {
+        let (field, given) = (format!("spec.routes[{at}]"), text(entry, "/match"));
+        let Some((terms, flaw)) = rule::parse(given) else {
+            let why = "it is malformed, or has over 256 alternatives; correct or split it";
+            let route = Route::closing(rule::hosts_in(given), &format!("{field}.match"), why);
+            return (route, Annotations::new());
+        };
+        let priority = entry["priority"].as_i64().filter(|priority| *priority != 0);
+        let mut route = Route {
+            terms,
+            priority: priority.unwrap_or(given.len() as i64),
+            problem: self.verdict.problem.clone(),
+            closes_hosts: self.verdict.closes_hosts,
+            remarks: self.verdict.remarks.clone(),
+            ..Route::default()
+        };
+        if let Some(why) = flaw {
+            route.stop(&format!("{field}.match"), &why);
+        }
+        check(&mut route, &field, entry, &OF_ROUTE);
+        for (index, service) in list(entry, "/services")
+            .iter()
+            .take(SERVICES_MAX)
+            .enumerate()
+        {
+            add_service(
+                &mut route,
+                &format!("{field}.services[{index}]"),
+                namespace,
+                service,
+            );
+        }
+        let mut annotations = Annotations::new();
+        annotations.extend(
+            self.only
+                .map(|point| (ENTRY_POINTS.to_owned(), point.to_owned())),
+        );
+        let names = list(entry, "/middlewares")
+            .iter()
+            .map(|one| middleware(namespace, one));
+        match names.collect::<Option<Vec<_>>>() {
+            None => route.stop(
+                &format!("{field}.middlewares"),
+                "each must have a valid name and namespace",
+            ),
+            Some(names) if names.is_empty() => {}
+            Some(names) => {
+                annotations.insert(MIDDLEWARES.to_owned(), names.join(","));
+                if route.terms.iter().any(|term| term.host.is_empty()) {
+                    let why = "without Host, it gets no requests for the hosts that only other objects name; add those";
+                    route.remarks.push(format!("{field}.match: {why}"));
+                }
+            }
+        }
+        (route, annotations)
+    }
+}
+
+fn check(route: &mut Route, field: &str, object: &Value, known: &[(&str, Check)]) {
+    for (key, value) in object.as_object().into_iter().flatten() {
+        let is_honoured = known
+            .iter()
+            .any(|(name, holds)| name == key && holds(value));
+        if !is_honoured && !value.is_null() {
+            let key = String::from_iter(key.chars().take(64));
+            route.stop(&format!("{field}.{key}"), UNKNOWN);
+        }
+    }
+}
+
+fn add_service(route: &mut Route, field: &str, namespace: &str, service: &Value) {
+    let name = text(service, "/name");
+    // It is the formal backend of a route that only redirects.
+    if name == "noop@internal" {
+        return;
+    }
+    check(route, field, service, &OF_SERVICE);
+    if !["", namespace].contains(&text(service, "/namespace")) {
+        let why = "must be the IngressRoute's own; create the route beside the Service";
+        route.stop(&format!("{field}.namespace"), why);
+    }
+    let scheme = text(service, "/scheme");
+    if route.services.is_empty() {
+        route.scheme = scheme.chars().take("https".len()).collect();
+    } else if route.scheme != scheme {
+        route.stop(
+            &format!("{field}.scheme"),
+            "must be the same for all services of a route",
+        );
+    }
+    let port = &service["port"];
+    let number = port.as_u64().or_else(|| port.as_str()?.parse().ok());
+    let backend = IngressBackend {
+        resource: None,
+        service: Some(IngressServiceBackend {
+            name: name.to_owned(),
+            port: Some(ServiceBackendPort {
+                name: port
+                    .as_str()
+                    .filter(|_| number.is_none())
+                    .map(str::to_owned),
+                number: number.and_then(|number| number.try_into().ok()),
+            }),
+        }),
+    };
+    let weight = service["weight"]
+        .as_u64()
+        .and_then(|weight| weight.try_into().ok());
+    route.services.push((backend, weight.unwrap_or(1)));
+}
+
+/// As the annotation of an Ingress names it.
+fn middleware(own: &str, reference: &Value) -> Option<String> {
+    let (name, namespace) = (text(reference, "/name"), text(reference, "/namespace"));
+    let namespace = if namespace.is_empty() { own } else { namespace };
+    match name.split_once('@') {
+        Some((joined, provider)) => (is_name(joined) && is_name(provider)).then(|| name.to_owned()),
+        None => (is_name(namespace) && is_name(name)).then(|| format!("{namespace}/{name}")),
+    }
+}
