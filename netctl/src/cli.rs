@@ -49,6 +49,8 @@ pub(crate) enum Command {
     Volume(Box<volumes::Options>),
     /// Read the pools, BGP objects and policies of MetalLB, Cilium or Calico, and print Fairlead's. Warns of each setting that is lost.
     Import(import::Options),
+    /// Take over the IngressClass of ingress-nginx or Traefik, with its settings and its address. Names each setting that is lost.
+    TakeOver(import::take_over::Options),
     /// Print a shell completion script: `source <(netctl completion bash)`.
     Completion {
         /// The shell.

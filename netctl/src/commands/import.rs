@@ -1,4 +1,5 @@
-//! `netctl import`: turns the objects of other networks into Fairlead's. It contacts no cluster.
+//! `netctl import`: turns the objects of other networks into Fairlead's. It contacts no cluster. `netctl take-over`
+//! does the like for an ingress controller, and can act on the result.
 
 mod block;
 mod calico;
@@ -11,6 +12,7 @@ mod objects;
 mod policy;
 mod selector;
 mod session;
+pub(crate) mod take_over;
 #[cfg(test)]
 mod tests;
 
@@ -36,8 +38,13 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options, output: Output) -> anyhow::Result<()> {
+    let imported = import(&read(&options.files)?, &options.cluster)?;
+    print(&imported, output)
+}
+
+fn read(files: &[PathBuf]) -> anyhow::Result<Vec<Value>> {
     let mut objects = Vec::new();
-    for path in &options.files {
+    for path in files {
         let text = match path.to_str() {
             Some("-") => io::read_to_string(io::stdin()),
             _ => fs::read_to_string(path),
@@ -45,7 +52,11 @@ pub(crate) fn run(options: &Options, output: Output) -> anyhow::Result<()> {
         let read = text.map_err(anyhow::Error::from).and_then(|it| parse(&it));
         objects.extend(read.with_context(|| format!("cannot read {}", path.display()))?);
     }
-    let imported = import(&objects, &options.cluster)?;
+    Ok(objects)
+}
+
+/// Prints the new objects and the warnings, and fails if a loss is worse than those.
+fn print(imported: &Imported, output: Output) -> anyhow::Result<()> {
     if output == Output::Json {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": imported.objects});
         output::document(output, &list)?;
