@@ -84,8 +84,11 @@ impl ServerCertVerifier for AnyServer {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let provider = rustls::crypto::ring::default_provider();
-        provider
+        let mut schemes = provider
             .signature_verification_algorithms
-            .supported_schemes()
+            .supported_schemes();
+        // ring lacks this one, but a server with such a key refuses a client that does not offer it.
+        schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
+        schemes
     }
 }
