@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use fairlead_api::host_grant;
 use fairlead_ingress::Plan;
-use fairlead_objects::Cache;
+use fairlead_objects::{Cache, annotation};
 use imbl::ordmap::DiffItem;
 
 /// The namespaces to [reconcile](crate::Certifier::reconcile) after a plan and its cache have changed.
@@ -19,7 +20,9 @@ pub fn affected_namespaces(
         }
         | DiffItem::Remove(source, _) => source.name.namespace.as_str(),
     }));
-    if !cache.proxy_settings.is_same(&cache_before.proxy_settings) {
+    if !cache.proxy_settings.is_same(&cache_before.proxy_settings)
+        || have_grants_changed(cache_before, cache)
+    {
         let sources = plan.wishes.keys();
         namespaces.extend(sources.map(|source| source.name.namespace.as_str()));
     } else if !plan.wishes.is_empty() {
@@ -36,4 +39,13 @@ pub fn affected_namespaces(
         }
     }
     namespaces.into_iter().map(str::to_owned).collect()
+}
+
+/// Grants decide which hosts a namespace may prove by DNS-01.
+fn have_grants_changed(before: &Cache, now: &Cache) -> bool {
+    let mut changes = now.namespaces.since(&before.namespaces);
+    changes.any(|(_, old, new)| {
+        let [old, new] = [old, new].map(|side| annotation(&**side?, host_grant::ANNOTATION));
+        old != new
+    })
 }

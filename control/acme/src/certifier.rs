@@ -2,12 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
+    mem,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use fairlead_api::{
     acme::{self, Challenge},
+    host_rights::HostRights,
     proxy_settings,
 };
 use fairlead_ingress::{EntranceName, PROXY_PORT_PREFIX, Plan, Source};
@@ -16,17 +18,19 @@ use fairlead_outbound::Outbound;
 use futures::future::BoxFuture;
 use instant_acme::CertificateIdentifier;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Secret;
-use tokio::time::timeout;
-use tracing::{debug, info};
+use k8s_openapi::api::core::v1::{Namespace, Secret};
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::{debug, info, warn};
 
 use crate::{
     account::Account,
-    challenges,
+    challenges::{self, Answer},
+    dns::Zones,
     failure::Failure,
     issuer::Issuer,
     ledger::HOUR,
     plan::{Advice, Input, Order, Reach, Remark, plan, shown},
+    retry_after::RetryAfter,
     secret::{self, Certificate},
 };
 
@@ -38,6 +42,10 @@ const QUESTIONS_WAIT: Duration = Duration::from_secs(30);
 const QUESTION_PAUSE: i64 = 6 * HOUR;
 const QUESTION_PAUSE_MIN: i64 = 60;
 const QUESTION_PAUSE_MAX: i64 = 24 * HOUR;
+/// The time for removing TXT records, and the seconds between the attempts and until the last one.
+const SWEEP_WAIT: Duration = Duration::from_secs(60);
+const SWEEP_PAUSE: i64 = HOUR / 6;
+const SWEEP_PERIOD: i64 = 24 * HOUR;
 /// A remark that still holds is repeated after this many seconds, because events expire.
 const REMARK_PAUSE: i64 = HOUR / 2;
 
@@ -59,6 +67,8 @@ struct Memory {
     told: BTreeMap<Remark, i64>,
     /// By the Secret's name.
     unstored: BTreeMap<String, Issued>,
+    /// When the TXT records that are left get their next attempt.
+    sweep_at: i64,
 }
 
 /// The result of an order. It is kept while its Secret is refused, because issuers limit duplicates.
@@ -120,6 +130,7 @@ impl Certifier {
                 issuer: Issuer {
                     settings: &settings,
                     outbound: &self.outbound,
+                    retry_after: RetryAfter::default(),
                 },
             };
             let outcome = pass.run(&mut memory).await;
@@ -144,6 +155,7 @@ impl Pass<'_> {
             return Ok(None);
         };
         let wishes = Vec::from_iter(self.plan.wishes_of(self.namespace));
+        let replaced = &self.issuer.settings.cert_manager_issuers;
         let (mut secrets, mut entrances) = (BTreeMap::new(), BTreeMap::new());
         for &(_, wish) in &wishes {
             let entrance = entrances.entry(&wish.entrance);
@@ -154,7 +166,9 @@ impl Pass<'_> {
                     continue;
                 }
                 let stored = writer.get::<Secret>(&ObjectName::new(self.namespace, name))?;
-                secrets.extend(stored.map(|secret| (name.as_str(), Certificate::of(&secret))));
+                secrets.extend(
+                    stored.map(|secret| (name.as_str(), Certificate::of(&secret, replaced))),
+                );
             }
         }
         let digests = BTreeSet::from_iter(secrets.values().flatten().map(|one| &one.digest));
@@ -167,7 +181,12 @@ impl Pass<'_> {
                 && issued.certificate.not_after > now()
         });
         let mut account = Account::load(writer, self.namespace)?;
+        if !account.ledger.records.is_empty() && memory.sweep_at <= now() {
+            self.sweep(&mut account, owner, memory).await?;
+            return Ok(Some(Duration::ZERO));
+        }
         let step = plan(&Input {
+            rights: &self.rights(),
             issuer: self.issuer.settings,
             wishes: &wishes,
             secrets: &secrets,
@@ -180,20 +199,72 @@ impl Pass<'_> {
         if let Some(order) = step.order {
             account.ledger.begin(&order.id, now());
             account.save(writer, owner).await?;
-            match self.order(&account.key, &order, memory).await {
+            match self.order(&mut account, owner, &order, memory).await {
                 Ok(()) => account.ledger.succeed(&order.id, &order.hosts_id, now()),
                 Err(failure) => account.ledger.fail(&order.id, &failure, now()),
             }
+            account
+                .ledger
+                .defer(&order.id, self.issuer.retry_after.time());
             account.save(writer, owner).await?;
+            self.sweep(&mut account, owner, memory).await?;
             challenges::withdraw(writer, Some(self.namespace)).await?;
         } else if step.questions.is_empty() {
-            let next = step.again_at.into_iter().chain(repetition).min();
+            let sweep_at = account.ledger.records.first().map(|_| memory.sweep_at);
+            let next = step
+                .again_at
+                .into_iter()
+                .chain(repetition)
+                .chain(sweep_at)
+                .min();
             let seconds = next.map(|time| (time - now()).max(0).unsigned_abs());
             return Ok(seconds.map(Duration::from_secs));
         } else {
             self.ask(&step.questions, memory).await;
         }
         Ok(Some(Duration::ZERO))
+    }
+
+    /// Only DNS-01 needs them.
+    fn rights(&self) -> HostRights {
+        if self.issuer.settings.dns_zones.is_empty() {
+            return HostRights::default();
+        }
+        HostRights::of(self.cache.namespaces.iter().map(|one| &one.metadata))
+    }
+
+    fn zones(&self) -> Zones<'_> {
+        Zones {
+            issuer: &self.issuer,
+            writer: &self.certifier.writer,
+        }
+    }
+
+    /// Removes the TXT records of earlier orders.
+    async fn sweep(
+        &self,
+        account: &mut Account,
+        owner: &Namespace,
+        memory: &mut Memory,
+    ) -> Result<(), WriteError> {
+        if account.ledger.records.is_empty() {
+            return Ok(());
+        }
+        let (zones, deadline) = (self.zones(), Instant::now() + SWEEP_WAIT);
+        for (record, time) in mem::take(&mut account.ledger.records) {
+            let reason = match timeout_at(deadline, Box::pin(zones.remove(&record))).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(failure)) => failure.reason,
+                Err(_elapsed) => "the zone's server took too long".to_owned(),
+            };
+            let is_tried_again = time + SWEEP_PERIOD > now();
+            warn!(record = %record.name, %reason, is_tried_again, "a TXT record is not removed");
+            if is_tried_again {
+                account.ledger.records.push((record, time));
+            }
+        }
+        memory.sweep_at = now() + SWEEP_PAUSE;
+        account.save(&self.certifier.writer, owner).await
     }
 
     fn reach(&self, entrance: &EntranceName) -> Reach {
@@ -215,7 +286,13 @@ impl Pass<'_> {
         }
     }
 
-    async fn order(&self, key: &[u8], order: &Order, memory: &mut Memory) -> Result<(), Failure> {
+    async fn order(
+        &self,
+        account: &mut Account,
+        owner: &Namespace,
+        order: &Order,
+        memory: &mut Memory,
+    ) -> Result<(), Failure> {
         let name = ObjectName::new(self.namespace, &order.secret);
         let hosts = Vec::from_iter(order.proofs.iter().map(|proof| proof.host.as_str())).join(", ");
         let kept = memory.unstored.remove(&order.secret);
@@ -228,10 +305,11 @@ impl Pass<'_> {
         let attempt = async {
             let issued = match kept {
                 Some(issued) => issued,
-                None => self.obtain(key, order, &name).await?,
+                None => self.obtain(account, owner, order, &name).await?,
             };
             memory.unstored.insert(order.secret.clone(), issued.clone());
-            secret::store(&self.certifier.admitted, &issued.secret).await?;
+            let replaced = &self.issuer.settings.cert_manager_issuers;
+            secret::store(&self.certifier.admitted, &issued.secret, replaced).await?;
             memory.unstored.remove(&order.secret);
             Ok::<Certificate, Failure>(issued.certificate)
         };
@@ -249,13 +327,30 @@ impl Pass<'_> {
 
     async fn obtain(
         &self,
-        key: &[u8],
+        account: &mut Account,
+        owner: &Namespace,
         order: &Order,
         name: &ObjectName,
     ) -> Result<Issued, Failure> {
         let certifier = self.certifier;
-        let mut placed = self.issuer.place(key, order).await?;
+        let bound = self.issuer.bind(&account.key, &certifier.writer).await?;
+        if let Some(key) = bound {
+            account.key = key;
+            account.save(&certifier.writer, owner).await?;
+        }
+        let mut placed = self.issuer.place(&account.key, order).await?;
         let answers = placed.answers().await?;
+        let (zones, mut records) = (self.zones(), Vec::new());
+        for answer in &answers {
+            if let Answer::Text { host, value } = answer {
+                records.push(zones.record(host, value).await?);
+            }
+        }
+        if !records.is_empty() {
+            account.ledger.note_records(&records, now());
+            account.save(&certifier.writer, owner).await?;
+            zones.publish(&records).await?;
+        }
         challenges::publish(
             &certifier.writer,
             &certifier.outbound,
@@ -266,7 +361,7 @@ impl Pass<'_> {
         placed.validate().await?;
         let (chain, key) = placed.finalize().await?;
         let secret = secret::tls(name, self.issuer.settings.directory(), chain, key);
-        let certificate = Certificate::of(&secret).filter(|certificate| {
+        let certificate = Certificate::of(&secret, &[]).filter(|certificate| {
             let mut proofs = order.proofs.iter();
             proofs.all(|proof| certificate.hosts.contains(&proof.host))
                 && certificate.not_after > now()

@@ -13,12 +13,20 @@ use crate::{failure::Failure, plan::Proof, secret};
 
 const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(45);
 
-/// The entries of one challenge's Secret.
-pub(crate) type Answer = Vec<(&'static str, Vec<u8>)>;
+pub(crate) enum Answer {
+    /// The entries of the challenge's Secret.
+    Secret(Vec<(&'static str, Vec<u8>)>),
+    /// The value of the TXT record that proves a host.
+    Text { host: String, value: String },
+}
 
 pub(crate) fn answer(proof: &Proof, challenge: &ChallengeHandle<'_>) -> Result<Answer, Failure> {
     let authorization = challenge.key_authorization();
     let own = match proof.challenge {
+        Challenge::Dns01 => {
+            let (host, value) = (proof.host.clone(), authorization.dns_value());
+            return Ok(Answer::Text { host, value });
+        }
         Challenge::Http01 => [
             ("token", challenge.token.clone()),
             ("keyAuthorization", authorization.as_str().to_owned()),
@@ -41,10 +49,11 @@ pub(crate) fn answer(proof: &Proof, challenge: &ChallengeHandle<'_>) -> Result<A
         ("listener", proof.listener.clone()),
     ];
     let entries = place.into_iter().chain(own);
-    Ok(entries.map(|(key, text)| (key, text.into())).collect())
+    let entries = entries.map(|(key, text)| (key, text.into_bytes()));
+    Ok(Answer::Secret(entries.collect()))
 }
 
-/// Returns once every living node has acknowledged all `answers`.
+/// Returns once every living node has acknowledged those `answers` that proxies give.
 pub(crate) async fn publish(
     writer: &Writer,
     outbound: &Outbound,
@@ -54,8 +63,11 @@ pub(crate) async fn publish(
     withdraw(writer, Some(namespace)).await?;
     let mut newest = None;
     for (index, answer) in answers.into_iter().enumerate() {
+        let Answer::Secret(entries) = answer else {
+            continue;
+        };
         let name = format!("{}{index}", prefix(Some(namespace)));
-        let secret = secret::opaque(&ObjectName::new(CHALLENGE_NAMESPACE, name), answer);
+        let secret = secret::opaque(&ObjectName::new(CHALLENGE_NAMESPACE, name), entries);
         newest = Some(writer.create(secret).await?.revision);
     }
     let (Some(revision), Some(nodes)) = (newest, outbound.nodes()) else {

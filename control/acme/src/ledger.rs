@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fairlead_types::BackOff;
 use serde::{Deserialize, Serialize};
 
-use crate::failure::Failure;
+use crate::{dns::Record, failure::Failure};
 
 pub(crate) const HOUR: i64 = 3600;
 /// The periods of Let's Encrypt's limits for orders and for certificates.
@@ -16,6 +16,8 @@ const PAUSE: BackOff = BackOff::from_secs(15, 8 * HOUR as u64).with_factor(4);
 /// The number of failures after which the pause exceeds an hour.
 const FAILURES_OF_RATE_LIMIT: u32 = 5;
 const SETBACKS_PERIOD: i64 = 24 * HOUR;
+/// Bounds the size of the account's Secret.
+const RECORDS_MAX: usize = 500;
 const REASON_CHARS_MAX: usize = 500;
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -27,6 +29,9 @@ pub(crate) struct Ledger {
     certificates: BTreeMap<String, i64>,
     /// By the digest of all that an order depends on, so that a correction is tried at once.
     setbacks: BTreeMap<String, Setback>,
+    /// The TXT records that may exist, each with the time of its order. A new leader removes them too.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) records: Vec<(Record, i64)>,
 }
 
 /// The failures of one order since its last success.
@@ -36,13 +41,17 @@ pub(crate) struct Setback {
     pub(crate) count: u32,
     /// That of the last one.
     time: i64,
+    /// The time that the server has named in `Retry-After`, or 0.
+    not_before: i64,
     pub(crate) reason: String,
 }
 
 impl Setback {
     pub(crate) fn retry_at(&self) -> i64 {
         let pause_s = PAUSE.after(self.count).as_secs();
-        self.time.saturating_add_unsigned(pause_s)
+        self.time
+            .saturating_add_unsigned(pause_s)
+            .max(self.not_before)
     }
 }
 
@@ -70,12 +79,13 @@ impl Ledger {
         self.certificates
             .retain(|_, time| *time > now - CERTIFICATES_PERIOD);
         self.setbacks
-            .retain(|_, setback| setback.time > now - SETBACKS_PERIOD);
+            .retain(|_, setback| setback.time.max(setback.not_before) > now - SETBACKS_PERIOD);
         self.orders.push(now);
         let setback = self.setbacks.entry(order.to_owned()).or_default();
         *setback = Setback {
             count: setback.count.saturating_add(1),
             time: now,
+            not_before: 0,
             reason: "the control plane was interrupted".to_owned(),
         };
     }
@@ -87,6 +97,22 @@ impl Ledger {
         }
         setback.time = now;
         setback.reason = failure.reason.chars().take(REASON_CHARS_MAX).collect();
+    }
+
+    /// Keeps a failed order from being repeated before `time`.
+    pub(crate) fn defer(&mut self, order: &str, time: i64) {
+        if let Some(setback) = self.setbacks.get_mut(order) {
+            setback.not_before = time;
+        }
+    }
+
+    /// Notes records before they are written. Past the limit, the oldest are forgotten.
+    pub(crate) fn note_records(&mut self, records: &[Record], now: i64) {
+        self.records.retain(|(old, _)| !records.contains(old));
+        self.records
+            .extend(records.iter().map(|record| (record.clone(), now)));
+        let excess = self.records.len().saturating_sub(RECORDS_MAX);
+        self.records.drain(..excess);
     }
 
     pub(crate) fn succeed(&mut self, order: &str, hosts: &str, now: i64) {
@@ -124,6 +150,17 @@ mod tests {
         ledger.begin("a", 0);
         ledger.fail("a", &failure, 10);
         assert_eq!(ledger.setback("a").unwrap().retry_at(), 3850);
+    }
+
+    #[test]
+    fn retry_after_lengthens_a_pause_and_never_shortens_it() {
+        for (time, expected) in [(0, 15), (5, 15), (100 * HOUR, 100 * HOUR)] {
+            let mut ledger = Ledger::default();
+            ledger.begin("a", 0);
+            ledger.defer("a", time);
+            ledger.begin("b", expected - 1);
+            assert_eq!(ledger.setback("a").unwrap().retry_at(), expected);
+        }
     }
 
     #[test]

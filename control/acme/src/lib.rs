@@ -11,10 +11,13 @@ mod account;
 mod affected;
 mod certifier;
 mod challenges;
+mod dns;
 mod failure;
 mod issuer;
 mod ledger;
+mod permission;
 mod plan;
+mod retry_after;
 mod secret;
 mod transport;
 

@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairlead_api::acme::{self, ANNOTATION, Challenge};
+use fairlead_api::{
+    acme::{self, ANNOTATION, Challenge},
+    host_rights::HostRights,
+};
 use fairlead_ingress::{EntranceName, Source, Wish};
 use instant_acme::CertificateIdentifier;
 use jiff::Timestamp;
 
 use crate::{
     ledger::Ledger,
+    permission::may_prove,
     secret::{Certificate, digest},
 };
 
@@ -22,6 +26,7 @@ const NOT_ORDERED: &str = "CertificateNotOrdered";
 
 pub(crate) struct Input<'a> {
     pub(crate) issuer: &'a acme::Issuer,
+    pub(crate) rights: &'a HostRights,
     pub(crate) wishes: &'a [(&'a Source, &'a Wish)],
     /// Those of the wishes' Secrets that exist, by name. `None` for somebody else's.
     pub(crate) secrets: &'a BTreeMap<&'a str, Option<Certificate>>,
@@ -77,6 +82,7 @@ pub(crate) struct Proof {
     pub(crate) host: String,
     pub(crate) challenge: Challenge,
     /// The key of the only listener that answers. Otherwise the address of another namespace's Gateway could prove it.
+    /// It is empty for DNS-01.
     pub(crate) listener: String,
 }
 
@@ -95,6 +101,8 @@ struct Demand<'a> {
     sources: Vec<Source>,
     /// Each with the first wish that names it.
     hosts: BTreeMap<&'a str, &'a Wish>,
+    /// Those of them that are proved by DNS-01.
+    by_dns: BTreeSet<&'a str>,
 }
 
 /// Why an order that is due does not begin.
@@ -111,9 +119,14 @@ pub(crate) fn plan(input: &Input<'_>) -> Step {
         let present = input.secrets.get(secret).and_then(Option::as_ref);
         let suitable = present.filter(|certificate| {
             let mut hosts = demand.hosts.keys();
-            certificate.directory == input.issuer.directory()
+            let directory = certificate.directory.as_deref();
+            directory.is_none_or(|directory| directory == input.issuer.directory())
                 && hosts.all(|host| certificate.hosts.contains(*host))
         });
+        if let Some(delay) = present.and_then(|certificate| loss(certificate, &demand)) {
+            step.explain(secret, &demand, present, delay);
+            continue;
+        }
         if let Some(certificate) = suitable {
             let advice = input.advice.get(&certificate.digest);
             let advice = advice.copied().unwrap_or_default();
@@ -221,16 +234,59 @@ fn demands<'a>(input: &Input<'a>, step: &mut Step) -> BTreeMap<&'a str, Demand<'
             for why in &hosts.withheld {
                 step.refuse(source, format!("Secret {secret}: {why}"));
             }
-            if !hosts.served.is_empty() {
+            for host in &hosts.served {
+                let is_by_dns = match is_proved_by_dns(input, source, wish, host) {
+                    Ok(is_by_dns) => is_by_dns,
+                    Err(why) => {
+                        step.refuse(
+                            source,
+                            format!("Secret {secret}: {host} is left out: {why}"),
+                        );
+                        continue;
+                    }
+                };
                 let demand = demands.entry(secret.as_str()).or_default();
-                demand.sources.push(source.clone());
-                for host in &hosts.served {
-                    demand.hosts.entry(host.as_str()).or_insert(wish);
+                if demand.sources.last() != Some(source) {
+                    demand.sources.push(source.clone());
                 }
+                if is_by_dns && !demand.hosts.contains_key(host.as_str()) {
+                    demand.by_dns.insert(host.as_str());
+                }
+                demand.hosts.entry(host.as_str()).or_insert(wish);
             }
         }
     }
     demands
+}
+
+/// Fails if only DNS-01 will do, and the namespace may not use it.
+fn is_proved_by_dns(
+    input: &Input<'_>,
+    source: &Source,
+    wish: &Wish,
+    host: &str,
+) -> Result<bool, String> {
+    let namespace = &source.name.namespace;
+    let permission = may_prove(&input.issuer.dns_zones, input.rights, namespace, host);
+    match (wish.challenge, host.starts_with('*')) {
+        (Some(Challenge::Dns01), _) | (None, true) => permission.map(|()| true),
+        (None, false) => Ok(permission.is_ok()),
+        (Some(_), false) => Ok(false),
+        (Some(named), true) => Err(format!("{} cannot prove a wildcard", named.name())),
+    }
+}
+
+/// A Certificate of cert-manager can list hosts that no object names here. Their clients would fail after a renewal.
+fn loss(certificate: &Certificate, demand: &Demand<'_>) -> Option<Delay> {
+    if certificate.directory.is_some() {
+        return None;
+    }
+    let mut hosts = certificate.hosts.iter();
+    let lost = hosts.find(|host| !demand.hosts.contains_key(host.as_str()))?;
+    let why = format!(
+        "it is not taken over from cert-manager, because a renewal would lose {lost}; order that host too, or delete the Secret"
+    );
+    Some(Delay::warning(NOT_ORDERED, why, None))
 }
 
 /// After two thirds of the lifetime. The issuer can move that, but to no later than five sixths.
@@ -257,8 +313,10 @@ fn order(
     }
     let hosts = Vec::from_iter(demand.hosts.keys().copied()).join(",");
     let hosts_id = short_digest(&format!("{} {hosts}", input.issuer.directory()));
-    let wishes = demand.hosts.values();
-    let choices = Vec::from_iter(wishes.map(|wish| wish.challenge.map(Challenge::name)));
+    let choices = Vec::from_iter(demand.hosts.iter().map(|(host, wish)| {
+        let by_dns = demand.by_dns.contains(host).then_some(Challenge::Dns01);
+        by_dns.or(wish.challenge).map(Challenge::name)
+    }));
     let inputs = serde_json::to_string(&(secret, &hosts, choices, input.issuer));
     let id = short_digest(&inputs.expect("texts always serialise"));
     let setback = input.ledger.setback(&id);
@@ -270,7 +328,15 @@ fn order(
     let failures = setback.map_or(0, |setback| setback.count);
     let mut proofs = Vec::new();
     for (host, wish) in &demand.hosts {
-        proofs.push(proof(input, host, wish, failures)?);
+        proofs.push(if demand.by_dns.contains(host) {
+            Proof {
+                host: (*host).to_owned(),
+                challenge: Challenge::Dns01,
+                listener: String::new(),
+            }
+        } else {
+            proof(input, host, wish, failures)?
+        });
     }
     check_limits(input, &hosts_id)?;
     Ok(Order {
@@ -300,6 +366,7 @@ fn proof(input: &Input<'_>, host: &str, wish: &Wish, failures: u32) -> Result<Pr
         let needs = allowed.iter().map(|challenge| match challenge {
             Challenge::Http01 => "an HTTP listener on port 80",
             Challenge::TlsAlpn01 => "an HTTPS or TLS listener on port 443",
+            Challenge::Dns01 => "a DNS zone",
         });
         let needs = Vec::from_iter(needs).join(" or ");
         let why = format!("the issuer cannot reach {host}; add {needs}");

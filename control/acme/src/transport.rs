@@ -8,7 +8,10 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Request, header};
 use http_body_util::{BodyExt, Limited};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use jiff::Timestamp;
 use tokio::time::timeout;
+
+use crate::retry_after::RetryAfter;
 
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
 /// The longest answer is a chain of certificates.
@@ -19,6 +22,7 @@ const ANSWER_BYTES_MAX: usize = 256 << 10;
 pub(crate) struct Transport {
     pub(crate) outbound: Outbound,
     pub(crate) trust: Trust,
+    pub(crate) retry_after: RetryAfter,
 }
 
 impl Transport {
@@ -34,6 +38,7 @@ impl Transport {
         }
         let request = request.map(|body| body.map_err(|never| match never {}).boxed_unsync());
         let (parts, body) = self.outbound.send(&target, request).await?.into_parts();
+        self.retry_after.note(&parts, Timestamp::now().as_second());
         let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
         Ok(BytesResponse {
             parts,
@@ -47,11 +52,12 @@ impl HttpClient for Transport {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
+        let host = request.uri().host().unwrap_or_default().to_owned();
         let exchange = self.clone().exchange(request);
         Box::pin(async move {
             match timeout(ANSWER_WAIT, exchange).await {
                 Ok(outcome) => outcome.map_err(Error::Other),
-                Err(_elapsed) => Err(Error::Other("the issuer does not answer".into())),
+                Err(_elapsed) => Err(Error::Other(format!("{host} does not answer").into())),
             }
         })
     }

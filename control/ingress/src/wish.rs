@@ -26,6 +26,8 @@ pub struct Wish {
     pub is_valid: bool,
     /// The only challenge that it allows.
     pub challenge: Option<Challenge>,
+    /// Whether the issuer has DNS zones. The ACME client then decides which wildcards the namespace may prove.
+    pub has_zones: bool,
     /// By their names. All are in the object's namespace.
     pub secrets: BTreeMap<String, WishedHosts>,
     /// What is wrong apart from any Secret, and what to do.
@@ -50,23 +52,37 @@ impl Wish {
         let given = annotation(ANNOTATION);
         let challenge = given.and_then(Challenge::named);
         let is_managed = || OF_CERT_MANAGER.iter().any(|key| annotation(key).is_some());
+        let has_zones = issuer.is_some_and(|issuer| !issuer.dns_zones.is_empty());
+        let is_taken_over = issuer.is_some_and(|issuer| {
+            let replaced = &issuer.cert_manager_issuers;
+            let [of_cluster, of_namespace, default] = OF_CERT_MANAGER.map(annotation);
+            match of_cluster.or(of_namespace) {
+                Some(named) => replaced.iter().any(|name| name == named),
+                None => default == Some("true") && !replaced.is_empty(),
+            }
+        });
         let problem = match given {
+            None if is_taken_over && scope != Scope::None => None,
             None if scope == Scope::All && !is_managed() => None,
             None | Some("false") => return None,
             Some(text) if text != "true" && challenge.is_none() => {
-                Some(r#"must be "true", "false", "http-01" or "tls-alpn-01""#)
+                Some(r#"must be "true", "false", "http-01", "tls-alpn-01" or "dns-01""#)
             }
             Some(_) if scope == Scope::None => {
                 Some("ignored, because spec.acme.scope of the ProxySettings is None")
+            }
+            Some(_) if challenge == Some(Challenge::Dns01) && !has_zones => {
+                Some("dns-01 needs a zone in spec.acme.dnsZones of the ProxySettings")
             }
             Some(_) => None,
         };
         let problem = problem.map(|why| format!("metadata.annotations[{ANNOTATION}]: {why}"));
         Some(Self {
             entrance,
-            is_annotated: given.is_some(),
+            is_annotated: given.is_some() || is_taken_over,
             is_valid: problem.is_none(),
             challenge,
+            has_zones,
             secrets: BTreeMap::new(),
             problems: Vec::from_iter(problem),
         })
@@ -78,9 +94,9 @@ impl Wish {
             return false;
         }
         let hosts = self.secrets.entry(secret.to_owned()).or_default();
-        let why = if host.starts_with('*') {
-            let advice = "name each host, or bring a certificate of your own";
-            Some(format!("neither challenge can prove a wildcard; {advice}"))
+        let why = if host.starts_with('*') && !self.has_zones {
+            let advice = "name each host, or add a zone to spec.acme.dnsZones of the ProxySettings";
+            Some(format!("only dns-01 can prove a wildcard; {advice}"))
         } else {
             obstacle
         };
@@ -127,10 +143,36 @@ mod tests {
             ("All", json!({}), Some(true)),
             ("All", json!({ANNOTATION: "false"}), None),
             ("All", json!({"cert-manager.io/issuer": "a"}), None),
+            (
+                "Annotated",
+                json!({"cert-manager.io/issuer": "old"}),
+                Some(true),
+            ),
+            (
+                "Annotated",
+                json!({"kubernetes.io/tls-acme": "true"}),
+                Some(true),
+            ),
+            (
+                "Annotated",
+                json!({"kubernetes.io/tls-acme": "false"}),
+                None,
+            ),
+            (
+                "All",
+                json!({"cert-manager.io/issuer": "old", ANNOTATION: "false"}),
+                None,
+            ),
+            (
+                "None",
+                json!({"cert-manager.io/cluster-issuer": "old"}),
+                None,
+            ),
             ("None", json!({ANNOTATION: "true"}), Some(false)),
         ] {
             let mut cache = Cache::default();
-            let settings = from_value(json!({"spec": {"acme": {"scope": scope}}})).unwrap();
+            let acme = json!({"scope": scope, "certManagerIssuers": ["old"]});
+            let settings = from_value(json!({"spec": {"acme": acme}})).unwrap();
             let name = ObjectName::cluster("default");
             cache.proxy_settings.set(name, Some(Arc::new(settings)));
             let metadata = from_value(json!({"annotations": annotations})).unwrap();

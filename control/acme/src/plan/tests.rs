@@ -58,6 +58,7 @@ impl World {
             is_annotated: true,
             is_valid: true,
             challenge: None,
+            has_zones: true,
             secrets: BTreeMap::from([(secret.to_owned(), hosts)]),
             problems: Vec::new(),
         };
@@ -72,7 +73,7 @@ impl World {
     fn hold(&mut self, secret: &'static str, hosts: &str) {
         let certificate = Certificate {
             digest: "80".to_owned(),
-            directory: DIRECTORY.to_owned(),
+            directory: Some(DIRECTORY.to_owned()),
             hosts: hosts.split(' ').map(str::to_owned).collect(),
             not_before: 0,
             not_after: 90 * DAY,
@@ -109,6 +110,7 @@ impl World {
         };
         plan(&Input {
             issuer: &self.issuer,
+            rights: &HostRights::default(),
             wishes: &Vec::from_iter(self.wishes.iter().map(|(source, wish)| (source, wish))),
             secrets: &self.secrets,
             entrances: &BTreeMap::from([(&entrance(), reach)]),
@@ -125,8 +127,9 @@ impl World {
         if let Some(order) = step.order {
             words.push(order.secret);
             for proof in order.proofs {
-                assert_eq!(proof.listener, proof.challenge.port().to_string());
-                words.push(format!("{}:{}", proof.host, proof.listener));
+                let port = proof.challenge.port().to_string();
+                assert!(proof.challenge == Challenge::Dns01 || proof.listener == port);
+                words.push(format!("{}:{port}", proof.host));
             }
             words.extend(order.replaces.map(|_| "renewal".to_owned()));
         }
@@ -173,6 +176,65 @@ fn missing_secret_is_ordered_by_a_challenge_that_can_work() {
     world.challenges = vec![Challenge::TlsAlpn01];
     world.expect(NOT_ORDERED);
     assert_eq!(world.step().again_at, Some(ENTRANCE_PAUSE));
+}
+
+#[test]
+fn host_in_a_zone_is_proved_by_dns_without_a_listener() {
+    check(
+        |w| {
+            w.issuer.dns_zones = vec![acme::dns::Zone {
+                name: "a.test".to_owned(),
+                namespaces: vec!["shop".to_owned()],
+                ..acme::dns::Zone::default()
+            }];
+        },
+        &[
+            (|w| w.challenges.clear(), "a a.test:53"),
+            (|w| w.is_serving = false, "a a.test:53"),
+            (
+                |w| w.want("a", "*.a.test b.test"),
+                "a *.a.test:53 a.test:53 b.test:80",
+            ),
+            (
+                |w| w.want("a", "*.b.test"),
+                "a a.test:53 CertificateNotOrdered",
+            ),
+            (
+                |w| w.wish().challenge = Some(Challenge::Http01),
+                "a a.test:80",
+            ),
+            (|w| w.issuer.dns_zones[0].namespaces.clear(), "a a.test:80"),
+            (
+                |w| {
+                    w.issuer.dns_zones[0].namespaces.clear();
+                    w.wish().challenge = Some(Challenge::Dns01);
+                },
+                NOT_ORDERED,
+            ),
+        ],
+    );
+}
+
+#[test]
+fn cert_managers_certificate_is_kept_until_due_and_loses_no_host() {
+    for (hosts, day, expected) in [
+        ("a.test", 59, ""),
+        ("a.test", 60, "a a.test:80 renewal"),
+        ("a.test b.test", 0, NOT_ORDERED),
+        ("a.test b.test", 60, NOT_ORDERED),
+    ] {
+        let mut world = World::new();
+        world.hold("a", hosts);
+        world
+            .secrets
+            .get_mut("a")
+            .unwrap()
+            .as_mut()
+            .unwrap()
+            .directory = None;
+        world.now = day * DAY;
+        world.expect(expected);
+    }
 }
 
 #[test]

@@ -151,7 +151,7 @@ pub(super) fn changed_objects(changes: Changes<'_>) -> BTreeSet<Source> {
                     let object = side?;
                     let (uid, generation) = (&object.metadata.uid, object.metadata.generation);
                     let wish = object.metadata.annotations.as_ref().map(|all| {
-                        (all.get(acme::ANNOTATION), OF_CERT_MANAGER.map(|key| all.contains_key(key)))
+                        (all.get(acme::ANNOTATION), OF_CERT_MANAGER.map(|key| all.get(key)))
                     });
                     Some((uid, generation, wish, &object.spec, &object.unknown_fields, &object.reports))
                 });

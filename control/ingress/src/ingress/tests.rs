@@ -876,6 +876,20 @@ fn plan_does_not_depend_on_the_history() {
 }
 
 #[test]
+fn wildcard_is_wished_if_it_covers_a_rule_and_zones_exist() {
+    let mut world = World::new();
+    let tls = json!([{"hosts": ["*.a.test", "*.b.test"], "secretName": "tls"}]);
+    let spec = json!({"rules": [{"host": "x.a.test"}], "tls": tls});
+    world.ingress("shop/web", json!({}), spec);
+    for (zones, expected) in [(json!([]), ""), (json!([{"name": "test"}]), "*.a.test")] {
+        world.settings(json!({"acme": {"scope": "All", "dnsZones": zones}}));
+        let plan = world.plan();
+        let hosts = plan.wishes[&source(&named("shop/web"))].secrets["tls"].clone();
+        assert_eq!(Vec::from_iter(hosts.served).join(" "), expected);
+    }
+}
+
+#[test]
 fn only_hosts_that_an_ingress_serves_are_ordered() {
     let spec = |rules: &[&str], listed: &[&str], secret: &str| {
         let rules = Vec::from_iter(rules.iter().map(|host| json!({"host": host})));

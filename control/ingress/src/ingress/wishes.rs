@@ -47,6 +47,16 @@ fn obstacle(
         return Some(why.clone());
     }
     if !reading.hosts.contains_key(name) {
+        // A wildcard's certificate also serves the rules that it covers.
+        let domain = name.strip_prefix("*.");
+        let is_covered = |host: &str| {
+            host.split_once('.')
+                .is_some_and(|(_, rest)| Some(rest) == domain)
+        };
+        let mut rules = reading.hosts.keys();
+        if rules.any(|host| is_covered(host) && obstacle(reading, secret, host, hosts).is_none()) {
+            return None;
+        }
         return Some("no rule has exactly this host; add one".to_owned());
     }
     let terms = &hosts[&HostName::new(&reading.class, name)].terms;
