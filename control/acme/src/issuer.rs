@@ -137,8 +137,12 @@ impl Issuer<'_> {
 
     async fn log_in(&self, key: &[u8]) -> Result<Account, Failure> {
         let (builder, directory) = self.builder()?;
-        let created = builder.create_from_key(key_pair(key)?, directory);
-        let (account, _) = created.await?;
+        let pair = key_pair(key)?;
+        let (account, _) = if self.settings.external_account.is_some() {
+            builder.from_key(pair, directory).await?
+        } else {
+            builder.create_from_key(pair, directory).await?
+        };
         let contact = self.contact();
         let contact = contact.as_deref();
         account.update_contacts(contact.as_slice()).await?;
