@@ -3,6 +3,7 @@
 //! Setup looks for each tool first, so a second run changes nothing. If a tool cannot be installed, setup tries the
 //! others, and then says what to do. `target/tools` is a link into the [cache](crate::cache).
 
+mod bind;
 mod buildah;
 mod client_go;
 mod clients;
@@ -286,7 +287,7 @@ const NEED_OF_CONSOLE: Need = Need {
 };
 
 /// The tools that only the tests need.
-const NEEDS_OF_TESTS: [Need; 19] = [
+const NEEDS_OF_TESTS: [Need; 20] = [
     NEED_OF_BGP,
     Need {
         name: "cargo-nextest",
@@ -360,6 +361,12 @@ const NEEDS_OF_TESTS: [Need; 19] = [
         purpose: "an ACME issuer, with a name server for its challenges",
         find: |_| packages::find(&["pebble"]),
         install: |_| packages::install(&["pebble"]),
+    },
+    Need {
+        name: "BIND",
+        purpose: "takes dynamic updates for ACME, in target/tools/bind9",
+        find: bind::find,
+        install: bind::install,
     },
     Need {
         name: "rsyslog",

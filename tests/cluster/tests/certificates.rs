@@ -1,5 +1,7 @@
 //! Certificates by ACME, from Debian's pebble on the client's host.
 
+mod dns;
+
 use std::{
     fs,
     path::PathBuf,
@@ -20,11 +22,11 @@ use testbed::{
 const LIFETIME_SECONDS: u32 = 30;
 const GATEWAY: &str = "gateways.gateway.networking.k8s.io/door";
 
-/// One step, because pebble must run throughout, and nothing may be ordered before it is the issuer.
-pub(crate) const STEPS: &[Step] = &[Step::new(
-    "both_challenges_pass_and_the_next_leader_renews",
-    check,
-)];
+/// Each step runs its own pebble. Nothing may be ordered before that is the issuer.
+pub(crate) const STEPS: &[Step] = &[
+    Step::new("both_challenges_pass_and_the_next_leader_renews", check),
+    Step::new("dns_proves_a_wildcard_for_its_owner_alone", dns::check),
+];
 
 /// The issuer and its name server. Dropping this value stops them.
 struct Pebble {
@@ -33,12 +35,31 @@ struct Pebble {
 }
 
 impl Pebble {
-    /// Starts both, and makes pebble the cluster's issuer.
-    fn start(cluster: &Cluster) -> Result<Self> {
-        let mut pebble = Self {
+    fn new(cluster: &Cluster) -> Self {
+        Self {
             children: Vec::new(),
             folder: cluster.layout().folder().to_owned(),
-        };
+        }
+    }
+
+    /// Starts pebble with its own name server.
+    fn with_names(cluster: &Cluster) -> Result<Self> {
+        let mut pebble = Self::new(cluster);
+        let flags = "-dns01=127.0.0.1:8053 -management=127.0.0.1:8055 -http01= -https01= -tlsalpn01= -defaultIPv4= -defaultIPv6=";
+        let names = cluster.launch(Host::Client, "pebble-challtestsrv")?;
+        pebble.spawn(names.arguments(flags.split(' ')), "pebble-names.log")?;
+        pebble.start(cluster, "127.0.0.1:8053", json!({}), json!({}))?;
+        Ok(pebble)
+    }
+
+    /// Starts pebble, and makes it the cluster's issuer. `config` adds to its configuration, and `acme` to `spec.acme`.
+    fn start(
+        &mut self,
+        cluster: &Cluster,
+        resolver: &str,
+        config: Value,
+        acme: Value,
+    ) -> Result<()> {
         let authority = Authority::generate("pebble's authority")?;
         let subject = Subject {
             common_name: "pebble",
@@ -46,40 +67,46 @@ impl Pebble {
             names: &[CLIENT.to_string()],
         };
         let leaf = authority.issue(&subject, Usage::Server)?;
-        let config = json!({"pebble": {
-            "listenAddress": format!("{CLIENT}:14000"), "managementListenAddress": format!("{CLIENT}:15000"),
-            "certificate": pebble.file("pebble.crt"), "privateKey": pebble.file("pebble.key"),
-            "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": LIFETIME_SECONDS,
-        }});
-        fs::write(pebble.file("pebble.crt"), &leaf.certificate_pem)?;
-        fs::write(pebble.file("pebble.key"), &leaf.key_pem)?;
-        fs::write(pebble.file("pebble-ca.crt"), authority.certificate_pem())?;
-        fs::write(pebble.file("pebble.json"), config.to_string())?;
+        let config = merged(
+            config,
+            json!({
+                "listenAddress": format!("{CLIENT}:14000"), "managementListenAddress": format!("{CLIENT}:15000"),
+                "certificate": self.file("pebble.crt"), "privateKey": self.file("pebble.key"),
+                "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": LIFETIME_SECONDS,
+            }),
+        );
+        fs::write(self.file("pebble.crt"), &leaf.certificate_pem)?;
+        fs::write(self.file("pebble.key"), &leaf.key_pem)?;
+        fs::write(self.file("pebble-ca.crt"), authority.certificate_pem())?;
+        fs::write(
+            self.file("pebble.json"),
+            json!({"pebble": config}).to_string(),
+        )?;
 
-        let flags = "-dns01=127.0.0.1:8053 -management=127.0.0.1:8055 -http01= -https01= -tlsalpn01= -defaultIPv4= -defaultIPv6=";
-        let names = cluster.launch(Host::Client, "pebble-challtestsrv")?;
-        pebble.spawn(names.arguments(flags.split(' ')), "pebble-names.log")?;
-        let config = pebble.file("pebble.json");
+        let config = self.file("pebble.json");
         let issuer = cluster
             .launch(Host::Client, "pebble")?
-            .arguments(["-config", config.as_str(), "-dnsserver", "127.0.0.1:8053"])
+            .arguments(["-config", config.as_str(), "-dnsserver", resolver])
             .environment("PEBBLE_VA_NOSLEEP", "1")
             .environment("PEBBLE_WFE_NONCEREJECT", "0")
             .environment("PEBBLE_AUTHZREUSE", "0");
-        pebble.spawn(issuer, "pebble.log")?;
+        self.spawn(issuer, "pebble.log")?;
         let (trusted, url) = (
-            pebble.file("pebble-ca.crt"),
+            self.file("pebble-ca.crt"),
             format!("https://{CLIENT}:15000/roots/0"),
         );
         let root = cluster.wait_for(Deadline::seconds(30), "pebble answers", || {
             curl(cluster, &["--fail", "--cacert", &trusted, &url]).map(Some)
         })?;
-        fs::write(pebble.file("pebble-root.crt"), root)?;
+        fs::write(self.file("pebble-root.crt"), root)?;
 
-        let acme = json!({
-            "directory": format!("https://{CLIENT}:14000/dir"), "email": "ops@shop.test",
-            "caBundle": BASE64_STANDARD.encode(authority.certificate_pem()), "namespaceLimit": 500,
-        });
+        let acme = merged(
+            acme,
+            json!({
+                "directory": format!("https://{CLIENT}:14000/dir"), "email": "ops@shop.test",
+                "caBundle": BASE64_STANDARD.encode(authority.certificate_pem()), "namespaceLimit": 500,
+            }),
+        );
         let settings = object(
             "net.fairlead.io/v1alpha1",
             "ProxySettings",
@@ -91,7 +118,7 @@ impl Pebble {
             .kubectl()?
             .json("get proxysettings default -o json")?;
         ensure!(stored["spec"]["acme"] == acme, "{stored}");
-        Ok(pebble)
+        Ok(())
     }
 
     fn file(&self, name: &str) -> String {
@@ -133,6 +160,13 @@ impl Drop for Pebble {
             let _ = child.wait();
         }
     }
+}
+
+fn merged(mut object: Value, more: Value) -> Value {
+    for (key, value) in more.as_object().into_iter().flatten() {
+        object[key] = value.clone();
+    }
+    object
 }
 
 fn curl(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
@@ -214,7 +248,7 @@ fn objects() -> [Value; 4] {
 }
 
 fn check(cluster: &mut Cluster) -> Result<()> {
-    let (pebble, kubectl) = (Pebble::start(cluster)?, cluster.kubectl()?);
+    let (pebble, kubectl) = (Pebble::with_names(cluster)?, cluster.kubectl()?);
     apply(cluster, &objects())?;
     let shop = publish(
         cluster,
