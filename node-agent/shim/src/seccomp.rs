@@ -26,6 +26,7 @@ const ARCH_I386: u32 = 0x4000_0003;
 const ARCH_AARCH64: u32 = 0xc000_00b7;
 /// Numbers of the x32 ABI begin here; no program of today's distributions uses it.
 const X32: u32 = 0x4000_0000;
+const NO_SUCH_CALL: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
 /// A conditional jump reaches no further.
 const JUMP_MAX: usize = 255;
 
@@ -113,7 +114,12 @@ fn section(
         on_false: 1,
         value: X32,
     });
-    section.push(plain(RETURN, otherwise));
+    // No rule names these numbers, so they would pass a profile that only lists what it refuses.
+    let of_x32 = match otherwise {
+        libc::SECCOMP_RET_ALLOW | libc::SECCOMP_RET_LOG => NO_SUCH_CALL,
+        refusal => refusal,
+    };
+    section.push(plain(RETURN, of_x32));
     let named = profile.syscalls().iter().flatten();
     let named = named.flat_map(|rule| rule.names().iter().filter_map(|name| number(name)));
     if let (LinuxSeccompAction::ScmpActErrno, Some(newest)) =
@@ -126,7 +132,7 @@ fn section(
             on_false: 1,
             value: newest,
         });
-        section.push(plain(RETURN, libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32));
+        section.push(plain(RETURN, NO_SUCH_CALL));
     }
     for rule in profile.syscalls().iter().flatten() {
         let verdict = verdict(rule.action(), rule.errno_ret())?;
@@ -448,6 +454,18 @@ mod tests {
             [ALLOW, ALLOW, DENY]
         );
         assert_eq!(run("clone3", 0), libc::SECCOMP_RET_ERRNO | 38);
+    }
+
+    #[test]
+    fn refused_call_is_not_let_through_by_its_x32_number() {
+        for default in ["SCMP_ACT_ALLOW", "SCMP_ACT_LOG"] {
+            let rules = json!([{"names": ["unshare"], "action": "SCMP_ACT_ERRNO"}]);
+            let profile = json!({"defaultAction": default, "syscalls": rules});
+            let program = compile(&serde_json::from_value(profile).unwrap()).unwrap();
+            let verdicts =
+                [0, X32].map(|abi| run(&program, architectures()[0].0, abi | number("unshare"), 0));
+            assert_eq!(verdicts, [DENY, NO_SUCH_CALL], "{default}");
+        }
     }
 
     #[test]
