@@ -408,7 +408,7 @@ fn redirect(
     client: &Client,
     request: &Request<'_>,
 ) -> Result<(), Answer> {
-    match filters.redirection(found.matched(), client, request) {
+    match filters.redirection(found.matched(), client, request)? {
         Some((status, url)) => Err(Answer(status, format!("the client is sent to {url}"))),
         None => Ok(()),
     }

@@ -106,17 +106,23 @@ impl Filters {
     }
 
     /// The status and the `Location`, if the filters send the client elsewhere.
+    ///
+    /// # Errors
+    /// The new URL is too long.
     pub fn redirection(
         &self,
         matched: Matched<'_>,
         client: &Client,
         request: &Request<'_>,
-    ) -> Option<(StatusCode, String)> {
-        if let Some((status, url)) = self.substitute(client, request) {
-            return Some((status?, url));
-        }
-        let redirect = self.redirect.as_ref()?;
-        Some((redirect.status, redirect.location(matched, client, request)))
+    ) -> Result<Option<(StatusCode, String)>, Refusal> {
+        let (status, url) = match (self.substitute(client, request), &self.redirect) {
+            (Some((Some(status), url)), _) => (status, url),
+            (None, Some(redirect)) => {
+                (redirect.status, redirect.location(matched, client, request))
+            }
+            (Some((None, _)), _) | (None, None) => return Ok(None),
+        };
+        Ok(Some((status, template::bounded(url, request)?)))
     }
 
     /// The answer's headers that depend on the request.
@@ -169,7 +175,7 @@ impl Filters {
     /// The new path with the query, if the filters rewrite it.
     ///
     /// # Errors
-    /// The client's part of the new path forms a dot segment, which would lead out of the rewritten prefix.
+    /// The new path is too long, or the client's part of it forms a dot segment, which would lead out of the rewritten prefix.
     pub fn rewrite(
         &self,
         matched: Matched<'_>,
@@ -181,6 +187,7 @@ impl Filters {
             (None, Some(change)) => changed_target(change, matched, client, request),
             (None, None) => return Ok(None),
         };
+        let target = template::bounded(target, request)?;
         if path::can_climb(target.split_once('?').map_or(&target, |parts| parts.0)) {
             return Err(Refusal::AmbiguousPath);
         }

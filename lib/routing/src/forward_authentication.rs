@@ -68,7 +68,8 @@ impl ForwardAuthentication {
         if let Some(external) = &self.external {
             return external.question(request);
         }
-        let uri = Uri::try_from(template::expand(&self.path, matched, client, request)).ok()?;
+        let target = template::expand(&self.path, matched, client, request);
+        let uri = Uri::try_from(template::bounded(target, request).ok()?).ok()?;
         let method = request.method.as_str();
         let about = [
             ("x-original-url", &*original_url(client, request)),
@@ -117,7 +118,7 @@ impl ForwardAuthentication {
         }
     }
 
-    /// Where a client goes that the server does not know, if there is such a page.
+    /// Where a client goes that the server does not know, if there is such a page and its URL is not too long.
     pub fn sign_in(
         &self,
         matched: Matched<'_>,
@@ -127,7 +128,8 @@ impl ForwardAuthentication {
         if self.sign_in.is_empty() {
             return None;
         }
-        let mut url = template::expand(&self.sign_in, matched, client, request);
+        let page = template::expand(&self.sign_in, matched, client, request);
+        let mut url = template::bounded(page, request).ok()?;
         if !self.sign_in.contains("?rd=") && !self.sign_in.contains("&rd=") {
             url.push(if url.contains('?') { '&' } else { '?' });
             url.extend(["rd=", &path::escape(&original_url(client, request))]);

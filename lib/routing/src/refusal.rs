@@ -22,6 +22,11 @@ pub enum Refusal {
         "the headers that this route derives from the request would exceed 32 KiB; shorten its path, query or headers"
     )]
     LongHeaders,
+    /// A redirect or a rewrite would make too much of it.
+    #[error(
+        "this route would lengthen the URL by more than 32 KiB; shorten the request's path, query or headers"
+    )]
+    LongUrl,
     /// A tenant's routes need too long to match it.
     #[error(
         "this host's routes need too long for this request; shorten its path, query or headers"
@@ -42,7 +47,7 @@ impl Refusal {
             Self::BadHost | Self::BadPath | Self::AmbiguousPath | Self::LongSearch => {
                 StatusCode::BAD_REQUEST
             }
-            Self::LongPath => StatusCode::URI_TOO_LONG,
+            Self::LongPath | Self::LongUrl => StatusCode::URI_TOO_LONG,
             Self::LongHeaders => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::NoRoute => StatusCode::NOT_FOUND,

@@ -2,14 +2,28 @@
 
 use http::HeaderName;
 
-use crate::{Client, Matched, Request, path, rule::PathRule};
+use crate::{Client, Matched, Refusal, Request, path, rule::PathRule};
 
-/// No URL is this long. A template that repeats a variable could otherwise make gigabytes of one request.
-const TEXT_BYTES_MAX: usize = 256 << 10;
+/// By how much a text may exceed the request's path and query. Templates can repeat a variable, and the proxy's
+/// estimate of a request's memory does not know of those copies.
+const GROWTH_BYTES_MAX: usize = 32 << 10;
+
+/// Refuses a URL that is too long. That includes each text that [`expand`] has left incomplete.
+pub(crate) fn bounded(url: String, request: &Request<'_>) -> Result<String, Refusal> {
+    if is_too_long(&url, request) {
+        return Err(Refusal::LongUrl);
+    }
+    Ok(url)
+}
+
+fn is_too_long(text: &str, request: &Request<'_>) -> bool {
+    text.len() > GROWTH_BYTES_MAX + request.path.len() + request.query.map_or(0, str::len)
+}
 
 /// Replaces the variables below, `$http_NAME`, `$cookie_NAME` and `$arg_NAME` by those parts of the request,
 /// and `$1` to `$9` by the groups of the pattern
-/// that matched. Any other `$` stays. What is put in is not searched again.
+/// that matched. Any other `$` stays. What is put in is not searched again. It stops once the text is too long to be
+/// [`bounded`].
 pub(crate) fn expand(
     template: &str,
     matched: Matched<'_>,
@@ -20,7 +34,7 @@ pub(crate) fn expand(
     let mut parts = template.split('$');
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        if text.len() > TEXT_BYTES_MAX {
+        if is_too_long(&text, request) {
             break;
         }
         let (name, rest) = split_name(part);

@@ -430,10 +430,10 @@ fn redirect(
     client: &routing::Client,
     request: &routing::Request<'_>,
 ) -> Result<(), OwnAnswer> {
-    match filters
-        .as_ref()
-        .and_then(|all| all.redirection(found.matched(), client, request))
-    {
+    let Some(filters) = filters else {
+        return Ok(());
+    };
+    match filters.redirection(found.matched(), client, request)? {
         Some((status, url)) => Err(OwnAnswer::redirect(status, url)),
         None => Ok(()),
     }

@@ -46,15 +46,34 @@ fn template_cannot_multiply_a_request_without_end() {
         route.is_metered = true;
         route.filters.get_or_insert_default().rewrite = Some(rewrite);
     });
-    for (sent, expected) in [(1, 10_001..10_002), (8_000, 0..300_000)] {
-        let rewritten = ask(
-            &table,
-            &format!("a/{}", "x".repeat(sent)),
-            |found, request| {
-                let filters = found.route.filters.as_ref().unwrap();
-                filters.rewrite(found.matched(), &CLIENT, request).unwrap()
-            },
-        );
-        assert!(expected.contains(&rewritten.unwrap().unwrap().len()));
+    for (sent, expected) in [
+        ("x".to_owned(), Ok(10_001)),
+        (format!("x?{}", "q".repeat(50_000)), Ok(60_002)),
+        ("x".repeat(4), Err(Refusal::LongUrl)),
+        ("x".repeat(8_000), Err(Refusal::LongUrl)),
+    ] {
+        let rewritten = ask(&table, &format!("a/{sent}"), |found, request| {
+            let filters = found.route.filters.as_ref().unwrap();
+            filters.rewrite(found.matched(), &CLIENT, request)
+        });
+        assert_eq!(rewritten.unwrap().map(|it| it.unwrap().len()), expected);
+    }
+}
+
+#[test]
+fn redirect_that_multiplies_a_request_is_refused() {
+    let table = crowd(1, &Path::Pattern("/(.*)".into()), |route| {
+        route.filters.get_or_insert_default().redirect = Some(proto::Redirect {
+            url: format!("http://b/{}", "$1".repeat(10)),
+            ..Default::default()
+        });
+    });
+    for (sent, expected) in [(3_000, Ok(30_009)), (8_000, Err(Refusal::LongUrl))] {
+        let url = format!("a/{}", "x".repeat(sent));
+        let answer = ask(&table, &url, |found, request| {
+            let filters = found.route.filters.as_ref().unwrap();
+            filters.redirection(found.matched(), &CLIENT, request)
+        });
+        assert_eq!(answer.unwrap().map(|it| it.unwrap().1.len()), expected);
     }
 }

@@ -220,8 +220,10 @@ fn authentication_server_learns_the_request_and_names_the_user() {
     server.copy(&headers("x-user: ali\nx-other: 1"), &mut fields);
     assert_eq!(lines(&fields), "x-user: ali\nx-users: kept");
 
+    let endless = "/$host".repeat(10_000);
     for (page, expected) in [
         ("", None),
+        (endless.as_str(), None),
         ("/in", Some("/in?rd=http%3A%2F%2Fshop%2Fa%3Fb%26c")),
         (
             "//$host/in?x&rd=$escaped_request_uri",
