@@ -162,8 +162,19 @@ impl Provider {
             None => Vec::new(),
         };
         let prefixed = |group| format!("{}{group}", self.groups_prefix);
-        Ok(User::new(name, groups.into_iter().map(prefixed).collect()))
+        let groups: Vec<String> = groups.into_iter().map(prefixed).collect();
+        if groups.iter().map(String::as_str).any(is_reserved) {
+            return Err(wrong(self.groups_claim.as_deref().unwrap_or_default()));
+        }
+        Ok(User::new(name, groups))
     }
+}
+
+/// Whether only nodes or service accounts are in a group. A provider may name the other groups of the system, as in
+/// Kubernetes, because clusters get their administrators by `system:masters`.
+fn is_reserved(group: &str) -> bool {
+    matches!(group, "system:nodes" | "system:serviceaccounts")
+        || group.starts_with("system:serviceaccounts:")
 }
 
 /// Reads a claim that is absent, one string, or a list of strings.
@@ -214,6 +225,27 @@ mod tests {
         }
         let foreign = with(1, json!({"iss": "https://id.example/"}));
         assert!(provider().parse(&foreign).is_none());
+    }
+
+    #[test]
+    fn groups_of_nodes_and_service_accounts_are_refused() {
+        for (prefix, group, is_accepted) in [
+            ("", "system:nodes", false),
+            ("", "system:serviceaccounts", false),
+            ("", "system:serviceaccounts:kube-system", false),
+            ("system:", "nodes", false),
+            ("id:", "system:nodes", true),
+            ("", "system:masters", true),
+        ] {
+            let provider = Provider {
+                groups_claim: Some("teams".to_owned()),
+                groups_prefix: prefix.to_owned(),
+                ..provider()
+            };
+            let user = provider.user_of(&json!({"sub": "jane", "teams": ["dev", group]}));
+            let expected = (!is_accepted).then(|| wrong("teams"));
+            assert_eq!(user.err(), expected, "{prefix}{group}");
+        }
     }
 
     #[test]
