@@ -17,6 +17,7 @@ pub(crate) use self::aside::{aside, detached};
 use crate::{
     access,
     api::Api,
+    paths::namespace_views,
     request::{ObjectPath, Request, Target},
     response::{self, Response},
 };
@@ -91,6 +92,7 @@ pub(crate) async fn seated(
         let is_long = charge.is_some()
             || compiles
             || is_local_review
+            || is_view(target)
             || (width > 1 && request.method != Method::DELETE)
             || stored_bytes + request.body.len() > INLINE_BYTES_MAX;
         let mut response = if is_long {
@@ -104,6 +106,11 @@ pub(crate) async fn seated(
         Ok(response)
     })
     .await
+}
+
+/// A namespace's view decodes a node's answer, and a trace also decodes all of the namespace's pods.
+fn is_view(target: Target<'_>) -> bool {
+    matches!(target, Target::Path(path) if namespace_views::Route::parse(path).is_some())
 }
 
 /// Runs work that reads so many objects outside of a request, with the seats of a list. It fails with 429.
@@ -207,4 +214,20 @@ fn weigh(api: &Api, request: &Request, path: ObjectPath<'_>) -> (u32, usize, Byt
         work,
         Bytes::new(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespaces_views_are_large_work_and_probes_are_not() {
+        for (path, expected) in [
+            ("/fairlead/v1/namespaces/a/nodes/n/trace", true),
+            ("/fairlead/v1/namespaces/a/nodes//n/flow-history/", true),
+            ("/readyz", false),
+        ] {
+            assert_eq!(is_view(Target::Path(path)), expected, "{path}");
+        }
+    }
 }
