@@ -82,12 +82,8 @@ impl Rule {
                 (PathRule::TextPrefix(spelled(text)?), text.len())
             }
             Some(r#match::Path::Pattern(text)) => {
-                let length = match spec.pattern_length {
-                    0 => text.len(),
-                    stated => stated as usize,
-                };
                 let pattern = Pattern::compile(text, is_metered)?;
-                (PathRule::Pattern(Box::new(pattern)), length)
+                (PathRule::Pattern(Box::new(pattern)), text.len())
             }
         };
         let method = (!spec.method.is_empty())
@@ -95,8 +91,11 @@ impl Rule {
             .transpose()
             .map_err(|_| Unusable::value("method", &spec.method))?;
         let specificity = Specificity {
-            is_exact: matches!(path, PathRule::Exact(_)),
-            path_length,
+            is_exact: spec.pattern_length == 0 && matches!(path, PathRule::Exact(_)),
+            path_length: match spec.pattern_length {
+                0 => path_length,
+                stated => stated as usize,
+            },
             has_method: method.is_some(),
             headers_and_cookies: spec.headers.len() + spec.cookies.len(),
             parameters: spec.query.len(),

@@ -133,14 +133,9 @@ fn rank(spec: &proto::Match, asked: &Asked) -> Option<impl Ord + use<>> {
             text.len(),
         ),
         Some(Path::TextPrefix(text)) => (asked.path.starts_with(text), text.len()),
-        Some(Path::Pattern(text)) => {
-            let lengths = [spec.pattern_length as usize, text.len()];
-            (
-                REGEXES[text.as_str()].is_match(asked.path),
-                lengths[usize::from(lengths[0] == 0)],
-            )
-        }
+        Some(Path::Pattern(text)) => (REGEXES[text.as_str()].is_match(asked.path), text.len()),
     };
+    let length = [spec.pattern_length as usize, length][usize::from(spec.pattern_length == 0)];
     let needs = [&spec.headers, &spec.query, &spec.cookies].map(Vec::len);
     let holds = holds
         && (spec.method.is_empty() || spec.method == asked.method)

@@ -307,7 +307,8 @@ pub struct Match {
     pub query: ::prost::alloc::vec::Vec<Field>,
     #[prost(message, repeated, tag = "8")]
     pub cookies: ::prost::alloc::vec::Vec<Field>,
-    /// If not 0, `pattern` ranks as if it had this length. The compiler may have added to the text that a user wrote.
+    /// If not 0, a `path` of any type ranks as a prefix of this length. The compiler may have added to a user's pattern, or
+    /// follow Traefik's priorities.
     #[prost(uint32, tag = "9")]
     pub pattern_length: u32,
     /// Absent: any path. Paths are normalised first.
