@@ -162,7 +162,8 @@ pub(crate) fn check_write(
     if *context.subject.resource == *SERVICE && decision.effect == Effect::Put {
         external_ips::check_write(api, user, context, &decision.object)?;
     }
-    if *context.subject.resource == *INGRESS && decision.effect == Effect::Put {
+    let resource = context.subject.resource;
+    if (*resource == *INGRESS || hosts::is_route(resource)) && decision.effect == Effect::Put {
         hosts::check_write(api, user, context, decision)?;
     }
     if decision.effect == Effect::Put {

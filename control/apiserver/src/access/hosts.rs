@@ -1,4 +1,4 @@
-//! Decides on the hosts that a write adds to an Ingress, and records the claims to them.
+//! Decides on the hosts that a write adds to an Ingress or an IngressRoute, and records the claims to them.
 //!
 //! The permission to share a host belongs to one write, and not to its namespace. Otherwise a user could have a program
 //! such as cert-manager create an Ingress for another's host, and then change that Ingress or add another.
@@ -9,13 +9,14 @@ use fairlead_access::{Action, Objects, User};
 use fairlead_api::{
     host_claims::{self, ANNOTATION, Claims, Register},
     host_rights::{self, HostRights, Right},
-    ingress::class_name,
+    ingress::{class_name, route},
     k8s_openapi::api::{
         core::v1::Namespace,
         networking::v1::{Ingress, IngressClass},
     },
     metadata,
     proxy_settings::CONTROLLER,
+    resource::Resource,
     state::State,
     status::Status,
 };
@@ -34,24 +35,45 @@ const TURNS: u8 = 32;
 /// The turns that one write takes. The compiler still settles a race for its other hosts.
 const TURNS_OF_WRITE_MAX: usize = 128;
 
-/// Checks the outcome of a write to an Ingress, and replaces whatever the client has put into [`ANNOTATION`].
+pub(super) fn is_route(resource: &Resource) -> bool {
+    resource.plural == route::PLURAL && route::GROUPS.contains(&resource.group.as_str())
+}
+
+/// Checks the outcome of a write to one of the two kinds, and replaces whatever the client has put into [`ANNOTATION`].
 pub(super) fn check_write(
     api: &Api,
     user: &User,
     context: &Context<'_>,
     decision: &mut Decision,
 ) -> Result<(), Status> {
-    let new = Ingress::deserialize(&decision.object);
-    let new = new.map_err(|error| Status::internal(error.to_string()))?;
+    let is_route = is_route(context.subject.resource);
     let stored = context.snapshot.get(&context.subject.key());
-    let old = stored.and_then(|entry| serde_json::from_slice::<Ingress>(&entry.value).ok());
+    let (new, old, has_other_routes) = if is_route {
+        let (new, old) = (
+            &decision.object,
+            stored.and_then(|entry| decoded(&entry.value)),
+        );
+        let is_other = old.as_ref().is_none_or(|old| old["spec"] != new["spec"]);
+        step_aside(|| {
+            (
+                route::claimant(new),
+                old.as_ref().map(route::claimant),
+                is_other,
+            )
+        })
+    } else {
+        let new = Ingress::deserialize(&decision.object);
+        let new = new.map_err(|error| Status::internal(error.to_string()))?;
+        let old = stored.and_then(|entry| serde_json::from_slice::<Ingress>(&entry.value).ok());
+        (new, old, false)
+    };
     // Each class has hosts of its own.
     let old = old.filter(|old| class_name(old) == class_name(&new));
     let old = old.unwrap_or_default();
     let (mut added, known) = (host_claims::hosts(&new), host_claims::hosts(&old));
     let mut claims = host_claims::recorded(&old);
     claims.retain(|host, _| added.contains_key(host) && known.contains_key(host));
-    let is_changed = !is_alike(&old, &new);
+    let is_changed = has_other_routes || !is_alike(&old, &new);
     added.retain(|host, _| {
         !known.contains_key(host)
             || (is_changed && claims.get(host).is_some_and(|claim| claim.shared))
@@ -59,7 +81,16 @@ pub(super) fn check_write(
     if let Some(class) = class_name(&new).filter(|_| !added.is_empty()) {
         let state = SnapshotState(context.snapshot);
         let hosts = Vec::from_iter(added.keys().map(String::as_str));
-        let (rights, register) = step_aside(|| (rights(&state), register(&state, class, &hosts)));
+        let (is_ours, serves_routes) = service_of(&state, class);
+        let is_served = if is_route { serves_routes } else { is_ours };
+        // An IngressRoute that is not served keeps no served Ingress from a host.
+        let counts_routes = serves_routes || !is_served;
+        let (rights, register) = step_aside(|| {
+            (
+                rights(&state),
+                register(&state, class, &hosts, counts_routes),
+            )
+        });
         let policy = api.authorizer.policy()?;
         let may_write = |namespace: &str| {
             let objects = Objects {
@@ -79,7 +110,12 @@ pub(super) fn check_write(
             }
             let (claim, obstacle) = register.admit(&rights, (namespace, host), now, may_write);
             // The claims of other classes are recorded too, because a class can be made anew as ours.
-            if let Some(why) = obstacle.filter(|_| is_ours(&state, class)) {
+            if let Some(why) = obstacle.filter(|_| is_served) {
+                let field = if is_route {
+                    "spec.routes"
+                } else {
+                    field.as_str()
+                };
                 let why = format!("{field}: {why}");
                 return Err(subject.resource.forbidden_because(subject.name, &why));
             }
@@ -109,7 +145,7 @@ fn rights(state: &dyn State) -> HostRights {
 
 /// The claims of a class's Ingresses: at least those that overlap with `hosts`. None counts as shared, so only its time
 /// gives a namespace a right.
-fn register(state: &dyn State, class: &str, hosts: &[&str]) -> Register {
+fn register(state: &dyn State, class: &str, hosts: &[&str], counts_routes: bool) -> Register {
     // An alias may be in upper case, so that its Ingress has none of the other texts.
     let mut texts = vec!["server-alias".to_owned()];
     for host in hosts {
@@ -121,12 +157,21 @@ fn register(state: &dyn State, class: &str, hosts: &[&str]) -> Register {
             texts.push(format!("*.{domain}"));
         }
     }
+    let may_overlap = |json: &[u8]| hosts.len() > SEARCHED_HOSTS_MAX || mentions(json, &texts);
+    let ingresses = state
+        .objects(GROUP, "ingresses", None)
+        .filter(|stored| may_overlap(stored.value));
+    let ingresses =
+        ingresses.filter_map(|stored| serde_json::from_slice::<Ingress>(stored.value).ok());
+    let groups = route::GROUPS.into_iter().filter(|_| counts_routes);
+    let routes = groups
+        .flat_map(|group| state.objects(group, route::PLURAL, None))
+        .filter(|stored| may_overlap(&stored.value.to_ascii_lowercase()))
+        .filter_map(|stored| decoded(stored.value))
+        .map(|object| route::claimant(&object));
     let mut register = Register::default();
-    for stored in state.objects(GROUP, "ingresses", None) {
-        if (hosts.len() > SEARCHED_HOSTS_MAX || mentions(stored.value, &texts))
-            && let Ok(ingress) = serde_json::from_slice::<Ingress>(stored.value)
-            && class_name(&ingress) == Some(class)
-        {
+    for ingress in ingresses.chain(routes) {
+        if class_name(&ingress) == Some(class) {
             let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
             let name = ingress.metadata.name.as_deref().unwrap_or_default();
             let mut claims = host_claims::of(&ingress);
@@ -144,10 +189,17 @@ fn mentions(json: &[u8], texts: &[impl AsRef<str>]) -> bool {
     texts.iter().any(|text| json.contains(text.as_ref()))
 }
 
-fn is_ours(state: &dyn State, class: &str) -> bool {
+fn decoded(json: &[u8]) -> Option<Value> {
+    serde_json::from_slice(json).ok()
+}
+
+/// Whether Fairlead serves a class's Ingresses, and whether its IngressRoutes.
+fn service_of(state: &dyn State, class: &str) -> (bool, bool) {
     let stored = state.object(GROUP, "ingressclasses", None, class);
     let class = stored.and_then(|stored| serde_json::from_slice::<IngressClass>(stored.value).ok());
-    class.and_then(|class| class.spec?.controller).as_deref() == Some(CONTROLLER)
+    let serves_routes = class.as_ref().is_some_and(route::are_served_by);
+    let controller = class.and_then(|class| class.spec?.controller);
+    (controller.as_deref() == Some(CONTROLLER), serves_routes)
 }
 
 /// The keys of the records at which namespaces take turns for `host`. A wildcard has all those of its domain. All members
@@ -164,7 +216,9 @@ fn turns(host: &str) -> impl Iterator<Item = String> {
 fn is_alike(old: &Ingress, new: &Ingress) -> bool {
     let options = |ingress: &Ingress| {
         let mut all = ingress.metadata.annotations.clone().unwrap_or_default();
-        all.retain(|key, _| key.starts_with("nginx.ingress.kubernetes.io/"));
+        all.retain(|key, _| {
+            key.starts_with("nginx.ingress.kubernetes.io/") || key.starts_with("traefik.ingress.")
+        });
         all
     };
     old.spec == new.spec && options(old) == options(new)

@@ -174,3 +174,50 @@ async fn administrator_who_creates_one_host_in_several_namespaces_at_once_shares
     }
     assert_eq!(first_claims, 1);
 }
+
+#[tokio::test]
+async fn ingress_route_claims_hosts_once_its_class_has_the_profile() {
+    let server = cluster("strict").await;
+    let (admin, jane) = (server.admin(), server.client("jane", None));
+    let routes =
+        |namespace: &str| format!("/apis/traefik.io/v1alpha1/namespaces/{namespace}/ingressroutes");
+    let route = |name: &str, host: &str| {
+        let spec =
+            json!({"ingressClassName": "ours", "routes": [{"match": format!("Host(`{host}`)")}]});
+        json!({"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute", "metadata": {"name": name}, "spec": spec})
+    };
+    admin
+        .post(&routes("bank"), &route("pay", "Pay.example"))
+        .await
+        .expect(201);
+    admin
+        .post(&routes("bank"), &route("old", "old.example"))
+        .await
+        .expect(201);
+    create(&jane, "default", "old", "old.example")
+        .await
+        .expect(201);
+
+    let profile = json!({"metadata": {"annotations": {"fairlead.io/profile": "traefik"}}});
+    let class = "/apis/networking.k8s.io/v1/ingressclasses/ours";
+    admin.patch(class, "merge", &profile).await.expect(200);
+    create(&jane, "default", "pay", "pay.example")
+        .await
+        .expect(403);
+    let shared = admin
+        .post(&routes("default"), &route("web", "bank.example"))
+        .await
+        .expect(201);
+    assert_eq!(claim(&shared, "bank.example")["shared"], true);
+
+    mark(
+        &admin,
+        "bank",
+        json!({"annotations": {"fairlead.io/hosts": "vault.example"}}),
+    )
+    .await;
+    admin
+        .post(&routes("default"), &route("vault", "vault.example"))
+        .await
+        .expect(403);
+}
