@@ -13,6 +13,7 @@ use crate::{
     draft::{Draft, Held},
     gateway::Gateways,
     ingress::Ingresses,
+    ingress_routes::IngressRoutes,
     keys,
     part::Part,
     settings,
@@ -24,6 +25,7 @@ pub struct Compiler {
     before: Cache,
     rights: Arc<HostRights>,
     draft: Draft,
+    routes: IngressRoutes,
     ingresses: Ingresses,
     gateways: Gateways,
     challenges: Challenges,
@@ -33,11 +35,25 @@ pub struct Compiler {
 impl Compiler {
     /// The plan for `cache`.
     pub fn update(&mut self, cache: &Cache) -> &Plan {
+        self.update_with(cache, |all| all)
+    }
+
+    /// `narrow` gets the cache with the Ingresses that stand for IngressRoutes, and may leave objects out.
+    pub(crate) fn update_with(
+        &mut self,
+        cache: &Cache,
+        narrow: impl FnOnce(Cache) -> Cache,
+    ) -> &Plan {
+        let before = &self.before;
+        let have_rights_changed = update_rights(Changes { before, now: cache }, &mut self.rights);
+        let cache = narrow(
+            self.routes
+                .complete(cache, &self.rights, have_rights_changed),
+        );
         let changes = Changes {
-            before: &self.before,
-            now: cache,
+            before,
+            now: &cache,
         };
-        let have_rights_changed = update_rights(changes, &mut self.rights);
         let (rights, draft) = (&self.rights, &mut self.draft);
         draft.endpoints.update(changes, rights, have_rights_changed);
         // Objects get their items only after the budget is settled, because those may be large.
@@ -50,7 +66,7 @@ impl Compiler {
         self.gateways.update(changes, work, others, draft);
         self.challenges.update(changes, &mut self.draft);
         update_settings(changes, &mut self.settings, &mut self.draft);
-        self.before = cache.clone();
+        self.before = cache;
         &self.draft.plan
     }
 }

@@ -410,7 +410,9 @@ impl Ingresses {
         } else {
             Some(class::status(&[]))
         };
-        draft.set_status(source(&name), status);
+        // An IngressRoute has no status.
+        let is_stored = ingress::route::source(&name.name).is_none();
+        draft.set_status(source(&name), status.filter(|_| is_stored));
     }
 }
 
@@ -451,6 +453,7 @@ fn changed_ingresses(Changes { before, now }: Changes<'_>) -> BTreeSet<ObjectNam
                 class::is_ours(cache, &class.name),
                 class::settings(cache, &class.name),
                 class::imitates_nginx(cache, &class.name),
+                class::imitates_traefik(cache, &class.name),
             )
         };
         if traits(before) != traits(now) {

@@ -26,12 +26,13 @@ pub(crate) struct Found {
     pub(crate) number: i32,
     /// Its `appProtocol`, or empty.
     pub(crate) app_protocol: String,
-    /// The protocol that its Service names for Traefik, if that is not plain HTTP/1.
+    /// The protocol that its Service names for Traefik.
     pub(crate) scheme: Option<Scheme>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scheme {
+    Http,
     Https,
     H2c,
 }
@@ -39,6 +40,7 @@ pub(crate) enum Scheme {
 impl Scheme {
     pub(crate) fn of(service: &Service) -> Option<Self> {
         match annotation(service, SERVERS_SCHEME)?.trim() {
+            "http" => Some(Self::Http),
             "https" => Some(Self::Https),
             "h2c" => Some(Self::H2c),
             _ => None,

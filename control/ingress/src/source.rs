@@ -1,13 +1,13 @@
 //! Finds the objects that a plan is compiled from.
 
-use fairlead_api::{catalog::Catalog, kinds, network, resource::Resource};
+use fairlead_api::{catalog::Catalog, ingress::route, kinds, network, resource::Resource};
 use fairlead_objects::{About, Change, Changed, ObjectName};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::Source;
 
 /// The groups of Traefik's Middlewares, the newer one first.
-pub(crate) const MIDDLEWARE_GROUPS: [&str; 2] = ["traefik.io", "traefik.containo.us"];
+pub(crate) const MIDDLEWARE_GROUPS: [&str; 2] = route::GROUPS;
 pub(crate) const MIDDLEWARES: &str = "middlewares";
 
 const NETWORKING: &str = "networking.k8s.io";
@@ -55,6 +55,19 @@ impl Source {
         stored.find(|resource| resource.kind == self.kind && resource.group == *group)
     }
 
+    /// The stored object that gets its events, and that object's kind. An Ingress may stand for a route of an IngressRoute.
+    pub fn stored<'a>(&self, catalog: &'a Catalog) -> Option<(Self, &'a Resource)> {
+        let Some((group, name)) = route::source(&self.name.name).filter(|_| self.kind == "Ingress")
+        else {
+            return Some((self.clone(), self.resource(catalog)?));
+        };
+        let (kind, name) = (route::KIND, ObjectName::new(&self.name.namespace, name));
+        Some((
+            Self { kind, name },
+            catalog.by_plural(group, route::PLURAL)?,
+        ))
+    }
+
     /// How an event names it. `metadata` are its own.
     pub fn about(&self, resource: &Resource, metadata: ObjectMeta) -> About {
         About {
@@ -70,7 +83,8 @@ impl Source {
 pub fn is_for_proxies(change: &Change) -> bool {
     let kind = &change.resource;
     Source::of(change).is_some()
-        || (kind.plural == MIDDLEWARES && MIDDLEWARE_GROUPS.contains(&kind.group.as_str()))
+        || ([MIDDLEWARES, route::PLURAL].contains(&kind.plural.as_str())
+            && MIDDLEWARE_GROUPS.contains(&kind.group.as_str()))
 }
 
 /// Whether a change can alter a plan or its [`Wiring`](crate::Wiring).

@@ -63,7 +63,7 @@ pub fn has_forecast(resource: &Resource) -> bool {
         ("networking.k8s.io", "NetworkPolicy" | ingress::KIND)
             | (cluster_network_policy::GROUP, "ClusterNetworkPolicy")
             | (NodePolicy::GROUP, NodePolicy::KIND)
-    )
+    ) || ingress::is_route(&resource.group, &resource.kind)
 }
 
 /// The warnings about `writes`, which are of one kind and one namespace.
@@ -74,9 +74,12 @@ pub(crate) async fn warnings(
     wait: Duration,
 ) -> Vec<String> {
     // Only a deletion has several writes.
-    if let Some(write) = writes.first().filter(|write| write.kind == ingress::KIND) {
+    if let Some(write) = writes.first()
+        && (write.kind == ingress::KIND || ingress::is_route(&write.group, &write.kind))
+    {
         let warnings = ingress::warnings(shared, write).await;
-        return warnings.unwrap_or_else(|why| vec![format!("the Ingress was not checked: {why}")]);
+        return warnings
+            .unwrap_or_else(|why| vec![format!("the {} was not checked: {why}", write.kind)]);
     }
     let mut report = Report::new(writes);
     match fill(&mut report, shared, writes, may, wait).await {

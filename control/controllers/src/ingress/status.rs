@@ -61,8 +61,8 @@ pub(super) fn notify<'a>(
     Box::pin(async move {
         let context = &shared.context;
         let about = source
-            .resource(&context.registry.catalog())
-            .and_then(|resource| {
+            .stored(&context.registry.catalog())
+            .and_then(|(source, resource)| {
                 let snapshot = context.writer.store().snapshot();
                 let json = snapshot.get(&source.name.key(resource))?.value.clone();
                 Some(source.about(resource, Serialized(json).metadata()))

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use fairlead_api::{
-    ingress::{ADDRESSES, ClassSettings, Finding, NGINX_PROFILE, PROFILE},
+    ingress::{ADDRESSES, ClassSettings, Finding, NGINX_PROFILE, PROFILE, TRAEFIK_PROFILE},
     proxy_settings::CONTROLLER,
 };
 use fairlead_objects::{Cache, Object, ObjectName, annotation};
@@ -79,6 +79,11 @@ pub(super) fn is_ours(cache: &Cache, name: &str) -> bool {
 pub(super) fn imitates_nginx(cache: &Cache, name: &str) -> bool {
     let class = cache.ingress_classes.get(&ObjectName::cluster(name));
     class.and_then(|class| annotation(&**class, PROFILE)) == Some(NGINX_PROFILE)
+}
+
+pub(super) fn imitates_traefik(cache: &Cache, name: &str) -> bool {
+    let class = cache.ingress_classes.get(&ObjectName::cluster(name));
+    class.and_then(|class| annotation(&**class, PROFILE)) == Some(TRAEFIK_PROFILE)
 }
 
 /// Invalid settings stop the class's Ingresses, because they may have been meant to guard them.

@@ -40,6 +40,11 @@ pub(super) fn of(reading: &Reading, lookup: &Lookup<'_>, endpoints: &Endpoints) 
             if matches!(rule.path, Path::Pattern(_)) {
                 of_paths += PATTERN_BYTES;
             }
+            if let Some(conditions) = rule.conditions.as_deref() {
+                let fields = conditions.headers.iter().chain(&conditions.query);
+                let patterns = fields.filter(|field| field.is_pattern).count();
+                of_paths += conditions.encoded_len() + patterns * PATTERN_BYTES;
+            }
             if let Action::Redirect(redirect) = &rule.action {
                 of_paths += redirect.encoded_len();
             }

@@ -185,7 +185,7 @@ impl Host {
         let ((rank, _, index), reading) =
             claims.find(|(_, reading)| !self.is_trespass(name, reading, path))?;
         let rule = &reading.hosts[name].rules[*index];
-        (*rank != Rank::Canary).then_some(Claim { reading, rule })
+        (*rank < Rank::Route).then_some(Claim { reading, rule })
     }
 
     /// The canary that takes a share from `winner`: the oldest that may.

@@ -1,11 +1,22 @@
-//! The defaults of ingress-nginx, for a class with that profile.
+//! The defaults of ingress-nginx and of Traefik, for a class with such a profile.
 
 use fairlead_api::ingress::{Key, Options, Path};
 use fairlead_proto_proxy::Route;
 
-use super::snippets::header;
+use super::{
+    backend::Backend,
+    class::HTTPS,
+    reading::{Rank, Reading, Rule},
+    snippets::header,
+};
+use crate::service::Scheme;
 
 const STRICT_TRANSPORT_SECURITY: &str = "max-age=31536000; includeSubDomains";
+/// Traefik waits for an answer without a limit.
+const TRAEFIKS_IDLE_MS: u32 = 3_600_000;
+/// A rank has 32 bits, six of which break ties.
+const PRIORITY_MIN: i64 = -1000;
+const PRIORITY_MAX: i64 = 60_000_000;
 
 /// Changes the route for `path`. `has_certificate` tells whether its host has one of its own.
 pub(super) fn imitate_nginx(
@@ -35,4 +46,44 @@ pub(super) fn imitate_nginx(
     {
         path.text().clone_into(&mut affinity.path);
     }
+}
+
+/// Changes a route that forwards.
+pub(super) fn imitate_traefik(route: &mut Route) {
+    let timeouts = route.timeouts.get_or_insert_default();
+    if timeouts.idle_ms == 0 {
+        timeouts.idle_ms = TRAEFIKS_IDLE_MS;
+    }
+}
+
+/// Traefik speaks TLS to a port that looks like one for HTTPS, unless its Service names a scheme.
+pub(super) fn with_traefiks_scheme(mut backend: Backend) -> Backend {
+    if let Backend::Pods(found) = &mut backend
+        && (found.number == i32::from(HTTPS) || found.port.port_name.starts_with("https"))
+    {
+        found.scheme.get_or_insert(Scheme::Https);
+    }
+    backend
+}
+
+/// The rank of a rule by Traefik's priority, which is the length of its matchers' text unless somebody has given one.
+/// Among equal priorities, the longer path wins. `None` if the rule ranks by its path alone.
+pub(super) fn traefiks_rank(reading: &Reading, host: &str, rule: &Rule) -> Option<u32> {
+    let given = match (rule.rank, &rule.path) {
+        _ if !reading.imitates_traefik => return None,
+        (Rank::Implied, _) | (Rank::Location, Path::Pattern(_)) => return None,
+        (Rank::Location, _) => None,
+        _ => reading.priority,
+    };
+    let length = rule.path.text().len();
+    let of_host = if host.is_empty() {
+        0
+    } else {
+        "Host(``) && ".len() + host.len()
+    };
+    // An exact path counts as a prefix. In Traefik it is shorter, and so loses even to `/`.
+    let priority = given.unwrap_or((of_host + "PathPrefix(``)".len() + length) as i64);
+    let priority = priority.clamp(PRIORITY_MIN, PRIORITY_MAX) - PRIORITY_MIN + 1;
+    let tie = length.min(61) + usize::from(matches!(rule.path, Path::Exact(_)));
+    u32::try_from(priority * 64 + tie as i64).ok()
 }

@@ -1,15 +1,19 @@
 //! One Ingress's demands, without regard to the others.
 
 mod implied;
+mod route;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fairlead_api::{
-    ingress::{ClassSettings, Finding, Key, Options, Path},
+    ingress::{ClassSettings, Finding, Key, Options, Path, route::Route as Translated},
     kinds,
 };
 use fairlead_objects::ObjectName;
-use fairlead_proto_proxy::{ClientAuthentication, ForwardAuthentication, Redirect, Route};
+use fairlead_proto_proxy::{ClientAuthentication, ForwardAuthentication, Match, Redirect, Route};
 use k8s_openapi::api::networking::v1::{Ingress, IngressBackend, IngressSpec, IngressTLS};
 use prost::Message;
 
@@ -19,7 +23,7 @@ use super::{
     claims::Tenure,
     class, class_headers, cost, error_pages,
     lookup::{Lookup, Need},
-    middlewares, screen, snippets, template,
+    middlewares, profile, screen, snippets, template,
 };
 use crate::{
     EntranceName, Notice, Wish,
@@ -54,6 +58,9 @@ pub(super) struct Reading {
     /// Whether it has a `server-snippet` that is not honoured. That may have guarded other Ingresses' paths.
     pub(super) closes_hosts: bool,
     pub(super) imitates_nginx: bool,
+    pub(super) imitates_traefik: bool,
+    /// Traefik's priority of all its rules, if it has one.
+    pub(super) priority: Option<i64>,
     /// By name. Rules without a host have the empty one.
     pub(super) hosts: BTreeMap<String, HostRequest>,
     pub(super) clients: Option<ClientAuthentication>,
@@ -93,6 +100,8 @@ pub(super) struct Rule {
     pub(super) action: Action,
     /// Whether `rewrite-target` applies. As in ingress-nginx, a target that equals the path changes nothing.
     pub(super) is_rewritten: bool,
+    /// What a request must have besides the path.
+    pub(super) conditions: Option<Arc<Match>>,
 }
 
 /// Among the rules for one host and path, the rank counts before the age.
@@ -108,6 +117,8 @@ pub(super) enum Rank {
     Implied,
     /// It is only for plain HTTP.
     Plain,
+    /// It is from an IngressRoute. It has no rival, because the proxy decides by its priority and its conditions.
+    Route,
     /// It never wins, but takes a share from the winner.
     Canary,
 }
@@ -164,6 +175,7 @@ impl Reading {
             class_settings,
             closes_hosts: options.has_refused(Key::ServerSnippet, ingress),
             imitates_nginx: class::imitates_nginx(lookup.cache, class),
+            imitates_traefik: class::imitates_traefik(lookup.cache, class),
             options,
             is_refused: findings.iter().any(|finding| finding.stops),
             ..Self::default()
@@ -171,12 +183,17 @@ impl Reading {
         let none = IngressSpec::default();
         let spec = ingress.spec.as_ref().unwrap_or(&none);
         reading.read_rules(spec, &mut lookup);
+        findings.extend(reading.read_priority(ingress));
+        let route = Translated::of(ingress);
+        findings.extend(route.as_ref().and_then(|route| reading.read_terms(route)));
         // A canary has all else from the Ingress that it takes its share from.
         if reading.is_canary() {
             reading.inherit(aliases);
             reading.copied_bytes = reading.condition_bytes();
         } else {
-            reading.read_wish(ingress, spec, &mut lookup);
+            if route.is_none() {
+                reading.read_wish(ingress, spec, &mut lookup);
+            }
             findings.extend(reading.read_certificates(spec, &mut lookup).err());
             reading.imply_rules();
             reading.leave_barred_hosts();
@@ -189,6 +206,9 @@ impl Reading {
         for Finding { stops, message } in findings {
             reading.is_refused |= stops;
             reading.note(if stops { "NotServed" } else { "Ignored" }, message);
+        }
+        if let Some(route) = &route {
+            reading.complete_route(route, &mut lookup);
         }
         reading.cost = cost::of(&reading, &lookup, endpoints);
         if reading.is_tenants {
@@ -302,6 +322,12 @@ impl Reading {
                 let (path, action) = match Path::of(given, &self.options) {
                     Ok(path) => {
                         let field = format!("{field}.backend");
+                        let path = match (path, &given.path) {
+                            (Path::Prefix(_), Some(text)) if self.imitates_traefik => {
+                                Path::text_prefix(text)
+                            }
+                            (path, _) => path,
+                        };
                         (path, self.forward(&given.backend, &field, lookup))
                     }
                     Err(why) => {
@@ -319,6 +345,7 @@ impl Reading {
                     path,
                     action,
                     is_rewritten: self.options.text(Key::RewriteTarget) != given.path.as_deref(),
+                    conditions: None,
                 });
             }
             let host = rule.host.clone().unwrap_or_default();
@@ -336,6 +363,7 @@ impl Reading {
                     path: Path::root(),
                     action: action.clone(),
                     is_rewritten: false,
+                    conditions: None,
                 });
             }
         }
@@ -345,12 +373,16 @@ impl Reading {
         // The backend of an Ingress that redirects is a formality, and often does not exist.
         let redirects = [Key::PermanentRedirect, Key::TemporalRedirect];
         let is_used = !redirects.iter().any(|key| self.options.is_on(*key));
-        Action::Forward(lookup.backend(given).unwrap_or_else(|why| {
+        let backend = lookup.backend(given).unwrap_or_else(|why| {
             if is_used {
                 self.note("BadBackend", format!("{field}: {why}"));
             }
             Backend::Missing
-        }))
+        });
+        Action::Forward(match self.imitates_traefik {
+            true => profile::with_traefiks_scheme(backend),
+            false => backend,
+        })
     }
 
     fn read_wish(&mut self, ingress: &Ingress, spec: &IngressSpec, lookup: &mut Lookup<'_>) {

@@ -103,6 +103,10 @@ impl Compilation<'_> {
                 self.conflict(rule.path.text(), &why);
                 continue;
             }
+            if rule.rank == Rank::Route {
+                self.add_rule(Claim { reading, rule }, index, is_blocked);
+                continue;
+            }
             let winner = host.winner(&self.name.host, &rule.path);
             let winner = winner.expect("this rule is a claim, and no canary's");
             if ptr::eq(winner.rule, rule) {
@@ -132,6 +136,11 @@ impl Compilation<'_> {
         let (reading, terms) = (self.reading, &self.host.terms);
         let only_challenges = self.request.rules.iter().all(is_challenge);
         if let Some(ingress) = self.closer().filter(|other| *other != reading.name()) {
+            if ingress::route::source(&ingress.name).is_some() {
+                return Some(format!(
+                    "the route {ingress} of an IngressRoute may guard the whole host, and is not honoured; change or remove it"
+                ));
+            }
             return Some(format!(
                 "the server-snippet of Ingress {ingress} holds for the whole host, and is not honoured; change or remove it"
             ));
@@ -201,6 +210,9 @@ impl Compilation<'_> {
         route.origin = Some(host::origin(reading.name(), label));
         route.attachments = attachments;
         route.matches = vec![matching(rule)];
+        if let Some(rank) = profile::traefiks_rank(reading, &self.name.host, rule) {
+            route.matches[0].pattern_length = rank;
+        }
         route.created = reading.age_of_rules(&self.name.host).0;
         route.position = u32::try_from(index * ROUTES_MAX).unwrap_or_default();
         if host.is_guest(&self.name.host, reading)
@@ -246,6 +258,10 @@ impl Compilation<'_> {
         backend: &Backend,
         speech: &Speech,
     ) {
+        // A route of an IngressRoute brings its own.
+        if !route.targets.is_empty() {
+            return self.add(id, route);
+        }
         route.targets = vec![self.target(backend, speech)];
         error_pages::name_service(backend, &mut route);
         if let Some(canary) = self.host.canary(&self.name.host, claim)
@@ -312,6 +328,9 @@ impl Compilation<'_> {
             let certificates = self.host.terms.certificates.as_ref();
             let has_certificate = certificates.is_some_and(|(_, secrets)| !secrets.is_empty());
             profile::imitate_nginx(&mut route, options, &rule.path, has_certificate);
+        }
+        if self.reading.imitates_traefik {
+            profile::imitate_traefik(&mut route);
         }
         route.filters.take_if(|all| *all == Filters::default());
         route
@@ -429,13 +448,14 @@ fn is_challenge(rule: &Rule) -> bool {
 
 /// Takes the challenges from `route`. It ranks just above that and its canary's variants.
 fn shield(route: &Route, rule: &Rule) -> Route {
+    let length = u32::try_from(pattern_length(rule)).expect("a path is short");
     let pattern = format!("{}/.*", CHALLENGES.replace('.', "[.]"));
     Route {
         origin: route.origin.clone(),
         attachments: route.attachments.clone(),
         matches: vec![Match {
             path: Some(r#match::Path::Pattern(pattern)),
-            pattern_length: u32::try_from(pattern_length(rule) + 1).expect("a path is short"),
+            pattern_length: length.max(route.matches[0].pattern_length) + 1,
             ..Match::default()
         }],
         created: route.created,
@@ -470,6 +490,6 @@ fn matching(rule: &Rule) -> Match {
     Match {
         path: Some(path),
         pattern_length: u32::try_from(length).expect("a pattern is short"),
-        ..Match::default()
+        ..rule.conditions.as_deref().cloned().unwrap_or_default()
     }
 }

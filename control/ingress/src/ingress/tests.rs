@@ -2,6 +2,7 @@
 
 mod annotations;
 mod class_settings;
+mod ingress_routes;
 mod middlewares;
 mod moving_in;
 mod separation;

@@ -96,7 +96,7 @@ impl Reports {
             shared.informer.registry().catalog(),
             shared.store.snapshot(),
         );
-        let resource = source.resource(&catalog)?;
+        let (source, resource) = source.stored(&catalog)?;
         let json = snapshot.get(&source.name.key(resource))?.value.clone();
         Some(source.about(resource, Serialized(json).metadata()))
     }

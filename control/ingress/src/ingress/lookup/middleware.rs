@@ -1,4 +1,4 @@
-//! Finds Traefik's Middlewares. They are custom objects, which exist if the cluster has Traefik's definitions.
+//! Finds Traefik's Middlewares. The cache keeps them as JSON.
 
 use fairlead_objects::ObjectName;
 use fairlead_store::Key;
@@ -20,6 +20,10 @@ impl<'a> Lookup<'a> {
                 "a tenant's Ingress can have no Middleware; use annotations or an HTTPRoute"
                     .to_owned(),
             );
+        }
+        // An IngressRoute has the two parts apart.
+        if let Some((namespace, name)) = given.split_once('/') {
+            return Ok(ObjectName::new(namespace, name));
         }
         let joined = given.strip_suffix("@kubernetescrd");
         let joined = joined.ok_or_else(|| {

@@ -124,6 +124,7 @@ fn implied(id: String, path: Path, action: Action) -> Rule {
         path,
         action,
         is_rewritten: false,
+        conditions: None,
     }
 }
 

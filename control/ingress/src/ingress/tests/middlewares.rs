@@ -11,7 +11,7 @@ use super::{
 
 const URL: &str = "http://shop.example/";
 
-fn middleware(world: &mut World, name: &str, spec: &Value) {
+pub(super) fn middleware(world: &mut World, name: &str, spec: &Value) {
     let name = named(name);
     let key = Key::object("traefik.io", "middlewares", name.namespace(), &name.name);
     let json = Serialized(json!({"spec": spec}).to_string().into());
@@ -35,7 +35,7 @@ fn behind(path: &str, specs: &[Value]) -> World {
     world
 }
 
-fn only(range: &str) -> Value {
+pub(super) fn only(range: &str) -> Value {
     json!({"ipAllowList": {"sourceRange": [range]}})
 }
 

@@ -1,0 +1,217 @@
+//! Traefik's IngressRoutes, and the profile that serves them.
+
+use fairlead_api::ingress::{PRIORITY, PROFILE, SERVERS_SCHEME};
+use fairlead_store::Key;
+
+use super::{
+    middlewares::{middleware, only},
+    moving_in::annotate,
+    separation::{make_tenant, separate},
+    *,
+};
+use crate::preview_route;
+
+const ADMIN: &str = "https://shop.example/admin";
+
+fn set_profile(world: &mut World, profile: &str) {
+    let class = json!({"metadata": {"annotations": {PROFILE: profile}}, "spec": {"controller": "fairlead.io/proxy"}});
+    put(&mut world.cache.ingress_classes, "ours", class);
+}
+
+/// It has the Middleware `shop/office`, which refuses the tests' client.
+fn traefiks_world() -> World {
+    let mut world = World::new();
+    set_profile(&mut world, "traefik");
+    middleware(&mut world, "shop/office", &only("10.0.0.0/8"));
+    world
+}
+
+/// It is younger than all Ingresses.
+fn store(world: &mut World, name: &str, mut spec: Value) {
+    let name = named(name);
+    spec["ingressClassName"] = json!("ours");
+    let metadata = json!({"name": name.name, "namespace": name.namespace, "creationTimestamp": "2026-02-01T00:00:00Z"});
+    let json = json!({"metadata": metadata, "spec": spec}).to_string();
+    let key = Key::object("traefik.io", "ingressroutes", name.namespace(), &name.name);
+    world
+        .cache
+        .others
+        .set(&key, Some(Arc::new(Serialized(json.into()))));
+}
+
+/// A route for `HOST`. `rest` follows its matcher.
+fn to(service: &str, rest: &str) -> Value {
+    json!({"match": format!("Host(`{HOST}`){rest}"), "services": [{"name": service, "port": 80}]})
+}
+
+fn with(base: &Value, changes: &Value) -> Value {
+    patch::merge(base, changes).unwrap()
+}
+
+#[test]
+fn highest_priority_wins_among_routes_and_ingresses() {
+    let mut world = traefiks_world();
+    world.ingress("shop/docs", json!({}), prefix("/docs", "new"));
+    let shares = json!({"services": [{"name": "web", "port": "http", "weight": 3}, {"name": "new", "port": 80}]});
+    let mut routes = [
+        to("web", ""),
+        to("api", " && (Path(`/a`) || PathRegexp(`[.]php$`))"),
+        to("api", " && Header(`X-Beta`, `1`) && Method(`GET`)"),
+        with(&to("web", " && PathPrefix(`/mix`)"), &shares),
+    ];
+    store(&mut world, "shop/a", json!({"routes": routes}));
+    world.expect(&[
+        ("http://shop.example/a", "shop/api 1 /a"),
+        ("http://shop.example/a/b", "shop/web 1 /a/b"),
+        ("http://shop.example/x/y.php", "shop/api 1 /x/y.php"),
+        ("http://shop.example/x/y.PHP", "shop/web 1 /x/y.PHP"),
+        (
+            "http://shop.example/mixed",
+            "shop/web 3 /mixed, shop/new 1 /mixed",
+        ),
+        ("http://shop.example/docs2", "shop/new 1 /docs2"),
+    ]);
+    assert_eq!(world.ask(ADMIN, &[("x-beta", "1")]), "shop/api 1 /admin");
+
+    routes[0] = with(
+        &routes[0],
+        &json!({"priority": 500, "middlewares": [{"name": "office"}]}),
+    );
+    store(&mut world, "shop/a", json!({"routes": routes}));
+    world.expect(&[
+        ("http://shop.example/a", "403"),
+        ("http://shop.example/docs", "403"),
+    ]);
+    annotate(&mut world, "shop/docs", &json!({PRIORITY: "501"}));
+    world.expect(&[("http://shop.example/docs", "shop/new 1 /docs")]);
+
+    // Without the profile, a real Traefik may serve it.
+    set_profile(&mut world, "fairlead");
+    world.expect(&[
+        ("http://shop.example/a", "404"),
+        ("http://shop.example/docs2", "404"),
+    ]);
+    assert!(world.message("shop/docs").contains("profile"));
+}
+
+#[test]
+#[rustfmt::skip]
+fn route_that_is_not_honoured_keeps_its_requests_and_says_why() {
+    let admin = to("api", " && PathPrefix(`/admin`)");
+    let service = |changes: Value| json!({"services": [with(&admin["services"][0], &changes)]});
+    for (changes, of_spec, expected) in [
+        (to("api", " && PathPrefix(`/admin`) && ClientIP(`::1`)"), json!({}), "spec.routes[0].match: the route is not served: ClientIP"),
+        (to("api", " && PathRegexp(`(?=/admin)`)"), json!({}), "RE2"),
+        (to("api", " && PathPrefix(`/admin`"), json!({}), "malformed"),
+        (json!({"middlewares": [{"name": "absent"}]}), json!({}), "spec.routes[0].middlewares: the route is not served"),
+        (json!({"middlewares": [{"name": "login@file"}]}), json!({}), "login@file"),
+        (service(json!({"kind": "TraefikService"})), json!({}), "services[0].kind"),
+        (service(json!({"namespace": "bank"})), json!({}), "services[0].namespace"),
+        (service(json!({"serversTransport": "strict"})), json!({}), "serversTransport"),
+        (json!({}), json!({"entryPoints": ["internal"]}), "spec.entryPoints"),
+        (json!({"priority": 1}), json!({"tls": {"options": {"name": "clients"}}}), "spec.tls.options"),
+    ] {
+        let mut world = traefiks_world();
+        world.ingress("shop/open", json!({}), prefix("/", "web"));
+        store(&mut world, "shop/a", with(&json!({"routes": [with(&admin, &changes)]}), &of_spec));
+        assert_eq!(world.ask(ADMIN, &[]), "503", "{expected}");
+        let message = world.message("shop/a:0");
+        assert!(message.contains(expected), "{message}");
+        assert_eq!(preview_route(&world.cache, "traefik.io", &named("shop/a"))[0].message, message);
+    }
+}
+
+#[test]
+fn entry_points_keep_a_plain_twin_from_the_guarded_route() {
+    let mut world = traefiks_world();
+    world.tls_secret("shop/tls");
+    let guarded = with(
+        &to("api", ""),
+        &json!({"middlewares": [{"name": "office"}]}),
+    );
+    store(
+        &mut world,
+        "shop/b",
+        json!({"routes": [guarded], "tls": {"secretName": "tls"}}),
+    );
+    world.expect(&[(ADMIN, "403"), ("http://shop.example/", "308")]);
+    assert_eq!(
+        world.secure_site(HOST).certificates,
+        ["certificate/shop/tls"]
+    );
+    store(
+        &mut world,
+        "shop/a",
+        json!({"routes": [to("web", "")], "entryPoints": ["web"]}),
+    );
+    world.expect(&[(ADMIN, "403"), ("http://shop.example/", "shop/web 1 /")]);
+    assert!(world.plan().statuses.is_empty());
+}
+
+#[test]
+fn route_without_a_host_guards_the_hosts_of_its_object() {
+    let mut world = traefiks_world();
+    let guarded = json!({"match": "PathPrefix(`/admin`)", "priority": 99, "middlewares": [{"name": "office"}]});
+    store(
+        &mut world,
+        "shop/a",
+        json!({"routes": [guarded, to("web", "")]}),
+    );
+    world.expect(&[(ADMIN, "403"), ("https://shop.example/", "shop/web 1 /")]);
+    assert!(world.message("shop/a:0").contains("without Host"));
+}
+
+#[test]
+fn first_claims_and_tenants_rules_hold() {
+    let mut world = traefiks_world();
+    world.ingress("shop/web", json!({}), prefix("/", "web"));
+    store(
+        &mut world,
+        "bank/a",
+        json!({"routes": [to("api", " && PathPrefix(`/admin`)")]}),
+    );
+    world.expect(&[(ADMIN, "bank/api 1 /admin")]);
+    separate(&mut world, "strict");
+    world.expect(&[(ADMIN, "shop/web 1 /admin")]);
+    assert!(
+        world
+            .message("bank/a:0")
+            .contains("belongs to the namespace shop")
+    );
+    make_tenant(&mut world, "bank", HOST);
+    world.expect(&[(ADMIN, "503")]);
+    assert!(
+        world
+            .message("bank/a:0")
+            .contains("a tenant can have no IngressRoute")
+    );
+}
+
+#[test]
+fn pods_get_tls_where_traefik_would_speak_it() {
+    for (port, of_service, of_route, has_tls) in [
+        (443, None, None, true),
+        (443, Some("http"), None, false),
+        (443, None, Some("http"), false),
+        (80, None, Some("https"), true),
+        (80, None, None, false),
+    ] {
+        let mut world = traefiks_world();
+        let annotations = of_service.map(|scheme: &str| json!({SERVERS_SCHEME: scheme}));
+        let service =
+            json!({"metadata": {"annotations": annotations}, "spec": {"ports": [{"port": port}]}});
+        put(&mut world.cache.services, "shop/web", service);
+        let mut route = to("web", "");
+        route["services"] = json!([{"name": "web", "port": port, "scheme": of_route}]);
+        store(&mut world, "shop/a", json!({"routes": [route]}));
+        let key = world.route("shop/a:0").targets[0].upstream.clone();
+        let item::Value::Upstream(upstream) = world.item(&key) else {
+            panic!("{key} is no upstream")
+        };
+        assert_eq!(
+            upstream.tls.is_some(),
+            has_tls,
+            "{port} {of_service:?} {of_route:?}"
+        );
+    }
+}
