@@ -8,7 +8,7 @@ use super::syntax::Parsed;
 use super::table::{
     self, FOREIGN_DOMAINS, HONOURED, Honoured, Key, PREFIX, PROTECTING_WORDS, Weight,
 };
-use super::{ClassSettings, Snippet, route, traefik};
+use super::{ClassSettings, Snippet, traefik};
 
 /// The valid annotations that are honoured.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -57,14 +57,8 @@ impl Options {
                 .insert(Key::ForceSslRedirect, Parsed::Number(1));
         }
         options.middlewares = traefik::middlewares(annotations);
-        let is_route = ingress
-            .metadata
-            .name
-            .as_deref()
-            .and_then(route::source)
-            .is_some();
         options.is_plain_only =
-            (is_route || !options.middlewares.is_empty()) && traefik::is_plain_only(annotations);
+            !options.middlewares.is_empty() && traefik::is_plain_only(annotations);
         for key in [Key::ConfigurationSnippet, Key::ServerSnippet] {
             let refusal = options.take_settings(key, namespace).err();
             findings.extend(refusal.map(|why| Finding::new(true, &key.field(), &why)));
@@ -147,6 +141,12 @@ impl Options {
     /// Whether it must not be served over HTTPS. Such an Ingress often only redirects, while its twin has the guards.
     pub fn is_plain_only(&self) -> bool {
         self.is_plain_only
+    }
+
+    /// For a class with the profile of Traefik, where the entry points of every Ingress count.
+    pub fn heed_entry_points(&mut self, ingress: &Ingress) {
+        let annotations = ingress.metadata.annotations.as_ref();
+        self.is_plain_only = annotations.is_some_and(traefik::is_plain_only);
     }
 
     /// A translated snippet.

@@ -167,6 +167,10 @@ impl Reading {
             ClassSettings::default()
         });
         findings.extend(options.inherit(&class_settings));
+        let imitates_traefik = class::imitates_traefik(lookup.cache, class);
+        if imitates_traefik {
+            options.heed_entry_points(ingress);
+        }
         let mut reading = Self {
             age: (created(ingress), name),
             is_tenants: lookup.is_tenants(),
@@ -175,7 +179,7 @@ impl Reading {
             class_settings,
             closes_hosts: options.has_refused(Key::ServerSnippet, ingress),
             imitates_nginx: class::imitates_nginx(lookup.cache, class),
-            imitates_traefik: class::imitates_traefik(lookup.cache, class),
+            imitates_traefik,
             options,
             is_refused: findings.iter().any(|finding| finding.stops),
             ..Self::default()

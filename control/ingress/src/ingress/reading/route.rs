@@ -7,7 +7,7 @@ use fairlead_api::ingress::{
     route::{Condition, Route, Term},
 };
 use fairlead_objects::annotation;
-use fairlead_proto_proxy::{Field, Match, Target, UpstreamTls};
+use fairlead_proto_proxy::{Field, Match, Target};
 use k8s_openapi::api::networking::v1::Ingress;
 use prost::Message;
 
@@ -75,7 +75,7 @@ impl Reading {
             let is_at_443 =
                 matches!(backend, Backend::External { port, .. } if port == i32::from(HTTPS));
             if route.scheme == "https" || (route.scheme.is_empty() && is_at_443) {
-                speech.tls.get_or_insert_with(UpstreamTls::default);
+                speech.tls.get_or_insert_default();
             }
             speech.http2 |= route.scheme == "h2c";
             speech.is_open &= route.scheme.is_empty();

@@ -146,6 +146,14 @@ fn entry_points_keep_a_plain_twin_from_the_guarded_route() {
     );
     world.expect(&[(ADMIN, "403"), ("http://shop.example/", "shop/web 1 /")]);
     assert!(world.plan().statuses.is_empty());
+    // Its rule is longer than the guarded one.
+    world.ingress("shop/plain", json!({}), prefix("/", "new"));
+    annotate(
+        &mut world,
+        "shop/plain",
+        &json!({"traefik.ingress.kubernetes.io/router.entrypoints": "web"}),
+    );
+    world.expect(&[(ADMIN, "403"), ("http://shop.example/", "shop/new 1 /")]);
 }
 
 #[test]
