@@ -117,7 +117,7 @@ impl Options {
         }
     }
 
-    /// A text. A reference is its object's bare name.
+    /// A text. A reference is its object's bare name, or `NAMESPACE/NAME` for a Secret of another namespace.
     pub fn text(&self, key: Key) -> Option<&str> {
         match self.values.get(&key)? {
             Parsed::Text(text) => Some(text),

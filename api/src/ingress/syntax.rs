@@ -35,6 +35,8 @@ pub(super) enum Syntax {
     Origins,
     /// An object of the Ingress's namespace.
     Reference,
+    /// A Secret of any namespace. Whoever reads it must check that namespace's consent.
+    SecretReference,
     LocalPath,
     /// A cookie's path.
     CookieScope,
@@ -138,6 +140,13 @@ impl Syntax {
                 )),
                 (_, name) if is_host(name) => Ok(Parsed::Text(name.to_owned())),
                 _ => Err("must be NAME or NAMESPACE/NAME".to_owned()),
+            },
+            Self::SecretReference => match text.split_once('/') {
+                Some((other, name)) if other != namespace => text_if(
+                    is_host(other) && !other.contains('.') && is_host(name),
+                    "NAME or NAMESPACE/NAME",
+                ),
+                _ => Self::Reference.parse(text, namespace),
             },
             Self::LocalPath => text_if(is_local_path(text), "a path without variables"),
             Self::CookieScope => text_if(

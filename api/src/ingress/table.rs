@@ -82,7 +82,7 @@ honoured! {
 
     BackendProtocol "backend-protocol" Vital OneOf(&["HTTP", "HTTPS", "AUTO_HTTP", "GRPC", "GRPCS"]);
     SslPassthrough "ssl-passthrough" Vital Flag;
-    ProxySslSecret "proxy-ssl-secret" Vital Reference;
+    ProxySslSecret "proxy-ssl-secret" Vital SecretReference;
     ProxySslVerify "proxy-ssl-verify" Vital Switch => ProxySslSecret;
     ProxySslName "proxy-ssl-name" Vital Host;
     BodySize "proxy-body-size" Vital Size;
@@ -117,7 +117,7 @@ honoured! {
     LimitWhitelist "limit-whitelist" Optional Networks;
 
     AuthType "auth-type" Guard OneOf(&["basic"]) => AuthSecret;
-    AuthSecret "auth-secret" Guard Reference => AuthType;
+    AuthSecret "auth-secret" Guard SecretReference => AuthType;
     AuthSecretType "auth-secret-type" Vital OneOf(&["auth-file", "auth-map"]) => AuthSecret;
     AuthRealm "auth-realm" Optional Line => AuthSecret;
     AuthUrl "auth-url" Guard Server;
@@ -125,7 +125,7 @@ honoured! {
     AuthSignin "auth-signin" Vital Location => AuthUrl;
     AuthResponseHeaders "auth-response-headers" Vital Tokens => AuthUrl;
     AuthSnippet "auth-snippet" Vital Directives(Context::Question) => AuthUrl;
-    AuthTlsSecret "auth-tls-secret" Guard Reference;
+    AuthTlsSecret "auth-tls-secret" Guard SecretReference;
     AuthTlsVerify "auth-tls-verify-client" Vital OneOf(&["on", "off", "optional", "optional_no_ca"]) => AuthTlsSecret;
     AuthTlsPass "auth-tls-pass-certificate-to-upstream" Optional Flag => AuthTlsSecret;
 

@@ -92,6 +92,32 @@ impl<'a> Lookup<'a> {
         name
     }
 
+    /// As [`secret`](Self::secret), for an annotation, which may have the `NAMESPACE/NAME` of another namespace. That
+    /// must consent even if the two are not apart. A tenant's limits and budget count only its own Secrets.
+    pub(super) fn granted_secret(&mut self, given: &str) -> Result<ObjectName, String> {
+        let Some((namespace, name)) = given.split_once('/') else {
+            return Ok(self.secret(given));
+        };
+        let name = ObjectName::new(namespace, name);
+        if self.is_tenants() || self.rights.is_tenant(namespace) {
+            return Err(format!(
+                "Secret {name} is in another namespace, and one of the two is a tenant's; copy it into the namespace {}",
+                self.namespace
+            ));
+        }
+        self.needs.insert(Need::Grants(name.namespace.clone()));
+        let from = (("networking.k8s.io", "Ingress"), self.namespace);
+        if !reference_grant::permits(self.cache, from, (("", "Secret"), &name)) {
+            return Err(format!(
+                "Secret {name} is in another namespace; add a ReferenceGrant there from the kind Ingress of the \
+                 group networking.k8s.io in the namespace {}, to the kind Secret",
+                self.namespace
+            ));
+        }
+        self.needs.insert(Need::Secret(name.clone()));
+        Ok(name)
+    }
+
     /// The full name of a Secret that is a usable certificate.
     pub(super) fn certificate(&mut self, name: &str) -> Result<ObjectName, String> {
         let (cache, name) = (self.cache, ObjectName::new(self.namespace, name));

@@ -78,7 +78,11 @@ pub(super) fn cost(ingress: &Ingress, inherited: &[Inherited<'_>], cache: &Cache
 
 /// The Secrets and ConfigMaps of which the Ingress decodes its own copy.
 pub(super) fn needs<'a>(options: &'a Options, namespace: &'a str) -> impl Iterator<Item = Need> {
-    let named = move |key: Key| Some(ObjectName::new(namespace, options.text(key)?));
+    let named = move |key: Key| {
+        // A tenant's Ingress gets no Secret of another namespace.
+        let name = options.text(key).filter(|name| !name.contains('/'))?;
+        Some(ObjectName::new(namespace, name))
+    };
     let secrets = [Key::AuthSecret, Key::AuthTlsSecret, Key::ProxySslSecret];
     let secrets = secrets.into_iter().filter_map(named).map(Need::Secret);
     secrets.chain(named(Key::CustomHeaders).map(Need::ConfigMap))

@@ -198,7 +198,10 @@ pub(super) fn clients(
     if !options.asks_for_certificates() {
         return (None, None);
     }
-    let secret = lookup.secret(&text(options, Key::AuthTlsSecret));
+    let secret = match lookup.granted_secret(&text(options, Key::AuthTlsSecret)) {
+        Ok(secret) => secret,
+        Err(why) => return (None, Some(stop(Key::AuthTlsSecret)(why))),
+    };
     let (authorities, why) = match secret::authorities(lookup.cache, &secret, lookup.is_tenants()) {
         Ok(authorities) => (Some(authorities), None),
         Err(unusable) => (unusable.closed, Some(unusable.why)),
@@ -226,7 +229,7 @@ fn basic(
     let Some(name) = options.text(Key::AuthSecret) else {
         return Ok(None);
     };
-    let secret = lookup.secret(name);
+    let secret = lookup.granted_secret(name)?;
     let users: Vec<String> = if options.text(Key::AuthSecretType) == Some("auth-map") {
         let entries = secret::texts(lookup.cache, &secret)?.into_iter();
         let lines = entries.map(|(user, hash)| format!("{user}:{}", hash.trim()));
@@ -256,7 +259,7 @@ fn upstream_tls(
         ..UpstreamTls::default()
     };
     if let Some(name) = options.text(Key::ProxySslSecret) {
-        let (secret, cache) = (lookup.secret(name), lookup.cache);
+        let (secret, cache) = (lookup.granted_secret(name)?, lookup.cache);
         if secret::texts(cache, &secret)?.contains_key("tls.key") {
             tls.client_certificate =
                 part.add_item(secret::certificate(cache, &secret, lookup.is_tenants())?);
