@@ -8,7 +8,7 @@ use super::syntax::Parsed;
 use super::table::{
     self, FOREIGN_DOMAINS, HONOURED, Honoured, Key, PREFIX, PROTECTING_WORDS, Weight,
 };
-use super::{ClassSettings, Snippet, traefik};
+use super::{ClassSettings, Snippet, snippet, traefik};
 
 /// The valid annotations that are honoured.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,6 +39,18 @@ impl Options {
         for (annotation, text) in annotations {
             let (text, name) = (text.trim(), annotation.strip_prefix(PREFIX));
             let problem = match name {
+                Some(name) if name == Key::AuthSignin.name() => {
+                    let given = |key: Key| {
+                        let found = annotations.get(&format!("{PREFIX}{}", key.name()));
+                        found.map_or("", String::as_str)
+                    };
+                    let url = snippet::without_unset(
+                        text,
+                        given(Key::AuthSnippet),
+                        given(Key::ConfigurationSnippet),
+                    );
+                    options.take(name, &url, namespace).err()
+                }
                 Some(name) => options.take(name, text, namespace).err(),
                 None if traefik::is_honoured(annotation, text) => None,
                 None => foreign(annotation, annotations).filter(|_| !text.is_empty()),
@@ -59,6 +71,13 @@ impl Options {
         options.middlewares = traefik::middlewares(annotations);
         options.is_plain_only =
             !options.middlewares.is_empty() && traefik::is_plain_only(annotations);
+        let of_host = options.snippet(Key::ServerSnippet);
+        if let Some(why) = of_host.and_then(|one| one.check_sole_route(ingress, &options).err()) {
+            findings.push(Finding::new(true, &Key::ServerSnippet.field(), why));
+            options.values.remove(&Key::ServerSnippet);
+        }
+        // Before the snippets' settings, which would pass for annotations.
+        findings.extend(options.opposed_directives());
         for key in [Key::ConfigurationSnippet, Key::ServerSnippet] {
             let refusal = options.take_settings(key, namespace).err();
             findings.extend(refusal.map(|why| Finding::new(true, &key.field(), &why)));
@@ -248,6 +267,21 @@ impl Options {
         Ok(())
     }
 
+    /// A directive that turns off what an annotation turns on stops the Ingress, because either may be meant.
+    fn opposed_directives(&self) -> impl Iterator<Item = Finding> {
+        let is_asked = move |key: &&Key| match **key {
+            Key::AuthTlsSecret => self.asks_for_certificates(),
+            Key::CustomErrors if self.is_on(Key::SparesPodsErrors) => false,
+            other => self.is_on(other),
+        };
+        let snippets = [Key::ConfigurationSnippet, Key::ServerSnippet].into_iter();
+        snippets.filter_map(move |of| {
+            let name = self.snippet(of)?.opposites.iter().find(is_asked)?.name();
+            let why = format!("a directive turns off what {name} turns on; remove one of the two");
+            Some(Finding::new(true, &of.field(), &why))
+        })
+    }
+
     /// Authentication or verification that is half set up stops the Ingress: its author expects a protection.
     fn unmet_needs(&self, annotations: &BTreeMap<String, String>) -> Vec<Finding> {
         let unmet = |key: Key| {
@@ -340,6 +374,10 @@ fn foreign(annotation: &str, all: &BTreeMap<String, String>) -> Option<(Weight, 
     };
     if !is_misspelt && !FOREIGN_DOMAINS.iter().any(is_below) {
         return None;
+    }
+    if traefik::is_left_over(annotation, all) {
+        let why = "Traefik ignores it too; set it in the Middleware's forwardAuth";
+        return Some((Weight::Optional, why.to_owned()));
     }
     // Some charts write each annotation for several controllers.
     let has_twin = all.contains_key(&format!("{PREFIX}{name}"));

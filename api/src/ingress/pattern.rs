@@ -1,6 +1,10 @@
 //! Regular expressions in paths and annotations.
 
-use regex_automata::{nfa::thompson, util::syntax};
+use regex_automata::{
+    Anchored, Input,
+    nfa::thompson::{self, pikevm::PikeVM},
+    util::syntax,
+};
 use regex_syntax::ast::{self, Ast, Flag};
 
 /// Well below the proxy's own limit, so that a pattern that passes here compiles there.
@@ -37,6 +41,21 @@ pub fn check_pattern(alone: &str, whole: &str) -> Result<(), String> {
         return Ok(());
     }
     Err("must be a short regular expression in RE2's syntax, which has no look-around and no back-references".to_owned())
+}
+
+/// The first of `texts` that a checked pattern from [`at_start`] matches. One that does not compile matches all.
+pub(super) fn first_match<'a>(whole: &str, texts: &[&'a str]) -> Option<&'a str> {
+    let first = *texts.first()?;
+    let built = PikeVM::builder()
+        .syntax(syntax::Config::new().unicode(false).utf8(false))
+        .thompson(thompson::Config::new().utf8(false))
+        .build(whole);
+    let Ok(matcher) = built else {
+        return Some(first);
+    };
+    let mut cache = matcher.create_cache();
+    let mut texts = texts.iter().copied();
+    texts.find(|text| matcher.is_match(&mut cache, Input::new(*text).anchored(Anchored::Yes)))
 }
 
 /// Whether a pattern parses without the flag `u`, which RE2 lacks. With that flag, folding the case of one wide class

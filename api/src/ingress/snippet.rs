@@ -4,7 +4,9 @@ mod answer;
 mod directive;
 mod header;
 mod location;
+mod new_path;
 
+pub(super) use self::answer::without_unset;
 use self::{
     answer::Answer,
     directive::{Directive, quoted},
@@ -57,6 +59,8 @@ pub struct Snippet {
     pub locations: Vec<Location>,
     /// Directives that an annotation can say, each with that annotation's value.
     pub(super) settings: Vec<(Key, String)>,
+    /// The annotations that would turn on what its directives turn off.
+    pub(super) opposites: Vec<Key>,
 }
 
 /// The directives `allow` and `deny`, of which nginx takes the first that matches.
@@ -90,6 +94,9 @@ impl Snippet {
             taken.map_err(|why| format!("the directive {}: {why}", quoted(&directive.words[0])))?;
             snippet.check_size()?;
         }
+        if context == Context::Server {
+            snippet.check_new_paths()?;
+        }
         snippet.settings.extend(access.settings());
         Ok(snippet)
     }
@@ -115,6 +122,9 @@ impl Snippet {
         match (context, &words[..], &directive.block) {
             (Question, ["proxy_set_header", name, value], None)
                 if header::is_in_question(name, value) => {}
+            // ingress-nginx puts it into the question's own location, where nginx never runs it.
+            (Question, ["auth_request_set", ..], None)
+                if answer::definition(directive).is_some() => {}
             (Question, ..) => return Err(
                 "an authentication server gets only the usual headers; use the query of auth-url"
                     .to_owned(),
@@ -157,14 +167,9 @@ impl Snippet {
                 self.answer_headers
                     .push(HeaderEdit::new(name, value, false)?);
             }
-            (_, ["rewrite", arguments @ ..], None) => match Rewrite::of(arguments)? {
-                Rewrite { status: 0, .. } if context == Server => {
-                    return Err(
-                        "can only redirect here; move it into configuration-snippet".to_owned()
-                    );
-                }
-                rewrite => self.rewrites.push(rewrite),
-            },
+            (_, ["rewrite", arguments @ ..], None) => {
+                self.rewrites.push(Rewrite::of(arguments, context)?);
+            }
             (_, ["return", arguments @ ..], None) => match location::answer(arguments)? {
                 (status @ ..400, url) => self.rewrites.push(Rewrite::of_all(status, url)),
                 (403, _) if context == Paths && self.rewrites.is_empty() => {
@@ -183,6 +188,14 @@ impl Snippet {
                 access.add(*verdict == "allow", clients)?
             }
             (_, ["proxy_redirect" | "proxy_cache", "off"], None) => {}
+            (_, ["proxy_ssl_verify", "off"], None) => self.opposites.push(Key::ProxySslVerify),
+            (Server, ["ssl_verify_client", "off"], None) => self.opposites.push(Key::AuthTlsSecret),
+            (_, ["proxy_intercept_errors", "off"], None) => {
+                self.opposites.push(Key::CustomErrors);
+                // A location of ingress-nginx inherits it, and so escapes the error pages of its class.
+                self.settings
+                    .push((Key::SparesPodsErrors, "true".to_owned()));
+            }
             (_, [name, value], None) if let Some(setting) = setting(name, value) => {
                 self.settings.push(setting)
             }

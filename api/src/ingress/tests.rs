@@ -224,6 +224,16 @@ fn snippet_that_cannot_be_translated_whole_says_why() {
         ("server", "location /a { allow 10.0.0.0/8; deny all; }", "\"allow\""),
         ("server", "location /a { access_log off; }", "must have `return`"),
         ("server", "location @named { return 403; }", "must have a path"),
+        ("server", "rewrite ^/a/(.*) /$1 last;", "fixed, plain path"),
+        ("server", "rewrite ^/a /b/../c last;", "fixed, plain path"),
+        ("server", "rewrite ^/a /b/c last; location ~ c$ { deny all; }", "no location"),
+        ("server", "rewrite ^/a /b/c?d last; location /b { deny all; }", "no location"),
+        ("server", "rewrite ^/a /b; rewrite ^/b /c;", "no later rewrite"),
+        ("server", "proxy_ssl_verify on;", "\"proxy_ssl_verify\""),
+        ("server", "ssl_verify_client on;", "\"ssl_verify_client\""),
+        ("configuration", "auth_request_set $groups admins;", "$upstream_http_NAME"),
+        ("auth", "auth_request_set $groups admins;", "usual headers"),
+        ("auth", "proxy_ssl_verify on;", "usual headers"),
         ("auth", "proxy_set_header X-Required-Group admins;", "usual headers"),
     ] {
         let (_, findings) = read(&[(&format!("{name}-snippet"), text)]);
@@ -261,4 +271,58 @@ fn guides_for_sign_in_are_taken_as_written() {
         options.text(Key::AuthSignin),
         Some("https://$http_host/start?rm=$request_method")
     );
+}
+
+#[test]
+#[rustfmt::skip]
+fn restated_default_stops_only_beside_its_opposite() {
+    for (directive, opposite, value) in [
+        ("proxy_ssl_verify off;", "proxy-ssl-verify", "on"),
+        ("ssl_verify_client off;", "auth-tls-secret", "ca"),
+        ("proxy_intercept_errors off;", "custom-http-errors", "404"),
+    ] {
+        let mut given = vec![("backend-protocol", "HTTPS"), ("proxy-ssl-secret", "ca"), ("server-snippet", directive)];
+        assert_eq!(read(&given).1, []);
+        given.push((opposite, value));
+        let findings = read(&given).1;
+        assert!(findings[0].stops && findings[0].message.contains(opposite), "{findings:?}");
+    }
+    let (options, _) = read(&[("configuration-snippet", "proxy_intercept_errors off;")]);
+    assert!(options.is_on(Key::SparesPodsErrors));
+}
+
+#[test]
+fn variables_of_an_auth_snippet_are_empty_in_the_sign_in_url() {
+    let definitions = "auth_request_set $why $upstream_http_x_why; auth_request_set $tries $upstream_http_x_tries;";
+    let mut given = vec![
+        ("auth-url", "http://login.shop.svc/check"),
+        (
+            "auth-signin",
+            "https://a.example/?why=$why&n=${tries}&at=$host",
+        ),
+        ("auth-snippet", definitions),
+    ];
+    let (options, findings) = read(&given);
+    assert_eq!(findings, []);
+    assert_eq!(
+        options.text(Key::AuthSignin),
+        Some("https://a.example/?why=&n=&at=$host")
+    );
+    // There nginx does give them values.
+    given.push(("configuration-snippet", definitions));
+    assert!(read(&given).1[0].stops);
+}
+
+#[test]
+fn old_annotation_of_traefik_only_warns_beside_middlewares() {
+    let headers = ("ingress.kubernetes.io/auth-response-headers", "X-User");
+    let login = (MIDDLEWARES, "shop-login@kubernetescrd");
+    for (given, stops) in [
+        (&[headers, login][..], false),
+        (&[headers], true),
+        (&[headers, login, ("auth-url", "http://a.shop.svc/")], true),
+        (&[("ingress.kubernetes.io/auth-type", "basic"), login], true),
+    ] {
+        assert_eq!(read(given).1[0].stops, stops, "{given:?}");
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::table::{Key, PREFIX};
+
 /// The annotation of an Ingress that lists its Middlewares.
 pub const MIDDLEWARES: &str = "traefik.ingress.kubernetes.io/router.middlewares";
 /// The annotation that ranks the paths of an Ingress, if its class has the profile of Traefik.
@@ -53,6 +55,14 @@ pub(super) fn is_honoured(annotation: &str, value: &str) -> bool {
             .any(|one| one.eq_ignore_ascii_case(value)),
         _ => false,
     }
+}
+
+/// Whether it only tuned the forward authentication of Traefik 1, on an Ingress that has Middlewares instead.
+pub(super) fn is_left_over(annotation: &str, all: &BTreeMap<String, String>) -> bool {
+    let name = annotation.strip_prefix("ingress.kubernetes.io/");
+    matches!(name, Some("auth-response-headers" | "auth-trust-headers"))
+        && !middlewares(all).is_empty()
+        && !all.contains_key(&format!("{PREFIX}{}", Key::AuthUrl.name()))
 }
 
 fn items(value: &str) -> impl Iterator<Item = &str> {

@@ -1,12 +1,12 @@
 //! `auth_request_set`: variables that stand for headers of the authentication server's answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    HeaderEdit,
-    directive::{Directive, quoted},
+    BYTES_MAX, HeaderEdit,
+    directive::{Directive, parse, quoted},
 };
-use crate::ingress::variables::name_in;
+use crate::ingress::variables::{Use, name_in, respell};
 
 const SET_COOKIE: &str = "set_cookie";
 
@@ -67,7 +67,43 @@ impl Answer {
     }
 }
 
-fn definition(directive: &Directive) -> Option<(String, String)> {
+/// Removes from `url` the variables that only the `auth-snippet` defines. They stay empty in ingress-nginx.
+pub(in crate::ingress) fn without_unset(url: &str, of_question: &str, of_paths: &str) -> String {
+    let (unset, set) = (defined(of_question), defined(of_paths));
+    let mut parts = url.split('$');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let name = name_in(part);
+        if unset.contains(name)
+            && !set.contains(name)
+            && respell(&format!("${name}"), Use::Key).is_err()
+        {
+            let braces = if part.starts_with('{') { 2 } else { 0 };
+            text.push_str(&part[name.len() + braces..]);
+        } else {
+            text.extend(["$", part]);
+        }
+    }
+    text
+}
+
+/// The variables of a snippet's `auth_request_set`.
+fn defined(snippet: &str) -> BTreeSet<String> {
+    if snippet.len() > BYTES_MAX {
+        return BTreeSet::new();
+    }
+    let directives = parse(snippet).unwrap_or_default();
+    let definitions = directives
+        .iter()
+        .filter(|one| one.words[0] == "auth_request_set");
+    definitions
+        .filter_map(definition)
+        .map(|(variable, _)| variable)
+        .collect()
+}
+
+/// The variable and the header of an `auth_request_set`.
+pub(super) fn definition(directive: &Directive) -> Option<(String, String)> {
     let ([_, variable, value], None) = (&directive.words[..], &directive.block) else {
         return None;
     };

@@ -1,6 +1,9 @@
 //! The directives that rewrite, redirect or refuse some paths.
 
-use super::directive::{Directive, quoted};
+use super::{
+    Context,
+    directive::{Directive, quoted},
+};
 use crate::ingress::{
     Path, at_start, check_pattern,
     url::{self, is_spelled_well, is_visible},
@@ -51,11 +54,13 @@ impl Location {
         for directive in block {
             match Vec::from_iter(directive.words.iter().map(String::as_str))[..] {
                 ["return", ref arguments @ ..] => returned = returned.or(Some(answer(arguments)?)),
-                ["deny", "all"] => denied = Some((403, String::new())),
+                ["deny", "all"] => denied = denied.or(Some((403, String::new()))),
+                // The location has no `proxy_pass`, so nginx looks for a file of its own, and finds none.
+                ["allow", "all"] => denied = denied.or(Some((404, String::new()))),
                 _ => {
                     let name = quoted(&directive.words[0]);
                     return Err(format!(
-                        "can have `return` and `deny all`, but not this {name}; give these paths an Ingress of their own"
+                        "can have `return`, `deny all` and `allow all`, but not this {name}; give these paths an Ingress of their own"
                     ));
                 }
             }
@@ -68,7 +73,7 @@ impl Location {
 }
 
 impl Rewrite {
-    pub(super) fn of(arguments: &[&str]) -> Result<Self, String> {
+    pub(super) fn of(arguments: &[&str], context: Context) -> Result<Self, String> {
         let [pattern, replacement, ref flag @ ..] = *arguments else {
             return Err("must have a regular expression and a replacement".to_owned());
         };
@@ -80,6 +85,7 @@ impl Rewrite {
             ["redirect"] => 302,
             [] | ["last" | "break"] if is_url => 302,
             ["break"] => 0,
+            [] | ["last"] if context == Context::Server => 0,
             _ => return Err("must end in break, redirect or permanent, because the proxy chooses a route only once".to_owned()),
         };
         if !is_visible(replacement) || !(is_url || replacement.starts_with(['/', '$'])) {

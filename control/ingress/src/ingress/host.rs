@@ -14,6 +14,7 @@ use super::{
     extent,
     lookup::Certificates,
     reading::{Age, Rank, Reading, Rule},
+    routes::is_challenge,
 };
 use crate::{EntranceName, Source, draft::Held, keys, part::Part};
 
@@ -49,6 +50,9 @@ pub(super) struct Terms {
     pub(super) passthrough: Option<ObjectName>,
     /// By namespace: its oldest Ingress whose `server-snippet` is not honoured.
     closers: BTreeMap<String, ObjectName>,
+    /// By namespace: its only Ingress, if the `server-snippet` of that changes paths. nginx would move requests between
+    /// it and the others that heed the snippet, so those are not served.
+    rewriters: BTreeMap<String, ObjectName>,
     /// By namespace: its oldest `server-snippet` with an effect on routes.
     snippets: BTreeMap<String, Arc<Snippet>>,
 }
@@ -148,8 +152,16 @@ impl Host {
 
     /// The Ingress because of whose `server-snippet` this one must not be served.
     pub(super) fn closer(&self, name: &str, reading: &Reading) -> Option<&ObjectName> {
-        self.heeded(name, reading)
-            .find_map(|namespace| self.terms.closers.get(namespace))
+        self.heeded(name, reading).find_map(|namespace| {
+            let rewriter = self.terms.rewriters.get(namespace);
+            let other = rewriter.filter(|one| *one != reading.name() && !reading.is_canary());
+            self.terms.closers.get(namespace).or(other)
+        })
+    }
+
+    /// Whether the `server-snippet` of `ingress` changes paths.
+    pub(super) fn is_rewriter(&self, ingress: &ObjectName) -> bool {
+        self.terms.rewriters.get(&ingress.namespace) == Some(ingress)
     }
 
     /// The host's `server-snippet` for the routes of an Ingress, and that Ingress's own.
@@ -226,9 +238,21 @@ impl Host {
             terms.certificates = certificates;
             terms.clients = clients.filter(|_| !name.is_empty() && terms.passthrough.is_none());
         }
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for reading in self.members.values() {
+            let serves = !reading.hosts[name].rules.iter().all(is_challenge);
+            *counts.entry(&reading.name().namespace).or_default() += usize::from(serves);
+        }
         for reading in self.members.values().rev() {
             let (ingress, snippet) = (reading.name(), reading.options.snippet(Key::ServerSnippet));
-            if reading.closes_hosts {
+            let changes_paths =
+                !reading.closes_hosts && snippet.is_some_and(|one| one.changes_paths());
+            if changes_paths {
+                terms
+                    .rewriters
+                    .insert(ingress.namespace.clone(), ingress.clone());
+            }
+            if reading.closes_hosts || (changes_paths && counts[ingress.namespace.as_str()] > 1) {
                 terms
                     .closers
                     .insert(ingress.namespace.clone(), ingress.clone());

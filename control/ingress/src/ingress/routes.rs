@@ -135,6 +135,11 @@ impl Compilation<'_> {
     fn obstacle(&self) -> Option<String> {
         let (reading, terms) = (self.reading, &self.host.terms);
         let only_challenges = self.request.rules.iter().all(is_challenge);
+        if let Some(ingress) = self.closer().filter(|one| self.host.is_rewriter(one)) {
+            return Some(format!(
+                "the server-snippet of Ingress {ingress} rewrites paths, and so needs the host for itself; move each rewrite into configuration-snippet, with break"
+            ));
+        }
         if let Some(ingress) = self.closer().filter(|other| *other != reading.name()) {
             if ingress::route::source(&ingress.name).is_some() {
                 return Some(format!(
@@ -441,7 +446,7 @@ impl Compilation<'_> {
 }
 
 /// Whether a rule matches only challenges. A pattern's alternative could match any path.
-fn is_challenge(rule: &Rule) -> bool {
+pub(super) fn is_challenge(rule: &Rule) -> bool {
     let rest = rule.path.text().strip_prefix(CHALLENGES);
     rest.is_some_and(|rest| !rest.contains('|'))
 }
