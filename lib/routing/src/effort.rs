@@ -3,19 +3,26 @@
 /// A step is one byte of a request, read once or tried in one state of a regular expression. It takes a few nanoseconds.
 const STEPS_MAX: usize = 4 << 20;
 
-/// The steps that a request has spent on metered routes.
+/// What the searches for one request have spent, and how far they go.
 #[derive(Default)]
-pub(crate) struct Effort(usize);
+pub(crate) struct Effort {
+    /// Those on metered routes.
+    steps: usize,
+    /// Whether a rule has failed on a repeated header or parameter.
+    pub(crate) has_met_repetition: bool,
+    /// Whether each value of such a field is tried alone.
+    pub(crate) tries_each_value: bool,
+}
 
 impl Effort {
     /// Returns whether the request can afford these steps too.
     pub(crate) fn spend(&mut self, steps: usize) -> bool {
-        self.0 = self.0.saturating_add(steps);
+        self.steps = self.steps.saturating_add(steps);
         !self.is_exhausted()
     }
 
     /// Whether a rule went untried, so that the search's result must not be used.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.0 > STEPS_MAX
+        self.steps > STEPS_MAX
     }
 }

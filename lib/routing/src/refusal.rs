@@ -14,6 +14,9 @@ pub enum Refusal {
     /// A pod might read the path as one that the client may not ask for.
     #[error("the path can be read in two ways")]
     AmbiguousPath,
+    /// A pod might heed a value with which the client may not ask.
+    #[error("a repeated header or parameter can be read in two ways; send it once")]
+    AmbiguousField,
     /// The path is too long to be matched.
     #[error("the path is longer than 8 KiB")]
     LongPath,
@@ -44,7 +47,7 @@ impl Refusal {
     /// The status of the answer.
     pub fn status(self) -> StatusCode {
         match self {
-            Self::BadHost | Self::BadPath | Self::AmbiguousPath | Self::LongSearch => {
+            Self::BadHost | Self::BadPath | Self::AmbiguousPath | Self::AmbiguousField | Self::LongSearch => {
                 StatusCode::BAD_REQUEST
             }
             Self::LongPath | Self::LongUrl => StatusCode::URI_TOO_LONG,

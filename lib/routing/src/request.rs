@@ -73,10 +73,10 @@ impl<'a> Request<'a> {
         joined(self.headers, name, b",")
     }
 
-    /// The first value of a query parameter, decoded.
-    pub(crate) fn parameter(&self, name: &str) -> Option<Cow<'a, str>> {
-        let mut parameters = form_urlencoded::parse(self.query?.as_bytes());
-        parameters.find_map(|(key, value)| (key == name).then_some(value))
+    /// The values of a query parameter, decoded.
+    pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = Cow<'a, str>> {
+        let parameters = form_urlencoded::parse(self.query.unwrap_or_default().as_bytes());
+        parameters.filter_map(move |(key, value)| (key == name).then_some(value))
     }
 
     /// The first value of a cookie.

@@ -1,5 +1,7 @@
 //! One match of a route.
 
+use std::borrow::Cow;
+
 use fairlead_proto_proxy::{self as proto, r#match};
 use http::{HeaderName, Method, header};
 use smallvec::SmallVec;
@@ -147,10 +149,14 @@ impl Conditions {
         }
         self.headers.iter().all(|(name, expected)| {
             let value = request.header(name);
+            let values = request.headers.get_all(name);
             value.is_some_and(|value| expected.is(&value, effort))
+                || (values.iter().nth(1).is_some() && expected.is_among(values.iter(), effort))
         }) && self.query.iter().all(|(name, expected)| {
-            let value = request.parameter(name);
-            value.is_some_and(|value| expected.is(value.as_bytes(), effort))
+            let mut values = request.parameters(name);
+            let first = values.next();
+            first.is_some_and(|value| expected.is(value.as_bytes(), effort))
+                || expected.is_among(values.map(Cow::into_owned), effort)
         }) && self.cookies.iter().all(|(name, expected)| {
             let value = request.cookie(name);
             value.is_some_and(|value| expected.is(value, effort))
@@ -188,6 +194,19 @@ impl Expected {
             Self::Text(text) => text.as_bytes() == value,
             Self::Pattern(pattern) => pattern.matches(value, effort),
         }
+    }
+
+    /// For the untried `values` of a repeated field. They count only if `effort` says so.
+    fn is_among(
+        &self,
+        mut values: impl Iterator<Item = impl AsRef<[u8]>>,
+        effort: &mut Effort,
+    ) -> bool {
+        if effort.tries_each_value {
+            return values.any(|value| self.is(value.as_ref(), effort));
+        }
+        effort.has_met_repetition |= values.next().is_some();
+        false
     }
 }
 

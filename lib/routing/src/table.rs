@@ -171,7 +171,7 @@ impl Table {
     /// The route for `request` among those of `site`, or else the listener's fallback.
     ///
     /// # Errors
-    /// There is none, a pod could take the path for one that another route protects, or a tenant's routes take too long.
+    /// There is none, a pod could take the request for one that another route protects, or a tenant's routes take too long.
     pub fn find(
         &self,
         listener: &Listener,
@@ -186,6 +186,16 @@ impl Table {
             let other = self.best(listener, site, &Request { path, ..*request }, effort)?;
             if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route)) {
                 return Err(Refusal::AmbiguousPath);
+            }
+        }
+        if effort.has_met_repetition {
+            effort.tries_each_value = true;
+            let readings = path::lenient_readings(request.path);
+            for path in readings.iter().map(String::as_str).chain([request.path]) {
+                let other = self.best(listener, site, &Request { path, ..*request }, effort)?;
+                if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route)) {
+                    return Err(Refusal::AmbiguousField);
+                }
             }
         }
         Ok(found)

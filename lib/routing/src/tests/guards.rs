@@ -287,3 +287,31 @@ fn external_auth_gets_the_request_with_only_the_allowed_headers() {
         "content-type: image/png\nhost: shop\nx-user: ali"
     );
 }
+
+#[test]
+fn repeated_field_does_not_lead_past_a_guarded_route() {
+    let guarded = |key: &str, change: fn(&mut proto::Match)| {
+        route(key, prefix("/"), |route| {
+            change(&mut route.matches[0]);
+            route.guards = Some(proto::Guards {
+                allowed_networks: strings(&["10.0.0.0/8"]),
+                ..Default::default()
+            });
+        })
+    };
+    let table = table([
+        route("open", prefix("/"), |_| {}),
+        guarded("query", |one| one.query = vec![field("k", "v")]),
+        guarded("header", |one| one.headers = vec![field("k", "v")]),
+    ]);
+    for (text, expected) in [
+        ("h/?k=v&k=a", Ok(true)),
+        ("h/?k=a&k=b", Ok(false)),
+        ("h/?k=a&k=v", Err(Refusal::AmbiguousField)),
+        ("h/\nk: a\nk: b", Ok(false)),
+        ("h/\nk: v\nk: v", Err(Refusal::AmbiguousField)),
+    ] {
+        let is_guarded = ask(&table, text, |found, _| found.route.guards.is_some());
+        assert_eq!(is_guarded, expected, "{text}");
+    }
+}
