@@ -3,7 +3,7 @@
 use fairlead_api::{
     gateway::{self, FieldMatch, GrpcMethod, Method, PathMatch},
     host_grant,
-    ingress::check_pattern,
+    ingress::{self, check_pattern},
 };
 use fairlead_proto_proxy::{Field, Match, r#match::Path};
 
@@ -30,6 +30,49 @@ pub(super) fn compile(given: &gateway::Match) -> Result<Match, String> {
         None => {}
     }
     Ok(compiled)
+}
+
+/// A match for all requests that `given` may mean, even if it is invalid. It ranks about as `given` would.
+pub(super) fn widened(given: &gateway::Match) -> Match {
+    let present = |all: &[FieldMatch]| {
+        Vec::from_iter(all.iter().map(|field| Field {
+            name: field.name.clone(),
+            value: "(?s).*".to_owned(),
+            is_pattern: true,
+        }))
+    };
+    let mut widened = Match {
+        headers: fields(&given.headers, str::eq_ignore_ascii_case)
+            .unwrap_or_else(|_| present(&given.headers)),
+        query: fields(&given.query_params, |a, b| a == b)
+            .unwrap_or_else(|_| present(&given.query_params)),
+        ..Match::default()
+    };
+    let mut wanted = given.path.as_ref().map(|own| {
+        path(own).map_err(|_| own.value.clone().unwrap_or_default())
+    });
+    match &given.method {
+        Some(Method::Http(method)) => widened.method.clone_from(method),
+        Some(Method::Grpc(own)) => {
+            let text = |_| format!("/(?:{})/(?:{})", own.service, own.method);
+            wanted = Some(grpc_path(own).map_err(text));
+        }
+        None => {}
+    }
+    match wanted {
+        Some(Ok(valid)) => widened.path = Some(valid),
+        Some(Err(text)) => {
+            widened.pattern_length = u32::try_from(text.len()).unwrap_or(u32::MAX);
+            // An alternative may begin in any way.
+            let rest = text.trim_start_matches('^');
+            if rest.starts_with('/') && !rest.contains('|') {
+                let start = ingress::Path::plain_start(rest);
+                widened.path = Some(Path::TextPrefix(start.text().to_owned()));
+            }
+        }
+        None => {}
+    }
+    widened
 }
 
 /// Whether some host has both names. A wildcard stands for one or more labels.

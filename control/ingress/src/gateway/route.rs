@@ -246,7 +246,6 @@ impl<'a> Sketch<'a> {
             let mut routes = Vec::new();
             for ((own, matches), position) in object.spec.rules.iter().zip(matches).zip(0_u32..) {
                 let mut action = rule::compile(own, backends);
-                let Ok(matches) = matches else { continue };
                 if sites.is_empty() || (is_refused && !rule::may_guard(own)) {
                     continue;
                 }
@@ -256,10 +255,12 @@ impl<'a> Sketch<'a> {
                         ..Route::default()
                     };
                 }
-                let grpc = object.source.kind == GRPC_ROUTE;
+                let widened = |_| own.matches.iter().map(matching::widened).collect();
+                let matches: Vec<Match> = matches.clone().unwrap_or_else(widened);
+                let (count, grpc) = (matches.len(), object.source.kind == GRPC_ROUTE);
                 let route = Route {
                     origin: Some(object.origin(own, position)),
-                    matches: matches.clone(),
+                    matches,
                     created: created(object.metadata),
                     position,
                     grpc,
@@ -272,7 +273,7 @@ impl<'a> Sketch<'a> {
                     _ => format!("{position}.{group}"),
                 };
                 let key = keys::route(object.source, &suffix);
-                routes.push((self.part.add(key, item::Value::Route(route)), matches.len()));
+                routes.push((self.part.add(key, item::Value::Route(route)), count));
             }
             if !routes.is_empty() {
                 self.groups.push(Group { sites, routes });

@@ -83,3 +83,20 @@ fn refused_route_answers_500_for_its_guarded_rule() {
         assert_eq!(world.rule(ROUTE).status, 500, "{rule}");
     }
 }
+
+#[test]
+fn guarded_rule_with_an_invalid_match_keeps_its_requests() {
+    let (mut world, own) = (World::http(), filter("protocol: HTTP"));
+    let start = Path::TextPrefix("/admin/".to_owned());
+    for (pattern, expected) in [("^/admin/(?!x)", Some(start)), ("/a|/b(", None)] {
+        let path = format!("{{type: RegularExpression, value: '{pattern}'}}");
+        let headers = "[{type: RegularExpression, name: a, value: '('}]";
+        let rule = format!("{{filters: [{own}], matches: [{{path: {path}, headers: {headers}}}]}}");
+        put_rule(&mut world, &rule);
+        let route = world.rule(ROUTE);
+        assert_eq!(route.status, 500);
+        assert_eq!(route.matches[0].path, expected);
+        assert_eq!(route.matches[0].pattern_length as usize, pattern.len());
+        assert_eq!(route.matches[0].headers[0].value, "(?s).*");
+    }
+}
