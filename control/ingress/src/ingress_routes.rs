@@ -1,5 +1,7 @@
 //! Adds the [Ingresses that stand for IngressRoutes](fairlead_api::ingress::route) to a cache.
 
+mod hostless;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -22,6 +24,10 @@ pub(crate) struct IngressRoutes {
     all: Table<Ingress>,
     /// Every IngressRoute, with the names of its Ingresses.
     made: BTreeMap<Key, Vec<ObjectName>>,
+    /// Those of `made` that may guard any host.
+    hostless: BTreeSet<ObjectName>,
+    /// The further Ingresses in `all` that follow from those.
+    extensions: BTreeSet<ObjectName>,
 }
 
 impl IngressRoutes {
@@ -41,6 +47,7 @@ impl IngressRoutes {
             *self = Self::default();
             return cache.clone();
         }
+        let is_same = cache.ingresses.is_same(&self.stored);
         for (name, _, ingress) in cache.ingresses.since(&self.stored) {
             self.all.set(name.clone(), ingress.cloned());
         }
@@ -51,16 +58,35 @@ impl IngressRoutes {
         }
         (self.stored, self.others) = (cache.ingresses.clone(), cache.others.clone());
         self.classes = classes;
+        let is_outdated = !is_same || !keys.is_empty();
         for key in keys {
             self.translate(key, rights);
+        }
+        if is_outdated {
+            self.extend_hostless(rights);
         }
         let mut complete = cache.clone();
         complete.ingresses = self.all.clone();
         complete
     }
 
+    fn extend_hostless(&mut self, rights: &HostRights) {
+        for name in std::mem::take(&mut self.extensions) {
+            self.all.set(name, None);
+        }
+        let extensions = Vec::from_iter(self.hostless.iter().filter_map(|name| {
+            let others = self.all.iter().map(|one| &**one);
+            hostless::extension(self.all.get(name)?, others, rights)
+        }));
+        for ingress in extensions {
+            self.extensions.insert(ingress.object_name());
+            self.all.set(ingress.object_name(), Some(Arc::new(ingress)));
+        }
+    }
+
     fn translate(&mut self, key: Key, rights: &HostRights) {
         for name in self.made.remove(&key).unwrap_or_default() {
+            self.hostless.remove(&name);
             self.all.set(name, None);
         }
         let (Some(json), Some(group)) = (self.others.get(&key), group_of(&key)) else {
@@ -72,6 +98,9 @@ impl IngressRoutes {
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
             for ingress in route::ingresses(group, &object, rights.is_tenant(namespace)) {
                 names.push(ingress.object_name());
+                if hostless::is_one(&ingress) {
+                    self.hostless.insert(ingress.object_name());
+                }
                 self.all.set(ingress.object_name(), Some(Arc::new(ingress)));
             }
         }

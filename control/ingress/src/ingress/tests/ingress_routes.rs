@@ -1,6 +1,6 @@
 //! Traefik's IngressRoutes, and the profile that serves them.
 
-use fairlead_api::ingress::{PRIORITY, PROFILE, SERVERS_SCHEME};
+use fairlead_api::ingress::{DEFAULTS, PRIORITY, PROFILE, SERVERS_SCHEME};
 use fairlead_store::Key;
 
 use super::{
@@ -221,5 +221,43 @@ fn pods_get_tls_where_traefik_would_speak_it() {
             has_tls,
             "{port} {of_service:?} {of_route:?}"
         );
+    }
+}
+
+#[test]
+fn route_without_a_host_guards_other_objects_unless_they_are_apart() {
+    for (start, of_own, of_foreign) in [
+        ("", "403", "403"),
+        ("HostRegexp(`^shop`) && ", "503", "bank/api 1 /admin"),
+    ] {
+        let rule = format!("{start}PathPrefix(`/admin`)");
+        let guarded = json!({"match": rule, "priority": 99, "middlewares": [{"name": "office"}]});
+        let mut world = traefiks_world();
+        store(&mut world, "shop/a", json!({"routes": [guarded]}));
+        world.ingress("shop/web", json!({}), prefix("/", "web"));
+        world.expect(&[(ADMIN, of_own), ("https://shop.example/", "shop/web 1 /")]);
+
+        world.cache.ingresses.set(named("shop/web"), None);
+        world.ingress("bank/web", json!({}), prefix("/", "api"));
+        world.expect(&[(ADMIN, of_foreign)]);
+        separate(&mut world, "strict");
+        world.expect(&[(ADMIN, "bank/api 1 /admin")]);
+    }
+}
+
+#[test]
+fn defaults_of_the_class_hold() {
+    let mut world = traefiks_world();
+    store(&mut world, "shop/a", json!({"routes": [to("web", "")]}));
+    for (defaults, expected) in [
+        ("allowlist-source-range: 192.0.2.0/24", "shop/web 1 /admin"),
+        ("allowlist-source-range: 10.0.0.0/8", "403"),
+        ("denylist-source-range: 192.0.2.1", "403"),
+        ("denylist-source-range: 192.0.2", "503"),
+    ] {
+        let annotations = json!({PROFILE: "traefik", DEFAULTS: defaults});
+        let class = json!({"metadata": {"annotations": annotations}, "spec": {"controller": "fairlead.io/proxy"}});
+        put(&mut world.cache.ingress_classes, "ours", class);
+        world.expect(&[(ADMIN, expected)]);
     }
 }
