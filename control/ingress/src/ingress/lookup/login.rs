@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use fairlead_api::{
     host_rights::Right,
-    ingress::{Key, Options, Url},
+    ingress::{Key, Options, Path, Url, route::Route},
 };
 use fairlead_objects::ObjectName;
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress};
@@ -107,12 +107,16 @@ impl<'a> Lookup<'a> {
         let holders = holders.unwrap_or_default();
         self.spend(holders.len())?;
         let shares_host = holders.iter().any(|(_, name)| name.namespace == own);
-        let mut candidates = Vec::new();
+        let (mut candidates, mut rivals) = (Vec::new(), Vec::new());
         for (since, name) in holders {
             let Some(ingress) = cache.ingresses.get(&name) else {
                 continue;
             };
             let ingress: &Ingress = ingress;
+            if let Some(route) = Route::of(ingress) {
+                self.spend(route.terms.len())?;
+                rivals.extend(may_take(&route, host, path).then(|| (route.priority, name.clone())));
+            }
             let rules = ingress.spec.iter().flat_map(|spec| &spec.rules).flatten();
             for rule in rules {
                 let is_for_host = rule.host.as_deref() == Some(host);
@@ -133,6 +137,13 @@ impl<'a> Lookup<'a> {
         let Some((_, name, ingress, rule)) = best else {
             return Ok(None);
         };
+        // The Service of the wrong rule might admit everybody.
+        let priority = "Host(``) && PathPrefix(``)".len() + host.len() + text_of(rule).len();
+        if let Some((_, route)) = rivals.iter().find(|rival| rival.0 >= priority as i64) {
+            return Err(format!(
+                "the route {route} of an IngressRoute may get {host}{path}; {INSTEAD}"
+            ));
+        }
         // Anybody may be the first to claim a host that really is elsewhere, and would then decide who is admitted.
         if rights.are_apart(own, &name.namespace)
             && !shares_host
@@ -153,6 +164,14 @@ impl<'a> Lookup<'a> {
         }
         Ok(())
     }
+}
+
+fn may_take(route: &Route, host: &str, path: &str) -> bool {
+    let mut terms = route.terms.iter().filter(|term| term.host == host);
+    terms.any(|term| match &term.path {
+        None | Some(Path::Pattern(_)) => true,
+        Some(plain) => path.starts_with(plain.text()),
+    })
 }
 
 fn text_of(given: &HTTPIngressPath) -> &str {

@@ -261,3 +261,16 @@ fn defaults_of_the_class_hold() {
         world.expect(&[(ADMIN, expected)]);
     }
 }
+
+#[test]
+fn auth_url_is_not_asked_of_the_ingress_that_a_route_outranks() {
+    let mut world = traefiks_world();
+    world.ingress("shop/pages", json!({}), prefix("/oauth2", "web"));
+    let login = json!({"auth-url": "https://shop.example/oauth2/auth"});
+    world.ingress("shop/admin", login, prefix("/admin", "api"));
+    assert!(world.route("shop/admin").guards.unwrap().forward.is_some());
+    let routes = [to("new", " && PathPrefix(`/oauth2/auth`)")];
+    store(&mut world, "shop/a", json!({"routes": routes}));
+    world.expect(&[(ADMIN, "503")]);
+    assert!(world.message("shop/admin").contains("IngressRoute"));
+}
