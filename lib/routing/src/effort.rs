@@ -8,10 +8,12 @@ const STEPS_MAX: usize = 4 << 20;
 pub(crate) struct Effort {
     /// Those on metered routes.
     steps: usize,
-    /// Whether a rule has failed on a repeated header or parameter.
-    pub(crate) has_met_repetition: bool,
-    /// Whether each value of such a field is tried alone.
-    pub(crate) tries_each_value: bool,
+    /// Whether a rule has failed on a header or a parameter that is repeated, or too long for a pattern.
+    pub(crate) has_doubt: bool,
+    /// Whether the rules of restricted routes get the benefit of that doubt.
+    pub(crate) favours_guards: bool,
+    /// Whether the present rule gets it.
+    pub(crate) is_generous: bool,
 }
 
 impl Effort {

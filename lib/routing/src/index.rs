@@ -158,7 +158,10 @@ impl Index {
             let better = bucket
                 .iter()
                 .take_while(|entry| best.is_none_or(|best| entry.precedence(best).is_lt()))
-                .find(|entry| entry.rule().holds(request, effort));
+                .find(|entry| {
+                    effort.is_generous = effort.favours_guards && entry.route.is_restricted();
+                    entry.rule().holds(request, effort)
+                });
             best = better.or(best);
         }
         best

@@ -15,7 +15,7 @@ pub enum Refusal {
     #[error("the path can be read in two ways")]
     AmbiguousPath,
     /// A pod might heed a value with which the client may not ask.
-    #[error("a repeated header or parameter can be read in two ways; send it once")]
+    #[error("a header or a parameter can be read in two ways; send it only once, or shorten it")]
     AmbiguousField,
     /// The path is too long to be matched.
     #[error("the path is longer than 8 KiB")]
@@ -47,9 +47,11 @@ impl Refusal {
     /// The status of the answer.
     pub fn status(self) -> StatusCode {
         match self {
-            Self::BadHost | Self::BadPath | Self::AmbiguousPath | Self::AmbiguousField | Self::LongSearch => {
-                StatusCode::BAD_REQUEST
-            }
+            Self::BadHost
+            | Self::BadPath
+            | Self::AmbiguousPath
+            | Self::AmbiguousField
+            | Self::LongSearch => StatusCode::BAD_REQUEST,
             Self::LongPath | Self::LongUrl => StatusCode::URI_TOO_LONG,
             Self::LongHeaders => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,

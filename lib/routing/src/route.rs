@@ -117,8 +117,12 @@ impl Route {
 
     /// Whether this route might refuse a client that `other` admits.
     pub(crate) fn is_closed_to_clients_of(&self, other: &Self) -> bool {
-        let is_restricted = self.status.is_some() || self.restriction().is_some();
-        is_restricted && (self.status, self.restriction()) != (other.status, other.restriction())
+        self.is_restricted()
+            && (self.status, self.restriction()) != (other.status, other.restriction())
+    }
+
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.status.is_some() || self.restriction().is_some()
     }
 
     fn restriction(&self) -> Option<&[u8]> {

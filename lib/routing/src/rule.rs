@@ -10,6 +10,7 @@ use crate::{
     Pattern, Request,
     effort::Effort,
     path,
+    pattern::SUBJECT_BYTES_MAX,
     unusable::{self, Unusable},
 };
 
@@ -192,6 +193,10 @@ impl Expected {
     fn is(&self, value: &[u8], effort: &mut Effort) -> bool {
         match self {
             Self::Text(text) => text.as_bytes() == value,
+            Self::Pattern(_) if value.len() > SUBJECT_BYTES_MAX => {
+                effort.has_doubt = true;
+                effort.is_generous
+            }
             Self::Pattern(pattern) => pattern.matches(value, effort),
         }
     }
@@ -202,10 +207,10 @@ impl Expected {
         mut values: impl Iterator<Item = impl AsRef<[u8]>>,
         effort: &mut Effort,
     ) -> bool {
-        if effort.tries_each_value {
+        if effort.is_generous {
             return values.any(|value| self.is(value.as_ref(), effort));
         }
-        effort.has_met_repetition |= values.next().is_some();
+        effort.has_doubt |= values.next().is_some();
         false
     }
 }

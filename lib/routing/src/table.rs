@@ -188,8 +188,8 @@ impl Table {
                 return Err(Refusal::AmbiguousPath);
             }
         }
-        if effort.has_met_repetition {
-            effort.tries_each_value = true;
+        if effort.has_doubt {
+            effort.favours_guards = true;
             let readings = path::lenient_readings(request.path);
             for path in readings.iter().map(String::as_str).chain([request.path]) {
                 let other = self.best(listener, site, &Request { path, ..*request }, effort)?;

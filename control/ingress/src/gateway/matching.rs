@@ -48,9 +48,10 @@ pub(super) fn widened(given: &gateway::Match) -> Match {
             .unwrap_or_else(|_| present(&given.query_params)),
         ..Match::default()
     };
-    let mut wanted = given.path.as_ref().map(|own| {
-        path(own).map_err(|_| own.value.clone().unwrap_or_default())
-    });
+    let mut wanted = given
+        .path
+        .as_ref()
+        .map(|own| path(own).map_err(|_| own.value.clone().unwrap_or_default()));
     match &given.method {
         Some(Method::Http(method)) => widened.method.clone_from(method),
         Some(Method::Grpc(own)) => {

@@ -72,7 +72,10 @@ pub(super) fn extension<'a>(
     extension.metadata.name = Some(parts.join(":"));
     let claims = Claims::from_iter(hosts.iter().map(|host| (host.clone(), LAST_CLAIM)));
     let annotations = extension.metadata.annotations.get_or_insert_default();
-    annotations.insert(host_claims::ANNOTATION.to_owned(), json!(claims).to_string());
+    annotations.insert(
+        host_claims::ANNOTATION.to_owned(),
+        json!(claims).to_string(),
+    );
     annotations.insert(ROUTE.to_owned(), json!(route).to_string());
     let rules = hosts.into_iter().map(|host| IngressRule {
         host: Some(host),

@@ -303,10 +303,20 @@ fn repeated_field_does_not_lead_past_a_guarded_route() {
         route("open", prefix("/"), |_| {}),
         guarded("query", |one| one.query = vec![field("k", "v")]),
         guarded("header", |one| one.headers = vec![field("k", "v")]),
+        guarded("pattern", |one| {
+            one.query = vec![field("p", "v.*")];
+            one.query[0].is_pattern = true;
+        }),
+        route("other", prefix("/"), |route| {
+            route.matches[0].headers = vec![field("o", "v")];
+        }),
     ]);
+    let long = format!("h/?p={}", "v".repeat(20_000));
     for (text, expected) in [
         ("h/?k=v&k=a", Ok(true)),
         ("h/?k=a&k=b", Ok(false)),
+        ("h/?k=a&k=v\no: v\no: v", Err(Refusal::AmbiguousField)),
+        (long.as_str(), Err(Refusal::AmbiguousField)),
         ("h/?k=a&k=v", Err(Refusal::AmbiguousField)),
         ("h/\nk: a\nk: b", Ok(false)),
         ("h/\nk: v\nk: v", Err(Refusal::AmbiguousField)),
