@@ -2,9 +2,11 @@
 
 mod annotations;
 mod class_settings;
+mod granted_secrets;
 mod ingress_routes;
 mod middlewares;
 mod moving_in;
+mod new_paths;
 mod separation;
 mod sign_in;
 

@@ -78,6 +78,9 @@ impl<'a> Lookup<'a> {
             && !DETOURS.iter().any(|key| options.is_on(*key))
             && options.middlewares().is_empty()
             && snippet.is_none_or(|one| one.rewrites.is_empty() && one.request_headers.is_empty())
+            && options
+                .snippet(Key::ServerSnippet)
+                .is_none_or(|one| !one.changes_paths())
             && matches!(protocol, None | Some("HTTP" | "HTTPS"))
             && !may_be_pattern(rule);
         if !is_direct {
