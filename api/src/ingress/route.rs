@@ -36,7 +36,8 @@ pub const KIND: &str = "IngressRoute";
 /// Its plural.
 pub const PLURAL: &str = "ingressroutes";
 
-const ANNOTATION: &str = "route";
+/// The annotation of a translated Ingress that holds its [`Route`].
+pub const ANNOTATION: &str = "route";
 /// Ends the names for the older group.
 const OLDER: &str = ":containo.us";
 const ROUTES_MAX: usize = 256;

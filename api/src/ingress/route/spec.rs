@@ -168,7 +168,7 @@ impl Shared {
             Some(names) => {
                 annotations.insert(MIDDLEWARES.to_owned(), names.join(","));
                 if route.terms.iter().any(|term| term.host.is_empty()) {
-                    let why = "without Host, it gets no requests for the hosts that only other objects name; add those";
+                    let why = "without Host, it does not guard the hosts of separated namespaces; name its hosts";
                     route.remarks.push(format!("{field}.match: {why}"));
                 }
             }

@@ -9,15 +9,13 @@ use fairlead_api::{
     host_rights::HostRights,
     ingress::{
         self, MIDDLEWARES,
-        route::{Route, Term},
+        route::{self, Route, Term},
     },
 };
 use fairlead_objects::{ObjectName, annotation};
 use k8s_openapi::api::networking::v1::{Ingress, IngressRule};
 use serde_json::json;
 
-/// The annotation that [`Route::of`] reads.
-const ROUTE: &str = "route";
 /// It is later than any other, so it never wins a host.
 const LAST_CLAIM: Claim = Claim {
     since: i64::MAX,
@@ -76,7 +74,7 @@ pub(super) fn extension<'a>(
         host_claims::ANNOTATION.to_owned(),
         json!(claims).to_string(),
     );
-    annotations.insert(ROUTE.to_owned(), json!(route).to_string());
+    annotations.insert(route::ANNOTATION.to_owned(), json!(route).to_string());
     let rules = hosts.into_iter().map(|host| IngressRule {
         host: Some(host),
         http: None,
