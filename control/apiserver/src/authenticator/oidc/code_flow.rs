@@ -11,10 +11,13 @@ use fairlead_outbound::Outbound;
 use http::{Request, header};
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::{FETCH_WAIT, Oidc};
 use crate::{response, whole_body};
+
+/// Anybody can cause an exchange, and each takes a lookup and one of the file descriptors that the store needs too.
+static EXCHANGES: Semaphore = Semaphore::const_new(64);
 
 /// Two fields of the discovery document. A provider that only issues tokens for programs lacks them.
 #[derive(Clone, Deserialize)]
@@ -54,11 +57,16 @@ impl Oidc {
             request = request.header(header::AUTHORIZATION, client.authorization(secret));
         }
         let request = request.body(response::full(form.into())).map_err(failed)?;
-        let answer = timeout(FETCH_WAIT, outbound.send(&target, request)).await;
-        let answer = answer.map_err(failed)?.map_err(failed)?;
-        let code = answer.status();
-        let answer = whole_body::read(answer.into_body(), Some(FETCH_WAIT)).await;
-        let answer: Value = serde_json::from_slice(&answer.map_err(failed)?).unwrap_or_default();
+        let outbound = outbound.clone();
+        let asking = async move {
+            let answer = timeout(FETCH_WAIT, outbound.send(&target, request)).await;
+            let answer = answer.map_err(failed)?.map_err(failed)?;
+            let code = answer.status();
+            let answer = whole_body::read(answer.into_body(), Some(FETCH_WAIT)).await;
+            Ok::<_, Status>((code, answer.map_err(failed)?))
+        };
+        let (code, answer) = in_turn(&EXCHANGES, asking).await??;
+        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
         // RFC 6749 §5.2.
         match (answer["id_token"].as_str(), answer["error"].as_str()) {
             (Some(token), None) => Ok(token.to_owned()),
@@ -94,8 +102,47 @@ impl Oidc {
     }
 }
 
+/// Runs `work` in a task of its own, so that a client cannot free its turn early by cancelling the request.
+async fn in_turn<T: Send + 'static>(
+    turns: &'static Semaphore,
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Status> {
+    let Ok(Ok(turn)) = timeout(FETCH_WAIT, turns.acquire()).await else {
+        return Err(response::too_many_requests());
+    };
+    let running = tokio::spawn(async move {
+        let done = work.await;
+        drop(turn);
+        done
+    });
+    running.await.map_err(failed)
+}
+
 fn failed(why: impl std::fmt::Display) -> Status {
     Status::unavailable(format!(
         "cannot sign in with the OpenID Connect provider: {why}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::ready, pin::pin};
+
+    use futures::FutureExt;
+    use tokio::sync::{Semaphore, oneshot};
+
+    use super::in_turn;
+
+    #[tokio::test]
+    async fn cancelled_sign_in_keeps_its_turn_until_the_provider_answers() {
+        static TURNS: Semaphore = Semaphore::const_new(1);
+        let (answer, answered) = oneshot::channel::<()>();
+        assert!(in_turn(&TURNS, answered).now_or_never().is_none());
+        assert_eq!(TURNS.available_permits(), 0);
+
+        let mut next = pin!(in_turn(&TURNS, ready(7)));
+        assert!(next.as_mut().now_or_never().is_none());
+        answer.send(()).unwrap();
+        assert_eq!(next.await.ok(), Some(7));
+    }
 }
