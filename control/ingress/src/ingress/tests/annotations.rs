@@ -115,7 +115,7 @@ fn other_origins_are_allowed() {
         ("cors-allow-methods", "GET, PUT", "methods: ['GET', 'PUT']"),
         ("cors-allow-headers", "x-a, x-b", " headers: ['x-a', 'x-b']"),
         ("cors-expose-headers", "x-a", "exposed_headers: ['x-a']"),
-        ("cors-allow-credentials", "false", "credentials: false"),
+        ("cors-allow-credentials", "false", " credentials: false"),
         ("cors-max-age", "600", "max_age_seconds: 600"),
     ]);
 }
