@@ -221,6 +221,14 @@ const NEEDS_OF_BENCH_PROXY: [Need; 3] = [
     },
 ];
 
+/// What only the comparison with nginx needs, beside the peers of `bench proxy`.
+const NEED_OF_PEERS: Need = Need {
+    name: "nginx's modules",
+    purpose: "directives that ingress-nginx uses, in target/tools/bin/nginx-modules",
+    find: proxies::find_modules,
+    install: proxies::install_modules,
+};
+
 /// The tools that only the long tests of backups need.
 const NEEDS_OF_BACKUPS: [Need; 3] = [
     Need {
@@ -490,6 +498,15 @@ pub(crate) fn ensure_proxies(
         progress,
         false,
     )
+}
+
+/// Finds or installs nginx and Traefik, and reports only what changed.
+///
+/// # Errors
+/// One could not be installed; the error says what to do.
+pub(crate) fn ensure_peers(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    ensure_proxies(workspace, progress, |name| name != "haproxy")?;
+    provide(&[NEED_OF_PEERS], workspace, progress, false)
 }
 
 /// Finds or installs the servers for the tests of backups, and reports only what changed.

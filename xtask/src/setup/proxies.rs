@@ -1,6 +1,9 @@
-//! The peers of `bench proxy`. Debian's are only unpacked, because installing them would start services.
+//! The peers of `bench proxy` and of `tests/ingress`. Debian's are only unpacked, because installing them would start
+//! services.
 
-use anyhow::{Result, ensure};
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
 use testbed::Workspace;
 
 use super::{conda::Program, packages, tools::version_of};
@@ -8,6 +11,9 @@ use crate::cargo::probe;
 
 /// The libraries that nginx and HAProxy need beyond those of a minimal Debian.
 const LIBRARIES: &[&str] = &["libssl3", "liblua5.3-0", "libopentracing-c-wrapper0"];
+
+/// The ends of their packages' names.
+const MODULES: [&str; 3] = ["headers-more-filter", "ndk", "set-misc"];
 
 const TRAEFIK: Program = Program {
     name: "traefik",
@@ -26,6 +32,23 @@ pub(super) fn find_debians(workspace: &Workspace, name: &str) -> Option<String> 
 /// Debian's packages are out of reach.
 pub(super) fn install_debians(workspace: &Workspace, name: &str) -> Result<()> {
     packages::unpack_daemon(workspace, name, LIBRARIES)
+}
+
+pub(super) fn find_modules(workspace: &Workspace) -> Option<String> {
+    let is_there = workspace.tools().join("nginx-modules").is_dir();
+    is_there.then(|| "Debian's".to_owned())
+}
+
+/// # Errors
+/// Debian's packages are out of reach.
+pub(super) fn install_modules(workspace: &Workspace) -> Result<()> {
+    let root = super::fresh_folder(workspace, "nginx-modules")?;
+    for name in MODULES {
+        packages::unpack(workspace, &format!("libnginx-mod-http-{name}"), &root)?;
+    }
+    let folder = workspace.tools().join("nginx-modules");
+    fs::rename(root.join("usr/lib/nginx/modules"), &folder)
+        .with_context(|| format!("place {}", folder.display()))
 }
 
 pub(super) fn find_traefik(workspace: &Workspace) -> Option<String> {

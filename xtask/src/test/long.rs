@@ -96,6 +96,10 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
                  | (package(fairlead-proxy) & test(/^sign_in::/))",
             )
         }
+        Part::Peers => {
+            setup::ensure_peers(workspace, progress)?;
+            at_full_size("package(ingress-tests)")
+        }
         Part::Combinations => at_full_size(COMBINATIONS),
         Part::Layouts => at_full_size("package(cluster-tests) & test(/^layouts::/)"),
         Part::Takeovers => at_full_size(TAKEOVERS),

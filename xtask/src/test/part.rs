@@ -13,6 +13,8 @@ pub(super) enum Part {
     Rollouts,
     /// 100,000 requests through an Ingress, while its routes, certificate, proxies and pods change.
     Ingress,
+    /// The same requests through our proxy, nginx and Traefik.
+    Peers,
     /// 100,000 requests through FRR and through BIRD, while nodes are upgraded, drained and added.
     Bgp,
     /// Every path between pods of four VPCs, kept connections and sleeping Services through failures, and the example shop.
@@ -90,6 +92,9 @@ impl Part {
             Self::Ingress => {
                 "control/ingress control/publisher/src/proxies* lib/proto/proxy lib/routing lib/supervisor \
              node-agent/proxy proxy tests/cluster/src/bin/ingress-load tests/cluster/tests/ingress_load.rs"
+            }
+            Self::Peers => {
+                "api/src/ingress* control/ingress docs/proxy-differences.md lib/routing proxy tests/ingress"
             }
             Self::Bgp => {
                 "control/publisher/src/bgp* lib/proto/bgp lib/supervisor node-agent/bgp node-agent/src/bgp* \
