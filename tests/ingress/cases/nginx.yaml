@@ -274,11 +274,13 @@
     - {paths: [Exact /b trio], annotations: {proxy-next-upstream: http_503 non_idempotent}}
     - {paths: [Exact /c trio]}
     - {paths: [Exact /d trio], annotations: {proxy-read-timeout: "1", proxy-next-upstream-tries: "2"}}
+    - {paths: [Exact /e trio], annotations: {proxy-read-timeout: "1"}}
   nginx: |
     location = /a { include path.conf; proxy_pass http://trio; proxy_next_upstream error timeout http_503; proxy_next_upstream_tries 2; }
     location = /b { include path.conf; proxy_pass http://trio; proxy_next_upstream http_503 non_idempotent; }
     location = /c { include path.conf; proxy_pass http://trio; }
     location = /d { include path.conf; proxy_pass http://trio; proxy_read_timeout 1s; proxy_next_upstream_tries 2; }
+    location = /e { include path.conf; proxy_pass http://trio; proxy_read_timeout 1s; }
   requests: |
     503 GET /a | Trio-Status: 503
     503 PUT /a | Trio-Status: 503 | body 10
@@ -287,7 +289,8 @@
     503 GET /b | Trio-Status: 503
     503 GET /c | Trio-Status: 503
     post: 503 POST /b | Trio-Status: 503 | body 10
-    timeout: 504 GET /d | Trio-Status: never
+    504 GET /d | Trio-Status: never
+    timeout: 504 GET /e | Trio-Status: never
 
 - name: pod-redirects
   ingresses:
@@ -413,6 +416,7 @@
     200 GET / | Login-Status: 204 | Login-Header: Set-Cookie: a=1
     500 GET / | Login-Status: 302 | Login-Header: Location: /in
     500 GET / | Login-Status: 404
+    underscore: 200 GET / | X_User: root
     refused: 401 GET / | Login-Status: 401 | Login-Header: WWW-Authenticate: Bearer
     refused: 403 GET / | Login-Status: 403
     error: 404 GET / | Web-Status: 404 | Login-Header: Set-Cookie: a=1

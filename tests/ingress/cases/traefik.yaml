@@ -122,6 +122,7 @@
     403 GET / | Login-Status: 403
     404 GET / | Login-Status: 404
     302 GET / | Login-Status: 302 | Login-Header: Location: https://login.test/in | Login-Header: Set-Cookie: a=1
+    underscore: 200 GET / | X_User: root
     relative: 302 GET / | Login-Status: 302 | Login-Header: Location: /in
     cookie: 200 GET / | Login-Header: Set-Cookie: a=1
 

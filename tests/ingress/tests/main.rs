@@ -16,7 +16,9 @@ mod server;
 mod traefik;
 mod world;
 
-use std::{fs, path::PathBuf};
+use std::{env, fs, path::PathBuf};
+
+use testbed::Workspace;
 
 use self::{case::Case, known::Known, server::Server, world::World};
 
@@ -24,6 +26,13 @@ use self::{case::Case, known::Known, server::Server, world::World};
 fn read(path: &str) -> String {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     fs::read_to_string(root.join(path)).expect(path)
+}
+
+/// A file among the project's tools, or else on the `PATH`.
+fn tool(name: &str) -> PathBuf {
+    let folders = Workspace::locate().unwrap().search_path().unwrap();
+    let mut paths = env::split_paths(&folders).map(|folder| folder.join(name));
+    paths.find(|path| path.exists()).expect(name)
 }
 
 #[tokio::test]

@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use testbed::Workspace;
 use tokio::process::Command;
 
 use crate::{
@@ -18,8 +17,8 @@ pub(crate) fn start(world: &World) -> Server {
         let file = file.unwrap();
         fs::copy(file.path(), folder.path().join(file.file_name())).unwrap();
     }
-    let tools = Workspace::locate().unwrap().tools();
-    std::os::unix::fs::symlink(tools.join("nginx-modules"), folder.path().join("modules")).unwrap();
+    std::os::unix::fs::symlink(crate::tool("nginx-modules"), folder.path().join("modules"))
+        .unwrap();
     for (name, leaf) in [("server.pem", &world.server), ("client.pem", &world.client)] {
         write(name, &format!("{}\n{}", leaf.certificate_pem, leaf.key_pem));
     }
@@ -44,7 +43,7 @@ pub(crate) fn start(world: &World) -> Server {
         ));
     }
     write("cases.conf", &blocks.join("\n"));
-    let mut command = Command::new(tools.join("nginx"));
+    let mut command = Command::new(crate::tool("nginx"));
     command
         .arg("-p")
         .arg(folder.path())

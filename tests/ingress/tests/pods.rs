@@ -77,7 +77,7 @@ impl Pods {
 
     /// The requests since the last call. Each is here before its answer is sent.
     pub(crate) fn take(&self) -> Vec<Arrival> {
-        std::mem::take(&mut self.log.lock().unwrap())
+        std::mem::take(&mut *self.log.lock().unwrap())
     }
 }
 

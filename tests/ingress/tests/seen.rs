@@ -65,12 +65,7 @@ impl Seen {
         let aspects = BTreeSet::from_iter(self.aspects.keys().chain(ours.aspects.keys()));
         let different = aspects.into_iter().filter_map(|aspect| {
             let (there, here) = (self.aspects.get(aspect), ours.aspects.get(aspect));
-            (there != here).then(|| {
-                (
-                    aspect.clone(),
-                    format!("{there:.200?} there, {here:.200?} here"),
-                )
-            })
+            (there != here).then(|| (aspect.clone(), format!("{there:?} there, {here:?} here")))
         });
         different.collect()
     }

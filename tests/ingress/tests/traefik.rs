@@ -1,7 +1,6 @@
 //! Runs Traefik with its own providers for Kubernetes, before a stand-in for the API.
 
 use serde_json::{Value, json};
-use testbed::Workspace;
 use testkit::{Listener, STALL};
 use tokio::process::Command;
 
@@ -24,7 +23,7 @@ const FLAGS: [&str; 6] = [
 pub(crate) fn start(api: &str) -> Server {
     let address = server::address(1);
     let providers = ["kubernetesIngress", "kubernetesCRD"];
-    let mut command = Command::new(Workspace::locate().unwrap().tools().join("traefik"));
+    let mut command = Command::new(crate::tool("traefik"));
     command
         // It must find no other cluster, and no proxy.
         .env_clear()
