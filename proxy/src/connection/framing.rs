@@ -5,6 +5,8 @@
 
 /// The kept start of a line has this length. A longer `Content-Length` or `Transfer-Encoding` is refused.
 const LINE_BYTES_KEPT: usize = 48;
+/// hyper refuses these in a query. Scripts send them, as in `?query=up{job="a"}>0`, and other proxies pass them.
+const UNESCAPED: [u8; 3] = *b"\"<>";
 
 pub(super) struct Framing {
     part: Part,
@@ -13,6 +15,8 @@ pub(super) struct Framing {
     line_length: usize,
     /// Whether the current line ends with a carriage return so far.
     is_after_return: bool,
+    /// Whether the current line is a request's first, and has had a `?`.
+    is_in_query: bool,
     /// The complete heads so far.
     heads: u64,
 }
@@ -47,6 +51,7 @@ impl Framing {
             line: [0; LINE_BYTES_KEPT],
             line_length: 0,
             is_after_return: false,
+            is_in_query: false,
             heads: 0,
         }
     }
@@ -65,7 +70,17 @@ impl Framing {
     }
 
     /// Takes the connection's next bytes. It must not be called after a refusal.
-    pub(super) fn scan(&mut self, bytes: &[u8]) -> Result<(), Refused> {
+    fn scan(&mut self, bytes: &[u8]) -> Result<(), Refused> {
+        self.advance(bytes, false).map(drop)
+    }
+
+    /// As [`scan`](Self::scan), but stops before a character of a query that needs [`escape_line`]. Returns how many bytes
+    /// it has taken.
+    pub(super) fn scan_escaped(&mut self, bytes: &[u8]) -> Result<usize, Refused> {
+        self.advance(bytes, true)
+    }
+
+    fn advance(&mut self, bytes: &[u8], needs_escapes: bool) -> Result<usize, Refused> {
         let mut at = 0;
         while let rest @ [_, ..] = &bytes[at..] {
             if let Part::Body(left) | Part::Chunk(left) = &mut self.part {
@@ -79,16 +94,35 @@ impl Framing {
                 };
                 continue;
             }
-            let Some(end) = memchr::memchr(b'\n', rest) else {
+            let end = memchr::memchr(b'\n', rest);
+            if needs_escapes
+                && self.part == Part::RequestLine
+                && let Some(count) = self.find_unescaped(&rest[..end.unwrap_or(rest.len())])
+            {
+                self.extend_line(&rest[..count]);
+                return Ok(at + count);
+            }
+            let Some(end) = end else {
                 self.extend_line(rest);
                 break;
             };
             self.extend_line(&rest[..end]);
             self.part = self.after_line().ok_or(Refused(at + end))?;
-            (self.line_length, self.is_after_return) = (0, false);
+            (self.line_length, self.is_after_return, self.is_in_query) = (0, false, false);
             at += end + 1;
         }
-        Ok(())
+        Ok(bytes.len())
+    }
+
+    /// `piece` continues a request's first line.
+    fn find_unescaped(&mut self, piece: &[u8]) -> Option<usize> {
+        let start = match self.is_in_query {
+            true => 0,
+            false => memchr::memchr(b'?', piece)?,
+        };
+        self.is_in_query = true;
+        let [first, second, third] = UNESCAPED;
+        Some(start + memchr::memchr3(first, second, third, &piece[start..])?)
     }
 
     fn extend_line(&mut self, bytes: &[u8]) {
@@ -146,6 +180,21 @@ impl Framing {
             (Part::ChunkEnd | Part::Body(_) | Part::Chunk(_), _) => return None,
         })
     }
+}
+
+/// `bytes`, in whose first line the characters that hyper refuses in a query are escaped.
+pub(super) fn escape_line(bytes: &[u8]) -> Vec<u8> {
+    let (line, rest) = bytes.split_at(memchr::memchr(b'\n', bytes).unwrap_or(bytes.len()));
+    let digit = |value: u8| b"0123456789ABCDEF"[usize::from(value)];
+    let mut escaped = Vec::with_capacity(bytes.len());
+    for &byte in line {
+        match UNESCAPED.contains(&byte) {
+            true => escaped.extend([b'%', digit(byte >> 4), digit(byte & 15)]),
+            false => escaped.push(byte),
+        }
+    }
+    escaped.extend_from_slice(rest);
+    escaped
 }
 
 /// The requests whose heads are complete in `pieces`, and whether the last piece ends between two requests.
@@ -263,6 +312,24 @@ mod tests {
             format!("{CHUNKED}0\r\nSum: 1"),
         ] {
             assert_eq!(scan(&format!("{start}\nrest")), Err("\nrest"), "{start:?}");
+        }
+    }
+
+    #[test]
+    fn only_queries_are_escaped_however_the_bytes_arrive() {
+        let sent = "POST /\"?a=\"<b>\" HTTP/1.1\r\nA: ?<\r\nContent-Length: 2\r\n\r\n?>".repeat(2);
+        for size in 1..=sent.len() {
+            let (mut framing, mut passed) = (Framing::new(), Vec::new());
+            let mut unread = sent.clone().into_bytes();
+            while !unread.is_empty() {
+                let read = Vec::from_iter(unread.drain(..size.min(unread.len())));
+                let (taken, rest) = read.split_at(framing.scan_escaped(&read).unwrap());
+                passed.extend_from_slice(taken);
+                unread = [escape_line(rest), unread].concat();
+            }
+            let expected = sent.replace("\"<b>\"", "%22%3Cb%3E%22");
+            assert_eq!(String::from_utf8(passed).unwrap(), expected, "{size}");
+            assert_eq!(framing.heads(), 2);
         }
     }
 }

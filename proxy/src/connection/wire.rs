@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    framing::{Framing, Refused},
+    framing::{Framing, Refused, escape_line},
     session::Session,
 };
 use crate::stream::Stream;
@@ -34,6 +34,8 @@ pub(super) struct Wire {
     framing: Option<Framing>,
     /// After a refusal, the bytes that hyper has yet to get before an error.
     refusal: Option<&'static [u8]>,
+    /// The number of the last request whose query was escaped, counted from 1.
+    last_escaped: u64,
     unwatched: Option<Pin<Box<Sleep>>>,
 }
 
@@ -44,13 +46,14 @@ impl Wire {
             session: Rc::clone(session),
             framing,
             refusal: None,
+            last_escaped: 0,
             unwatched: None,
         }
     }
 
-    /// Whether hyper has got the client's bytes unchanged.
+    /// Whether the client's bytes after the current request are unchanged.
     pub(super) fn is_intact(&self) -> bool {
-        self.refusal.is_none()
+        self.refusal.is_none() && self.last_escaped <= self.session.requests_begun.get()
     }
 
     /// [`Stream::seal`], which counts as progress.
@@ -108,7 +111,7 @@ impl AsyncRead for Wire {
                 return Poll::Ready(Ok(()));
             };
             let earlier_heads = framing.heads();
-            let scanned = framing.scan(&buf.filled()[start..]);
+            let scanned = framing.scan_escaped(&buf.filled()[start..]);
             let session = &this.session;
             if framing.heads() != earlier_heads {
                 session.note_head(false);
@@ -120,8 +123,20 @@ impl AsyncRead for Wire {
             if awaits_more && session.requests_begun.get() == 0 {
                 this.stream.socket().acknowledge();
             }
-            let Err(Refused(at)) = scanned else {
-                return Poll::Ready(Ok(()));
+            let at = match scanned {
+                Ok(count) if start + count == buf.filled().len() => return Poll::Ready(Ok(())),
+                Ok(count) => {
+                    let rest = escape_line(&buf.filled()[start + count..]);
+                    this.stream.put_back(rest.into());
+                    this.last_escaped = framing.heads() + 1;
+                    buf.set_filled(start + count);
+                    // An empty read would be the stream's end. The next one begins with `%`, so it takes bytes.
+                    return match count {
+                        0 => Pin::new(this).poll_read(cx, buf),
+                        _ => Poll::Ready(Ok(())),
+                    };
+                }
+                Err(Refused(at)) => at,
             };
             buf.set_filled(start + at);
             let is_in_body = !(framing.is_in_head() || framing.is_between_requests());

@@ -231,3 +231,18 @@ async fn requests_with_one_key_reach_one_pod() {
     }
     assert_eq!(used.len(), 2);
 }
+
+#[tokio::test]
+async fn quotes_in_queries_arrive_escaped() {
+    let (_pod, proxy) = serving(route("web")).await;
+    let answers = proxy
+        .exchange(
+            "GET /?a=\"b\" HTTP/1.1\r\nHost: a\r\n\r\n\
+             GET /?<c> HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n",
+        )
+        .await;
+    let targets = answers
+        .lines()
+        .filter_map(|line| line.strip_prefix("target: "));
+    assert_eq!(Vec::from_iter(targets), ["/?a=%22b%22", "/?%3Cc%3E"]);
+}
