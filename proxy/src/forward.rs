@@ -51,15 +51,19 @@ pub(crate) struct Outcome {
 
 impl<'a> Forward<'a> {
     /// Turns to the upstream `spare` if its own has no endpoints, and prefers the endpoint for `hash`.
-    pub(crate) fn steer(&mut self, client: &Client, spare: Option<&'a str>, hash: Option<u64>) {
-        if let Some(spare) = spare
-            && self.find(client).is_some_and(|own| own.is_empty())
-        {
-            self.upstream = spare;
-        }
+    /// Returns whether the request goes to `spare`.
+    pub(crate) fn steer(
+        &mut self,
+        client: &Client,
+        spare: Option<&'a str>,
+        hash: Option<u64>,
+    ) -> bool {
+        let spare = spare.filter(|_| self.find(client).is_some_and(|own| own.is_empty()));
+        self.upstream = spare.unwrap_or(self.upstream);
         if let Some(hash) = hash {
             self.preferred = self.find(client).and_then(|own| own.token_for(hash));
         }
+        spare.is_some()
     }
 
     fn find(&self, client: &Client) -> Option<Arc<Upstream>> {

@@ -190,7 +190,9 @@ impl<'a> Exchange<'a> {
         };
         if let Some(filters) = filters {
             let hash = hash.filter(|_| route.affinity.is_none());
-            forward.steer(self.connection, filters.spare_upstream.as_deref(), hash);
+            if forward.steer(self.connection, filters.spare_upstream.as_deref(), hash) {
+                name_outage(&mut head.headers);
+            }
         }
         Ok(forward)
     }
@@ -436,6 +438,14 @@ fn redirect(
     match filters.redirection(found.matched(), client, request)? {
         Some((status, url)) => Err(OwnAnswer::redirect(status, url)),
         None => Ok(()),
+    }
+}
+
+/// A server of error pages answers 404 to a request without `X-Code`.
+fn name_outage(headers: &mut HeaderMap) {
+    headers.insert("x-code", HeaderValue::from_static("503"));
+    if let Some(formats) = headers.get(header::ACCEPT).cloned() {
+        headers.insert("x-format", formats);
     }
 }
 

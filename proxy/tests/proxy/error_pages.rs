@@ -71,6 +71,7 @@ async fn spare_upstream_serves_only_while_there_is_no_endpoint() {
         [answer.header("pod"), answer.header("target")],
         ["spare", "/a"]
     );
+    assert_eq!(answer.header("got-x-code"), "503");
     proxy.put([item("web", upstream(&[&web]))]).await;
     assert_eq!(proxy.get("/a").await.header("pod"), "web");
 }
