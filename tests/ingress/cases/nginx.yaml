@@ -120,7 +120,7 @@
       rewrite ^/v1/(.*)$ /v2/$1 break;
     }
   requests: |
-    200 GET /a?b | X-Secret: a | X-Uri: forged
+    200 GET /a?b | X-Secret: a | X_Secret: a | X-Uri: forged
     200 GET / | Web-Header: X-Set: a | Web-Header: X-Cleared: a | Web-Header: X-Hidden: a | Web-Header: X-Added: b
     200 GET /v1/a?b
     301 GET /old/a?b
@@ -186,14 +186,14 @@
     302 GET / | Host: app-root.shop.test:8080
     200 GET /a
 
-- name: www
+- name: twin
   ingresses: [{annotations: {from-to-www-redirect: "true"}}]
   nginx_http: |
-    server { server_name www.www.shop.test; include listen.conf; return 308 $scheme://www.shop.test:$pass_port$without_last_slash; }
+    server { server_name www.twin.shop.test; include listen.conf; return 308 $scheme://twin.shop.test:$pass_port$without_last_slash; }
   nginx: location / { include web.conf; }
   requests: |
     200 GET /a
-    twin: 308 GET /a?b | Host: www.www.shop.test
+    www: 308 GET /a?b | Host: www.twin.shop.test
 
 - name: redirects
   ingresses:
@@ -286,9 +286,9 @@
     503 PUT /a | Trio-Status: 503 | body 10
     503 POST /a | Trio-Status: 503 | body 10
     500 GET /a | Trio-Status: 500
-    503 GET /b | Trio-Status: 503
+    unsafe: 503 GET /b | Trio-Status: 503
     503 GET /c | Trio-Status: 503
-    post: 503 POST /b | Trio-Status: 503 | body 10
+    unsafe: 503 POST /b | Trio-Status: 503 | body 10
     504 GET /d | Trio-Status: never
     timeout: 504 GET /e | Trio-Status: never
 
@@ -473,7 +473,7 @@
   nginx: location / { include web.conf; set $cors 1; set $cors_origin *; include cors.conf; }
   requests: |
     200 GET / | Origin: https://a.test
-    204 OPTIONS / | Origin: https://a.test | Access-Control-Request-Method: PUT
+    preflight: 204 OPTIONS / | Origin: https://a.test | Access-Control-Request-Method: PUT
     no-origin: 200 GET /
     options: 204 OPTIONS /
 

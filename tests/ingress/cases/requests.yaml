@@ -46,6 +46,7 @@
     200 GET /?a=é
     quotes: 200 GET /?a="b"
     angles: 200 GET /?a=<b>
+    upgrade: 101 GET /?a="b" | Connection: Upgrade | Upgrade: websocket | Web-Status: 101 | Web-Header: Upgrade: websocket
     semicolon: 200 GET /?a=1;b=2
 
 - name: path-types
@@ -152,7 +153,7 @@
     200 GET / | Web-Chunks: 20000
     200 GET / | Web-Chunks: 20000 | http1.0
     200 GET / | Web-Body: 5000 | Web-Header: Content-Type: text/html | Accept-Encoding: gzip
-    101 GET / | Connection: Upgrade | Upgrade: websocket | Web-Status: 101 | Web-Header: Upgrade: websocket
+    upgrade: 101 GET / | Connection: Upgrade | Upgrade: websocket | Web-Status: 101 | Web-Header: Upgrade: websocket
     502 GET /dead
     503 GET /empty
     server: 200 GET / | Web-Header: Server: gunicorn

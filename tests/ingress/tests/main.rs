@@ -16,7 +16,11 @@ mod server;
 mod traefik;
 mod world;
 
-use std::{env, fs, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    path::PathBuf,
+};
 
 use testbed::Workspace;
 
@@ -55,6 +59,7 @@ async fn compare(world: &World, peer: &Server) {
     peer.wait_until_ready(world).await;
     let mut known = Known::of(world.peer);
     let (mut faults, mut count) = (Vec::new(), 0);
+    let mut unlisted = BTreeMap::<String, BTreeSet<String>>::new();
     for case in &world.cases {
         let (theirs, own) = (peer.run(world, case).await, ours.run(world, case).await);
         for ((request, theirs), own) in case.requests().iter().zip(theirs).zip(own) {
@@ -69,13 +74,17 @@ async fn compare(world: &World, peer: &Server) {
             }
             for (aspect, values) in theirs.differences(&own) {
                 if !known.explains(name, &aspect) {
-                    faults.push(format!(
-                        "`{name}: {aspect}` is not listed: {values}: {line}"
-                    ));
+                    let names = unlisted.entry(format!("{aspect}: {values}")).or_default();
+                    names.insert(name.clone());
                 }
             }
         }
     }
+    faults.extend(
+        unlisted
+            .iter()
+            .map(|(what, names)| format!("not listed: {names:?}: {what}")),
+    );
     faults.extend(
         known
             .unseen()

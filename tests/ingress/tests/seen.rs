@@ -50,24 +50,23 @@ impl Seen {
         seen
     }
 
-    /// Each aspect that differs, with both values. Another status or other pods stand for all that follows from them.
+    /// Each aspect that differs, with both values. Another class of status or other pods stand for all that follows from them.
     pub(crate) fn differences(&self, ours: &Self) -> Vec<(String, String)> {
         let both = format!(
             "{} {:?} there, {} {:?} here",
             self.status, self.pods, ours.status, ours.pods
         );
-        if self.status != ours.status {
-            return vec![(format!("status {}", ours.status), both)];
-        }
-        if self.pods != ours.pods {
-            return vec![("pods".to_owned(), both)];
+        let status =
+            (self.status != ours.status).then(|| (format!("status {}", ours.status), both.clone()));
+        if self.status / 100 != ours.status / 100 || self.pods != ours.pods {
+            return vec![status.unwrap_or(("pods".to_owned(), both))];
         }
         let aspects = BTreeSet::from_iter(self.aspects.keys().chain(ours.aspects.keys()));
         let different = aspects.into_iter().filter_map(|aspect| {
             let (there, here) = (self.aspects.get(aspect), ours.aspects.get(aspect));
             (there != here).then(|| (aspect.clone(), format!("{there:?} there, {here:?} here")))
         });
-        different.collect()
+        status.into_iter().chain(different).collect()
     }
 
     fn add(&mut self, who: &str, message: &Message) {
@@ -76,6 +75,13 @@ impl Seen {
             let mut value = message.all(&name).join("\n");
             if name == "x-request-id" && value.len() == 32 {
                 "(random)".clone_into(&mut value);
+            }
+            if name.starts_with("access-control-") {
+                value = value.replace(", ", ",");
+            }
+            // Traefik has the address for want of a DNS.
+            if name == "host" && value.starts_with("127.0.0.1:") {
+                value = format!("{who}.shop.svc");
             }
             if name == MIXED_CASE {
                 self.aspects
