@@ -34,10 +34,13 @@ export function qualifiedName(resource: string): string {
   return group ? `${plural}.${group}` : plural;
 }
 
+/** Quotes, and the backslashes that fish would read as an escape even between quotes. */
+const UNQUOTABLE = /'|\\(?=['\\\p{Cc}]|$)/gu;
+
 /** A command line that is safe to paste into a shell. */
 export function commandLine(...words: string[]): string {
   const quoted = (word: string) =>
-    /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+    /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replace(UNQUOTABLE, "'\\$&'")}'`;
   // A terminal may obey a control character even between quotes.
   const escaped = (control: string) =>
     `'$'\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}''`;

@@ -1,7 +1,7 @@
 // The address as reactive state. Paths here leave out the prefix /console.
 
 import { withQuery, type Query } from './api';
-import { objectPath, type Target } from './routes';
+import { namespaceIn, objectPath, type Target } from './routes';
 
 const BASE = '/console';
 
@@ -79,7 +79,7 @@ export function guardEdits(hasEdits: () => boolean): void {
 
 class Scope {
   /** The chosen namespace, or '' for all. */
-  readonly namespace = $derived(router.query.ns ?? '');
+  readonly namespace = $derived(namespaceIn(router.query.ns));
   /** The same for a live list's source. */
   readonly namespaces = $derived(this.namespace ? [this.namespace] : []);
 }

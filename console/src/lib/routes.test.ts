@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { apiPath, kubectl } from './resource';
-import { ROUTES, match, objectPath } from './routes';
+import { ROUTES, match, namespaceIn, objectPath } from './routes';
 
 test('routes and pages correspond', () => {
   const files = Object.keys(import.meta.glob('../pages/*/*Page.svelte'));
@@ -31,6 +31,11 @@ test.each(['/nothing', '/nodes/%zz', '/nodes/a%2Fproxy', '/nodes/%2E%2E', '/node
   },
 );
 
+test('a link chooses a namespace only by a name', () => {
+  expect(namespaceIn('shop-2')).toBe('shop-2');
+  for (const text of [undefined, '..', 'a b', 'a\n', 'a\x7f']) expect(namespaceIn(text)).toBe('');
+});
+
 test('a subresource follows the name', () => {
   expect(apiPath('v1/pods/log', 'shop', 'web')).toBe('/api/v1/namespaces/shop/pods/web/log');
   expect(apiPath('apps/v1/deployments', '')).toBe('/apis/apps/v1/deployments');
@@ -39,4 +44,9 @@ test('a subresource follows the name', () => {
 test('a command quotes the words that a shell would read', () => {
   expect(kubectl(undefined, 'get', 'a\x1bb')).toBe(`kubectl get 'a'$'\\u001b''b'`);
   expect(kubectl('shop', 'get', "a'$(b)", '')).toBe(`kubectl -n shop get 'a'\\''$(b)' ''`);
+});
+
+test('no backslash in a command escapes a quote in fish', () => {
+  expect(kubectl(undefined, "a\\';b\\")).toBe(String.raw`kubectl 'a'\\''\'';b'\\''`);
+  expect(kubectl(undefined, 'a\\.b')).toBe(String.raw`kubectl 'a\.b'`);
 });

@@ -60,6 +60,11 @@ export function match(path: string): Match | undefined {
   return undefined;
 }
 
+/** The namespace in an address, or '' if it is no name. Pages put it into the API's paths and into commands. */
+export function namespaceIn(parameter = ''): string {
+  return /^[a-z0-9-]{1,63}$/.test(parameter) ? parameter : '';
+}
+
 export interface Target {
   resource: string;
   namespace?: string;
