@@ -19,8 +19,10 @@ use fairlead_api::{
     resource::Resource,
     state::State,
     status::Status,
+    tenancy::Standing,
 };
 use fairlead_registry::{Context, Decision, SnapshotState, step_aside};
+use fairlead_store::Key;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -53,6 +55,10 @@ pub(super) fn check_write(
             &decision.object,
             stored.and_then(|entry| decoded(&entry.value)),
         );
+        let namespace = context.subject.namespace.unwrap_or_default();
+        if Standing::of(&SnapshotState(context.snapshot), namespace) == Standing::Tenant {
+            return check_tenants_route(context, old.as_ref(), new);
+        }
         let is_other = old.as_ref().is_none_or(|old| old["spec"] != new["spec"]);
         step_aside(|| {
             (
@@ -86,10 +92,9 @@ pub(super) fn check_write(
         // An IngressRoute that is not served keeps no served Ingress from a host.
         let counts_routes = serves_routes || !is_served;
         let (rights, register) = step_aside(|| {
-            (
-                rights(&state),
-                register(&state, class, &hosts, counts_routes),
-            )
+            let rights = rights(&state);
+            let register = register(&state, &rights, class, &hosts, counts_routes);
+            (rights, register)
         });
         let policy = api.authorizer.policy()?;
         let may_write = |namespace: &str| {
@@ -136,6 +141,23 @@ pub(super) fn check_write(
     Ok(())
 }
 
+/// A tenant's IngressRoute is not served, and has none of the limits on its Ingresses. So one that is older than the
+/// tenant keeps its routes, its class and its claims. Its labels, owners and finalizers may change.
+fn check_tenants_route(
+    context: &Context<'_>,
+    old: Option<&Value>,
+    new: &Value,
+) -> Result<(), Status> {
+    let parts = ["/spec", "/metadata/annotations"];
+    if old.is_some_and(|old| parts.iter().all(|at| old.pointer(at) == new.pointer(at))) {
+        return Ok(());
+    }
+    let why = "a tenant can neither create an IngressRoute nor change its spec or its annotations; \
+               use an Ingress or an HTTPRoute instead";
+    let subject = context.subject;
+    Err(subject.resource.forbidden_because(subject.name, why))
+}
+
 fn rights(state: &dyn State) -> HostRights {
     let all = state.objects("", "namespaces", None);
     let named = all.filter(|stored| mentions(stored.value, &host_rights::KEYS));
@@ -145,7 +167,13 @@ fn rights(state: &dyn State) -> HostRights {
 
 /// The claims of a class's Ingresses: at least those that overlap with `hosts`. None counts as shared, so only its time
 /// gives a namespace a right.
-fn register(state: &dyn State, class: &str, hosts: &[&str], counts_routes: bool) -> Register {
+fn register(
+    state: &SnapshotState<'_>,
+    rights: &HostRights,
+    class: &str,
+    hosts: &[&str],
+    counts_routes: bool,
+) -> Register {
     // An alias may be in upper case, so that its Ingress has none of the other texts.
     let mut texts = vec!["server-alias".to_owned()];
     for host in hosts {
@@ -164,10 +192,16 @@ fn register(state: &dyn State, class: &str, hosts: &[&str], counts_routes: bool)
     let ingresses =
         ingresses.filter_map(|stored| serde_json::from_slice::<Ingress>(stored.value).ok());
     let groups = route::GROUPS.into_iter().filter(|_| counts_routes);
-    let routes = groups
-        .flat_map(|group| state.objects(group, route::PLURAL, None))
-        .filter(|stored| may_overlap(&stored.value.to_ascii_lowercase()))
-        .filter_map(|stored| decoded(stored.value))
+    // Nothing bounds the work of reading a tenant's IngressRoutes, and its grant protects its hosts anyway.
+    let is_tenants = |key: &Key| {
+        let namespace = key.as_str().rsplit('/').nth(1);
+        rights.is_tenant(namespace.unwrap_or_default())
+    };
+    let prefixes = groups.map(|group| Key::prefix(group, route::PLURAL, None));
+    let routes = prefixes
+        .flat_map(|prefix| state.0.range(&prefix, None))
+        .filter(|entry| !is_tenants(&entry.key) && may_overlap(&entry.value.to_ascii_lowercase()))
+        .filter_map(|entry| decoded(&entry.value))
         .map(|object| route::claimant(&object));
     let mut register = Register::default();
     for ingress in ingresses.chain(routes) {

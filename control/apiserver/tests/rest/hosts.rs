@@ -175,17 +175,56 @@ async fn administrator_who_creates_one_host_in_several_namespaces_at_once_shares
     assert_eq!(first_claims, 1);
 }
 
+fn routes(namespace: &str) -> String {
+    format!("/apis/traefik.io/v1alpha1/namespaces/{namespace}/ingressroutes")
+}
+
+fn route(name: &str, host: &str) -> Value {
+    let spec =
+        json!({"ingressClassName": "ours", "routes": [{"match": format!("Host(`{host}`)")}]});
+    json!({"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute", "metadata": {"name": name}, "spec": spec})
+}
+
+async fn serve_routes(admin: &Client) {
+    let profile = json!({"metadata": {"annotations": {"fairlead.io/profile": "traefik"}}});
+    let class = "/apis/networking.k8s.io/v1/ingressclasses/ours";
+    admin.patch(class, "merge", &profile).await.expect(200);
+}
+
+#[tokio::test]
+async fn tenant_gets_no_ingress_route_and_its_stored_one_claims_nothing() {
+    let server = cluster("strict").await;
+    let (admin, jane) = (server.admin(), server.client("jane", None));
+    serve_routes(&admin).await;
+    let (all, old) = (routes("bank"), route("old", "old.example"));
+    admin.post(&all, &old).await.expect(201);
+    create(&jane, "default", "web", "old.example")
+        .await
+        .expect(403);
+
+    let tenant = json!({"labels": {"fairlead.io/tenant": "true"}, "annotations": {"fairlead.io/hosts": "*"}});
+    mark(&admin, "bank", tenant).await;
+    let (path, says) = (format!("{all}/old"), "use an Ingress or an HTTPRoute");
+    let new = route("new", "new.example");
+    assert_refused(admin.post(&all, &new).await, 403, says);
+    for patch in [
+        json!({"spec": new["spec"]}),
+        json!({"metadata": {"annotations": {CLAIMS: "{}"}}}),
+    ] {
+        assert_refused(admin.patch(&path, "merge", &patch).await, 403, says);
+    }
+    let label = json!({"metadata": {"labels": {"a": "b"}}});
+    admin.patch(&path, "merge", &label).await.expect(200);
+    create(&jane, "default", "web", "old.example")
+        .await
+        .expect(201);
+    admin.delete(&path).await.expect(200);
+}
+
 #[tokio::test]
 async fn ingress_route_claims_hosts_once_its_class_has_the_profile() {
     let server = cluster("strict").await;
     let (admin, jane) = (server.admin(), server.client("jane", None));
-    let routes =
-        |namespace: &str| format!("/apis/traefik.io/v1alpha1/namespaces/{namespace}/ingressroutes");
-    let route = |name: &str, host: &str| {
-        let spec =
-            json!({"ingressClassName": "ours", "routes": [{"match": format!("Host(`{host}`)")}]});
-        json!({"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute", "metadata": {"name": name}, "spec": spec})
-    };
     admin
         .post(&routes("bank"), &route("pay", "Pay.example"))
         .await
@@ -198,9 +237,7 @@ async fn ingress_route_claims_hosts_once_its_class_has_the_profile() {
         .await
         .expect(201);
 
-    let profile = json!({"metadata": {"annotations": {"fairlead.io/profile": "traefik"}}});
-    let class = "/apis/networking.k8s.io/v1/ingressclasses/ours";
-    admin.patch(class, "merge", &profile).await.expect(200);
+    serve_routes(&admin).await;
     create(&jane, "default", "pay", "pay.example")
         .await
         .expect(403);
