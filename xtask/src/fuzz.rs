@@ -110,6 +110,7 @@ mod tests {
         ("api/machinery/src/decode", "protobuf"),
         ("api/machinery/src/selector.rs", "selector"),
         ("api/machinery/src/decode", "yaml"),
+        ("api/src/ingress/route/rule.rs", "annotations"),
         ("api/src/ingress/snippet/directive.rs", "annotations"),
         ("api/src/ingress/syntax.rs", "annotations"),
         ("control/apiserver/src/handlers/proxy/html.rs", "html"),

@@ -1,7 +1,10 @@
 //! The inputs that decide about a request: an Ingress's annotations, a path, and a password.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use fairlead_api::ingress::{Options, Path};
+use fairlead_api::ingress::{
+    Options, Path,
+    route::{self, Route},
+};
 use fairlead_routing::{Location, Login, Users};
 use http::{HeaderMap, HeaderValue, Uri, header::AUTHORIZATION};
 use serde_json::{Map, Value, json};
@@ -9,11 +12,16 @@ use serde_json::{Map, Value, json};
 use crate::{Outcome, Refusal, first_word};
 
 /// The input is an Ingress's path, and then a line `NAME VALUE` for each annotation, without ingress-nginx's prefix.
+/// If it begins with `match `, the rest is the match of an IngressRoute instead.
 ///
 /// # Errors
-/// An annotation or the path is not honoured.
+/// An annotation, the path or the match is not honoured.
 pub fn annotations(input: &[u8]) -> Outcome {
-    let mut lines = str::from_utf8(input).map_err(Refusal::new)?.split('\n');
+    let text = str::from_utf8(input).map_err(Refusal::new)?;
+    if let Some(rule) = text.strip_prefix("match ") {
+        return route_match(rule);
+    }
+    let mut lines = text.split('\n');
     let path = json!({"path": lines.next(), "pathType": "ImplementationSpecific", "backend": {}});
     let annotations = lines.filter_map(|line| {
         let (name, value) = line.split_once(' ')?;
@@ -29,6 +37,17 @@ pub fn annotations(input: &[u8]) -> Outcome {
     assert_eq!(options.guard_missing_in(&options), None);
     Path::of(&serde_json::from_value(path).unwrap(), &options).map_err(Refusal::new)?;
     (findings.first()).map_or(Ok(()), |finding| Err(Refusal::new(&finding.message)))
+}
+
+fn route_match(rule: &str) -> Outcome {
+    let object = json!({"metadata": {"name": "a"}, "spec": {"routes": [{"match": rule}]}});
+    let ingress = route::ingresses(route::GROUPS[0], &object, false).remove(0);
+    let read = Route::of(&ingress).unwrap();
+    let [served, claimed] =
+        [ingress, route::claimant(&object)].map(|one| one.spec.unwrap().rules.unwrap());
+    assert!(served.iter().all(|one| claimed.contains(one)));
+    read.problem
+        .map_or(Ok(()), |(_, why)| Err(Refusal::new(why)))
 }
 
 /// The input is a request's host, a space, and its target.
