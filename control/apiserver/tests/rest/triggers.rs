@@ -1,5 +1,7 @@
 //! Requests for a Trigger's run, and the rights of its writer.
 
+mod polls;
+
 use fairlead_trigger::hook::signature;
 use serde_json::{Value, json};
 
