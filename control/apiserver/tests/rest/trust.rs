@@ -2,6 +2,7 @@
 
 mod keys;
 mod pods_page;
+mod roles_page;
 mod table;
 mod walk;
 
