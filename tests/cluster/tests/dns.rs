@@ -471,7 +471,7 @@ fn check_without_control_plane(cluster: &mut Cluster, pod: &PodProcess, node: Ho
 }
 
 /// The processes in a node's network that answer for names.
-fn dns_processes(cluster: &Cluster, node: Host) -> Result<Vec<ProcessId>> {
+pub(crate) fn dns_processes(cluster: &Cluster, node: Host) -> Result<Vec<ProcessId>> {
     let socket = cluster.layout().run(node).join("dns.sock");
     let socket = socket.to_string_lossy().into_owned();
     let found: Vec<_> = Remains::of(cluster.layout())

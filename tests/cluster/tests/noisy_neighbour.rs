@@ -21,7 +21,8 @@ use testbed::cluster::{Cluster, Host, PodProcess, Spec};
 use testbed::traffic::MixedReport;
 use testbed::{Deadline, NetNsHandle, Progress, Registry};
 
-use crate::images;
+use crate::dns::dns_processes;
+use crate::{images, ingress};
 
 #[test]
 #[ignore = "stores 200 MB: cargo xtask test --long tenants"]
@@ -66,6 +67,12 @@ const DNS: &str = "10.96.0.10:53";
 const CONNECTIONS: usize = 600;
 /// The peak of the member, and that of the agent.
 const MEMORY_KIB_MAX: u64 = 2 << 20;
+/// The pages of a debug build's code, its stacks and its allocator's slack.
+const PROGRAM_MIB: u64 = 128;
+/// The proxies' budget is 192 MiB (docs/ingress.md), and a proxy holds two states during a change.
+const PROXY_KIB_MAX: u64 = (PROGRAM_MIB + 2 * 192) << 10;
+/// 10,000 cached replies of 2 KiB, and a message of 64 KiB for each of 512 questions and 512 connections (docs/dns.md).
+const DNS_KIB_MAX: u64 = (PROGRAM_MIB << 10) + 10_000 * 2 + (512 + 512) * 64;
 /// Each name is asked for once, so that no cache answers.
 static NAMES: AtomicU16 = AtomicU16::new(1);
 
@@ -150,6 +157,7 @@ fn unpacked_images(cluster: &mut Cluster) -> Result<()> {
     run(cluster, "hello", &small)?;
     let events = "-n noisy get events --field-selector involvedObject.name=pulled";
     cluster.wait_for_text(patience(), events, "more than 500 files")?;
+    check_others_go_on(cluster)?;
     for namespace in ["noisy", "hello"] {
         cluster
             .kubectl()?
@@ -240,7 +248,7 @@ fn kept_logs(cluster: &mut Cluster) -> Result<()> {
         Ok((!has_log("noisy_loud-1_")?).then_some(()))
     })?;
     ensure!(has_log("hello_gone_")?, "the oldest log has gone too");
-    Ok(())
+    check_others_go_on(cluster)
 }
 
 fn triggers(cluster: &mut Cluster) -> Result<()> {
@@ -257,6 +265,7 @@ fn triggers(cluster: &mut Cluster) -> Result<()> {
     let refusal = refusal.context("one more Trigger is accepted")?;
     check_contains(&refusal.to_string(), &["at most 200 Triggers"])?;
     create(cluster, "hello", &trigger(0))?;
+    check_others_go_on(cluster)?;
     cluster
         .kubectl()?
         .ok("-n noisy delete triggers --all --wait=false")?;
@@ -305,6 +314,10 @@ fn proxies(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_for(patience(), "the answer of the other Ingress", || {
         cluster.exec(Host::Client, "curl", &arguments).map(Some)
     })?;
+    ensure!(
+        !ingress::proxies(cluster).is_empty(),
+        "no proxy is found, so its memory is not checked"
+    );
     check_others_go_on(cluster)?;
     kubectl.ok("delete namespace routes --wait=false")?;
     Ok(())
@@ -362,18 +375,33 @@ fn check_others_go_on(cluster: &Cluster) -> Result<()> {
     }
     check_contains(&kubectl.ok("-n hello logs idle")?, &["awake"])?;
     check_lossless(&load.finish()?)?;
-    [Host::Control(1), NODE]
-        .into_iter()
-        .try_for_each(|host| check_memory(cluster, host))
+    check_memory(cluster)
 }
 
-fn check_memory(cluster: &Cluster, host: Host) -> Result<()> {
-    let pid = cluster.process(host).context("a program has ended")?.pid;
+fn check_memory(cluster: &Cluster) -> Result<()> {
+    for (name, host) in [("the member", Host::Control(1)), ("the agent", NODE)] {
+        let pid = cluster.process(host).context("a program has ended")?.pid;
+        check_peak(name, pid, MEMORY_KIB_MAX)?;
+    }
+    for process in dns_processes(cluster, NODE)? {
+        check_peak("the DNS", process.pid, DNS_KIB_MAX)?;
+    }
+    // A proxy runs only while the node has a listener.
+    for pid in ingress::proxies(cluster) {
+        check_peak("the proxy", pid, PROXY_KIB_MAX)?;
+    }
+    Ok(())
+}
+
+fn check_peak(name: &str, pid: i32, kib_max: u64) -> Result<()> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let peak = peak.and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok());
     let peak_kib = peak.context("a process has a peak of memory")?;
-    ensure!(peak_kib <= MEMORY_KIB_MAX, "{host:?} took {peak_kib} KiB");
+    ensure!(
+        peak_kib <= kib_max,
+        "{name} took {peak_kib} KiB, and may take {kib_max}"
+    );
     Ok(())
 }
 

@@ -53,6 +53,7 @@ pub(super) fn log_pipelines(cluster: &mut Cluster) -> Result<()> {
     run(cluster, "hello", &talks)?;
     let sent = "-n hello get logpipeline logs -o jsonpath={.status.sentLines}";
     cluster.wait_for_text(patience(), sent, "100")?;
+    check_others_go_on(cluster)?;
     for objects in ["logpipelines --all", "pods -l app=talks"] {
         kubectl.ok(&format!("delete {objects} --all-namespaces --wait=false"))?;
     }
