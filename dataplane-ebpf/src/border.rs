@@ -4,8 +4,9 @@
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::programs::TcContext;
 use fairlead_dataplane_common::{
-    Address, CONFIG_ENCRYPTION, CONFIG_TRANSLATED, DropReason, EndpointKey, FRONTEND_ANNOUNCED,
-    FRONTEND_TRANSLATED, FlowKey, ROUTE_NODE_HOST, VPC_MASQUERADE, is_alias_or_leg,
+    Address, CONFIG_ENCRYPTION, CONFIG_TRANSLATED, Config, DropReason, EndpointKey,
+    FRONTEND_ANNOUNCED, FRONTEND_TRANSLATED, FlowKey, ROUTE_NODE_HOST, VPC_MASQUERADE,
+    is_alias_or_leg,
 };
 
 use crate::frame::Frame;
@@ -133,14 +134,38 @@ fn try_check_source(ctx: &TcContext) -> Result<Next, DropReason> {
     let flow = &packet.flow;
     if lookup::address_flags(config, flow.destination) & FRONTEND_TRANSLATED != 0
         && let Err(reason) = wireguard::accept_marked(ctx, config)
-        && let Some(pod) = floating(flow.destination, 0)
-        && (config.is_own(&flow.source)
-            || is_alias_or_leg(&flow.source)
-            || lookup::route(pod.vpc, flow.source).is_some_and(|route| route.is_inside()))
+        && poses(config, flow)
     {
         return Err(reason);
     }
     Ok(Next::PASS)
+}
+
+/// Whether `flow` is for a floating address, and its source belongs to this node or to the pod's VPC.
+#[inline(always)]
+fn poses(config: &Config, flow: &FlowKey) -> bool {
+    let Some(pod) = floating(flow.destination, 0) else {
+        return false;
+    };
+    config.is_own(&flow.source)
+        || is_alias_or_leg(&flow.source)
+        || lookup::route(pod.vpc, flow.source).is_some_and(|route| route.is_inside())
+}
+
+/// Returns 1 if the saved flow, which is a service's reply, must not be masqueraded. Its client then has a floating
+/// address or a NAT gateway's on this node, and accepts no other source.
+///
+/// [`check_source`] trusts the packets that this node injects, so the source is checked here.
+#[inline(never)]
+#[unsafe(export_name = "border_keeps_source")]
+pub extern "C" fn keeps_source() -> u32 {
+    let (Ok(config), Ok(flow)) = (config::get(), scratch::current_flow()) else {
+        return 0;
+    };
+    u32::from(
+        lookup::address_flags(config, flow.destination) & FRONTEND_TRANSLATED != 0
+            && !poses(config, flow),
+    )
 }
 
 /// Takes a packet from the outside if it is for a floating address or a NAT gateway.

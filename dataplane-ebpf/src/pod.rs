@@ -65,7 +65,7 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
             leave_to_stack(ctx);
             return Ok(Next::PASS);
         }
-        Stage::LeaveVpc => leave_vpc(skb)?,
+        Stage::LeaveVpc => leave_vpc(skb, pod)?,
         Stage::SnatReply => snat::translate_reply(skb).unpack_skb()?,
         Stage::NodePortReply => node_port::send_reply(skb).unpack_skb()?,
         _ => next,
@@ -103,12 +103,16 @@ pub fn send_to_service(ctx: &TcContext, first: Next) -> Result<Next, Refusal> {
 
 /// Sends a packet out of the pod's VPC, with a source address that is valid there.
 #[inline(always)]
-fn leave_vpc(skb: *mut __sk_buff) -> Result<Next, DropReason> {
+fn leave_vpc(skb: *mut __sk_buff, pod: &PodEntry) -> Result<Next, DropReason> {
     match border::leave_vpc(skb).unpack_skb()? {
         next if next.is(Stage::ToHost) => return alias::translate(skb, true).unpack_skb(),
         next if next.is(Stage::SnatReply) => return snat::translate_reply(skb).unpack_skb(),
         next if next.is(Stage::Masquerade) => {
-            snat::masquerade(skb, scratch::current_flow()?.vpc, snat::BY_NODE).unpack()?;
+            let vpc = scratch::current_flow()?.vpc;
+            // Only a service's reply has a source that its pod may not use.
+            if vpc != 0 || may_send_saved_flow(pod) || border::keeps_source() == 0 {
+                snat::masquerade(skb, vpc, snat::BY_NODE).unpack()?;
+            }
         }
         next if next.is(Stage::ToUplink) => {}
         next => return Ok(next),

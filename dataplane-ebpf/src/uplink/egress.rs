@@ -47,7 +47,9 @@ pub fn send(ctx: &TcContext) -> Result<Next, DropReason> {
     }
     match route_egress(ctx.skb.skb).unpack_skb()? {
         next if next.is(Stage::ToUplink) => {
-            snat::masquerade(ctx.skb.skb, 0, snat::BY_NODE).unpack()?;
+            if is_forwarded(ctx.skb.skb) || is_from_vip() == 0 || border::keeps_source() == 0 {
+                snat::masquerade(ctx.skb.skb, 0, snat::BY_NODE).unpack()?;
+            }
             border::send_to_uplink(ctx.skb.skb).unpack_skb()
         }
         next if next.is(Stage::Masquerade) => {
@@ -113,6 +115,16 @@ fn try_route_egress(ctx: &TcContext, mut packet: Packet) -> Result<Next, DropRea
         return Ok(Stage::ToUplink.into());
     }
     Ok(Next::PASS)
+}
+
+/// Returns 1 if the saved flow's source is a VIP.
+#[inline(never)]
+#[unsafe(export_name = "uplink_is_from_vip")]
+extern "C" fn is_from_vip() -> u32 {
+    let (Ok(config), Ok(flow)) = (config::get(), scratch::current_flow()) else {
+        return 0;
+    };
+    u32::from(config.has(CONFIG_TRANSLATED) && lookup::is_vip(config, 0, flow.source))
 }
 
 /// Whether an outgoing packet was forwarded from an uplink.

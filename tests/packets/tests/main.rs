@@ -6,6 +6,7 @@ mod cookies;
 mod datagrams;
 mod decap;
 mod dr;
+mod floating;
 mod flow_table;
 mod fragments;
 mod guards;
