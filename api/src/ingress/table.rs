@@ -234,7 +234,7 @@ pub(super) const LACKING: &[Lacking] = &[
     Lacking {
         names: &[
             "affinity-mode=persistent",
-            "affinity-canary-behavior=legacy",
+            "affinity-canary-behavior=sticky",
             "session-cookie-change-on-failure=true",
             "session-cookie-conditional-samesite-none=false",
             "session-cookie-domain",
@@ -262,7 +262,7 @@ pub(super) const LACKING: &[Lacking] = &[
     },
     Lacking {
         names: &[
-            "auth-always-set-cookie=false",
+            "auth-always-set-cookie=true",
             "auth-request-redirect",
             "auth-signin-redirect-param=rd",
             "auth-tls-error-page",
@@ -277,7 +277,7 @@ pub(super) const LACKING: &[Lacking] = &[
             "proxy-cookie-path=off",
             "proxy-http-version=1.1",
             "proxy-next-upstream-timeout=0",
-            "relative-redirects=false",
+            "relative-redirects=true",
             "use-port-in-redirects=false",
         ],
         weight: Weight::Optional,
