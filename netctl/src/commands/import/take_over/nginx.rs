@@ -93,7 +93,25 @@ fn read_flags(controller: &Controller<'_>, draft: &mut Draft<'_>) {
     let subject = subject_of(controller.workload);
     for (flag, value) in &controller.flags {
         match (flag.as_str(), value.as_str()) {
-            (_, "" | "false") => {}
+            (_, "" | "false") | ("annotations-prefix", "nginx.ingress.kubernetes.io") => {}
+            ("annotations-prefix", _) => {
+                let why = "annotations with that prefix have no effect, not even those for access checks; rename them to nginx.ingress.kubernetes.io";
+                draft.lose_guard(&subject, flag, why);
+            }
+            ("disable-catch-all", _) => {
+                let why = "Ingresses with spec.defaultBackend are served";
+                draft.lose_guard(&subject, flag, why);
+            }
+            ("disable-svc-external-name", _) => {
+                let why = "an ExternalName Service can be a backend, if it stands for a Service or for one of spec.externalHosts of the ProxySettings";
+                draft.lose(&subject, flag, why);
+            }
+            ("ingress-class", name) if find(draft.all, "IngressClass", name).is_none() => {
+                let why = format!(
+                    "there is no IngressClass {name}, so an Ingress with that name in kubernetes.io/ingress.class is not served; give it spec.ingressClassName"
+                );
+                draft.lose(&subject, flag, &why);
+            }
             ("default-backend-service", service) => {
                 let why = draft.add_line(DEFAULTS, "default-backend", service).err();
                 let usual = "serves only error pages; for requests that match no rule, create an Ingress with spec.defaultBackend";

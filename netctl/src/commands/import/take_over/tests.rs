@@ -125,6 +125,28 @@ fn lost_guard_refuses_until_the_user_names_it() {
 }
 
 #[test]
+fn flag_that_changes_what_is_served_is_named() {
+    for (flag, value, refusals, warnings) in [
+        ("annotations-prefix", "nginx.ingress.kubernetes.io", 0, 0),
+        ("annotations-prefix", "edge.example", 1, 0),
+        ("disable-catch-all", "true", 1, 0),
+        ("disable-catch-all", "false", 0, 0),
+        ("disable-svc-external-name", "true", 0, 1),
+        ("ingress-class", "old", 0, 0),
+        ("ingress-class", "other", 0, 1),
+    ] {
+        let word = format!("--{flag}={value}");
+        let args = [NGINX[0], word.as_str()];
+        let all = cluster("k8s.io/ingress-nginx", &args, json!({}));
+        let imported = Plan::of(&all, "old", &[]).unwrap().imported;
+        let counts = [imported.opened.len(), imported.warnings.len()];
+        assert_eq!(counts, [refusals, warnings], "{word}");
+        let mut told = imported.opened.iter().chain(&imported.warnings);
+        assert!(told.all(|one| one.contains(flag)), "{word}");
+    }
+}
+
+#[test]
 fn traefiks_redirect_is_kept_and_its_default_middlewares_refuse() {
     let args = [
         "--providers.kubernetesingress",
