@@ -60,6 +60,9 @@ struct Options {
     /// Fairlead's proxy [default: fairlead-proxy beside this program].
     #[arg(long, value_name = "FILE")]
     fairlead: Option<PathBuf>,
+    /// Another build of Fairlead's proxy, which takes turns with the others.
+    #[arg(long, value_name = "FILE")]
+    earlier: Option<PathBuf>,
     /// The folder with nginx, haproxy and traefik [default: those on the PATH].
     #[arg(long, value_name = "FOLDER")]
     peers: Option<PathBuf>,
@@ -85,14 +88,16 @@ fn main() -> Result<()> {
 }
 
 async fn measure(options: &Options, cpus: Cpus) -> Result<()> {
-    let kinds = chosen(&options.proxy);
+    let mut kinds = chosen(&options.proxy);
     ensure!(
         options.workers == 1 || kinds == [Kind::Fairlead],
         "the peers have one worker: --workers needs --proxy fairlead"
     );
+    kinds.extend(options.earlier.as_ref().map(|_| Kind::Earlier));
     backend::start()?;
     let (fairlead, peers) = (options.fairlead.clone(), options.peers.clone());
-    let bench = Bench::new(cpus, options.workers.into(), fairlead, peers)?;
+    let earlier = options.earlier.clone();
+    let bench = Bench::new(cpus, options.workers.into(), fairlead, earlier, peers)?;
     let pace = Pace {
         time: Duration::from_millis(options.milliseconds),
         rounds: options.rounds,

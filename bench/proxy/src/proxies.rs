@@ -46,6 +46,9 @@ const FILES: [(&str, &str); 5] = [
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
     Fairlead,
+    /// The build that `--earlier` names.
+    #[value(skip)]
+    Earlier,
     Nginx,
     Haproxy,
     Traefik,
@@ -66,6 +69,7 @@ pub(crate) struct Bench {
     /// The threads of Fairlead's proxy.
     workers: usize,
     fairlead: PathBuf,
+    earlier: Option<PathBuf>,
     peers: Option<PathBuf>,
     pub(crate) certificate: Certificate,
     next_port: Cell<u16>,
@@ -86,16 +90,21 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Fairlead => "Fairlead",
+            Self::Earlier => "earlier",
             Self::Nginx => "nginx",
             Self::Haproxy => "HAProxy",
             Self::Traefik => "Traefik",
         }
     }
 
+    fn is_ours(self) -> bool {
+        matches!(self, Self::Fairlead | Self::Earlier)
+    }
+
     /// The arguments with which it serves, and the one with which it prints its version.
     fn arguments(self) -> (&'static str, &'static str) {
         match self {
-            Self::Fairlead => (fairlead::ARGUMENTS, "--version"),
+            Self::Fairlead | Self::Earlier => (fairlead::ARGUMENTS, "--version"),
             Self::Nginx => ("-p . -c nginx.conf", "-v"),
             Self::Haproxy => ("-db -f haproxy.cfg", "-v"),
             Self::Traefik => ("--configfile traefik.yaml", "version"),
@@ -108,6 +117,7 @@ impl Bench {
         cpus: Cpus,
         workers: usize,
         fairlead: Option<PathBuf>,
+        earlier: Option<PathBuf>,
         peers: Option<PathBuf>,
     ) -> Result<Self> {
         let beside = std::env::current_exe()?.with_file_name("fairlead-proxy");
@@ -115,6 +125,7 @@ impl Bench {
             cpus: cpus.measuring_on(workers),
             workers,
             fairlead: std::path::absolute(fairlead.unwrap_or(beside))?,
+            earlier: earlier.map(std::path::absolute).transpose()?,
             peers: peers.map(std::path::absolute).transpose()?,
             certificate: Certificate::new()?,
             next_port: Cell::new(backend::PORT + 1),
@@ -154,7 +165,10 @@ impl Bench {
         let mut command = Command::new(self.program(kind));
         command
             .args(kind.arguments().0.split(' '))
-            .args((kind == Kind::Fairlead).then(|| format!("--threads={}", self.workers)))
+            .args(
+                kind.is_ours()
+                    .then(|| format!("--threads={}", self.workers)),
+            )
             .current_dir(&folder)
             // A group's leader cannot start a session, which would get its own share of a busy CPU.
             .process_group(0)
@@ -184,7 +198,7 @@ impl Bench {
     }
 
     async fn check(&self, proxy: &Proxy) -> Result<()> {
-        if proxy.kind == Kind::Fairlead {
+        if proxy.kind.is_ours() {
             let mut agent = Agent::of(proxy).await?;
             let items = agent.state(self, &[Rule::for_all_paths()]);
             agent.update(items, true).await?;
@@ -200,6 +214,7 @@ impl Bench {
     fn program(&self, kind: Kind) -> PathBuf {
         match kind {
             Kind::Fairlead => self.fairlead.clone(),
+            Kind::Earlier => self.earlier.clone().unwrap_or_default(),
             peer => (self.peers.clone().unwrap_or_default()).join(peer.name().to_lowercase()),
         }
     }
