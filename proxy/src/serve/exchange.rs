@@ -37,6 +37,8 @@ pub(super) struct Exchange<'a> {
     /// Absent again once the request is counted.
     found: Option<Found<'a>>,
     target: Option<&'a Target>,
+    /// The key of the target's upstream, or of a spare one.
+    upstream: &'a str,
     /// The token of the endpoint that the affinity cookie names.
     preferred: Option<u64>,
     is_https: bool,
@@ -66,6 +68,7 @@ impl<'a> Exchange<'a> {
             started,
             found: None,
             target: None,
+            upstream: "",
             preferred: None,
             is_https: false,
             is_grpc: own_answer::is_grpc(&request.headers),
@@ -188,12 +191,8 @@ impl<'a> Exchange<'a> {
             is_grpc: route.grpc,
             preferred: self.preferred,
         };
-        if let Some(filters) = filters {
-            let hash = hash.filter(|_| route.affinity.is_none());
-            if forward.steer(self.connection, filters.spare_upstream.as_deref(), hash) {
-                name_outage(&mut head.headers);
-            }
-        }
+        let hash = hash.filter(|_| route.affinity.is_none());
+        self.steer(&mut forward, filters, hash, &mut head.headers);
         Ok(forward)
     }
 
@@ -203,7 +202,7 @@ impl<'a> Exchange<'a> {
         let (Found { route, .. }, target) = chosen.expect("`prepare` has chosen both");
         if let Some(entry) = &mut self.entry {
             let endpoint = outcome.endpoint.as_ref().map(|endpoint| &*endpoint.name);
-            entry.outcome(&target.upstream, endpoint, outcome.attempts);
+            entry.outcome(self.upstream, endpoint, outcome.attempts);
         }
         let mut answer = outcome.answer?;
         if let Some(change) = &self.location_change {
@@ -398,6 +397,25 @@ impl<'a> Exchange<'a> {
                 *body = mirror::copy(self.connection, route, mirror, head, mem::take(body));
             }
         }
+    }
+
+    /// Leaves an upstream without endpoints for the target's spare one, and then for that of the route's `filters`.
+    fn steer(
+        &mut self,
+        forward: &mut Forward<'a>,
+        filters: Option<&'a Filters>,
+        hash: Option<u64>,
+        headers: &mut HeaderMap,
+    ) {
+        if let Some(own) = self.target.and_then(|target| target.filters.as_deref()) {
+            forward.steer(self.connection, own.spare_upstream.as_deref(), None);
+        }
+        if let Some(filters) = filters
+            && forward.steer(self.connection, filters.spare_upstream.as_deref(), hash)
+        {
+            name_outage(headers);
+        }
+        self.upstream = forward.upstream;
     }
 
     /// The route's, and then the target's.

@@ -75,3 +75,31 @@ async fn spare_upstream_serves_only_while_there_is_no_endpoint() {
     proxy.put([item("web", upstream(&[&web]))]).await;
     assert_eq!(proxy.get("/a").await.header("pod"), "web");
 }
+
+#[tokio::test]
+async fn targets_spare_upstream_comes_first_and_sees_no_outage() {
+    let new = Pod::start("new").await;
+    let mut route = filtered(|all| all.spare_upstream = "pages".into());
+    let canary = &mut route.targets[0];
+    canary.upstream = "canary".into();
+    canary.filters.get_or_insert_default().spare_upstream = "web".into();
+    let mut proxy = Proxy::with([item("route", route)]).await;
+    let (main, pages) = (Pod::start("main").await, Pod::start("pages").await);
+    for (of_canary, of_main, expected) in [
+        (upstream(&[&new]), upstream(&[&main]), ["new", ""]),
+        (upstream(&[]), upstream(&[&main]), ["main", ""]),
+        (upstream(&[]), upstream(&[]), ["pages", "503"]),
+    ] {
+        let items = [
+            item("canary", of_canary),
+            item("web", of_main),
+            item("pages", upstream(&[&pages])),
+        ];
+        proxy.put(items).await;
+        let answer = proxy.get("/").await;
+        assert_eq!(
+            [answer.header("pod"), answer.header("got-x-code")],
+            expected
+        );
+    }
+}

@@ -12,7 +12,7 @@ use super::{
     reading::{Action, Reading},
 };
 use crate::{
-    budget::{Cost, ITEM_BYTES, PATTERN_BYTES},
+    budget::{Cost, ITEM_BYTES, PATTERN_BYTES, ROUTES_MAX},
     endpoints::Endpoints,
     expansion::{self, ELEMENT_BYTES},
 };
@@ -94,6 +94,8 @@ fn add_expansion(cost: &mut Cost, reading: &Reading, endpoints: &Endpoints) {
             }
             cost.closed += usize::from(extent::may_span_challenges(&rule.path)) * SHIELD_BYTES;
             cost.served += usize::from(has_header_pattern) * expansion::PATTERN_BYTES;
+            // A canary's target has filters, which name the main upstream.
+            cost.served += usize::from(reading.is_canary()) * ROUTES_MAX * expansion::ACTION_BYTES;
             of_routes += of_template + headers * ELEMENT_BYTES;
             // A canary's backend gets an upstream for each Ingress that it takes a share from.
             if let Action::Forward(Backend::Pods(found)) = &rule.action

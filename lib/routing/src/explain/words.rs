@@ -270,6 +270,8 @@ pub(super) fn target(
     let mut parts = Parts::default();
     parts.add(upstream_name(items, &spec.upstream));
     let mut endpoints = Parts::default();
+    let spare = (spec.filters.as_ref()).and_then(|own| upstream(items, &own.spare_upstream));
+    let has_spare = spare.is_some_and(|one| !one.endpoints.is_empty() || !one.external.is_empty());
     let upstream = upstream(items, &spec.upstream);
     if let Some(upstream) = upstream {
         parts.unless_unset("VPC {}", upstream.vpc);
@@ -291,7 +293,7 @@ pub(super) fn target(
         path: String::new(),
         status: match upstream {
             None => Some(500),
-            Some(_) => endpoints.0.is_empty().then_some(503),
+            Some(_) => (endpoints.0.is_empty() && !has_spare).then_some(503),
         },
         endpoints: endpoints.0,
     }

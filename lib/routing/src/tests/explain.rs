@@ -113,6 +113,26 @@ fn account_follows_a_request_to_its_endpoints() {
 }
 
 #[test]
+fn target_without_endpoints_is_served_by_its_spare_upstream() {
+    for (spare, expected) in [("web", None), ("idle", Some(503)), ("", Some(503))] {
+        let mut items = shop();
+        items.push(item("idle", Value::Upstream(proto::Upstream::default())));
+        items.push(route("new", prefix("/new"), |route| {
+            route.targets = vec![proto::Target {
+                upstream: "idle".into(),
+                weight: 1,
+                filters: Some(proto::Filters {
+                    spare_upstream: spare.into(),
+                    ..Default::default()
+                }),
+            }];
+        }));
+        let account = explain(&items, &question("https://shop.example/new")).unwrap();
+        assert_eq!(account.status, expected, "{spare}");
+    }
+}
+
+#[test]
 fn certificate_past_its_end_is_called_expired() {
     for (now, expected) in [
         (0, "valid until 4096-01-01"),

@@ -1,7 +1,7 @@
 //! Gives a canary its share of a route: by a header, then by a cookie, then by weight.
 
 use fairlead_api::ingress::{self, Key, Options};
-use fairlead_proto_proxy::{Field, Route, Target};
+use fairlead_proto_proxy::{Field, Filters, Route, Target};
 
 use crate::ingress::template::number;
 
@@ -12,10 +12,15 @@ const WEIGHT_TOTAL: u32 = 100;
 /// with their names. Each has one more condition than `route`, and so comes first; their positions order them.
 pub(super) fn split(
     route: &mut Route,
-    canary: Target,
+    mut canary: Target,
     options: &Options,
 ) -> Vec<(&'static str, Route)> {
     let main = route.targets[0].clone();
+    // Flagger and Argo Rollouts scale a canary to zero, and leave its Ingress.
+    canary.filters = Some(Filters {
+        spare_upstream: main.upstream.clone(),
+        ..Filters::default()
+    });
     let mut variants = Vec::new();
     let mut vary = |id: &'static str, key: Key, value: &str, is_pattern: bool, target: &Target| {
         let Some(name) = options.text(key) else {

@@ -52,6 +52,26 @@ fn alias_has_the_paths_guards_and_canaries_of_its_whole_host() {
 }
 
 #[test]
+fn canary_without_pods_leaves_its_requests_to_the_main_ingress() {
+    let mut world = World::new();
+    let annotations = json!({
+        "canary": "true", "canary-weight": "100", "canary-by-header": "a", "canary-by-cookie": "b",
+    });
+    world.ingress("shop/main", json!({}), prefix("/", "web"));
+    world.ingress("shop/canary", annotations, prefix("/", "new"));
+    let main = world.route("shop/main").targets.remove(0);
+    assert_eq!(main.filters, None);
+    for id in ["0.0", "0.0/header", "0.0/cookie"] {
+        let item::Value::Route(mut route) = world.item(&format!("route/Ingress/shop/main/{id}"))
+        else {
+            panic!("no route {id}")
+        };
+        let filters = route.targets.pop().unwrap().filters.unwrap();
+        assert_eq!(filters.spare_upstream, main.upstream, "{id}");
+    }
+}
+
+#[test]
 fn nobody_inherits_an_alias_that_is_granted_to_another() {
     let mut world = World::new();
     world.ingress(

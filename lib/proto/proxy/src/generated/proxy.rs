@@ -477,6 +477,7 @@ pub struct Filters {
     #[prost(message, optional, tag = "13")]
     pub error_pages: ::core::option::Option<ErrorPages>,
     /// The key of the upstream that gets the requests while the target's has no endpoints.
+    /// It counts in a target's filters too, and there comes first. Only a route's own gets `X-Code`.
     #[prost(string, tag = "14")]
     pub spare_upstream: ::prost::alloc::string::String,
     /// A text with variables. Requests for which it is the same go to the same endpoint, on every proxy. `Route.affinity`
