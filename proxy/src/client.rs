@@ -32,6 +32,8 @@ pub(crate) struct Client {
     pub(crate) port: Rc<Port>,
     /// The socket's peer, or the source in a trusted peer's PROXY header. Never an IPv4-mapped address.
     pub(crate) peer: SocketAddr,
+    /// The destination's port in that header, or 0.
+    pub(crate) proxied_port: u16,
     pub(crate) tls: Option<Tls>,
     pub(crate) serving: Memo,
     /// The endpoint's connection after it has answered 101. `connection` joins the two.

@@ -35,7 +35,7 @@ use crate::{
     client::{Client, Tls},
     forward::{self, Forward},
     port::Port,
-    proxy_protocol::{self, Start},
+    proxy_protocol::{self, Proxied, Start},
     serve::log_refused_handshake,
     stream::{Socket, Stream},
     tls::{self, Hello},
@@ -67,6 +67,7 @@ pub(crate) async fn serve(
         worker: Rc::clone(worker),
         port: Rc::clone(port),
         peer,
+        proxied_port: 0,
         tls: None,
         serving: Default::default(),
         upgraded: Cell::new(None),
@@ -129,8 +130,8 @@ async fn open(
     is_tls: bool,
     may_be_proxied: bool,
 ) -> Option<(Stream, Protocol)> {
-    if may_be_proxied {
-        client.peer = read_proxy_header(&mut stream).await?.unwrap_or(client.peer);
+    if may_be_proxied && let Some(proxied) = read_proxy_header(&mut stream).await? {
+        (client.peer, client.proxied_port) = proxied;
     }
     match is_tls {
         true => shake_hands(client, stream).await,
@@ -138,8 +139,8 @@ async fn open(
     }
 }
 
-/// The source that the header names, if there is a header. `None` if the connection is unusable.
-async fn read_proxy_header(stream: &mut Stream) -> Option<Option<SocketAddr>> {
+/// What the header names, if there is a header. `None` if the connection is unusable.
+async fn read_proxy_header(stream: &mut Stream) -> Option<Option<Proxied>> {
     loop {
         stream.read_ahead().await.ok()?;
         match proxy_protocol::parse(stream.ahead()) {

@@ -11,6 +11,9 @@ const V2_PROXY: u8 = 0x21;
 const V2_TCP4: u8 = 0x11;
 const V2_TCP6: u8 = 0x21;
 
+/// A header's source, and its destination's port. That port is 0 if it is unreadable.
+pub(crate) type Proxied = (SocketAddr, u16);
+
 /// The meaning of a connection's first bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Start {
@@ -19,7 +22,7 @@ pub enum Start {
     /// It begins as a header, and is none.
     Malformed,
     /// A header of this length, which is 0 if there is none. A balancer's own connections have no source.
-    Header(usize, Option<SocketAddr>),
+    Header(usize, Option<Proxied>),
 }
 
 /// Reads version 1 or 2.
@@ -55,12 +58,13 @@ pub fn header(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
     [V2_SIGNATURE, &head, &addresses, ports.as_flattened()].concat()
 }
 
-fn v1_source(line: &[u8]) -> Option<Option<SocketAddr>> {
+fn v1_source(line: &[u8]) -> Option<Option<Proxied>> {
     match str::from_utf8(line).ok()?.split(' ').collect::<Vec<_>>()[..] {
         [_, "UNKNOWN", ..] => Some(None),
-        [_, "TCP4" | "TCP6", source, _, port, _] => {
+        [_, "TCP4" | "TCP6", source, _, port, destination_port] => {
             let source = source.parse::<IpAddr>().ok()?.to_canonical();
-            Some(Some(SocketAddr::new(source, port.parse().ok()?)))
+            let source = SocketAddr::new(source, port.parse().ok()?);
+            Some(Some((source, destination_port.parse().unwrap_or(0))))
         }
         _ => None,
     }
@@ -80,13 +84,14 @@ fn parse_v2(bytes: &[u8]) -> Option<Start> {
     Some(source.map_or(Start::Malformed, |s| Start::Header(length, Some(s))))
 }
 
-fn v2_source<const N: usize>(addresses: &[u8]) -> Option<SocketAddr>
+fn v2_source<const N: usize>(addresses: &[u8]) -> Option<Proxied>
 where
     IpAddr: From<[u8; N]>,
 {
     let source = IpAddr::from(*addresses.first_chunk::<N>()?).to_canonical();
-    let [high, low, _, _] = *addresses.get(2 * N..)?.first_chunk::<4>()?;
-    Some(SocketAddr::new(source, u16::from_be_bytes([high, low])))
+    let [high, low, destination_port @ ..] = *addresses.get(2 * N..)?.first_chunk::<4>()?;
+    let source = SocketAddr::new(source, u16::from_be_bytes([high, low]));
+    Some((source, u16::from_be_bytes(destination_port)))
 }
 
 #[cfg(test)]
@@ -95,7 +100,7 @@ mod tests {
 
     #[test]
     fn first_bytes_are_a_header_something_else_or_malformed() {
-        let source = |text: &str| Some(text.parse().unwrap());
+        let source = |text: &str| Some((text.parse().unwrap(), 80));
         let v2 = |rest: &[u8]| [V2_SIGNATURE, rest].concat();
         for (bytes, expected) in [
             (&b"POST / HTTP/1.1"[..], Start::Header(0, None)),
@@ -118,14 +123,16 @@ mod tests {
 
     #[test]
     fn written_header_is_read_back_only_when_whole() {
-        let [v4, v6] = ["192.0.2.1:5", "[2001:db8::1]:6"].map(|text| text.parse().unwrap());
+        let [v4, v6]: [SocketAddr; 2] =
+            ["192.0.2.1:5", "[2001:db8::1]:6"].map(|text| text.parse().unwrap());
         assert_eq!(
             header(v4, v4)[12..],
             *b"\x21\x11\0\x0c\xc0\0\x02\x01\xc0\0\x02\x01\0\x05\0\x05"
         );
         for (source, destination) in [(v4, v4), (v6, v6), (v4, v6)] {
             let bytes = header(source, destination);
-            assert_eq!(parse(&bytes), Start::Header(bytes.len(), Some(source)));
+            let proxied = Some((source, destination.port()));
+            assert_eq!(parse(&bytes), Start::Header(bytes.len(), proxied));
             assert!((0..bytes.len()).all(|end| parse(&bytes[..end]) == Start::Incomplete));
         }
     }

@@ -275,10 +275,13 @@ impl<'a> Exchange<'a> {
 
     fn peer(&self, listener: &routing::Listener) -> &'a Peer {
         self.connection.serving.peer.get_or_init(|| {
+            let proxied = Some(self.connection.proxied_port)
+                .filter(|&port| port != 0 && listener.spec.heeds_proxied_port);
             Peer::new(routing::Client {
                 address: self.connection.peer.ip(),
-                is_https: self.connection.tls.is_some(),
-                port: listener.public_port(),
+                // A balancer that ends TLS and does not read HTTP has no other way to say so.
+                is_https: self.connection.tls.is_some() || proxied == Some(443),
+                port: proxied.unwrap_or_else(|| listener.public_port()),
             })
         })
     }

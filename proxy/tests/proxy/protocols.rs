@@ -1,7 +1,7 @@
 //! HTTP/1, HTTP/2 and upgrades, in both directions.
 
 use bytes::Bytes;
-use fairlead_proto_proxy::{Settings, Upstream};
+use fairlead_proto_proxy::{Listener, Settings, Upstream};
 use http::HeaderMap;
 use http_body_util::BodyExt;
 use hyper::body::Frame;
@@ -191,6 +191,40 @@ async fn proxy_protocol_is_believed_only_from_trusted_networks() {
         let answer = proxy.exchange(&proxied).await;
         assert!(answer.contains(expected), "{network}: {answer}");
         assert!(proxy.exchange(plain).await.contains(" 200 "));
+    }
+}
+
+#[tokio::test]
+async fn proxied_port_443_means_https_if_the_listener_heeds_it() {
+    let pod = Pod::start("a").await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    let settings = Settings {
+        trusted_networks: vec!["127.0.0.0/8".to_owned()],
+        accepts_proxy_protocol: true,
+        ..Settings::default()
+    };
+    proxy.put([item("settings", settings)]).await;
+    for (heeds_proxied_port, port, https_port, expected) in [
+        (true, 443, 443, "got-x-forwarded-proto: https\r\n"),
+        (true, 443, 443, "got-x-forwarded-port: 443\r\n"),
+        (true, 80, 443, " 308 "),
+        (true, 1234, 0, "got-x-forwarded-port: 1234\r\n"),
+        (true, 0, 0, "got-x-forwarded-port: 80\r\n"),
+        (false, 443, 443, " 308 "),
+        (false, 1234, 0, "got-x-forwarded-port: 80\r\n"),
+    ] {
+        let http = Listener {
+            heeds_proxied_port,
+            ..listener(HTTP)
+        };
+        let mut route = route("web");
+        route.guards.get_or_insert_default().https_port = https_port;
+        proxy.put([item("http", http), item("route", route)]).await;
+        let header = format!("PROXY TCP4 192.0.2.7 192.0.2.1 5 {port}\r\n");
+        let answer = proxy
+            .exchange(header + "GET / HTTP/1.0\r\nHost: a\r\n\r\n")
+            .await;
+        assert!(answer.contains(expected), "{port}: {answer}");
     }
 }
 

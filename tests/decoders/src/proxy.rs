@@ -101,9 +101,9 @@ pub fn proxy_protocol(input: &[u8]) -> Outcome {
     for end in 0..length {
         assert_eq!(codec::parse_proxy_header(&input[..end]), Start::Incomplete);
     }
-    if let Some(source) = source {
-        let written = codec::proxy_header(source, SocketAddr::from(([192, 0, 2, 1], 80)));
-        let expected = Start::Header(written.len(), Some(source));
+    if let Some((source, port)) = source {
+        let written = codec::proxy_header(source, SocketAddr::from(([192, 0, 2, 1], port)));
+        let expected = Start::Header(written.len(), Some((source, port)));
         assert_eq!(codec::parse_proxy_header(&written), expected);
     }
     Ok(())

@@ -47,6 +47,7 @@ impl Class {
                     public_port: port.into(),
                     tls: port == HTTPS,
                     single_label_wildcards: true,
+                    heeds_proxied_port: imitates_nginx(cache, name),
                     ..Listener::default()
                 });
                 let used = PortUse::Proxy(part.add(keys::listener(&owner, port), listener));

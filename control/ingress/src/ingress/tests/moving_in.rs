@@ -1,7 +1,7 @@
 //! What Ingresses of ingress-nginx and of Traefik rely on.
 
 use fairlead_api::ingress::{PROFILE, SERVERS_SCHEME};
-use fairlead_proto_proxy::Upstream;
+use fairlead_proto_proxy::{Listener, Upstream};
 
 use super::{separation::make_tenant, *};
 
@@ -21,6 +21,20 @@ fn upstream(world: &mut World, route: &str) -> Upstream {
         panic!()
     };
     upstream
+}
+
+fn annotate_class(world: &mut World, annotations: &Value) {
+    let spec = json!({"controller": "fairlead.io/proxy"});
+    let class = json!({"metadata": {"annotations": annotations}, "spec": spec});
+    put(&mut world.cache.ingress_classes, "ours", class);
+}
+
+fn plain_listener(world: &mut World) -> Listener {
+    let key = crate::keys::listener(&EntranceName::Class("ours".to_owned()), 80);
+    let item::Value::Listener(listener) = world.item(&key) else {
+        panic!()
+    };
+    listener
 }
 
 #[test]
@@ -259,6 +273,17 @@ fn only_the_profile_brings_the_defaults_of_nginx() {
             .starts_with("max-age=31536000")
     );
     assert_eq!(bare.strict_transport_security, "");
+}
+
+#[test]
+fn only_the_profile_nginx_heeds_the_proxied_port() {
+    let mut world = World::new();
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    for (profile, expected) in [("fairlead", false), ("nginx", true), ("traefik", false)] {
+        annotate_class(&mut world, &json!({PROFILE: profile}));
+        let listener = plain_listener(&mut world);
+        assert_eq!(listener.heeds_proxied_port, expected, "{profile}");
+    }
 }
 
 #[test]

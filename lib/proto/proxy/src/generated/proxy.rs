@@ -103,6 +103,9 @@ pub struct Listener {
     /// Absent: it admits every peer.
     #[prost(message, optional, tag = "8")]
     pub sources: ::core::option::Option<Sources>,
+    /// Whether the destination port of a PROXY header counts instead of `public_port`. 443 then means HTTPS.
+    #[prost(bool, tag = "9")]
+    pub heeds_proxied_port: bool,
 }
 /// The source ranges and the guard's lists of a listener's Service, as CIDRs. The connection of a peer that they refuse is
 /// closed, unless the peer is a node or is in the trusted networks.
