@@ -238,7 +238,11 @@ impl<'a> Trace<'a> {
 
         let authority = asked.headers[header::HOST].clone();
         let peer = Peer::new(asked.client);
-        let client = peer.introduce(table.trusted_networks(), &authority, &mut asked.headers);
+        let (trusted, drops_chain) = (
+            table.trusted_networks(),
+            listener.spec.drops_forwarded_chain,
+        );
+        let client = peer.introduce(trusted, drops_chain, &authority, &mut asked.headers);
         let location = Location::of(&authority, &asked.uri)?;
         let request = location.request(&asked.method, &asked.headers);
         self.account.path = request.path.to_owned();

@@ -46,15 +46,20 @@ impl Peer {
     }
 
     /// Finds a request's client, and names it in `X-Forwarded-*` and `X-Real-IP`. Unless the peer is in `trusted`, all
-    /// that it says about the client is removed first.
+    /// that it says about the client is removed first. With `drops_chain`, `X-Forwarded-For` names only the client.
     pub fn introduce(
         &self,
         trusted: &Networks,
+        drops_chain: bool,
         authority: &HeaderValue,
         headers: &mut HeaderMap,
     ) -> Client {
         if trusted.contains(self.client.address) {
-            return self.relay(trusted, authority, headers);
+            let client = self.relay(trusted, authority, headers);
+            if drops_chain {
+                headers.insert(&FOR, address_value(client.address));
+            }
+            return client;
         }
         remove_where(headers, is_claim);
         let _ = headers.try_reserve(5);

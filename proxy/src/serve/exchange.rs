@@ -95,8 +95,9 @@ impl<'a> Exchange<'a> {
         let authority = authority.ok_or(Refusal::BadHost)?;
         let listener = self.table.listener(&self.connection.port.listener);
         let listener = listener.ok_or(Refusal::Misdirected)?;
-        let trusted = self.table.trusted_networks();
-        let client = (self.peer(listener)).introduce(trusted, &authority, &mut head.headers);
+        let (trusted, peer) = (self.table.trusted_networks(), self.peer(listener));
+        let drops_chain = listener.spec.drops_forwarded_chain;
+        let client = peer.introduce(trusted, drops_chain, &authority, &mut head.headers);
         if let Some(entry) = &mut self.entry {
             entry.client(&client);
         }

@@ -229,6 +229,30 @@ async fn proxied_port_443_means_https_if_the_listener_heeds_it() {
 }
 
 #[tokio::test]
+async fn listener_can_drop_the_chain_that_a_client_may_have_forged() {
+    let pod = Pod::start("a").await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    let settings = Settings {
+        trusted_networks: vec!["127.0.0.0/8".to_owned()],
+        ..Settings::default()
+    };
+    proxy.put([item("settings", settings)]).await;
+    let sent = "GET / HTTP/1.0\r\nHost: a\r\nX-Forwarded-For: 10.0.0.1, 192.0.2.7\r\n\r\n";
+    for (drops_forwarded_chain, expected) in [
+        (false, "got-x-forwarded-for: 10.0.0.1, 192.0.2.7, 127."),
+        (true, "got-x-forwarded-for: 192.0.2.7\r\n"),
+    ] {
+        let http = Listener {
+            drops_forwarded_chain,
+            ..listener(HTTP)
+        };
+        proxy.put([item("http", http)]).await;
+        let answer = proxy.exchange(sent).await;
+        assert!(answer.contains(expected), "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn last_answer_is_whole_before_the_connection_ends() {
     let pod = Pod::start("a").await;
     let proxy = Proxy::before(&[&pod]).await;

@@ -42,12 +42,15 @@ impl Class {
         let (mut part, mut notices) = (Part::default(), Vec::new());
         if let Some(object) = object.filter(|_| self.ingresses > 0) {
             let mut entrance = entrance(object);
+            let is_like_nginx = imitates_nginx(cache, name);
+            let drops_forwarded_chain = is_like_nginx && !asks_for_chain(cache, name);
             for port in [HTTP, HTTPS] {
                 let listener = item::Value::Listener(Listener {
                     public_port: port.into(),
                     tls: port == HTTPS,
                     single_label_wildcards: true,
-                    heeds_proxied_port: imitates_nginx(cache, name),
+                    heeds_proxied_port: is_like_nginx,
+                    drops_forwarded_chain,
                     ..Listener::default()
                 });
                 let used = PortUse::Proxy(part.add(keys::listener(&owner, port), listener));
@@ -95,6 +98,13 @@ pub(super) fn settings(cache: &Cache, name: &str) -> Result<ClassSettings, Findi
         let field = format!("metadata.annotations[{key}] of IngressClass {name}");
         Finding::new(true, &field, &why)
     })
+}
+
+/// Whether the class passes `X-Forwarded-For` on as it is, which stands for `compute-full-forwarded-for`.
+fn asks_for_chain(cache: &Cache, name: &str) -> bool {
+    let edits = settings(cache, name).unwrap_or_default().request_headers;
+    (edits.iter())
+        .any(|one| one.name == "x-forwarded-for" && one.value.contains("http_x_forwarded_for"))
 }
 
 /// The status of an Ingress that is served at `addresses`.

@@ -3,7 +3,8 @@ use crate::{Networks, Peer};
 
 fn introduce(trusted: &[&str], sent: &str) -> (Client, String) {
     let (trusted, mut fields) = (Networks::new(&strings(trusted)).unwrap(), headers(sent));
-    let client = Peer::new(CLIENT).introduce(&trusted, &"shop".parse().unwrap(), &mut fields);
+    let client =
+        Peer::new(CLIENT).introduce(&trusted, false, &"shop".parse().unwrap(), &mut fields);
     (client, lines(&fields))
 }
 

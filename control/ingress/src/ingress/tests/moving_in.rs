@@ -1,6 +1,6 @@
 //! What Ingresses of ingress-nginx and of Traefik rely on.
 
-use fairlead_api::ingress::{PROFILE, SERVERS_SCHEME};
+use fairlead_api::ingress::{PROFILE, REQUEST_HEADERS, SERVERS_SCHEME};
 use fairlead_proto_proxy::{Listener, Upstream};
 
 use super::{separation::make_tenant, *};
@@ -283,6 +283,29 @@ fn only_the_profile_nginx_heeds_the_proxied_port() {
         annotate_class(&mut world, &json!({PROFILE: profile}));
         let listener = plain_listener(&mut world);
         assert_eq!(listener.heeds_proxied_port, expected, "{profile}");
+    }
+}
+
+#[test]
+fn profile_nginx_drops_the_chain_unless_the_class_asks_for_it() {
+    let mut world = World::new();
+    world.ingress("shop/a", json!({}), prefix("/", "web"));
+    for (profile, line, expected) in [
+        ("fairlead", "", false),
+        ("nginx", "", true),
+        (
+            "nginx",
+            "X-Forwarded-For: $proxy_add_x_forwarded_for",
+            false,
+        ),
+        ("nginx", "X-Forwarded-For: $remote_addr", true),
+    ] {
+        annotate_class(
+            &mut world,
+            &json!({PROFILE: profile, REQUEST_HEADERS: line}),
+        );
+        let listener = plain_listener(&mut world);
+        assert_eq!(listener.drops_forwarded_chain, expected, "{profile} {line}");
     }
 }
 

@@ -106,6 +106,9 @@ pub struct Listener {
     /// Whether the destination port of a PROXY header counts instead of `public_port`. 443 then means HTTPS.
     #[prost(bool, tag = "9")]
     pub heeds_proxied_port: bool,
+    /// Whether `X-Forwarded-For` has only the client's address, even behind a trusted peer.
+    #[prost(bool, tag = "10")]
+    pub drops_forwarded_chain: bool,
 }
 /// The source ranges and the guard's lists of a listener's Service, as CIDRs. The connection of a peer that they refuse is
 /// closed, unless the peer is a node or is in the trusted networks.

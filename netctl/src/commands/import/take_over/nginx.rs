@@ -185,6 +185,15 @@ fn read_headers(subject: &str, keys: &mut Unread<'_>, draft: &mut Draft<'_>) {
             lines.extend(entries.map(|(name, value)| (key, annotation, name, value)));
         }
     }
+    let key = "compute-full-forwarded-for";
+    if keys.remove(key) == Some("true") && keys.get("use-forwarded-headers") == Some(&"true") {
+        lines.push((
+            key,
+            REQUEST_HEADERS,
+            "X-Forwarded-For",
+            "$proxy_add_x_forwarded_for",
+        ));
+    }
     // A header may tell a browser what to refuse, or keep a client's own claim from a pod.
     for (key, annotation, name, value) in lines {
         if let Err(why) = draft.add_line(annotation, name, value) {

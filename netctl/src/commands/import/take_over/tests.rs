@@ -167,3 +167,23 @@ fn class_of_an_unknown_controller_is_left_alone() {
     let all = cluster("example.com/other", &NGINX, json!({}));
     assert!(Plan::of(&all, "old", &[]).is_err());
 }
+
+#[test]
+fn full_forwarded_for_counts_only_with_forwarded_headers() {
+    let line = json!("X-Forwarded-For: $proxy_add_x_forwarded_for\n");
+    for (is_full, is_used, expected) in [
+        ("true", "true", line),
+        ("true", "false", Value::Null),
+        ("false", "true", Value::Null),
+    ] {
+        let settings =
+            json!({"compute-full-forwarded-for": is_full, "use-forwarded-headers": is_used});
+        let all = cluster("k8s.io/ingress-nginx", &NGINX, settings);
+        let plan = Plan::of(&all, "old", &["use-forwarded-headers".to_owned()]).unwrap();
+        let annotations = &plan.imported.objects[0]["metadata"]["annotations"];
+        assert_eq!(
+            annotations[REQUEST_HEADERS], expected,
+            "{is_full} {is_used}"
+        );
+    }
+}
