@@ -14,7 +14,10 @@ use fairlead_api::{
 };
 use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::Item;
-use k8s_openapi::api::{core::v1::ConfigMap, networking::v1::IngressBackend};
+use k8s_openapi::{
+    api::{core::v1::ConfigMap, networking::v1::IngressBackend},
+    apimachinery::pkg::util::intstr::IntOrString,
+};
 use prost::Message;
 
 use super::{backend::Backend, claims::Ledger};
@@ -49,6 +52,8 @@ pub(super) enum Need {
 pub(super) struct Lookup<'a> {
     pub(super) cache: &'a Cache,
     pub(super) needs: BTreeSet<Need>,
+    /// Whether a backend that is an ExternalName Service is dialled at its `targetPort`, as by ingress-nginx.
+    pub(super) maps_ports: bool,
     rights: &'a HostRights,
     namespace: &'a str,
     certificates: &'a mut Certificates,
@@ -68,6 +73,7 @@ impl<'a> Lookup<'a> {
         Self {
             cache,
             needs: BTreeSet::new(),
+            maps_ports: false,
             rights,
             namespace,
             certificates,
@@ -167,7 +173,8 @@ impl<'a> Lookup<'a> {
             return self.external(host, port);
         };
         self.check_consent(&service)?;
-        self.service(service, Wanted::Number(port))
+        // ingress-nginx asks DNS for this name, and so keeps the URL's port.
+        self.resolve(service, Wanted::Number(port), false)
     }
 
     /// An authentication server may be a Service of another namespace, if that is in the same VPC. If the two are
@@ -201,6 +208,15 @@ impl<'a> Lookup<'a> {
     }
 
     fn service(&mut self, name: ObjectName, wanted: Wanted<'_>) -> Result<Backend, String> {
+        self.resolve(name, wanted, self.maps_ports)
+    }
+
+    fn resolve(
+        &mut self,
+        name: ObjectName,
+        wanted: Wanted<'_>,
+        maps_ports: bool,
+    ) -> Result<Backend, String> {
         let cache = self.cache;
         self.needs.insert(Need::Service(name.clone()));
         let spec = cache.services.get(&name).and_then(|one| one.spec.as_ref());
@@ -215,6 +231,11 @@ impl<'a> Lookup<'a> {
                 port.ok_or_else(|| format!("Service {name} has no port {wanted}"))?
                     .port
             }
+        };
+        let listed = alias.ports.iter().flatten().find(|one| one.port == port);
+        let port = match listed.and_then(|one| one.target_port.as_ref()) {
+            Some(&IntOrString::Int(target)) if maps_ports && target > 0 => target,
+            _ => port,
         };
         let host = alias.external_name.as_deref().unwrap_or_default();
         let host = host.trim_end_matches('.');

@@ -184,6 +184,7 @@ impl Reading {
             is_refused: findings.iter().any(|finding| finding.stops),
             ..Self::default()
         };
+        lookup.maps_ports = reading.imitates_nginx;
         let none = IngressSpec::default();
         let spec = ingress.spec.as_ref().unwrap_or(&none);
         reading.read_rules(spec, &mut lookup);

@@ -310,6 +310,30 @@ fn profile_nginx_drops_the_chain_unless_the_class_asks_for_it() {
 }
 
 #[test]
+fn profile_nginx_dials_an_external_name_at_its_target_port() {
+    let mut world = World::new();
+    world.settings(json!({"externalHosts": ["a.example"]}));
+    world.service("shop/api", json!({"ports": [{"port": 8080}]}));
+    world.service("bank/api", json!({"ports": [{"port": 8080}]}));
+    world.ingress("shop/a", json!({}), prefix("/", "alias"));
+    let missing = "a missing Service or port";
+    for (profile, host, target, expected) in [
+        ("fairlead", "a.example", json!(8080), "a.example:80"),
+        ("nginx", "a.example", json!(8080), "a.example:8080"),
+        ("nginx", "a.example", json!("http"), "a.example:80"),
+        ("nginx", "api.shop.svc", json!(8080), "shop/api:8080"),
+        ("nginx", "api.bank.svc", json!(8080), missing),
+        ("nginx", "b.example", json!(8080), missing),
+    ] {
+        annotate_class(&mut world, &json!({PROFILE: profile}));
+        let ports = json!([{"name": "http", "port": 80, "targetPort": target}]);
+        let alias = json!({"type": "ExternalName", "externalName": host, "ports": ports});
+        world.service("shop/alias", alias);
+        assert_eq!(upstream(&mut world, "shop/a/0.0").name, expected);
+    }
+}
+
+#[test]
 fn traefiks_secure_entry_point_is_never_served_in_plain() {
     for (name, value, expected) in [
         ("entrypoints", "websecure", "308"),
