@@ -26,7 +26,7 @@ use rustls::{
 };
 
 pub(crate) use self::{
-    authority::{ClientAuthority, ClientCertificate, refusal},
+    authority::{ClientAuthority, ClientCertificate, NO_CERTIFICATE, refusal},
     hello::Hello,
     upstream::Connector,
 };
@@ -114,10 +114,12 @@ impl Keys {
                 );
                 self.challenges.insert(key.into(), challenge);
             }
-            Some(Value::Site(proto::Site {
-                client_authentication: Some(spec),
-                ..
-            })) => {
+            Some(Value::Site(site)) if let Some(spec) = &site.client_authentication => {
+                // Nothing checks a stream's client after the handshake.
+                ensure!(
+                    spec.error_page.is_empty() || site.mode() == SiteMode::Http,
+                    "only a site of HTTP can have an error page"
+                );
                 let authority = Arc::new(ClientAuthority::new(spec)?);
                 self.authorities.insert(key.into(), authority);
             }

@@ -45,6 +45,8 @@ pub(super) enum Syntax {
     Pattern,
     /// A URL for a client.
     Location,
+    /// The same, with a host and without variables.
+    FixedUrl,
     /// A URL for the proxy.
     Server,
     /// The conditions of nginx's `proxy_next_upstream`.
@@ -160,6 +162,10 @@ impl Syntax {
             Self::Pattern => pattern::check_pattern(text, &pattern::anywhere(text))
                 .map(|()| Parsed::Text(text.to_owned())),
             Self::Location => url::location(text).map(Parsed::Text),
+            Self::FixedUrl => text_if(
+                text.len() <= 1024 && !text.contains('$') && Url::parse(text).is_ok(),
+                "a URL with http:// or https://, at most 1024 characters and no variables",
+            ),
             Self::Directives(context) => Ok(Parsed::Snippet(Snippet::read(text, context)?.into())),
             Self::Server => Url::parse(text).map(|_| Parsed::Text(text.to_owned())),
             Self::Statuses => list("statuses from 300 to 599", |one| {

@@ -128,6 +128,7 @@ honoured! {
     AuthTlsSecret "auth-tls-secret" Guard SecretReference;
     AuthTlsVerify "auth-tls-verify-client" Vital OneOf(&["on", "off", "optional", "optional_no_ca"]) => AuthTlsSecret;
     AuthTlsPass "auth-tls-pass-certificate-to-upstream" Optional Flag => AuthTlsSecret;
+    AuthTlsErrorPage "auth-tls-error-page" Optional FixedUrl => AuthTlsSecret;
 
     Cors "enable-cors" Optional Flag;
     CorsOrigins "cors-allow-origin" Vital Origins => Cors;
@@ -265,7 +266,6 @@ pub(super) const LACKING: &[Lacking] = &[
             "auth-always-set-cookie=true",
             "auth-request-redirect",
             "auth-signin-redirect-param=rd",
-            "auth-tls-error-page",
             "connection-proxy-header",
             "fastcgi-index",
             "fastcgi-params-configmap",

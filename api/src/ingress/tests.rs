@@ -332,3 +332,18 @@ fn old_annotation_of_traefik_only_warns_beside_middlewares() {
         assert_eq!(read(given).1[0].stops, stops, "{given:?}");
     }
 }
+
+#[test]
+fn error_page_for_certificates_must_be_a_fixed_url() {
+    for (page, is_taken) in [
+        ("https://help.example/certificates?a=1", true),
+        ("/error.html", false),
+        ("help.example", false),
+        ("https://$host/error.html", false),
+    ] {
+        let (options, findings) = read(&[("auth-tls-secret", "ca"), ("auth-tls-error-page", page)]);
+        assert_eq!(options.is_on(Key::AuthTlsErrorPage), is_taken, "{page}");
+        assert_eq!(findings.is_empty(), is_taken, "{page}");
+        assert!(findings.iter().all(|finding| !finding.stops));
+    }
+}

@@ -165,6 +165,14 @@ impl Table {
                 return Err(Refusal::Misdirected);
             }
         }
+        // Such a handshake admits clients that must reach no pod, not even the listener's fallback.
+        if site.is_none()
+            && let Some(greeted) = self.site(listener, server_name)
+            && let Some(asked) = &greeted.spec.client_authentication
+            && !asked.error_page.is_empty()
+        {
+            return Err(Refusal::Misdirected);
+        }
         Ok(site)
     }
 

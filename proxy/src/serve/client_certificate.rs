@@ -6,15 +6,16 @@ use fairlead_routing::remove_lookalikes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::own_answer::OwnAnswer;
-use crate::client::Tls;
+use crate::{access_log::Entry, client::Tls, tls::NO_CERTIFICATE};
 
 /// For a request to a site that asks for certificates. It replaces even a trusted peer's headers.
 ///
-/// The handshake has refused unfit clients already. The check here covers a site on a listener without TLS.
+/// For a site with an error page, or on a listener without TLS, this is the only check that refuses unfit clients.
 pub(super) fn introduce(
     asked: &ClientAuthentication,
     tls: Option<&Tls>,
     headers: &mut HeaderMap,
+    entry: Option<&mut Entry>,
 ) -> Result<(), OwnAnswer> {
     let certificate = tls.and_then(|tls| tls.certificate.as_deref());
     let (is_admitted, verdict) = match certificate.map(|c| c.problem.as_deref()) {
@@ -22,6 +23,16 @@ pub(super) fn introduce(
         Some(None) => (true, "SUCCESS".to_owned()),
         Some(Some(problem)) => (asked.accepts_invalid, format!("FAILED:{problem}")),
     };
+    if !is_admitted && !asked.error_page.is_empty() {
+        if let Some(entry) = entry {
+            let problem = certificate.and_then(|one| one.problem.as_deref());
+            entry.text("error", problem.unwrap_or(NO_CERTIFICATE).as_bytes());
+        }
+        return Err(OwnAnswer::redirect(
+            StatusCode::FOUND,
+            asked.error_page.clone(),
+        ));
+    }
     if !is_admitted {
         let reason = "this host needs a valid client certificate";
         return Err(OwnAnswer::error(StatusCode::FORBIDDEN, reason));

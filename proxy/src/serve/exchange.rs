@@ -113,7 +113,12 @@ impl<'a> Exchange<'a> {
         let site = (self.table).site_of_request(listener, server_name, request.host)?;
         let site = site.map(|site| &**site);
         if let Some(asked) = site.and_then(|site| site.spec.client_authentication.as_ref()) {
-            client_certificate::introduce(asked, tls, &mut head.headers)?;
+            client_certificate::introduce(
+                asked,
+                tls,
+                &mut head.headers,
+                self.entry.as_deref_mut(),
+            )?;
         }
 
         let request = location.request(&head.method, &head.headers);

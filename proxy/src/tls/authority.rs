@@ -31,6 +31,9 @@ const NAMES_BYTES_MAX: usize = 56 << 10;
 /// The two lengths before each name.
 const NAME_HEAD_BYTES: usize = 6;
 
+/// For the access log.
+pub(crate) const NO_CERTIFICATE: &str = "the client sent no certificate";
+
 pub(crate) struct ClientAuthority {
     verifier: Arc<Verifier>,
     /// It resumes no session: a ticket would outlast a change of the authorities or their lists.
@@ -54,6 +57,8 @@ struct Verifier {
     revocations: Option<Revocations>,
     is_optional: bool,
     accepts_invalid: bool,
+    /// Whether unfit clients pass the handshake, so that their requests can be redirected.
+    has_error_page: bool,
 }
 
 impl ClientAuthority {
@@ -75,6 +80,7 @@ impl ClientAuthority {
             // Any client could make itself an invalid certificate.
             is_optional: spec.optional || spec.accepts_invalid,
             accepts_invalid: spec.accepts_invalid,
+            has_error_page: !spec.error_page.is_empty(),
         });
         let config = server_config(verifier.clone())?;
         Ok(Self { verifier, config })
@@ -97,7 +103,7 @@ impl ClientAuthority {
             .map(|(_, parsed)| [parsed.subject(), parsed.issuer()].map(rfc_2253));
         let [subject, issuer] = names.unwrap_or_default();
         // Otherwise the handshake has verified it.
-        let is_unchecked = self.verifier.accepts_invalid;
+        let is_unchecked = self.verifier.accepts_invalid || self.verifier.has_error_page;
         Some(ClientCertificate {
             problem: (is_unchecked.then(|| self.problem(leaf, intermediates))).flatten(),
             subject,
@@ -129,7 +135,7 @@ impl ClientAuthority {
 pub(crate) fn refusal(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<Error>()?;
     match error {
-        Error::NoCertificatesPresented => Some("the client sent no certificate".to_owned()),
+        Error::NoCertificatesPresented => Some(NO_CERTIFICATE.to_owned()),
         Error::InvalidCertificate(_) => Some(reason(error)),
         _ => None,
     }
@@ -181,15 +187,19 @@ impl Verifier {
         Ok(verified)
     }
 
-    /// A revoked certificate never passes, as in nginx: a pod that checks chains itself would not know of the list.
+    /// Whether the handshake goes on. A revoked certificate never reaches a pod, as in nginx: a pod that checks chains
+    /// itself would not know of the list.
     fn tolerates(&self, error: &Error) -> bool {
-        self.accepts_invalid && *error != Error::InvalidCertificate(CertificateError::Revoked)
+        if self.accepts_invalid {
+            return *error != Error::InvalidCertificate(CertificateError::Revoked);
+        }
+        self.has_error_page
     }
 }
 
 impl ClientCertVerifier for Verifier {
     fn client_auth_mandatory(&self) -> bool {
-        !self.is_optional
+        !self.is_optional && !self.has_error_page
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {

@@ -458,6 +458,18 @@
     refused: 400 GET / | tls
     refused: 400 GET / | tls | foreign-certificate
 
+- name: page-for-certificates
+  ingresses: [{tls: true, annotations: {auth-tls-secret: shop/authority, auth-tls-error-page: "https://help.test/certificates"}}]
+  nginx: |
+    ssl_client_certificate authority.pem;
+    ssl_verify_client on;
+    error_page 495 496 = https://help.test/certificates;
+    location / { include web.conf; include certificate.conf; include to-https.conf; }
+  requests: |
+    200 GET / | tls | certificate
+    302 GET /a?b | tls | ssl-client-verify: SUCCESS
+    302 GET / | tls | foreign-certificate
+
 - name: optional-certificates
   ingresses: [{tls: true, annotations: {auth-tls-secret: shop/authority, auth-tls-verify-client: optional}}]
   nginx: |

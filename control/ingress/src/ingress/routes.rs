@@ -10,8 +10,8 @@ use std::{
 use fairlead_api::ingress::{self, Key, Path};
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
-    Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value, r#match,
-    path_change::Change,
+    ClientAuthentication, Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value,
+    r#match, path_change::Change,
 };
 
 use super::{
@@ -161,7 +161,7 @@ impl Compilation<'_> {
             Some(_) | None => {}
         }
         match (reading.clients.as_ref()?, &terms.clients) {
-            (own, Some((_, settled))) if own == settled => None,
+            (own, Some((_, settled))) if admit_alike(own, settled) => None,
             (_, Some((ingress, _))) => Some(format!(
                 "Ingress {ingress} has other auth-tls annotations or authorities; use the same"
             )),
@@ -449,6 +449,15 @@ impl Compilation<'_> {
 pub(super) fn is_challenge(rule: &Rule) -> bool {
     let rest = rule.path.text().strip_prefix(CHALLENGES);
     rest.is_some_and(|rest| !rest.contains('|'))
+}
+
+/// The error page decides nothing about who is served, so the Ingresses of a host may differ in it.
+fn admit_alike(one: &ClientAuthentication, other: &ClientAuthentication) -> bool {
+    let with_others_page = || ClientAuthentication {
+        error_page: other.error_page.clone(),
+        ..one.clone()
+    };
+    one == other || with_others_page() == *other
 }
 
 /// Takes the challenges from `route`. It ranks just above that and its canary's variants.

@@ -213,6 +213,7 @@ pub(super) fn clients(
         accepts_invalid: mode == "optional_no_ca",
         passes_certificate: options.is_on(Key::AuthTlsPass),
         revocations: authorities.revocations,
+        error_page: text(options, Key::AuthTlsErrorPage),
     });
     (clients, why.map(stop(Key::AuthTlsSecret)))
 }

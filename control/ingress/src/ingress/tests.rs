@@ -492,6 +492,26 @@ fn revocation_list_applies_to_verified_pods() {
 }
 
 #[test]
+fn oldest_ingress_decides_the_error_page_and_stops_no_other() {
+    const PAGE: &str = "https://help.example/";
+    let mut world = World::new();
+    world.tls_secret("shop/ca");
+    let annotations = json!({"auth-tls-secret": "ca", "auth-tls-error-page": PAGE});
+    world.ingress("shop/a", annotations, prefix("/a", "web"));
+    world.ingress(
+        "shop/b",
+        json!({"auth-tls-secret": "ca"}),
+        prefix("/b", "api"),
+    );
+    let asked = world.secure_site(HOST).client_authentication.unwrap();
+    assert_eq!((asked.error_page.as_str(), asked.optional), (PAGE, false));
+    world.expect(&[
+        ("http://shop.example/a", "308"),
+        ("https://shop.example/b", "shop/api 1 /b"),
+    ]);
+}
+
+#[test]
 fn host_with_client_certificates_serves_no_plain_http() {
     let mut world = World::new();
     world.tls_secret("shop/ca");

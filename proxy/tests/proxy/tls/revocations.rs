@@ -256,3 +256,76 @@ async fn fault_leaves_out_a_huge_name() {
     let fault = ask(&mut start(&pod).await, asking(&[&long], &[])).await;
     assert!(fault.contains("no usable list of an authority"), "{fault}");
 }
+
+#[tokio::test]
+async fn error_page_gets_every_request_of_an_unfit_client() {
+    const PAGE: &str = "https://help.example/certificates";
+    let (pod, ours) = (Pod::start("a").await, Authority::new());
+    let mut proxy = start(&pod).await;
+    let (good, lost) = (ours.numbered(GOOD), ours.numbered(LOST));
+    let foreign = Authority::new().issue("user");
+    for protocol in ["http/1.1", "h2"] {
+        // They keep any ticket that they get.
+        let clients = [Some(&good), Some(&lost), Some(&foreign), None];
+        let clients = clients.map(|own| connector(protocol, own));
+        for (optional, verdicts) in [
+            (false, ["SUCCESS", "", "", ""]),
+            (true, ["SUCCESS", "", "", "NONE"]),
+        ] {
+            let asked = ClientAuthentication {
+                optional,
+                error_page: PAGE.to_owned(),
+                ..asking(&[&ours], &[ours.list(&[LOST])])
+            };
+            assert_eq!(ask(&mut proxy, asked).await, "");
+            for (by, verdict) in clients.iter().zip(verdicts) {
+                let stream = shake(&proxy, by, "shop.example").await.unwrap();
+                assert_ne!(
+                    stream.get_ref().1.handshake_kind(),
+                    Some(HandshakeKind::Resumed)
+                );
+                let mut client = match protocol {
+                    "h2" => Client::http2(stream).await,
+                    _ => Client::http1(stream).await,
+                };
+                let expected = if verdict.is_empty() {
+                    (302, PAGE)
+                } else {
+                    (200, "")
+                };
+                for path in ["/", "/again"] {
+                    let claim = [("ssl-client-verify", "SUCCESS")];
+                    let answer = client.send(request("GET", path, &claim, full(""))).await;
+                    assert_eq!((answer.status, answer.header("location")), expected);
+                    assert_eq!(answer.header("got-ssl-client-verify"), verdict);
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn error_page_opens_no_other_host_and_no_stream() {
+    let (pod, ours) = (Pod::start("a").await, Authority::new());
+    let mut secure = Site {
+        client_authentication: Some(ClientAuthentication {
+            authorities_pem: ours.0.pem(),
+            error_page: "https://help.example/".to_owned(),
+            ..ClientAuthentication::default()
+        }),
+        ..secure_site("shop.example", &[])
+    };
+    let mut proxy = Proxy::with(secure_door(secure.clone(), upstream(&[&pod]))).await;
+    let anonymous = connector("http/1.1", None);
+    let stream = shake(&proxy, &anonymous, "shop.example").await.unwrap();
+    let astray = request("GET", "/", &[("host", "b.example")], full(""));
+    assert_eq!(Client::http1(stream).await.send(astray).await.status, 421);
+    secure.set_mode(SiteMode::Stream);
+    let update = Update {
+        items: vec![item("secure", secure)],
+        ..Update::default()
+    };
+    let faults = proxy.update(update).await.faults;
+    assert!(faults.iter().any(|one| one.reason.contains("error page")));
+    assert!(shake(&proxy, &anonymous, "shop.example").await.is_err());
+}

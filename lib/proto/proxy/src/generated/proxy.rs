@@ -166,6 +166,10 @@ pub struct ClientAuthentication {
     /// A revoked client is refused even with `accepts_invalid`.
     #[prost(message, optional, tag = "5")]
     pub revocations: ::core::option::Option<Revocations>,
+    /// If set, the handshake admits a client that is not served, and each of its requests gets 302 to this URL. It has no
+    /// effect with `accepts_invalid`, and only a site of HTTP may have it.
+    #[prost(string, tag = "6")]
+    pub error_page: ::prost::alloc::string::String,
 }
 /// The certificates that authorities have revoked. No certificate of a chain may be on its issuer's list.
 #[allow(clippy::all)]
