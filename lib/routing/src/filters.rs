@@ -5,11 +5,11 @@ use http::{HeaderValue, StatusCode, header, uri::PathAndQuery};
 
 use crate::{
     Client, Cors, Derived, ErrorPages, HeaderChanges, LocationChange, Matched, Refusal, Request,
-    fnv, path,
+    fnv,
     peer::usual_port,
     request::host_of,
     rule::PathRule,
-    substitution::Substitution,
+    substitution::{self, Substitution},
     template,
     unusable::{self, Unusable},
 };
@@ -40,7 +40,7 @@ pub struct Filters {
     location_change: Option<Box<proto::LocationChange>>,
     pub(crate) keeps_path: bool,
     strict_transport_security: Option<HeaderValue>,
-    substitutions: Vec<Substitution>,
+    pub(crate) substitutions: Vec<Substitution>,
     path: Option<Change>,
 }
 
@@ -108,14 +108,14 @@ impl Filters {
     /// The status and the `Location`, if the filters send the client elsewhere.
     ///
     /// # Errors
-    /// The new URL is too long.
+    /// The new URL is too long, or [`rewrite`](Self::rewrite) would fail.
     pub fn redirection(
         &self,
         matched: Matched<'_>,
         client: &Client,
         request: &Request<'_>,
     ) -> Result<Option<(StatusCode, String)>, Refusal> {
-        let (status, url) = match (self.substitute(client, request), &self.redirect) {
+        let (status, url) = match (self.substitute(client, request)?, &self.redirect) {
             (Some((Some(status), url)), _) => (status, url),
             (None, Some(redirect)) => {
                 (redirect.status, redirect.location(matched, client, request))
@@ -182,26 +182,22 @@ impl Filters {
         client: &Client,
         request: &Request<'_>,
     ) -> Result<Option<String>, Refusal> {
-        let target = match (self.substitute(client, request), &self.path) {
-            (Some((_, target)), _) => target,
-            (None, Some(change)) => changed_target(change, matched, client, request),
-            (None, None) => return Ok(None),
-        };
-        let target = template::bounded(target, request)?;
-        if path::can_climb(target.split_once('?').map_or(&target, |parts| parts.0)) {
-            return Err(Refusal::AmbiguousPath);
+        match (self.substitute(client, request)?, &self.path) {
+            (Some((_, target)), _) => Ok(Some(target)),
+            (None, Some(change)) => {
+                let target = changed_target(change, matched, client, request);
+                substitution::checked(target, request).map(Some)
+            }
+            (None, None) => Ok(None),
         }
-        Ok(Some(target))
     }
 
     fn substitute(
         &self,
         client: &Client,
         request: &Request<'_>,
-    ) -> Option<(Option<StatusCode>, String)> {
-        self.substitutions
-            .iter()
-            .find_map(|one| one.apply(client, request))
+    ) -> Result<Option<(Option<StatusCode>, String)>, Refusal> {
+        Substitution::apply_all(&self.substitutions, client, request, |_| {})
     }
 }
 

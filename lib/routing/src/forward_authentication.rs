@@ -6,10 +6,11 @@ use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 
 use crate::{
-    Client, Matched, Request,
+    Client, Found, Matched, Request,
     external_auth::{self, ExternalAuth},
     path,
     peer::{compare_alike, is_like, remove_where},
+    substitution::Substitution,
     template,
     unusable::{self, Unusable},
 };
@@ -25,6 +26,7 @@ pub struct ForwardAuthentication {
     response_headers: Vec<HeaderName>,
     sign_in: String,
     external: Option<ExternalAuth>,
+    step: u32,
 }
 
 impl ForwardAuthentication {
@@ -54,21 +56,39 @@ impl ForwardAuthentication {
             method,
             response_headers,
             sign_in: spec.sign_in.clone(),
+            step: spec.step,
         })
     }
 
     /// The question about `request`: its headers without its body, and its method and URL in the headers that servers
-    /// made for ingress-nginx or for Traefik read. `None` if the path does not expand to a valid one.
+    /// made for ingress-nginx or for Traefik read. `None` if its path, or the rewritten one, is not valid.
     pub fn question(
         &self,
-        matched: Matched<'_>,
+        found: Found<'_>,
         client: &Client,
         request: &Request<'_>,
     ) -> Option<http::Request<()>> {
         if let Some(external) = &self.external {
             return external.question(request);
         }
-        let target = template::expand(&self.path, matched, client, request);
+        let (mut headers, filters) = (request.headers.clone(), found.route.filters.iter());
+        let earlier =
+            filters.flat_map(|all| Substitution::rewrites_before(&all.substitutions, self.step));
+        let changed = Substitution::apply_all(earlier, client, request, |one| {
+            if let Some(prefix) = &one.stripped_prefix {
+                headers.append("x-forwarded-prefix", prefix.clone());
+            }
+        });
+        let changed = changed.ok()?;
+        let request =
+            (changed.as_ref()).map_or(*request, |(_, target)| request.with_target(target));
+        // A rewrite can make `//admin`, which the server's rule for `/admin` would miss.
+        let normalised = path::normalise(request.path).ok()?;
+        let request = &Request {
+            path: &normalised,
+            ..request
+        };
+        let target = template::expand(&self.path, found.matched(), client, request);
         let uri = Uri::try_from(template::bounded(target, request).ok()?).ok()?;
         let method = request.method.as_str();
         let about = [
@@ -80,7 +100,6 @@ impl ForwardAuthentication {
             ("x-auth-request-redirect", &*request.target()),
         ]
         .map(|(name, value)| (name, HeaderValue::from_bytes(value.as_bytes())));
-        let mut headers = request.headers.clone();
         remove_where(&mut headers, |name| {
             matches!(name, "content-length" | "expect" | "te" | "upgrade")
                 || about.iter().any(|field| is_like(name, field.0))

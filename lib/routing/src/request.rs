@@ -68,6 +68,16 @@ impl<'a> Request<'a> {
         }
     }
 
+    /// The same request for another path with its query.
+    pub(crate) fn with_target(self, target: &'a str) -> Self {
+        let parts = target.split_once('?');
+        Self {
+            path: parts.map_or(target, |(path, _)| path),
+            query: parts.map(|(_, query)| query),
+            ..self
+        }
+    }
+
     /// The values of a header, joined by commas (RFC 9110 §5.3).
     pub(crate) fn header(&self, name: &HeaderName) -> Option<Cow<'a, [u8]>> {
         joined(self.headers, name, b",")

@@ -81,7 +81,7 @@ impl Asked<'_> {
         cookies: &mut Vec<HeaderValue>,
     ) -> Result<(), OwnAnswer> {
         let request = self.location.request(self.method, headers);
-        let question = server.question(self.found.matched(), self.client, &request);
+        let question = server.question(self.found, self.client, &request);
         let (question, ()) = question.ok_or(Refusal::BadPath)?.into_parts();
         let forward = Forward {
             upstream: &server.upstream,

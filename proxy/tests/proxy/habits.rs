@@ -159,7 +159,7 @@ async fn first_matching_substitution_rewrites_or_redirects() {
             template: template.into(),
             status,
             drops_query: status == 301,
-            is_for_url: false,
+            ..Substitution::default()
         }));
     }))
     .await;

@@ -62,6 +62,29 @@
     replaced: 200 GET /regex/a/b%20c/end?d
     twice: 200 GET /all/a-b-c
 
+- name: steps
+  ingresses:
+    - {paths: [Prefix /app web], middlewares: [{stripPrefix: {prefixes: [/app]}}, {addPrefix: {prefix: /v2}}]}
+    - {paths: [Prefix /slash web], middlewares: [{stripPrefix: {prefixes: [/slash], forceSlash: true}}, {addPrefix: {prefix: /v2}}]}
+    - paths: [Prefix /old web]
+      middlewares: [{stripPrefix: {prefixes: [/old]}}, {redirectRegex: {regex: '^http://([^/]+)/$', replacement: "http://${1}/old/start"}}]
+  requests: |
+    200 GET /app
+    200 GET /app/
+    200 GET /app/a%20b?c
+    200 GET /slash
+    302 GET /old
+    200 GET /old/start
+
+- name: login-in-steps
+  ingresses:
+    - paths: [Prefix /app web]
+      middlewares: [{stripPrefix: {prefixes: [/app]}}, {forwardAuth: {address: "http://login.shop.svc/check"}}, {addPrefix: {prefix: /v2}}]
+  requests: |
+    200 GET /app
+    200 GET /app/a?b
+    401 GET /app/a | Login-Status: 401
+
 - name: to-https
   ingresses:
     - {middlewares: [{redirectScheme: {scheme: https, permanent: true}}]}

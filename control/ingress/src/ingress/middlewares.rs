@@ -25,11 +25,13 @@ struct Translation<'a> {
     part: &'a mut Part,
     /// Of the Middlewares so far.
     count: usize,
-    has_new_path: bool,
+    /// The number of those that change the path.
+    step: u32,
     stripped: Vec<String>,
 }
 
-/// Changes `route`, and returns the prefixes that are stripped. An authentication server's upstream goes into `part`.
+/// Changes `route`, and returns the prefixes that its first change of the path strips. An authentication server's
+/// upstream goes into `part`.
 pub(super) fn apply(
     ingress: &ObjectName,
     options: &Options,
@@ -43,7 +45,7 @@ pub(super) fn apply(
         filters: route.filters.get_or_insert_default(),
         part,
         count: 0,
-        has_new_path: false,
+        step: 0,
         stripped: Vec::new(),
     };
     let stop =
@@ -91,13 +93,18 @@ impl Translation<'_> {
             Spec::ReplacePathRegex { regex, replacement } => {
                 self.substitute(vec![paths::replacing(regex.trim(), &replacement)?])?;
             }
-            Spec::StripPrefix { prefixes, .. } => {
+            Spec::StripPrefix {
+                prefixes,
+                force_slash,
+            } => {
                 let all = prefixes
                     .iter()
                     .take(SUBSTITUTIONS_MAX + 1)
-                    .map(|one| paths::stripping(one));
+                    .map(|one| paths::stripping(one, force_slash));
                 self.substitute(all.collect::<Result<_, _>>()?)?;
-                self.stripped = prefixes;
+                if self.step == 1 && !prefixes.is_empty() {
+                    self.stripped = prefixes;
+                }
             }
             Spec::RedirectRegex {
                 regex,
@@ -142,20 +149,16 @@ impl Translation<'_> {
     }
 
     fn substitute(&mut self, substitutions: Vec<Substitution>) -> Result<(), String> {
-        self.require_first_path()?;
-        self.has_new_path = substitutions.iter().any(|one| one.status == 0);
-        self.filters.substitutions.extend(substitutions);
+        let step = self.step;
+        self.step += u32::from(substitutions.iter().any(|one| one.status == 0));
+        let numbered = substitutions
+            .into_iter()
+            .map(|one| Substitution { step, ..one });
+        self.filters.substitutions.extend(numbered);
         if self.filters.substitutions.len() > SUBSTITUTIONS_MAX {
             return Err(format!(
                 "an Ingress may have {SUBSTITUTIONS_MAX} prefixes and redirects"
             ));
-        }
-        Ok(())
-    }
-
-    fn require_first_path(&self) -> Result<(), String> {
-        if self.has_new_path {
-            return Err("it cannot follow a change of the path; put it first, or make one replacePathRegex of two changes".to_owned());
         }
         Ok(())
     }
@@ -216,7 +219,6 @@ impl Translation<'_> {
     }
 
     fn ask_server(&mut self, given: ForwardAuth, lookup: &mut Lookup<'_>) -> Result<(), String> {
-        self.require_first_path()?;
         // The server would get the client's values. Only this one is never the client's.
         let mut changed = self
             .filters
@@ -237,6 +239,7 @@ impl Translation<'_> {
                 .map_err(|why| format!("spec.forwardAuth.authResponseHeaders: {why}"))?;
         }
         forward.response_headers = given.auth_response_headers;
+        forward.step = self.step;
         self.guards.relays_refusals = true;
         set_once(&mut self.guards.forward, forward, "authentication server")
     }

@@ -42,7 +42,7 @@ pub(super) fn apply(snippets: &[&Snippet], filters: &mut Filters) {
                 template: one.template.clone(),
                 status: one.status.into(),
                 drops_query: one.drops_query,
-                is_for_url: false,
+                ..Substitution::default()
             }));
     }
     let mut by_name = BTreeMap::<&str, Vec<&HeaderEdit>>::new();

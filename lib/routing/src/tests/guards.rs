@@ -206,9 +206,7 @@ fn authentication_server_learns_the_request_and_names_the_user() {
     let table = table([route("r", prefix("/"), |_| {})]);
     let sent = "POST shop/a?b&c\ncontent-length: 5\ncookie: s=1\nx_original_url: forged";
     let server = ForwardAuthentication::new(&spec).unwrap();
-    let question = ask(&table, sent, |found, r| {
-        server.question(found.matched(), &CLIENT, r)
-    });
+    let question = ask(&table, sent, |found, r| server.question(found, &CLIENT, r));
     let question = question.unwrap().unwrap();
     assert_eq!(question.uri(), "/check?for=%2Fa%3Fb%26c");
     let expected = "cookie: s=1\nhost: login\nx-auth-request-redirect: /a?b&c\n\
@@ -236,6 +234,43 @@ fn authentication_server_learns_the_request_and_names_the_user() {
             server.sign_in(found.matched(), &CLIENT, r)
         });
         assert_eq!(url.unwrap().as_deref(), expected);
+    }
+}
+
+#[test]
+fn authentication_server_learns_the_path_of_its_step() {
+    let steps = [(0, "/app(.*)", "/$1", "/app"), (1, "(.*)", "/v2$1", "")];
+    let steps = steps.map(|(step, pattern, template, stripped)| proto::Substitution {
+        step,
+        pattern: pattern.into(),
+        template: template.into(),
+        stripped_prefix: stripped.into(),
+        ..Default::default()
+    });
+    let table = table([route("r", prefix("/"), |route| {
+        route.filters.get_or_insert_default().substitutions = steps.to_vec();
+    })]);
+    for (step, sent, expected) in [
+        (0, "/app/admin?a", Some("/app/admin?a")),
+        (1, "/app/admin?a", Some("/admin?a /app")),
+        (1, "/other", Some("/other")),
+        (2, "/app/admin", Some("/v2/admin /app")),
+        (1, "/app../admin", None),
+    ] {
+        let spec = proto::ForwardAuthentication {
+            step,
+            ..Default::default()
+        };
+        let server = ForwardAuthentication::new(&spec).unwrap();
+        let question = ask(&table, &format!("shop{sent}"), |found, r| {
+            server.question(found, &CLIENT, r)
+        });
+        let told = question.unwrap().map(|question| {
+            let names = ["x-forwarded-uri", "x-forwarded-prefix"].into_iter();
+            let values = names.filter_map(|name| question.headers().get(name));
+            Vec::from_iter(values.map(|value| value.to_str().unwrap())).join(" ")
+        });
+        assert_eq!(told.as_deref(), expected, "{step} {sent}");
     }
 }
 
@@ -268,9 +303,7 @@ fn external_auth_gets_the_request_with_only_the_allowed_headers() {
     let server = ForwardAuthentication::new(&spec).unwrap();
     let table = table([route("r", prefix("/"), |_| {})]);
     let sent = "POST shop/a?b\nauthorization: t\ncontent-length: 5\ncookie: s=1\nx-other: 1";
-    let question = ask(&table, sent, |found, r| {
-        server.question(found.matched(), &CLIENT, r)
-    });
+    let question = ask(&table, sent, |found, r| server.question(found, &CLIENT, r));
     let question = question.unwrap().unwrap();
     assert_eq!(question.method(), "POST");
     assert_eq!(question.uri(), "/$host/a?b");

@@ -7,11 +7,18 @@ use regex_syntax::ParserBuilder;
 /// The proxy knows nine groups, and two hold the text around the match.
 const GROUPS_MAX: usize = 7;
 
-pub(super) fn stripping(prefix: &str) -> Result<Substitution, String> {
-    substitution(
-        format!("{}(.*)", regex_syntax::escape(literal(prefix)?)),
-        "$1".to_owned(),
-    )
+/// `forces_slash` decides whether the next change sees `/` or an empty path if nothing is left.
+pub(super) fn stripping(prefix: &str, forces_slash: bool) -> Result<Substitution, String> {
+    let (slash, template) = if forces_slash {
+        ("/?", "/$1")
+    } else {
+        ("", "$1")
+    };
+    let pattern = format!("{}{slash}(.*)", regex_syntax::escape(literal(prefix)?));
+    Ok(Substitution {
+        stripped_prefix: prefix.to_owned(),
+        ..substitution(pattern, template.to_owned())?
+    })
 }
 
 /// Replaces the whole path by `start`, and then by `rest`, in which `$1` is the former path.

@@ -56,7 +56,7 @@ pub(super) enum Spec {
     StripPrefix {
         prefixes: Vec<String>,
         #[serde(default, rename = "forceSlash")]
-        _force_slash: bool,
+        force_slash: bool,
     },
 }
 

@@ -72,13 +72,44 @@ fn what_is_not_honoured_stops_the_ingress_and_is_named() {
         (vec![json!({"forwardAuth": {"address": "http://login.example"}})], "externalHosts"),
         (vec![json!({"chain": {"middlewares": [{"name": "m-0"}]}})], "itself"),
         (vec![only("::1"), only("::2")], "only one list"),
-        (vec![json!({"addPrefix": {"prefix": "/a"}}), login.clone()], "change of the path"),
+        (vec![login.clone(), json!({"addPrefix": {"prefix": "/a"}}), login.clone()], "only one authentication server"),
         (vec![json!({"headers": {"customRequestHeaders": {"X-Group": "a"}}}), login], "put it first"),
     ] {
         let mut world = behind("/", &specs);
         world.expect(&[(URL, "503")]);
         let message = world.message("shop/a");
         assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn middleware_sees_the_path_that_the_earlier_ones_leave() {
+    let strip = |prefix: &str| json!({"stripPrefix": {"prefixes": [prefix]}});
+    let add = || json!({"addPrefix": {"prefix": "/v2"}});
+    let forcing = json!({"stripPrefix": {"prefixes": ["/app"], "forceSlash": true}});
+    let redirect = || json!({"redirectRegex": {"regex": "^http://shop.example/$", "replacement": "https://b.example/"}});
+    let longest = format!("/{}", "a".repeat(8190));
+    for (specs, path, expected) in [
+        ([strip("/app"), add()], "/app/a?q", "shop/web 1 /v2/a?q"),
+        ([strip("/app"), add()], "/app?q", "shop/web 1 /v2?q"),
+        ([forcing, add()], "/app?q", "shop/web 1 /v2/?q"),
+        ([strip("/app"), add()], "/other", "shop/web 1 /v2/other"),
+        ([strip("/app"), add()], "/app../a", "400"),
+        ([strip("/app"), strip("/a")], "/app/a/b", "shop/web 1 /b"),
+        ([add(), strip("/v2/a")], "/a/b", "shop/web 1 /b"),
+        ([add(), add()], longest.as_str(), "414"),
+        ([strip("/app"), redirect()], "/app", "302"),
+        ([strip("/app"), redirect()], "/app/a", "shop/web 1 /a"),
+        ([redirect(), strip("/app")], "/app", "shop/web 1 /"),
+    ] {
+        let seen = behind("/", &specs).ask(&format!("http://shop.example{path}"), &[]);
+        assert_eq!(seen, expected, "{specs:?}");
+    }
+    let login = || json!({"forwardAuth": {"address": "http://api.shop/check"}});
+    for (specs, step) in [([login(), strip("/app"), add()], 0), ([strip("/app"), login(), add()], 1)] {
+        let guards = behind("/", &specs).route("shop/a").guards.unwrap();
+        assert_eq!(guards.forward.unwrap().step, step);
     }
 }
 

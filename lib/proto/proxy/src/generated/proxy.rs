@@ -436,6 +436,10 @@ pub struct ForwardAuthentication {
     pub sign_in: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "7")]
     pub external: ::core::option::Option<ExternalAuth>,
+    /// The server is told the path after the rewrites of `Filters.substitutions` with a step below this one, and their
+    /// stripped prefixes in `X-Forwarded-Prefix`.
+    #[prost(uint32, tag = "8")]
+    pub step: u32,
 }
 /// Makes a `ForwardAuthentication` follow the Gateway API. The server gets the request's own method and host, and its path
 /// after `path`, which has no variables. Only 200 admits the request. Without `response_headers`, all are copied.
@@ -466,7 +470,7 @@ pub struct Filters {
     pub cors: ::core::option::Option<Cors>,
     /// The fields below count only in a route's own filters.
     ///
-    /// The first that matches applies, instead of `redirect` and of the path of `rewrite`.
+    /// The first of each step that matches applies, instead of `redirect` and of the path of `rewrite`.
     #[prost(message, repeated, tag = "7")]
     pub substitutions: ::prost::alloc::vec::Vec<Substitution>,
     /// Whether the pod gets the path as it was sent, unless a pod could take that spelling for another route's.
@@ -541,6 +545,12 @@ pub struct Substitution {
     /// for any method but GET with the status that keeps the method.
     #[prost(bool, tag = "5")]
     pub is_for_url: bool,
+    /// After a rewrite, only those with a higher step are tried. They see the new path.
+    #[prost(uint32, tag = "6")]
+    pub step: u32,
+    /// The prefix that it removes, for an authentication server.
+    #[prost(string, tag = "7")]
+    pub stripped_prefix: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
