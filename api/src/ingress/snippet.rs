@@ -1,6 +1,7 @@
 //! Translates the snippets of nginx's configuration in annotations. A snippet is translated whole, or not at all.
 
 mod answer;
+mod definitions;
 mod directive;
 mod header;
 mod location;
@@ -9,6 +10,7 @@ mod new_path;
 pub(super) use self::answer::without_unset;
 use self::{
     answer::Answer,
+    definitions::Definitions,
     directive::{Directive, quoted},
 };
 pub use self::{
@@ -51,6 +53,8 @@ pub struct Snippet {
     pub request_headers: Vec<HeaderEdit>,
     /// The headers of the authentication server's answer that `request_headers` read as the request's. In lower case.
     pub copied_headers: Vec<String>,
+    /// Whether it has another `auth_request_set` than for a header. It then presumes an authentication server too.
+    pub needs_login: bool,
     /// For the client.
     pub answer_headers: Vec<HeaderEdit>,
     /// The first that matches applies.
@@ -81,10 +85,15 @@ impl Snippet {
         }
         let (mut snippet, mut access) = (Self::default(), Access::default());
         let mut directives = directive::parse(text)?;
-        let answer = match context {
-            Context::Paths => Answer::take_from(&mut directives)?,
+        let sets = match context {
+            Context::Paths | Context::Server => Definitions::resolve_sets(&mut directives)?,
+            Context::Question => Definitions::default(),
+        };
+        let mut answer = match context {
+            Context::Paths => Answer::take_from(&mut directives, &sets)?,
             Context::Server | Context::Question => Answer::default(),
         };
+        snippet.needs_login = answer.has_others;
         directives.retain(|one| !is_tuning(one) && !answer.passes_cookies(one));
         for directive in &mut directives {
             let taken = answer.substitute(directive).and_then(|copied| {
@@ -94,6 +103,7 @@ impl Snippet {
             taken.map_err(|why| format!("the directive {}: {why}", quoted(&directive.words[0])))?;
             snippet.check_size()?;
         }
+        answer.check_read()?;
         if context == Context::Server {
             snippet.check_new_paths()?;
         }
@@ -103,7 +113,10 @@ impl Snippet {
 
     /// Whether it keeps requests, or what a client says in them, from the pods.
     pub(super) fn guards(&self) -> bool {
-        !self.locations.is_empty() || !self.request_headers.is_empty() || !self.rewrites.is_empty()
+        self.needs_login
+            || !self.locations.is_empty()
+            || !self.request_headers.is_empty()
+            || !self.rewrites.is_empty()
     }
 
     /// Its edits of both kinds.

@@ -237,7 +237,21 @@ fn snippet_that_cannot_be_translated_whole_says_why() {
         ("server", "rewrite ^/a /b; rewrite ^/b /c;", "no later rewrite"),
         ("server", "proxy_ssl_verify on;", "\"proxy_ssl_verify\""),
         ("server", "ssl_verify_client on;", "\"ssl_verify_client\""),
-        ("configuration", "auth_request_set $groups admins;", "$upstream_http_NAME"),
+        ("configuration", "auth_request_set $groups admins;", "global setting"),
+        ("configuration", "auth_request_set $a $upstream_addr;", "$upstream_http_NAME"),
+        ("configuration", "auth_request_set $pass_port 1; proxy_set_header A $pass_port;", "ingress-nginx"),
+        ("configuration", "auth_request_set $a $upstream_cookie_b; access_by_lua_block { if a then b = {} end }", "\"access_by_lua_block\""),
+        ("configuration", "set $a b; auth_request_set $a $upstream_http_a; proxy_set_header A $a;", "set twice"),
+        ("configuration", "set $groups admins;", "global setting"),
+        ("configuration", "set $proxy_upstream_name a; add_header A $proxy_upstream_name;", "ingress-nginx"),
+        ("configuration", "set $Best_Http_Host a; add_header A $best_http_host;", "ingress-nginx"),
+        ("configuration", "set $service_name a; add_header A $service_name;", "ingress-nginx"),
+        ("configuration", "set $args a; add_header A $args;", "ingress-nginx"),
+        ("configuration", "set $a $ssl_client_s_dn; add_header A $a;", "$ssl_client_s_dn"),
+        ("configuration", "set $a $http_a; return 302 https://$a/;", "$http_a"),
+        ("configuration", "rewrite ^/a /b break; set $a b; add_header A $a;", "must stand before"),
+        ("configuration", &format!("set $a b; {}", "set $a $a$a;".repeat(40)), "16 KiB"),
+        ("auth", "set $a $request_method; proxy_set_header X-Forwarded-Method $a;", "usual headers"),
         ("auth", "auth_request_set $groups admins;", "usual headers"),
         ("auth", "proxy_ssl_verify on;", "usual headers"),
         ("auth", "proxy_set_header X-Required-Group admins;", "usual headers"),
@@ -257,6 +271,21 @@ fn snippet_reads_alike_however_it_is_spelled() {
     );
     let odd = "# it's a comment {\r\n\tproxy_set_header\r\n  \"X-A\" \"b; #${best_http_host}\" ;\r\nproxy_read_timeout 1h; # end";
     assert_eq!(of(odd), plain);
+}
+
+#[test]
+#[rustfmt::skip]
+fn set_reads_as_if_its_value_were_written_out() {
+    for (name, text, written_out) in [
+        ("configuration", r#"set $csp "a;"; set $CSP "${csp} b"; add_header A $csp always;"#, "add_header A 'a; b';"),
+        ("configuration", "proxy_set_header A $a; set $a b; set $a c;", "proxy_set_header A c;"),
+        ("configuration", "set $a $best_http_host; more_set_headers 'A: ${a}b';", "more_set_headers 'A: ${http_host}b';"),
+        ("configuration", "set $a b; proxy_set_header A $host$a;", "proxy_set_header A ${host}b;"),
+        ("server", "set $a b.example; location /a { return 301 https://$a$uri; }", "location /a { return 301 https://b.example$uri; }"),
+    ] {
+        let of = |text: &str| read(&[(&format!("{name}-snippet"), text)]);
+        assert_eq!(of(text), (of(written_out).0, Vec::new()), "{text}");
+    }
 }
 
 #[test]

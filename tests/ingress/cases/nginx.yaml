@@ -126,6 +126,27 @@
     301 GET /old/a?b
     error: 404 GET / | Web-Status: 404
 
+- name: variables
+  ingresses:
+    - annotations:
+        configuration-snippet: |
+          proxy_set_header X-Origin ${origin}_1;
+          set $origin $scheme://$host;
+          set $policy "a;";
+          set $policy "${policy} b";
+          more_set_headers "X-Policy: $policy";
+  nginx: |
+    location / {
+      include web.conf;
+      proxy_set_header X-Origin ${origin}_1;
+      set $origin $scheme://$host;
+      set $policy "a;";
+      set $policy "${policy} b";
+      more_set_headers "X-Policy: $policy";
+    }
+  requests: |
+    200 GET /a | X-Origin: forged
+
 - name: server-snippet
   ingresses:
     - annotations:

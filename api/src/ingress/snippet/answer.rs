@@ -1,59 +1,103 @@
-//! `auth_request_set`: variables that stand for headers of the authentication server's answer.
+//! `auth_request_set`: variables that get their values with the authentication server's answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     BYTES_MAX, HeaderEdit,
-    directive::{Directive, parse, quoted},
+    definitions::{Definitions, own_name},
+    directive::{ACCESS_LUA, Directive, parse},
 };
 use crate::ingress::variables::{Use, name_in, respell};
 
 const SET_COOKIE: &str = "set_cookie";
+/// Of a cookie's name.
+const COOKIE_BYTES_MAX: usize = 256;
+/// The Lua in oauth2-proxy's guide, without its spaces. It passes on the second part of a large cookie.
+const COOKIE_LUA: &str = concat!(
+    r#"ifngx.var.VARIABLE~=""then"#,
+    r#"ngx.header["Set-Cookie"]="COOKIE="..ngx.var.VARIABLE..ngx.var.auth_cookie:match("(;.*)")end"#,
+);
 
-/// Each variable's header, in lower case and with underscores.
 #[derive(Default)]
-pub(super) struct Answer(BTreeMap<String, String>);
+pub(super) struct Answer {
+    /// Each variable's header, in lower case and with underscores.
+    headers: BTreeMap<String, String>,
+    /// Each variable's cookie.
+    cookies: BTreeMap<String, String>,
+    constants: Definitions,
+    /// Whether a variable stands for anything but a header.
+    pub(super) has_others: bool,
+}
 
 impl Answer {
     /// Takes the definitions out of `directives`. nginx lets them follow their uses.
-    pub(super) fn take_from(directives: &mut Vec<Directive>) -> Result<Self, String> {
-        let mut answer = Self::default();
+    pub(super) fn take_from(
+        directives: &mut Vec<Directive>,
+        sets: &Definitions,
+    ) -> Result<Self, String> {
+        let (mut answer, mut names) = (Self::default(), BTreeSet::new());
         for directive in directives.extract_if(.., |one| one.words[0] == "auth_request_set") {
-            let (variable, header) = definition(&directive).ok_or_else(|| {
-                let name = quoted(&directive.words[0]);
-                format!(
-                    "the directive {name}: can only set a variable to $upstream_http_NAME; \
-                     the server's cookies reach the client without it"
-                )
-            })?;
-            answer.0.insert(variable, header);
+            let ([_, variable, value], None) = (&directive.words[..], &directive.block) else {
+                return Err(about("must have a variable and a value"));
+            };
+            let name = name_in(variable.trim_start_matches('$'));
+            let is_repeated = !names.insert(name.to_ascii_lowercase());
+            match definition(&directive) {
+                Some((variable, header)) => drop(answer.headers.insert(variable, header)),
+                None => answer.define(variable, value).map_err(|why| about(&why))?,
+            }
+            if sets.has(name) || (is_repeated && answer.has_others) {
+                return Err(about("its variable is set twice; use two names"));
+            }
         }
         Ok(answer)
     }
 
+    /// For after the last [`substitute`](Self::substitute).
+    pub(super) fn check_read(&self) -> Result<(), String> {
+        self.constants.check_read().map_err(|why| about(&why))
+    }
+
     /// Whether the directive only passes the server's cookies to the client, as the proxy does anyway.
     pub(super) fn passes_cookies(&self, directive: &Directive) -> bool {
-        let header = |value: &str| self.0.get(value.strip_prefix('$')?).map(String::as_str);
-        matches!(&directive.words[..], [verb, name, value, ..] if verb == "add_header"
-            && name.eq_ignore_ascii_case("set-cookie")
-            && header(value) == Some(SET_COOKIE))
+        let header = |value: &str| {
+            self.headers
+                .get(value.strip_prefix('$')?)
+                .map(String::as_str)
+        };
+        match &directive.words[..] {
+            [verb, name, value, ..] if verb == "add_header" => {
+                name.eq_ignore_ascii_case("set-cookie") && header(value) == Some(SET_COOKIE)
+            }
+            [verb, code] if verb == ACCESS_LUA => {
+                let variable = name_in(code.trim_start_matches("ifngx.var."));
+                self.cookies.get(variable).is_some_and(|cookie| {
+                    *code
+                        == COOKIE_LUA
+                            .replace("VARIABLE", variable)
+                            .replace("COOKIE", cookie)
+                })
+            }
+            _ => false,
+        }
     }
 
     /// Lets a header for the pod read the request's headers instead of the variables. Returns the names of those, which
     /// the proxy must first copy from the answer.
-    pub(super) fn substitute(&self, directive: &mut Directive) -> Result<Vec<String>, String> {
+    pub(super) fn substitute(&mut self, directive: &mut Directive) -> Result<Vec<String>, String> {
         let [verb, _, value] = &mut directive.words[..] else {
             return Ok(Vec::new());
         };
         if !matches!(verb.as_str(), "proxy_set_header" | "grpc_set_header") {
             return Ok(Vec::new());
         }
-        let mut parts = value.split('$');
+        let expanded = self.constants.expand(value)?;
+        let mut parts = expanded.split('$');
         let (mut text, mut copied) = (parts.next().unwrap_or_default().to_owned(), Vec::new());
         for part in parts {
             let variable = name_in(part);
             text.push('$');
-            let Some(header) = self.0.get(variable) else {
+            let Some(header) = self.headers.get(variable) else {
                 text.push_str(part);
                 continue;
             };
@@ -65,6 +109,30 @@ impl Answer {
         *value = text;
         Ok(copied)
     }
+
+    /// For a variable that stands for no header.
+    fn define(&mut self, variable: &str, value: &str) -> Result<(), String> {
+        let name = own_name(variable)?;
+        self.has_others = true;
+        match value.strip_prefix("$upstream_cookie_") {
+            Some(cookie) if name_in(cookie) == cookie && cookie.len() <= COOKIE_BYTES_MAX => {
+                self.cookies.insert(name, cookie.to_owned());
+            }
+            // A directive that reads it is refused for its unknown variable.
+            None if value == "$upstream_status" => {}
+            None if !value.contains('$') => self.constants.define(name, value.to_owned()),
+            Some(_) | None => {
+                let forms =
+                    "$upstream_http_NAME, $upstream_cookie_NAME, $upstream_status or a fixed text";
+                return Err(format!("can only set a variable to {forms}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn about(why: &str) -> String {
+    format!("the directive \"auth_request_set\": {why}")
 }
 
 /// Removes from `url` the variables that only the `auth-snippet` defines. They stay empty in ingress-nginx.

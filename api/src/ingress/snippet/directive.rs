@@ -4,6 +4,8 @@ use std::{iter::Peekable, str::Chars};
 
 /// Blocks within blocks.
 const DEPTH_MAX: usize = 4;
+/// Its block has another syntax, and becomes its last word, without spaces.
+pub(super) const ACCESS_LUA: &str = "access_by_lua_block";
 
 /// A name with its arguments, and a block or a semicolon.
 pub(super) struct Directive {
@@ -31,6 +33,10 @@ fn block(text: &mut Text<'_>, depth: usize) -> Result<Vec<Directive>, String> {
                 return Err(format!("{} lacks its semicolon", quoted(name)));
             }
             (Some(mark @ (';' | '{' | '}')), None) => return Err(format!("has a {mark} too many")),
+            (Some('{'), Some(name)) if name == ACCESS_LUA => {
+                words.push(lua(text)?);
+                None
+            }
             (Some('{'), _) if depth == DEPTH_MAX => {
                 return Err("has too many nested blocks".to_owned());
             }
@@ -52,6 +58,20 @@ fn block(text: &mut Text<'_>, depth: usize) -> Result<Vec<Directive>, String> {
             block: inner,
         });
     }
+}
+
+fn lua(text: &mut Text<'_>) -> Result<String, String> {
+    let (mut code, mut depth) = (String::new(), 0_usize);
+    for next in text.filter(|next| !next.is_ascii_whitespace()) {
+        match next {
+            '}' if depth == 0 => return Ok(code),
+            '}' => depth -= 1,
+            '{' => depth += 1,
+            _ => {}
+        }
+        code.push(next);
+    }
+    Err(format!("{} lacks its }}", quoted(ACCESS_LUA)))
 }
 
 fn word(first: char, text: &mut Text<'_>) -> Result<String, String> {

@@ -327,6 +327,10 @@ impl Compilation<'_> {
                     (for_pod.templates).retain(|one| !one.value.contains(&variable));
                 }
                 for_pod.remove.extend(server.response_headers);
+                // A fixed text of `auth_request_set` may vouch for the client.
+                if all.iter().any(|snippet| snippet.needs_login) {
+                    for_pod.templates.clear();
+                }
             }
         }
         if self.reading.imitates_nginx {

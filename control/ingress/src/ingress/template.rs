@@ -105,10 +105,10 @@ pub(super) fn forward(
     let snippet = options.snippet(Key::ConfigurationSnippet);
     let copied = snippet.map_or(&[][..], |snippet| snippet.copied_headers.as_slice());
     let Some(url) = options.text(Key::AuthUrl) else {
-        if copied.is_empty() {
+        if copied.is_empty() && !snippet.is_some_and(|snippet| snippet.needs_login) {
             return Ok(None);
         }
-        // The pod would get the client's own values.
+        // The pod would get the client's own values, or the requests that a global login has refused.
         let why = "auth_request_set needs the annotation auth-url; add it";
         return Err(Finding::new(true, &Key::ConfigurationSnippet.field(), why));
     };

@@ -129,8 +129,8 @@ fn snippet_passes_on_only_what_the_server_answers() {
     for (annotations, named) in [
         (json!({"configuration-snippet": snippet}), "auth-url"),
         (
-            with("auth_request_set $a $upstream_status;"),
-            "$upstream_http_NAME",
+            with("auth_request_set $a $upstream_status; proxy_set_header A $a;"),
+            "variable $a",
         ),
         (
             with("auth_request_set $a $upstream_http_b; add_header B $a;"),
@@ -140,4 +140,39 @@ fn snippet_passes_on_only_what_the_server_answers() {
         world.ingress("shop/web", annotations, prefix("/", "web"));
         assert_stopped(&mut world, named);
     }
+}
+
+#[test]
+fn snippet_for_cookies_and_fixed_texts_needs_its_login() {
+    let cookies = r#"auth_request_set $verdict $upstream_status;
+        auth_request_set $part $upstream_cookie__session_1;
+        access_by_lua_block {
+          if ngx.var.part ~= "" then
+            ngx.header["Set-Cookie"] = "_session_1=" .. ngx.var.part .. ngx.var.auth_cookie:match("(; .*)")
+          end
+        }"#;
+    let fixed = "auth_request_set $role staff; proxy_set_header X-Role $role;";
+    let with = |snippet: &str| json!({"auth-url": "http://api.shop.svc/", "configuration-snippet": snippet});
+    let mut world = World::new();
+    for (snippet, path, expected) in [
+        (cookies, "/", ""),
+        (fixed, "/", "staff"),
+        (fixed, "/.well-known/acme-challenge/a", ""),
+    ] {
+        world.ingress("shop/web", with(snippet), prefix(path, "web"));
+        assert!(world.reasons("shop/web").is_empty());
+        let filters = world.route("shop/web").filters.unwrap_or_default();
+        let for_pod = filters.request_headers.unwrap_or_default().templates;
+        assert_eq!(
+            for_pod.first().map_or("", |one| one.value.as_str()),
+            expected
+        );
+
+        let without_login = json!({"configuration-snippet": snippet});
+        world.ingress("shop/web", without_login, prefix("/", "web"));
+        assert_stopped(&mut world, "auth-url");
+    }
+    let renaming = cookies.replace("_session_1=", "other=");
+    world.ingress("shop/web", with(&renaming), prefix("/", "web"));
+    assert_stopped(&mut world, "access_by_lua_block");
 }
