@@ -22,7 +22,7 @@ pub use class_settings::{ClassSettings, DEFAULTS, REQUEST_HEADERS, RESPONSE_HEAD
 pub use options::{Finding, Options};
 pub use path::Path;
 pub use pattern::{anywhere, at_start, check_pattern};
-pub use snippet::{HeaderEdit, Location, Rewrite, Snippet};
+pub use snippet::{HeaderEdit, Hosts, Location, Rewrite, Snippet};
 pub use syntax::{is_token, network};
 pub use table::Key;
 pub use traefik::{MIDDLEWARES, PRIORITY, SERVERS_SCHEME};

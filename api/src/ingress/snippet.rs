@@ -1,6 +1,7 @@
 //! Translates the snippets of nginx's configuration in annotations. A snippet is translated whole, or not at all.
 
 mod answer;
+mod condition;
 mod definitions;
 mod directive;
 mod header;
@@ -14,6 +15,7 @@ use self::{
     directive::{Directive, quoted},
 };
 pub use self::{
+    condition::Hosts,
     header::HeaderEdit,
     location::{Location, Rewrite},
 };
@@ -119,6 +121,11 @@ impl Snippet {
             || !self.rewrites.is_empty()
     }
 
+    /// Whether it has an `if` for `$host`.
+    pub fn depends_on_host(&self) -> bool {
+        self.rewrites.iter().any(|one| one.hosts.is_some())
+    }
+
     /// Its edits of both kinds.
     pub fn headers(&self) -> impl Iterator<Item = &HeaderEdit> {
         self.request_headers.iter().chain(&self.answer_headers)
@@ -179,6 +186,10 @@ impl Snippet {
             (_, ["add_header", name, value] | ["add_header", name, value, "always"], None) => {
                 self.answer_headers
                     .push(HeaderEdit::new(name, value, false)?);
+            }
+            (_, ["if", arguments @ ..], Some(block)) => {
+                self.rewrites
+                    .push(condition::redirect(arguments, block, context)?);
             }
             (_, ["rewrite", arguments @ ..], None) => {
                 self.rewrites.push(Rewrite::of(arguments, context)?);

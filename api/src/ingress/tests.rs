@@ -211,6 +211,12 @@ fn snippet_that_cannot_be_translated_whole_says_why() {
     for (name, text, expected) in [
         ("configuration", "server_tokens off; sub_filter a b;", "\"sub_filter\""),
         ("configuration", "if ($host = a) { return 403; }", "\"if\""),
+        ("configuration", "if ($request_uri ~ ^/a) { return 302 /b; }", "$host or $uri"),
+        ("configuration", "if ($uri !~ ^/a) { return 302 /a; }", "$host or $uri"),
+        ("configuration", "if ($host = $http_a) { return 302 /a; }", "$host or $uri"),
+        ("configuration", "if ($host = a) { rewrite ^ /a break; }", "only one redirect"),
+        ("configuration", "if ($host = a) { add_header A b; return 302 /a; }", "only one redirect"),
+        ("configuration", "if ($host ~ (.*)) { rewrite ^ https://$1/ permanent; }", "no group"),
         ("configuration", "server_tokens off\ndeny all;", "\"server_tokens\""),
         ("configuration", "deny all", "lacks its semicolon"),
         ("configuration", "add_header A 'b;", "quote"),

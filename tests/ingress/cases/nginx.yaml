@@ -126,6 +126,25 @@
     301 GET /old/a?b
     error: 404 GET / | Web-Status: 404
 
+- name: conditions
+  ingresses:
+    - annotations:
+        configuration-snippet: |
+          if ($host != conditions.shop.test) { return 308 https://other.test/; }
+          if ($uri = /) { return 302 $scheme://$host/start; }
+          if ($host = 'conditions.shop.test') { rewrite ^/old/(.*)$ https://new.test/$1 permanent; }
+  nginx: |
+    location / {
+      include web.conf;
+      if ($host != conditions.shop.test) { return 308 https://other.test/; }
+      if ($uri = /) { return 302 $scheme://$host/start; }
+      if ($host = 'conditions.shop.test') { rewrite ^/old/(.*)$ https://new.test/$1 permanent; }
+    }
+  requests: |
+    200 GET /a
+    302 GET /?a
+    301 GET /old/a?b
+
 - name: variables
   ingresses:
     - annotations:

@@ -2,6 +2,7 @@
 
 use super::{
     Context,
+    condition::Hosts,
     directive::{Directive, quoted},
 };
 use crate::ingress::{
@@ -32,6 +33,8 @@ pub struct Rewrite {
     pub status: u16,
     /// Whether the request's query is left out.
     pub drops_query: bool,
+    /// If it is in an `if` for `$host`.
+    pub hosts: Option<Hosts>,
 }
 
 impl Location {
@@ -97,6 +100,7 @@ impl Rewrite {
             template: variables::respell(without_query.unwrap_or(replacement), Use::Replacement)?,
             status,
             drops_query: without_query.is_some(),
+            hosts: None,
         })
     }
 
@@ -107,6 +111,7 @@ impl Rewrite {
             template: url,
             status,
             drops_query: true,
+            hosts: None,
         }
     }
 }
@@ -125,7 +130,7 @@ pub(super) fn answer(arguments: &[&str]) -> Result<(u16, String), String> {
 }
 
 /// Spells a pattern that nginx finds anywhere as one for a path's beginning.
-fn unanchored(pattern: &str, flags: &str) -> Result<String, String> {
+pub(super) fn unanchored(pattern: &str, flags: &str) -> Result<String, String> {
     let spelled = format!(".*?(?{flags}:{pattern})");
     check_pattern(pattern, &at_start(&spelled))?;
     Ok(spelled)

@@ -7,7 +7,7 @@ use std::{
     ptr,
 };
 
-use fairlead_api::ingress::{self, Key, Path};
+use fairlead_api::ingress::{self, Key, Path, Snippet};
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
     ClientAuthentication, Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value,
@@ -131,6 +131,14 @@ impl Compilation<'_> {
         closer.filter(|_| !self.request.rules.iter().all(is_challenge))
     }
 
+    /// Those that hold for its routes at this host.
+    fn snippets(&self) -> Vec<&Snippet> {
+        let mut all = self.host.snippets(&self.name.host, self.reading);
+        let own = self.reading.options.snippet(Key::ConfigurationSnippet);
+        all.extend(own.map(|own| &**own));
+        all
+    }
+
     /// Why the host's terms keep this Ingress from being served as it asks.
     fn obstacle(&self) -> Option<String> {
         let (reading, terms) = (self.reading, &self.host.terms);
@@ -149,6 +157,12 @@ impl Compilation<'_> {
             return Some(format!(
                 "the server-snippet of Ingress {ingress} holds for the whole host, and is not honoured; change or remove it"
             ));
+        }
+        if (self.name.host.is_empty() || self.name.host.starts_with('*'))
+            && !only_challenges
+            && self.snippets().into_iter().any(Snippet::depends_on_host)
+        {
+            return Some("a snippet has an `if` for $host, which needs a host without a wildcard; list the hosts".to_owned());
         }
         match &terms.passthrough {
             Some(ingress) if ingress == reading.name() => return None,
@@ -312,9 +326,8 @@ impl Compilation<'_> {
                 .set
                 .insert(0, snippets::header("x-forwarded-prefix", prefix));
         }
-        let mut all = self.host.snippets(&self.name.host, self.reading);
-        all.extend(options.snippet(Key::ConfigurationSnippet).map(|own| &**own));
-        snippets::apply(&all, filters);
+        let all = self.snippets();
+        snippets::apply(&all, &self.name.host, filters);
         // An issuer cannot log in. A rewrite could lead it, and everybody else, to another path.
         if is_challenge(rule) && target.is_none() {
             guards.basic = None;

@@ -24,8 +24,8 @@ pub(super) fn bytes(options: &Options) -> usize {
     sizes.sum()
 }
 
-/// Adds the effects of `snippets`, the host's before the path's.
-pub(super) fn apply(snippets: &[&Snippet], filters: &mut Filters) {
+/// Adds the effects of `snippets` at `host`, the host's before the path's.
+pub(super) fn apply(snippets: &[&Snippet], host: &str, filters: &mut Filters) {
     for snippet in snippets {
         let mut values = snippet.headers().map(|edit| &edit.value);
         filters.adds_request_id |= values.any(|value| value.contains("http_x_request_id"));
@@ -35,9 +35,12 @@ pub(super) fn apply(snippets: &[&Snippet], filters: &mut Filters) {
             changes.remove.push(edit.name.clone());
             changes.templates.push(header(&edit.name, &edit.value));
         }
+        let rewrites = snippet.rewrites.iter();
+        let rewrites =
+            rewrites.filter(|one| one.hosts.as_ref().is_none_or(|all| all.contains(host)));
         filters
             .substitutions
-            .extend(snippet.rewrites.iter().map(|one| Substitution {
+            .extend(rewrites.map(|one| Substitution {
                 pattern: one.pattern.clone(),
                 template: one.template.clone(),
                 status: one.status.into(),

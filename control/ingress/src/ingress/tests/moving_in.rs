@@ -136,6 +136,30 @@ fn locations_of_a_server_snippet_hold_for_the_whole_host() {
 }
 
 #[test]
+fn if_redirects_only_its_hosts_and_paths() {
+    let snippet = r"
+        if ($host = 'www.shop.example' ) { rewrite ^ https://shop.example$uri permanent; }
+        if ($host !~* SHOP\.example$) { return 308 https://shop.example/; }
+        if ($uri = /) { return 302 /start; }
+        if ($uri ~ \.php$){ return 303 /; }";
+    let hosts = [HOST, "www.shop.example", "b.example", "*.c.example"];
+    let rules = hosts.map(|host| rule(host, "Prefix", "/", "web"));
+    for name in ["configuration-snippet", "server-snippet"] {
+        let mut world = World::new();
+        world.ingress("shop/a", json!({name: snippet}), json!({"rules": rules}));
+        world.expect(&[
+            ("http://shop.example/a", "shop/web 1 /a"),
+            ("http://shop.example/?a", "302"),
+            ("http://shop.example/a.php", "303"),
+            ("http://WWW.shop.example:80/", "301"),
+            ("http://b.example/a", "308"),
+            ("http://a.c.example/a", "503"),
+        ]);
+        assert!(world.message("shop/a").contains("without a wildcard"));
+    }
+}
+
+#[test]
 fn unknown_server_snippet_closes_its_host_but_a_guests_does_not() {
     let (mut world, snippet) = (
         World::new(),
