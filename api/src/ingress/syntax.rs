@@ -40,7 +40,7 @@ pub(super) enum Syntax {
     LocalPath,
     /// A cookie's path.
     CookieScope,
-    /// A path with `$1` to `$9`.
+    /// A path with `$1` to `$9`, or a URL with such a path.
     Template,
     Pattern,
     /// A URL for a client.
@@ -156,8 +156,8 @@ impl Syntax {
                 "a path without variables",
             ),
             Self::Template => text_if(
-                is_template(text),
-                "a path that does not end in ?, with no variables but $1 to $9",
+                is_template(text) || Url::of_target(text).is_some_and(|url| is_template(&url.path)),
+                "a path or a URL that does not end in ?, with no variables but $1 to $9",
             ),
             Self::Pattern => pattern::check_pattern(text, &pattern::anywhere(text))
                 .map(|()| Parsed::Text(text.to_owned())),

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use super::variables::{self, Use};
 use crate::names;
 
-/// The URL of a server that the proxy asks.
+/// The URL of a server that the proxy asks, or to which `rewrite-target` redirects.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Url {
     /// Whether its scheme is `https`.
@@ -50,6 +50,27 @@ impl Url {
             port,
             path: format!("{root}{path}"),
         })
+    }
+
+    /// Parses a `rewrite-target` that is a URL. A group begins the path, so that no client can choose the host.
+    pub fn of_target(text: &str) -> Option<Self> {
+        let (scheme, rest) = text.split_once("://")?;
+        let end = match rest.strip_prefix("$host") {
+            Some(after) => rest.len() - after.len(),
+            None => rest.find(['/', '?', '$']).unwrap_or(rest.len()),
+        };
+        let (server, path) = rest.split_at(end);
+        let path = match path.chars().next() {
+            None | Some('?') => format!("/{path}"),
+            Some(_) => path.to_owned(),
+        };
+        // In `app$1.example` and `app.$1`, the group is meant as a part of the host.
+        let first = path.split(['/', '?']).next().unwrap_or_default();
+        if !first.is_empty() && (first.len() != "$1".len() || server.ends_with('.')) {
+            return None;
+        }
+        let origin = Self::parse(&format!("{scheme}://{server}")).ok()?;
+        Some(Self { path, ..origin })
     }
 }
 

@@ -68,6 +68,19 @@
     loose: 200 GET /A
     same: 200 GET /same/a
 
+- name: rewrite-url
+  ingresses:
+    - {paths: ["ImplementationSpecific /old/(.*) web"], annotations: {rewrite-target: "https://new.test/$1"}}
+    - {paths: ["ImplementationSpecific /find/(.*) web"], annotations: {rewrite-target: "http://new.test:81/search?q=$1"}}
+  nginx: |
+    location ~* ^/find/(.*) { include web.conf; rewrite (?i)/find/(.*) http://new.test:81/search?q=$1 break; }
+    location ~* ^/old/(.*) { include web.conf; rewrite (?i)/old/(.*) https://new.test/$1 break; }
+  requests: |
+    302 GET /old/
+    302 GET /OLD/a/b?c=d&e
+    302 GET /find/a
+    302 GET /find/a?b=1
+
 - name: vhost
   ingresses: [{annotations: {upstream-vhost: "inner.test:8080"}}]
   nginx: location / { include web.conf; set $pod_host inner.test:8080; }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use fairlead_api::{
-    ingress::{ClassSettings, Finding, Key, Options, Path, route::Route as Translated},
+    ingress::{ClassSettings, Finding, Key, Options, Path, Url, route::Route as Translated},
     kinds,
 };
 use fairlead_objects::ObjectName;
@@ -39,6 +39,7 @@ const COPIES_BYTES_MAX: usize = 16 << 20;
 const ITEM_BYTES: usize = 1024;
 /// Roughly what it costs that a TLS entry applies to a host.
 const TLS_USE_BYTES: usize = 128;
+const DEFAULT_BACKEND: &str = "spec.defaultBackend";
 
 /// A time in seconds, and the Ingress's name. The least wins a conflict.
 pub(super) type Age = (i64, ObjectName);
@@ -357,7 +358,7 @@ impl Reading {
             self.hosts.entry(host).or_default().rules.extend(rules);
         }
         if let Some(backend) = &spec.default_backend {
-            let action = self.forward(backend, "spec.defaultBackend", lookup);
+            let action = self.forward(backend, DEFAULT_BACKEND, lookup);
             if self.hosts.is_empty() {
                 self.hosts.insert(String::new(), HostRequest::default());
             }
@@ -377,7 +378,9 @@ impl Reading {
     fn forward(&mut self, given: &IngressBackend, field: &str, lookup: &mut Lookup<'_>) -> Action {
         // The backend of an Ingress that redirects is a formality, and often does not exist.
         let redirects = [Key::PermanentRedirect, Key::TemporalRedirect];
-        let is_used = !redirects.iter().any(|key| self.options.is_on(*key));
+        let target = self.options.text(Key::RewriteTarget);
+        let is_used = !redirects.iter().any(|key| self.options.is_on(*key))
+            && (field == DEFAULT_BACKEND || target.and_then(Url::of_target).is_none());
         let backend = lookup.backend(given).unwrap_or_else(|why| {
             if is_used {
                 self.note("BadBackend", format!("{field}: {why}"));

@@ -10,8 +10,7 @@ use std::{
 use fairlead_api::ingress::{self, Key, Path, Snippet};
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
-    ClientAuthentication, Filters, Guards, Match, PathChange, Rewrite, Route, Target, item::Value,
-    r#match, path_change::Change,
+    ClientAuthentication, Filters, Guards, Match, Rewrite, Route, Target, item::Value, r#match,
 };
 
 use super::{
@@ -22,7 +21,7 @@ use super::{
     host::{self, Claim, Host, HostName},
     profile,
     reading::{Action, HostRequest, Rank, Reading, Rule},
-    snippets, source,
+    snippets, source, template,
 };
 use crate::{Notice, budget::ROUTES_MAX, keys, part::Part};
 
@@ -308,13 +307,15 @@ impl Compilation<'_> {
         let target = options
             .text(Key::RewriteTarget)
             .filter(|_| rule.is_rewritten);
+        let redirect = target.and_then(template::redirect_to);
         let rewrite = Rewrite {
             hostname: options.text(Key::UpstreamVhost).unwrap_or("").to_owned(),
-            path: target.map(|target| PathChange {
-                change: Some(Change::Template(target.to_owned())),
-            }),
+            path: target
+                .filter(|_| redirect.is_none())
+                .map(template::path_change),
         };
         let filters = route.filters.get_or_insert_default();
+        filters.redirect = filters.redirect.take().or(redirect);
         if rewrite != Rewrite::default() {
             filters.rewrite = Some(rewrite);
         }

@@ -4,8 +4,8 @@ use fairlead_api::ingress::{Finding, Key, Options, Url, is_token};
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{
     Affinity, BasicAuthentication, ClientAuthentication, Cors, Filters, ForwardAuthentication,
-    Guards, Header, HeaderChanges, LocationChange, RateLimit, Redirect, Retry, Route, Timeouts,
-    UpstreamTls,
+    Guards, Header, HeaderChanges, LocationChange, PathChange, RateLimit, Redirect, Retry, Route,
+    Timeouts, UpstreamTls, path_change::Change,
 };
 
 use super::{
@@ -334,6 +334,25 @@ fn redirect(options: &Options) -> Option<Redirect> {
             ..Redirect::default()
         })
     })
+}
+
+/// The redirect for a `rewrite-target` that is a URL. The proxy adds the request's query.
+pub(super) fn redirect_to(target: &str) -> Option<Redirect> {
+    let url = Url::of_target(target)?;
+    Some(Redirect {
+        status: 302,
+        scheme: if url.is_tls { "https" } else { "http" }.to_owned(),
+        hostname: url.host.as_deref().map(bracketed).unwrap_or_default(),
+        port: url.port.map_or(0, u32::from),
+        path: Some(path_change(&url.path)),
+        ..Redirect::default()
+    })
+}
+
+pub(super) fn path_change(template: &str) -> PathChange {
+    PathChange {
+        change: Some(Change::Template(template.to_owned())),
+    }
 }
 
 fn location_change(options: &Options) -> Option<LocationChange> {

@@ -257,6 +257,31 @@ fn tenants_snippet_has_no_rewrite() {
 }
 
 #[test]
+#[rustfmt::skip]
+fn rewrite_target_that_is_a_url_redirects_for_tenants_too() {
+    for (target, path, expected) in [
+        ("https://new.example/v$1", "/old/a?b", "https://new.example/v/a?b"),
+        ("https://new.example", "/old/a", "https://new.example/"),
+        ("http://[::1]:81?c=$1", "/olda?b", "http://[::1]:81/?c=a&b"),
+        ("https://$host$1", "/old/a", "https://shop.example/a"),
+        ("https://new.example$1", "/old.other.example", "https://new.example/.other.example"),
+    ] {
+        let mut world = World::new();
+        make_tenant(&mut world, "shop", HOST);
+        world.ingress("shop/a", json!({"rewrite-target": target}), prefix("/old(.*)", "absent"));
+        let question = Question {
+            url: format!("http://{HOST}{path}"),
+            ..Question::default()
+        };
+        let plan = world.plan();
+        let account = explain(plan.items.values().map(|item| &**item), &question).unwrap();
+        assert_eq!(account.status, Some(302), "{target}");
+        assert_eq!(account.outcome.rsplit(' ').next(), Some(expected), "{target}");
+        assert!(world.reasons("shop/a").is_empty(), "{target}");
+    }
+}
+
+#[test]
 fn challenge_needs_no_login_unless_it_is_rewritten() {
     for (path, target, has_login) in [
         ("/.well-known/acme-challenge/t", "", false),
