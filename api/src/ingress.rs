@@ -28,6 +28,7 @@ pub use table::Key;
 pub use traefik::{MIDDLEWARES, PRIORITY, SERVERS_SCHEME};
 pub use url::Url;
 pub(crate) use url::authority;
+pub use variables::RuleNames;
 
 use crate::decode::REPORTED_FIELDS_MAX;
 

@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use ipnetwork::IpNetwork;
 
 use super::{
-    Snippet, Url, pattern,
+    RuleNames, Snippet, Url, pattern,
     snippet::Context,
     url::{self, is_host, is_spelled_well, is_visible},
     variables::{self, Use},
@@ -29,7 +29,7 @@ pub(super) enum Syntax {
     Tokens,
     Host,
     Hosts,
-    /// A host with an optional port.
+    /// A host with an optional port. It may have the [`RuleNames`].
     Authority,
     Networks,
     Origins,
@@ -131,8 +131,8 @@ impl Syntax {
                 is_host(host.strip_prefix("*.").unwrap_or(&host)).then_some(host)
             }),
             Self::Authority => text_if(
-                url::authority(text).is_some(),
-                "a host with an optional port, without variables",
+                text.len() <= 1024 && RuleNames(["a", "a", "a", "1"]).make_authority(text),
+                "a host with an optional port, with no variables but $namespace, $ingress_name, $service_name and $service_port",
             ),
             Self::Networks => list("addresses or CIDRs", network),
             Self::Origins => list("* or origins such as https://shop.example", origin),

@@ -74,6 +74,8 @@ fn only_a_missing_protection_stops_an_ingress() {
         ("rewrite-target", "https://$hostname/a", STOPS),
         ("rewrite-target", "https://a.example/$uri", STOPS),
         ("rewrite-target", "ftp://a.example/", STOPS),
+        ("upstream-vhost", "$service_name.svc:$service_port", FINE),
+        ("upstream-vhost", "$host", STOPS),
         ("auth-type", "digest", STOPS),
         ("auth-type", "basic", STOPS),
         ("auth-realm", "shop", IGNORED),

@@ -88,6 +88,36 @@
     200 GET /a
     302 GET /a | Web-Status: 302 | Web-Header: Location: http://inner.test:8080/b
 
+- name: names
+  ingresses:
+    - paths: [Prefix / web, Prefix /api api]
+      annotations:
+        upstream-vhost: $service_name.$namespace.svc:$service_port
+        configuration-snippet: |
+          proxy_set_header l5d-dst-override $service_name.$namespace.svc.cluster.local:$service_port;
+          more_set_headers "X-Ingress: $ingress_name";
+  nginx: |
+    set $namespace shop;
+    set $ingress_name names-0;
+    set $service_port 80;
+    more_set_headers "X-Ingress: $ingress_name";
+    location / {
+      include web.conf;
+      set $service_name web;
+      set $pod_host $service_name.$namespace.svc:$service_port;
+      proxy_set_header l5d-dst-override $service_name.$namespace.svc.cluster.local:$service_port;
+    }
+    location /api/ {
+      include path.conf;
+      set $service_name api;
+      set $pod_host $service_name.$namespace.svc:$service_port;
+      proxy_set_header l5d-dst-override $service_name.$namespace.svc.cluster.local:$service_port;
+      proxy_pass http://api;
+    }
+  requests: |
+    200 GET /a | l5d-dst-override: forged
+    200 GET /api/a
+
 - name: custom-headers
   ingresses: [{annotations: {custom-headers: shop/headers}}]
   objects: [{kind: ConfigMap, metadata: {name: headers}, data: {X-Frame-Options: DENY, X-Price: $5}}]

@@ -6,7 +6,7 @@ use super::{
     BYTES_MAX,
     directive::{Directive, quoted},
 };
-use crate::ingress::variables::{self, Use, name_in};
+use crate::ingress::variables::{self, Use, append, name_in};
 
 /// nginx, its modules or the template of ingress-nginx read the variables that begin with these.
 const RESERVED_STARTS: &str = "allowlist_ arg_ auth_cookie auth_keepalive_ auth_path auth_response_headers authheader \
@@ -14,7 +14,7 @@ const RESERVED_STARTS: &str = "allowlist_ arg_ auth_cookie auth_keepalive_ auth_
     request_ sent_ server_ service_ ssl_ upstream_";
 /// The same for whole names, besides those that the proxy knows.
 const RESERVED: &str = "cache_key connection_upgrade cors forwarded_for_proxy_protocol full_x_forwarded_for \
-    ingress_name literal_dollar location_path loggable namespace preserve_trailing_slash redirect_to target \
+    literal_dollar location_path loggable preserve_trailing_slash redirect_to target \
     tmp_cache_key use_port_in_redirects";
 
 /// Bounds the number of uses, each of which may search the text before it.
@@ -142,17 +142,4 @@ pub(super) fn own_name(variable: &str) -> Result<String, String> {
         ));
     }
     Ok(name)
-}
-
-/// Adds braces if `more` would lengthen the name of a variable at the end of `text`.
-fn append(text: &mut String, more: &str) {
-    let is_of_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    if more.starts_with(is_of_name)
-        && let Some(before) = text.trim_end_matches(is_of_name).strip_suffix('$')
-    {
-        let at = before.len() + 1;
-        text.insert(at, '{');
-        text.push('}');
-    }
-    text.push_str(more);
 }

@@ -1,6 +1,7 @@
 //! One Ingress's demands, without regard to the others.
 
 mod implied;
+mod names;
 mod route;
 
 use std::{
@@ -64,6 +65,8 @@ pub(super) struct Reading {
     pub(super) priority: Option<i64>,
     /// By name. Rules without a host have the empty one.
     pub(super) hosts: BTreeMap<String, HostRequest>,
+    /// The Service and the port that each rule names, by the rule's id up to its first `@`.
+    pub(super) services: BTreeMap<String, [String; 2]>,
     pub(super) clients: Option<ClientAuthentication>,
     pub(super) template: Route,
     /// The prefixes that its Middlewares strip.
@@ -207,6 +210,7 @@ impl Reading {
             if reading.is_tenants {
                 findings.extend(reading.check_tenants_snippets().err());
             }
+            findings.extend(reading.check_vhost());
             findings.extend(reading.read_annotations(&mut lookup).err());
         }
         for Finding { stops, message } in findings {
@@ -251,7 +255,7 @@ impl Reading {
             request.forward = None;
         }
         if cut == Cut::Removed {
-            (self.hosts, self.clients) = Default::default();
+            (self.hosts, self.services, self.clients) = Default::default();
         }
         let (reason, message) = (budget::REASON, budget::MESSAGE.to_owned());
         self.notices = vec![Notice { reason, message }];
@@ -345,8 +349,10 @@ impl Reading {
                         (Path::Pattern(text.to_owned()), Action::Block)
                     }
                 };
+                let id = format!("{at}.{index}");
+                self.keep_service(&id, &given.backend);
                 rules.push(Rule {
-                    id: format!("{at}.{index}"),
+                    id,
                     rank: written,
                     path,
                     action,
@@ -359,6 +365,7 @@ impl Reading {
         }
         if let Some(backend) = &spec.default_backend {
             let action = self.forward(backend, DEFAULT_BACKEND, lookup);
+            self.keep_service("default", backend);
             if self.hosts.is_empty() {
                 self.hosts.insert(String::new(), HostRequest::default());
             }

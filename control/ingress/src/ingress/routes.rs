@@ -223,6 +223,7 @@ impl Compilation<'_> {
             let certificates = host.terms.certificates.as_ref();
             let has_certificate = certificates.is_some_and(|(_, secrets)| !secrets.is_empty());
             class_headers::apply(reading, has_certificate, &mut route);
+            reading.fill_names(rule, &mut route);
         }
         let label = format!("{}{}", self.name.host, rule.path.text());
         route.origin = Some(host::origin(reading.name(), label));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_api::ingress::{HeaderEdit, Options, Snippet};
+use fairlead_api::ingress::{HeaderEdit, Options, RuleNames, Snippet};
 use fairlead_proto_proxy::{Filters, Header, HeaderChanges, Substitution};
 
 use crate::{budget::PATTERN_BYTES, expansion::ELEMENT_BYTES};
@@ -11,9 +11,11 @@ use crate::{budget::PATTERN_BYTES, expansion::ELEMENT_BYTES};
 pub(super) fn bytes(options: &Options) -> usize {
     let snippets = options.keys().filter_map(|key| options.snippet(key));
     let sizes = snippets.flat_map(|snippet| {
-        let headers = snippet
-            .headers()
-            .map(|one| 2 * (ELEMENT_BYTES + one.name.len()) + one.value.len());
+        let headers = snippet.headers().map(|one| {
+            2 * (ELEMENT_BYTES + one.name.len())
+                + one.value.len()
+                + RuleNames::growth_bytes(&one.value)
+        });
         headers.chain(
             snippet
                 .rewrites

@@ -282,6 +282,34 @@ fn rewrite_target_that_is_a_url_redirects_for_tenants_too() {
 }
 
 #[test]
+fn headers_name_each_rules_service() {
+    let mut world = World::new();
+    let annotations = json!({
+        "upstream-vhost": "$service_name.$namespace.svc:$service_port",
+        "configuration-snippet": "proxy_set_header A $host$ingress_name-${service_name}s;",
+    });
+    let mut spec = prefix("/", "web");
+    spec["defaultBackend"] = backend("api");
+    spec["rules"][0]["http"]["paths"][0]["path"] = json!("/web");
+    world.ingress("shop/a", annotations.clone(), spec.clone());
+    for (id, service) in [("0.0", "web"), ("default@shop.example", "api")] {
+        let item::Value::Route(route) = world.item(&format!("route/Ingress/shop/a/{id}")) else {
+            panic!("{id} is no route");
+        };
+        let filters = route.filters.unwrap();
+        let host = filters.rewrite.unwrap().hostname;
+        assert_eq!(host, format!("{service}.shop.svc:80"));
+        let templates = filters.request_headers.unwrap().templates;
+        assert_eq!(templates[0].value, format!("${{host}}a-{service}s"));
+    }
+
+    spec["defaultBackend"]["service"]["port"] = json!({"name": "http"});
+    world.ingress("shop/a", annotations, spec);
+    world.expect(&[("http://shop.example/web", "503")]);
+    assert!(world.message("shop/a").contains("api.shop.svc:http"));
+}
+
+#[test]
 fn challenge_needs_no_login_unless_it_is_rewritten() {
     for (path, target, has_login) in [
         ("/.well-known/acme-challenge/t", "", false),
