@@ -29,6 +29,8 @@ pub(super) enum Syntax {
     Tokens,
     Host,
     Hosts,
+    /// A cookie's domain, which may begin with a dot.
+    Domain,
     /// A host with an optional port. It may have the [`RuleNames`].
     Authority,
     Networks,
@@ -126,6 +128,10 @@ impl Syntax {
             Self::Token => text_if(is_token(text), "a name without spaces or separators"),
             Self::Tokens => list("names", |one| is_token(one).then(|| one.to_owned())),
             Self::Host => text_if(is_host(text), "a host name in lower case"),
+            Self::Domain => text_if(
+                is_host(text.strip_prefix('.').unwrap_or(text)),
+                "a domain in lower case",
+            ),
             Self::Hosts => list("host names", |one| {
                 let host = one.to_ascii_lowercase();
                 is_host(host.strip_prefix("*.").unwrap_or(&host)).then_some(host)

@@ -102,6 +102,7 @@ honoured! {
     Affinity "affinity" Optional OneOf(&["cookie"]);
     CookieName "session-cookie-name" Optional Token => Affinity;
     CookiePath "session-cookie-path" Optional CookieScope => Affinity;
+    CookieDomain "session-cookie-domain" Optional Domain => Affinity;
     CookieMaxAge "session-cookie-max-age" Optional COUNT => Affinity;
     CookieExpires "session-cookie-expires" Optional COUNT => Affinity;
     CookieSameSite "session-cookie-samesite" Optional OneOf(&["Strict", "Lax", "None"]) => Affinity;
@@ -238,11 +239,10 @@ pub(super) const LACKING: &[Lacking] = &[
             "affinity-canary-behavior=sticky",
             "session-cookie-change-on-failure=true",
             "session-cookie-conditional-samesite-none=false",
-            "session-cookie-domain",
             "session-cookie-secure=true",
         ],
         weight: Weight::Optional,
-        why: "the cookie is for one host, is Secure over HTTPS, and names its pod for as long as that works",
+        why: "the cookie is the same for all browsers, is Secure over HTTPS, and names its pod for as long as that works",
     },
     Lacking {
         names: &[

@@ -26,10 +26,18 @@ impl Affinity {
         } else {
             &spec.path
         };
-        if !path.bytes().all(|b| b.is_ascii_graphic() && b != b';') {
-            return Err(Unusable::value("cookie path", path));
+        for (what, text) in [
+            ("cookie path", path),
+            ("cookie domain", spec.domain.as_str()),
+        ] {
+            if !text.bytes().all(|b| b.is_ascii_graphic() && b != b';') {
+                return Err(Unusable::value(what, text));
+            }
         }
         let mut attributes = format!("; Path={path}; HttpOnly");
+        if !spec.domain.is_empty() {
+            attributes.extend(["; Domain=", spec.domain.as_str()]);
+        }
         if spec.max_age_seconds > 0 {
             attributes += &format!("; Max-Age={}", spec.max_age_seconds);
         }

@@ -197,6 +197,7 @@ async fn cookie_keeps_a_client_with_its_target_and_pod() {
         cookie: "pin".into(),
         max_age_seconds: 60,
         same_site: "Lax".into(),
+        domain: "shop.test".into(),
         path: String::new(),
     });
     let mut proxy = Proxy::with([
@@ -210,7 +211,10 @@ async fn cookie_keeps_a_client_with_its_target_and_pod() {
     until(async || {
         let answer = client.get("/").await;
         let (cookie, attributes) = answer.header("set-cookie").split_once("; ").unwrap();
-        assert_eq!(attributes, "Path=/; HttpOnly; Max-Age=60; SameSite=Lax");
+        assert_eq!(
+            attributes,
+            "Path=/; HttpOnly; Domain=shop.test; Max-Age=60; SameSite=Lax"
+        );
         cookies.insert((answer.header("pod").to_owned(), cookie.to_owned()));
         cookies.len() == 3
     })

@@ -8,7 +8,7 @@ use crate::{cases, read};
 const UNCOMPARED: [(&str, &str); 6] = [
     (
         "affinity session-cookie-name session-cookie-path session-cookie-max-age session-cookie-expires \
-         session-cookie-samesite",
+         session-cookie-samesite session-cookie-domain",
         "its balancer in Lua makes and reads the cookie",
     ),
     (

@@ -416,6 +416,7 @@ fn affinity(options: &Options) -> Affinity {
         path: text(options, Key::CookiePath),
         max_age_seconds: age.unwrap_or(0),
         same_site: text(options, Key::CookieSameSite),
+        domain: text(options, Key::CookieDomain),
     }
 }
 

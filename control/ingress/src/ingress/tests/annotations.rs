@@ -68,6 +68,7 @@ fn session_cookie_is_shaped() {
     check(json!({"affinity": "cookie"}), &[
         ("session-cookie-name", "pod", "cookie: 'pod'"),
         ("session-cookie-path", "/cart", "path: '/cart'"),
+        ("session-cookie-domain", ".shop.example", "domain: '.shop.example'"),
         ("session-cookie-max-age", "60", "max_age_seconds: 60,"),
         ("session-cookie-expires", "90", "max_age_seconds: 90,"),
         ("session-cookie-samesite", "Lax", "same_site: 'Lax'"),

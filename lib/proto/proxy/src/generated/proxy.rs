@@ -707,6 +707,9 @@ pub struct Affinity {
     /// "Strict", "Lax", "None" or empty.
     #[prost(string, tag = "4")]
     pub same_site: ::prost::alloc::string::String,
+    /// Empty: only the request's host.
+    #[prost(string, tag = "5")]
+    pub domain: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
