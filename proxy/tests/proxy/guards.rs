@@ -292,10 +292,9 @@ async fn authentication_server_decides() {
                 host: "login.example".into(),
                 // The request's path is thus the server's answer.
                 path: "/status$request_uri".into(),
-                method: String::new(),
                 response_headers: vec!["got-x-original-url".into(), "x-user".into()],
                 sign_in: sign_in.into(),
-                external: None,
+                ..ForwardAuthentication::default()
             });
         })
     };
