@@ -149,6 +149,12 @@
     relative: 302 GET / | Login-Status: 302 | Login-Header: Location: /in
     cookie: 200 GET / | Login-Header: Set-Cookie: a=1
 
+- name: login-by-name
+  ingresses: [{middlewares: [{forwardAuth: {address: "http://login/check"}}]}]
+  requests: |
+    200 GET /a
+    401 GET /a | Login-Status: 401
+
 - name: limits
   ingresses: [{middlewares: [{rateLimit: {average: 1, period: 1m, burst: 2}}]}]
   requests: |

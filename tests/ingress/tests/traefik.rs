@@ -52,6 +52,7 @@ pub(crate) fn api(world: &World) -> testkit::Server<String> {
             return format!("{head}{STALL}");
         }
         let list = list(&objects, target).to_string();
+        let list = list.replace("//login/", "//login.shop.svc/");
         format!("{head}{}", list.replace("login.shop.svc", &login))
     })
 }

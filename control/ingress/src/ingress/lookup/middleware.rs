@@ -85,12 +85,26 @@ impl<'a> Lookup<'a> {
         result
     }
 
-    /// Completes `NAME.NAMESPACE` if that is a Service of this namespace, as the search list of Traefik's pod does.
-    pub(in crate::ingress) fn in_full(&self, host: &str) -> String {
-        let is_own = host
-            .split_once('.')
-            .is_some_and(|(_, rest)| rest == self.namespace);
-        [host, if is_own { ".svc" } else { "" }].concat()
+    /// Completes `NAME` and `NAME.NAMESPACE`, as the search list of a Traefik in this namespace does. Neither another
+    /// namespace nor a bare name takes the place of a listed external host.
+    pub(in crate::ingress) fn in_full(&mut self, host: &str) -> String {
+        match host.split_once('.') {
+            Some((_, namespace)) if namespace == self.namespace => format!("{host}.svc"),
+            _ if host.contains(':') || self.lists(host) => host.to_owned(),
+            None => format!("{host}.{}.svc", self.namespace),
+            Some((name, namespace)) if self.may_stand_for(name, namespace) => format!("{host}.svc"),
+            Some(_) => host.to_owned(),
+        }
+    }
+
+    /// Whether a short name can mean this Service. A tenant's never counts, so that none can pose as a domain.
+    fn may_stand_for(&mut self, name: &str, namespace: &str) -> bool {
+        if namespace.contains('.') || self.rights.is_tenant(namespace) {
+            return false;
+        }
+        let service = ObjectName::new(namespace, name);
+        self.needs.insert(Need::Service(service.clone()));
+        self.cache.services.get(&service).is_some()
     }
 
     /// A tenant's never counts, so that none can pose as another namespace's by its hyphens.

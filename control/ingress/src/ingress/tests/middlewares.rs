@@ -1,6 +1,7 @@
 //! Traefik's Middlewares.
 
 use fairlead_api::ingress::MIDDLEWARES;
+use fairlead_proto_proxy::Upstream;
 use fairlead_store::Key;
 
 use super::{
@@ -33,6 +34,15 @@ fn behind(path: &str, specs: &[Value]) -> World {
         middleware(&mut world, &format!("shop/m-{at}"), spec);
     }
     world
+}
+
+/// The authentication server of `shop/a`.
+fn server(world: &mut World) -> Upstream {
+    let forward = world.route("shop/a").guards.unwrap().forward.unwrap();
+    match world.item(&forward.upstream) {
+        item::Value::Upstream(upstream) => upstream,
+        other => panic!("{other:?}"),
+    }
 }
 
 pub(super) fn only(range: &str) -> Value {
@@ -201,4 +211,33 @@ fn other_namespace_must_consent_once_it_is_apart() {
     world.expect(&[(URL, "403")]);
     make_tenant(&mut world, "shop", HOST);
     world.expect(&[(URL, "503")]);
+}
+
+#[test]
+fn short_address_is_a_service_unless_it_is_listed() {
+    let at = |host: &str| {
+        let login = json!({"forwardAuth": {"address": format!("http://{host}/check")}});
+        behind("/", &[login])
+    };
+    for (host, listed, expected) in [
+        ("api", "a.example", "shop/api:80"),
+        ("api", "api", "api:80"),
+        ("api.bank", "a.example", "bank/api:80"),
+        ("api.bank", "*.bank", "api.bank:80"),
+        ("api.shop", "api.shop", "shop/api:80"),
+    ] {
+        let mut world = at(host);
+        world.settings(json!({"externalHosts": [listed]}));
+        assert_eq!(server(&mut world).name, expected, "{host} {listed}");
+    }
+    assert!(at("absent").message("shop/a").contains("shop/absent"));
+
+    let mut world = at("login.bank");
+    assert!(world.message("shop/a").contains("externalHosts"));
+    world.service("bank/login", json!({"ports": [{"port": 80}]}));
+    assert_eq!(server(&mut world).name, "bank/login:80");
+    separate(&mut world, "strict");
+    assert!(world.message("shop/a").contains("ReferenceGrant"));
+    make_tenant(&mut world, "bank", "");
+    assert!(world.message("shop/a").contains("externalHosts"));
 }
