@@ -6,7 +6,7 @@ use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 
 use crate::{
-    Client, Found, Matched, Request,
+    Client, Derived, Found, Matched, Request,
     external_auth::{self, ExternalAuth},
     path,
     peer::{compare_alike, is_like, remove_where},
@@ -27,13 +27,16 @@ pub struct ForwardAuthentication {
     sign_in: String,
     external: Option<ExternalAuth>,
     step: u32,
+    request_headers: Derived,
 }
 
 impl ForwardAuthentication {
     pub(crate) fn new(spec: &proto::ForwardAuthentication) -> Result<Self, Unusable> {
         let method = match spec.method.as_str() {
             "" => Method::GET,
-            _ if spec.external.is_some() => Method::GET,
+            _ if spec.external.is_some() || spec.step > 0 || !spec.request_headers.is_empty() => {
+                Method::GET
+            }
             other => (other.try_into().ok().filter(|m| *m != Method::CONNECT))
                 .ok_or_else(|| Unusable::value("method", other))?,
         };
@@ -46,6 +49,11 @@ impl ForwardAuthentication {
         let copied = copied.map(|name| unusable::changeable_name(name));
         let mut response_headers = copied.collect::<Result<Vec<_>, _>>()?;
         response_headers.sort_unstable_by(compare);
+        let mut request_headers = Derived::default();
+        for one in &spec.request_headers {
+            let name = unusable::changeable_name(&one.name)?;
+            request_headers.push(name, unusable::header_value(&one.value)?);
+        }
         let external = spec.external.as_ref();
         let external = external.map(|own| ExternalAuth::new(own, &spec.path));
         Ok(Self {
@@ -57,6 +65,7 @@ impl ForwardAuthentication {
             response_headers,
             sign_in: spec.sign_in.clone(),
             step: spec.step,
+            request_headers,
         })
     }
 
@@ -72,6 +81,7 @@ impl ForwardAuthentication {
             return external.question(request);
         }
         let (mut headers, filters) = (request.headers.clone(), found.route.filters.iter());
+        self.request_headers.clone().apply(&mut headers);
         let earlier =
             filters.flat_map(|all| Substitution::rewrites_before(&all.substitutions, self.step));
         let changed = Substitution::apply_all(earlier, client, request, |one| {

@@ -24,7 +24,7 @@ pub struct HeaderChanges {
 }
 
 /// Header fields whose values follow from one request.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Derived(Vec<(HeaderName, HeaderValue)>);
 
 impl HeaderChanges {

@@ -155,6 +155,17 @@
     200 GET /a
     401 GET /a | Login-Status: 401
 
+- name: login-after-headers
+  ingresses:
+    - middlewares:
+        - headers: {customRequestHeaders: {X-Mode: strict, X-Removed: "", X-User: ""}}
+        - forwardAuth: {address: "http://login.shop.svc/check", authResponseHeaders: [X-User]}
+        - headers: {customRequestHeaders: {X-Late: a}}
+  requests: |
+    200 GET /a
+    200 GET /a | X-Mode: lax | X-Removed: a | X-User: root | X-Late: b | Login-Header: X-User: ali
+    401 GET /a | Login-Status: 401
+
 - name: limits
   ingresses: [{middlewares: [{rateLimit: {average: 1, period: 1m, burst: 2}}]}]
   requests: |

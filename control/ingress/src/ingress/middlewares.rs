@@ -17,6 +17,8 @@ use crate::{part::Part, secret};
 /// With those in chains. It also ends a chain that has itself.
 const MIDDLEWARES_MAX: usize = 32;
 const SUBSTITUTIONS_MAX: usize = 32;
+/// Makes a proxy refuse the route if it is too old to ask the right question.
+const NO_METHOD: &str = "GET (after Middlewares)";
 
 struct Translation<'a> {
     ingress: &'a ObjectName,
@@ -219,14 +221,8 @@ impl Translation<'_> {
     }
 
     fn ask_server(&mut self, given: ForwardAuth, lookup: &mut Lookup<'_>) -> Result<(), String> {
-        // The server would get the client's values. Only this one is never the client's.
-        let mut changed = self
-            .filters
-            .request_headers
-            .iter()
-            .flat_map(|all| all.set.iter().map(|one| &one.name).chain(&all.remove));
-        if self.filters.rewrite.is_some() || changed.any(|name| name != "x-forwarded-proto") {
-            return Err("it cannot follow customRequestHeaders; put it first".to_owned());
+        if self.filters.rewrite.is_some() {
+            return Err("it cannot follow a change of Host; put it first".to_owned());
         }
         let url = Url::parse(&given.address)
             .ok()
@@ -238,8 +234,12 @@ impl Translation<'_> {
             HeaderEdit::check(name, "")
                 .map_err(|why| format!("spec.forwardAuth.authResponseHeaders: {why}"))?;
         }
+        forward.request_headers = headers::for_server(self.filters, &given.auth_response_headers)?;
         forward.response_headers = given.auth_response_headers;
         forward.step = self.step;
+        if forward.step > 0 || !forward.request_headers.is_empty() {
+            NO_METHOD.clone_into(&mut forward.method);
+        }
         self.guards.relays_refusals = true;
         set_once(&mut self.guards.forward, forward, "authentication server")
     }

@@ -275,6 +275,29 @@ fn authentication_server_learns_the_path_of_its_step() {
 }
 
 #[test]
+fn authentication_server_gets_fixed_headers_instead_of_the_clients() {
+    let fixed = [("x-mode", "strict"), ("x-user", ""), ("x_role", "")];
+    let fixed = fixed.map(|(name, value)| proto::Header {
+        name: name.into(),
+        value: value.into(),
+    });
+    let spec = proto::ForwardAuthentication {
+        method: "not valid".into(),
+        request_headers: fixed.to_vec(),
+        ..Default::default()
+    };
+    let server = ForwardAuthentication::new(&spec).unwrap();
+    let table = table([route("r", prefix("/"), |_| {})]);
+    let sent = "GET shop/a\nx-mode: lax\nx_mode: lax\nx-user: root\nx_role: root";
+    let question = ask(&table, sent, |found, r| server.question(found, &CLIENT, r));
+    let question = question.unwrap().unwrap();
+    assert_eq!(question.method(), "GET");
+    let told = lines(question.headers());
+    assert!(told.contains("x-mode: strict"), "{told}");
+    assert!(!told.contains("lax") && !told.contains("root"), "{told}");
+}
+
+#[test]
 fn chosen_headers_are_found_among_thousands() {
     let mut names = strings(&["x_b", "x-a", "X-A", "x_a", "x0", "x-c"]);
     names.extend((0..30_000).rev().map(|number| format!("x-{number}")));

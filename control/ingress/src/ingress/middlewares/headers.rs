@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairlead_api::ingress::HeaderEdit;
-use fairlead_proto_proxy::{Cors, Filters, HeaderChanges, Rewrite};
+use fairlead_proto_proxy::{Cors, Filters, Header, HeaderChanges, Rewrite};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -30,6 +30,20 @@ const TEXTS: [(&str, &str); 7] = [
 ];
 /// The proxy always sends `Vary`, and the ProxySettings decide whose headers it believes.
 const NEEDLESS: [&str; 3] = ["addVaryHeader", "hostsProxyHeaders", "sslProxyHeaders"];
+/// The headers that describe a request to an authentication server. Traefik may keep or replace a custom value.
+const OF_QUESTIONS: [&str; 11] = [
+    "x-auth-request-redirect",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-method",
+    "x-forwarded-port",
+    "x-forwarded-prefix",
+    "x-forwarded-uri",
+    "x-original-method",
+    "x-original-uri",
+    "x-original-url",
+    "x-real-ip",
+];
 
 /// The fields that have not been read yet.
 struct Fields(Map<String, Value>);
@@ -85,6 +99,31 @@ pub(super) fn apply(fields: Map<String, Value>, filters: &mut Filters) -> Result
         Some((field, _)) => Err(format!("spec.headers.{field} is not honoured; remove it")),
         None => Ok(demands_https),
     }
+}
+
+/// The changes to the request so far, for an authentication server. For the `copied` headers, the pod gets that server's
+/// values instead.
+pub(super) fn for_server(filters: &mut Filters, copied: &[String]) -> Result<Vec<Header>, String> {
+    let Some(changes) = &mut filters.request_headers else {
+        return Ok(Vec::new());
+    };
+    let mut all = changes.set.clone();
+    all.extend(changes.remove.iter().map(|name| header(name, "")));
+    // The server is told how the request really came.
+    all.retain(|one| one.name != "x-forwarded-proto");
+    for Header { name, .. } in &all {
+        if OF_QUESTIONS
+            .iter()
+            .any(|one| one.eq_ignore_ascii_case(name))
+        {
+            return Err(format!("it cannot follow a change of {name}; put it first"));
+        }
+        if copied.iter().any(|one| one.eq_ignore_ascii_case(name)) {
+            changes.set.retain(|one| one.name != *name);
+            changes.remove.retain(|one| one != name);
+        }
+    }
+    Ok(all)
 }
 
 impl Fields {

@@ -1,7 +1,7 @@
 //! Traefik's Middlewares.
 
 use fairlead_api::ingress::MIDDLEWARES;
-use fairlead_proto_proxy::Upstream;
+use fairlead_proto_proxy::{Header, Upstream};
 use fairlead_store::Key;
 
 use super::{
@@ -83,7 +83,8 @@ fn what_is_not_honoured_stops_the_ingress_and_is_named() {
         (vec![json!({"chain": {"middlewares": [{"name": "m-0"}]}})], "itself"),
         (vec![only("::1"), only("::2")], "only one list"),
         (vec![login.clone(), json!({"addPrefix": {"prefix": "/a"}}), login.clone()], "only one authentication server"),
-        (vec![json!({"headers": {"customRequestHeaders": {"X-Group": "a"}}}), login], "put it first"),
+        (vec![json!({"headers": {"customRequestHeaders": {"Host": "a"}}}), login.clone()], "put it first"),
+        (vec![json!({"headers": {"customRequestHeaders": {"X-Forwarded-Uri": "/"}}}), login], "put it first"),
     ] {
         let mut world = behind("/", &specs);
         world.expect(&[(URL, "503")]);
@@ -240,4 +241,32 @@ fn short_address_is_a_service_unless_it_is_listed() {
     assert!(world.message("shop/a").contains("ReferenceGrant"));
     make_tenant(&mut world, "bank", "");
     assert!(world.message("shop/a").contains("externalHosts"));
+}
+
+#[test]
+fn server_gets_the_earlier_headers_and_its_answer_replaces_them() {
+    let earlier =
+        json!({"X-Mode": "strict", "X-Role": "guest", "X-User": "", "X-Forwarded-Proto": "https"});
+    let specs = [
+        json!({"headers": {"customRequestHeaders": earlier}}),
+        json!({"forwardAuth": {"address": "http://api/check", "authResponseHeaders": ["X-Role", "X-User"]}}),
+        json!({"headers": {"customRequestHeaders": {"X-Mode": "late"}}}),
+    ];
+    let mut world = behind("/", &specs);
+    world.expect(&[(URL, "shop/web 1 /")]);
+    let route = world.route("shop/a");
+    let texts = |all: &[Header]| {
+        Vec::from_iter(all.iter().map(|one| format!("{}={}", one.name, one.value)))
+    };
+    let for_server = route.guards.unwrap().forward.unwrap().request_headers;
+    assert_eq!(
+        texts(&for_server),
+        ["x-mode=strict", "x-role=guest", "x-user="]
+    );
+    let for_pod = route.filters.unwrap().request_headers.unwrap();
+    assert_eq!(
+        texts(&for_pod.set),
+        ["x-forwarded-proto=https", "x-mode=late"]
+    );
+    assert!(for_pod.remove.is_empty());
 }

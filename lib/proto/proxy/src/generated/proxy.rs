@@ -358,7 +358,7 @@ pub struct Field {
 /// The checks before a request is passed on or redirected. Their order: `https_port`, networks, rate limit, body size,
 /// CORS preflight, basic authentication, forward authentication.
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Guards {
     /// If not 0, a request without TLS gets 308 to this port, unless a trusted peer says that it came by HTTPS.
     #[prost(uint32, tag = "1")]
@@ -415,7 +415,7 @@ pub struct BasicAuthentication {
 ///
 /// `path` and `sign_in` may contain variables, such as $host. lib/routing/src/template.rs lists them.
 #[allow(clippy::all)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardAuthentication {
     /// Its key.
     #[prost(string, tag = "1")]
@@ -440,6 +440,10 @@ pub struct ForwardAuthentication {
     /// stripped prefixes in `X-Forwarded-Prefix`.
     #[prost(uint32, tag = "8")]
     pub step: u32,
+    /// They replace the request's own in the question, and an empty value only removes those. With them or with a `step`,
+    /// `method` must be invalid and stands for GET, so that an older proxy refuses the route instead of asking another question.
+    #[prost(message, repeated, tag = "9")]
+    pub request_headers: ::prost::alloc::vec::Vec<Header>,
 }
 /// Makes a `ForwardAuthentication` follow the Gateway API. The server gets the request's own method and host, and its path
 /// after `path`, which has no variables. Only 200 admits the request. Without `response_headers`, all are copied.
