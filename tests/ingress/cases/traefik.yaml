@@ -166,6 +166,13 @@
     200 GET /a | X-Mode: lax | X-Removed: a | X-User: root | X-Late: b | Login-Header: X-User: ali
     401 GET /a | Login-Status: 401
 
+# The field alone must not turn TLS on.
+- name: login-unverified
+  ingresses: [{middlewares: [{forwardAuth: {address: "http://login.shop.svc/check", tls: {insecureSkipVerify: true}}}]}]
+  requests: |
+    200 GET /a
+    401 GET /a | Login-Status: 401
+
 - name: limits
   ingresses: [{middlewares: [{rateLimit: {average: 1, period: 1m, burst: 2}}]}]
   requests: |

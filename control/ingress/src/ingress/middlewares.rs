@@ -8,10 +8,12 @@ mod spec;
 
 use fairlead_api::ingress::{self, Finding, HeaderEdit, Key, MIDDLEWARES, Options, Url};
 use fairlead_objects::ObjectName;
-use fairlead_proto_proxy::{BasicAuthentication, Filters, Guards, RateLimit, Route, Substitution};
+use fairlead_proto_proxy::{
+    BasicAuthentication, Filters, Guards, RateLimit, Route, Substitution, UpstreamTls,
+};
 
 use self::spec::{BasicAuth, ForwardAuth, Spec};
-use super::{class::HTTPS, lookup::Lookup, template};
+use super::{backend::Speech, class::HTTPS, lookup::Lookup, template};
 use crate::{part::Part, secret};
 
 /// With those in chains. It also ends a chain that has itself.
@@ -228,8 +230,9 @@ impl Translation<'_> {
             .ok()
             .filter(|_| !given.address.contains('$'));
         let url = url.ok_or("spec.forwardAuth.address must be a URL with http:// or https://")?;
-        let server = lookup.in_full(url.host.as_deref().unwrap_or_default());
-        let mut forward = template::server(self.ingress, url, &server, lookup, self.part)?;
+        let host = url.host.as_deref().unwrap_or_default();
+        let (server, secure) = (lookup.in_full(host), self.speech(&given.tls, host, lookup)?);
+        let mut forward = template::server(self.ingress, url, &server, secure, lookup, self.part)?;
         for name in &given.auth_response_headers {
             HeaderEdit::check(name, "")
                 .map_err(|why| format!("spec.forwardAuth.authResponseHeaders: {why}"))?;
@@ -242,6 +245,33 @@ impl Translation<'_> {
         }
         self.guards.relays_refusals = true;
         set_once(&mut self.guards.forward, forward, "authentication server")
+    }
+
+    /// `None` if `given` asks for nothing. Each check has its own name, so that a laxer one never replaces another.
+    fn speech(
+        &self,
+        given: &spec::Tls,
+        host: &str,
+        lookup: &mut Lookup<'_>,
+    ) -> Result<Option<Speech>, String> {
+        let mut tls = UpstreamTls::default();
+        let check = if given.insecure_skip_verify {
+            "unverified".to_owned()
+        } else if given.ca_secret.is_empty() {
+            return Ok(None);
+        } else {
+            let name = lookup.secret(&given.ca_secret);
+            let found = secret::authorities(lookup.cache, &name, lookup.is_tenants());
+            let found = found.map_err(|unusable| unusable.why)?;
+            (tls.authorities_pem, tls.revocations) = (found.pem, found.revocations);
+            host.clone_into(&mut tls.server_name);
+            format!("{name}/{host}")
+        };
+        Ok(Some(Speech {
+            tls: Some(tls),
+            name: format!("Ingress/{}/auth/{check}", self.ingress),
+            ..Speech::default()
+        }))
     }
 }
 

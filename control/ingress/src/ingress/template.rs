@@ -138,7 +138,7 @@ pub(super) fn forward(
             };
             question_to(login.backend.add_to(part, &speech), url, &host)
         }
-        None => server(ingress, url, &host, lookup, part).map_err(stop(Key::AuthUrl))?,
+        None => server(ingress, url, &host, None, lookup, part).map_err(stop(Key::AuthUrl))?,
     };
     let mut response_headers = list(options, Key::AuthResponseHeaders, "");
     response_headers.extend_from_slice(copied);
@@ -150,17 +150,18 @@ pub(super) fn forward(
     }))
 }
 
-/// The plain question to `url`, at `host`. Its upstream goes into `part`.
+/// The plain question to `url`, at `host`. Its upstream goes into `part`. `secure` replaces the usual speech for HTTPS.
 pub(super) fn server(
     ingress: &ObjectName,
     url: Url,
     host: &str,
+    secure: Option<Speech>,
     lookup: &mut Lookup<'_>,
     part: &mut Part,
 ) -> Result<ForwardAuthentication, String> {
     let port = url.port.unwrap_or(if url.is_tls { HTTPS } else { HTTP });
     let backend = lookup.server(host, port.into())?;
-    let speech = Speech {
+    let usual = Speech {
         http2: false,
         is_open: false,
         tls: url.is_tls.then(|| UpstreamTls {
@@ -169,6 +170,7 @@ pub(super) fn server(
         }),
         name: format!("Ingress/{ingress}/auth"),
     };
+    let speech = secure.filter(|_| url.is_tls).unwrap_or(usual);
     Ok(question_to(backend.add_to(part, &speech), url, host))
 }
 

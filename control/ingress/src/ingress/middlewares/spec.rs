@@ -73,12 +73,21 @@ pub(super) struct BasicAuth {
 pub(super) struct ForwardAuth {
     pub(super) address: String,
     pub(super) auth_response_headers: Vec<String>,
+    pub(super) tls: Tls,
     /// The ProxySettings decide whose headers are believed.
     #[serde(rename = "trustForwardHeader")]
     _trusts: bool,
     /// The proxy streams that body.
     #[serde(rename = "maxResponseBodySize")]
     _body_bytes_max: IgnoredAny,
+}
+
+/// How an authentication server's certificate is checked.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Tls {
+    pub(super) insecure_skip_verify: bool,
+    pub(super) ca_secret: String,
 }
 
 #[derive(Default, Deserialize)]

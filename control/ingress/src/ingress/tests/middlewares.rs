@@ -80,6 +80,8 @@ fn what_is_not_honoured_stops_the_ingress_and_is_named() {
         (vec![json!({"headers": {"allowedHosts": ["a"]}})], "allowedHosts"),
         (vec![json!({"basicAuth": {"secret": "absent"}})], "Secret shop/absent"),
         (vec![json!({"forwardAuth": {"address": "http://login.example"}})], "externalHosts"),
+        (vec![json!({"forwardAuth": {"address": "https://api:80", "tls": {"certSecret": "a"}}})], "certSecret"),
+        (vec![json!({"forwardAuth": {"address": "https://api:80", "tls": {"caSecret": "absent"}}})], "Secret shop/absent"),
         (vec![json!({"chain": {"middlewares": [{"name": "m-0"}]}})], "itself"),
         (vec![only("::1"), only("::2")], "only one list"),
         (vec![login.clone(), json!({"addPrefix": {"prefix": "/a"}}), login.clone()], "only one authentication server"),
@@ -269,4 +271,24 @@ fn server_gets_the_earlier_headers_and_its_answer_replaces_them() {
         ["x-forwarded-proto=https", "x-mode=late"]
     );
     assert!(for_pod.remove.is_empty());
+}
+
+#[test]
+#[rustfmt::skip]
+fn servers_certificate_is_checked_as_the_middleware_asks() {
+    // The server name, and whether the system's authorities and the Secret's count.
+    for (address, tls, expected) in [
+        ("https://a.example", json!({}), Some(("a.example", true, false))),
+        ("https://a.example", json!({"insecureSkipVerify": true}), Some(("a.example", false, false))),
+        ("https://a.example", json!({"caSecret": "ca"}), Some(("a.example", false, true))),
+        ("https://api.shop:80", json!({"caSecret": "ca"}), Some(("api.shop", false, true))),
+        ("http://api.shop", json!({"insecureSkipVerify": true}), None),
+    ] {
+        let mut world = behind("/", &[json!({"forwardAuth": {"address": address, "tls": tls}})]);
+        world.settings(json!({"externalHosts": ["a.example"]}));
+        world.tls_secret("shop/ca");
+        let used = server(&mut world).tls;
+        let seen = used.as_ref().map(|one| (one.server_name.as_str(), one.system_authorities, !one.authorities_pem.is_empty()));
+        assert_eq!(seen, expected, "{address} {tls}");
+    }
 }
