@@ -16,6 +16,7 @@ pub struct Options {
     values: BTreeMap<Key, Parsed>,
     middlewares: Vec<String>,
     is_plain_only: bool,
+    path_matcher: Option<String>,
 }
 
 /// An annotation that is not honoured.
@@ -69,6 +70,8 @@ impl Options {
                 .insert(Key::ForceSslRedirect, Parsed::Number(1));
         }
         options.middlewares = traefik::middlewares(annotations);
+        let matcher = annotations.get(traefik::PATH_MATCHER);
+        options.path_matcher = matcher.map(|text| text.trim().to_owned());
         options.is_plain_only =
             !options.middlewares.is_empty() && traefik::is_plain_only(annotations);
         let of_host = options.snippet(Key::ServerSnippet);
@@ -155,6 +158,11 @@ impl Options {
     /// Traefik's names for the Ingress's Middlewares.
     pub fn middlewares(&self) -> &[String] {
         &self.middlewares
+    }
+
+    /// The value of Traefik's `router.pathmatcher`.
+    pub(super) fn path_matcher(&self) -> Option<&str> {
+        self.path_matcher.as_deref()
     }
 
     /// Whether it must not be served over HTTPS. Such an Ingress often only redirects, while its twin has the guards.

@@ -13,6 +13,8 @@ use super::{
 const SPECIAL: [char; 10] = ['*', '(', '[', '|', '\\', '?', '^', '{', '+', '$'];
 /// Those of them that no literal path is likely to have.
 const UNLIKELY: [char; 5] = ['*', '(', '[', '|', '\\'];
+/// Begins a pattern that may match anywhere, and heeds case. A parenthesis ends it.
+const SEARCH: &str = ".*?(?-i:";
 
 /// Paths that are equal match the same requests.
 #[derive(Clone, Debug, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
@@ -36,8 +38,9 @@ impl Path {
         let (kind, text) = (given.path_type.as_str(), given.path.as_deref());
         let text = text.filter(|text| !text.is_empty()).unwrap_or("/");
         if Self::is_pattern(given, options) {
-            check_pattern(text, &at_start(text))?;
-            return Ok(Self::Pattern(text.to_owned()));
+            let pattern = Self::unchecked_pattern(given, options);
+            check_pattern(text, &at_start(pattern.text()))?;
+            return Ok(pattern);
         }
         if kind == "ImplementationSpecific" && text.contains(UNLIKELY) {
             let hint = "set the annotation use-regex, or the pathType Prefix for a literal path";
@@ -48,7 +51,9 @@ impl Path {
             return Err(format!("matches no request, because it has {parts}"));
         }
         Ok(match kind {
-            "Exact" => Self::Exact(text.to_owned()),
+            _ if kind == "Exact" || matcher(given, options) == Some("Path") => {
+                Self::Exact(text.to_owned())
+            }
             // Traefik matches by characters, and so guards `/admin.php` too.
             "Prefix" if !options.middlewares().is_empty() => Self::text_prefix(text),
             "Prefix" if text != "/" => Self::Prefix(text.trim_end_matches('/').to_owned()),
@@ -59,9 +64,27 @@ impl Path {
     /// Whether [`of`](Self::of) takes a path for a regular expression. This does not compile it.
     pub fn is_pattern(given: &HTTPIngressPath, options: &Options) -> bool {
         let text = given.path.as_deref().unwrap_or_default();
-        let asks_for_pattern = options.is_on(Key::UseRegex)
-            || (options.is_on(Key::RewriteTarget) && text.contains(SPECIAL));
+        let asks_for_pattern =
+            is_pattern_for_nginx(text, options) || matcher(given, options) == Some("PathRegexp");
         asks_for_pattern && given.path_type != "Exact" && !matches!(text, "" | "/")
+    }
+
+    /// A path as a regular expression, which may be invalid.
+    pub fn unchecked_pattern(given: &HTTPIngressPath, options: &Options) -> Self {
+        let text = given.path.as_deref().unwrap_or_default();
+        Self::Pattern(match matcher(given, options) {
+            Some("PathRegexp") => format!("{SEARCH}{text})"),
+            _ => text.to_owned(),
+        })
+    }
+
+    /// The length by which it ranks: that of the text in its Ingress.
+    pub fn written_length(&self) -> usize {
+        let text = self.text();
+        let inner = text
+            .strip_prefix(SEARCH)
+            .and_then(|rest| rest.strip_suffix(')'));
+        inner.unwrap_or(text).len()
     }
 
     /// Matches every request.
@@ -96,4 +119,16 @@ impl Path {
             _ => Self::TextPrefix(text.to_owned()),
         }
     }
+}
+
+fn is_pattern_for_nginx(text: &str, options: &Options) -> bool {
+    options.is_on(Key::UseRegex) || (options.is_on(Key::RewriteTarget) && text.contains(SPECIAL))
+}
+
+/// Traefik's matcher for a path, if the Ingress chooses one. A chart may have annotations for both controllers.
+fn matcher<'a>(given: &HTTPIngressPath, options: &'a Options) -> Option<&'a str> {
+    let text = given.path.as_deref().filter(|text| !text.is_empty())?;
+    let is_free =
+        given.path_type == "ImplementationSpecific" && !is_pattern_for_nginx(text, options);
+    options.path_matcher().filter(|_| is_free)
 }

@@ -8,6 +8,8 @@ use super::table::{Key, PREFIX};
 pub const MIDDLEWARES: &str = "traefik.ingress.kubernetes.io/router.middlewares";
 /// The annotation that ranks the paths of an Ingress, if its class has the profile of Traefik.
 pub const PRIORITY: &str = "traefik.ingress.kubernetes.io/router.priority";
+/// The annotation that says how the paths of the type `ImplementationSpecific` match.
+pub const PATH_MATCHER: &str = "traefik.ingress.kubernetes.io/router.pathmatcher";
 pub(super) const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
 const TLS: &str = "traefik.ingress.kubernetes.io/router.tls";
 /// The annotation of a Service that names its pods' protocol: `http`, `https` or `h2c`.
@@ -48,6 +50,7 @@ pub(super) fn is_plain_only(annotations: &BTreeMap<String, String>) -> bool {
 pub(super) fn is_honoured(annotation: &str, value: &str) -> bool {
     match annotation {
         MIDDLEWARES => true,
+        PATH_MATCHER => matches!(value, "Path" | "PathPrefix" | "PathRegexp"),
         PRIORITY => value.parse::<i64>().is_ok(),
         ENTRY_POINTS => items(value).all(|one| PLAIN.contains(&one) || SECURE.contains(&one)),
         TLS => ["true", "false"]

@@ -27,6 +27,23 @@
     200 GET /b
     exact: 200 GET /c
 
+- name: path-matchers
+  ingresses:
+    - {paths: [ImplementationSpecific /exact web, Prefix /typed web], annotations: {router.pathmatcher: Path}}
+    - {paths: [ImplementationSpecific /start web], annotations: {router.pathmatcher: PathPrefix}}
+    - {paths: ["ImplementationSpecific /(a|b)$ web"], annotations: {router.pathmatcher: PathRegexp}}
+    - {paths: [Prefix /longer/path api]}
+  requests: |
+    200 GET /exact
+    404 GET /exact/c
+    200 GET /typed/c
+    200 GET /started
+    200 GET /a
+    200 GET /c/b
+    404 GET /A
+    404 GET /ab
+    200 GET /longer/path/a
+
 - name: pod-tls
   ingresses: [{paths: [Prefix / secure]}]
   requests: 200 GET /a

@@ -75,7 +75,7 @@ pub(super) fn traefiks_rank(reading: &Reading, host: &str, rule: &Rule) -> Optio
         (Rank::Location, _) => None,
         _ => reading.priority,
     };
-    let length = rule.path.text().len();
+    let length = rule.path.written_length();
     let of_host = if host.is_empty() {
         0
     } else {

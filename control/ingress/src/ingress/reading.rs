@@ -345,8 +345,7 @@ impl Reading {
                         if !is_protected {
                             continue;
                         }
-                        let text = given.path.as_deref().unwrap_or_default();
-                        (Path::Pattern(text.to_owned()), Action::Block)
+                        (Path::unchecked_pattern(given, &self.options), Action::Block)
                     }
                 };
                 let id = format!("{at}.{index}");

@@ -502,7 +502,7 @@ fn pattern_length(rule: &Rule) -> usize {
     const ABOVE_ALL_PATHS: usize = 1 << 24;
     match (&rule.path, rule.rank) {
         (Path::Pattern(_), Rank::Location) => ABOVE_ALL_PATHS,
-        (path, _) => path.text().len(),
+        (path, _) => path.written_length(),
     }
 }
 

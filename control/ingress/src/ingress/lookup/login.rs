@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 
 use fairlead_api::{
     host_rights::Right,
-    ingress::{Key, Options, Path, Url, route::Route},
+    ingress::{Key, Options, PATH_MATCHER, Path, Url, route::Route},
 };
-use fairlead_objects::ObjectName;
+use fairlead_objects::{ObjectName, annotation};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress};
 
 use super::{Lookup, Need, service_named, wanted_by};
@@ -120,12 +120,18 @@ impl<'a> Lookup<'a> {
                 self.spend(route.terms.len())?;
                 rivals.extend(may_take(&route, host, path).then(|| (route.priority, name.clone())));
             }
+            let matcher = annotation(ingress, PATH_MATCHER).map(str::trim);
             let rules = ingress.spec.iter().flat_map(|spec| &spec.rules).flatten();
             for rule in rules {
                 let is_for_host = rule.host.as_deref() == Some(host);
                 let http = rule.http.as_ref().filter(|_| is_for_host);
                 let paths = http.map_or(&[][..], |http| http.paths.as_slice());
                 self.spend(1 + paths.len())?;
+                if !paths.is_empty() && matches!(matcher, Some("Path" | "PathRegexp")) {
+                    return Err(format!(
+                        "Ingress {name} has router.pathmatcher, and may get {host}{path}; {INSTEAD}"
+                    ));
+                }
                 for given in paths.iter().filter(|given| may_match(given, path)) {
                     let rank = (
                         given.path_type != "Exact",

@@ -1,6 +1,8 @@
 //! Traefik's IngressRoutes, and the profile that serves them.
 
-use fairlead_api::ingress::{DEFAULTS, PRIORITY, PROFILE, SERVERS_SCHEME};
+use fairlead_api::ingress::{
+    DEFAULTS, MIDDLEWARES, PATH_MATCHER, PRIORITY, PROFILE, SERVERS_SCHEME,
+};
 use fairlead_store::Key;
 
 use super::{
@@ -273,4 +275,41 @@ fn auth_url_is_not_asked_of_the_ingress_that_a_route_outranks() {
     store(&mut world, "shop/a", json!({"routes": routes}));
     world.expect(&[(ADMIN, "503")]);
     assert!(world.message("shop/admin").contains("IngressRoute"));
+}
+
+#[test]
+#[rustfmt::skip]
+fn path_matcher_decides_how_a_free_path_matches() {
+    const FREE: &str = "ImplementationSpecific";
+    for (matcher, kind, path, asked, expected) in [
+        ("Path", FREE, "/a", "/a", "403"),
+        ("Path", FREE, "/a", "/a/b", "shop/web 1 /a/b"),
+        ("Path", "Prefix", "/a", "/a/b", "403"),
+        ("PathPrefix", FREE, "/a", "/ab", "403"),
+        ("PathRegexp", FREE, "/(a|b)$", "/x/b", "403"),
+        ("PathRegexp", FREE, "/(a|b)$", "/B", "shop/web 1 /B"),
+        ("PathRegexp", FREE, "/(a|b)$", "/longer/path/a", "shop/new 1 /longer/path/a"),
+        ("PathRegexp", FREE, "/a(?!b)", "/x/a", "503"),
+    ] {
+        for profile in ["traefik", "fairlead"] {
+            let mut world = traefiks_world();
+            set_profile(&mut world, profile);
+            world.ingress("shop/open", json!({}), prefix("/", "web"));
+            world.ingress("shop/long", json!({}), prefix("/longer/path", "new"));
+            world.ingress("shop/a", json!({}), json!({"rules": [rule(HOST, kind, path, "api")]}));
+            annotate(&mut world, "shop/a", &json!({PATH_MATCHER: matcher, MIDDLEWARES: "shop-office@kubernetescrd"}));
+            assert_eq!(world.ask(&format!("http://{HOST}{asked}"), &[]), expected, "{profile} {matcher} {path}");
+        }
+    }
+}
+
+#[test]
+fn auth_url_is_not_asked_of_a_host_with_a_path_matcher() {
+    let mut world = traefiks_world();
+    world.ingress("shop/pages", json!({}), prefix("/oauth2", "web"));
+    let login = json!({"auth-url": "https://shop.example/oauth2/auth"});
+    world.ingress("shop/admin", login, prefix("/admin", "api"));
+    annotate(&mut world, "shop/pages", &json!({PATH_MATCHER: "Path"}));
+    world.expect(&[(ADMIN, "503")]);
+    assert!(world.message("shop/admin").contains("router.pathmatcher"));
 }
