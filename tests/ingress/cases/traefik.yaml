@@ -296,3 +296,18 @@
     200 GET /a?v=2
     404 GET /c?v=3
     200 GET /app/a
+
+- name: subdomains
+  objects:
+    - kind: IngressRoute
+      metadata: {name: subdomains}
+      spec:
+        routes:
+          - {kind: Rule, match: 'HostRegexp(`^.+\.subdomains\.shop\.test$`) && Path(`/any`)', services: [{name: web, port: 80}]}
+          - {kind: Rule, match: 'HostRegexp(`^[a-z]+\.subdomains\.shop\.test$`) && Path(`/letters`)', services: [{name: api, port: 80}]}
+  requests: |
+    404 GET /any
+    200 GET /any | Host: a-1.subdomains.shop.test
+    200 GET /letters | Host: a.subdomains.shop.test
+    404 GET /letters | Host: a-1.subdomains.shop.test
+    deep: 200 GET /any | Host: a.b.subdomains.shop.test

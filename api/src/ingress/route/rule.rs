@@ -51,7 +51,8 @@ pub struct Condition {
 }
 
 enum Matcher {
-    Host(String),
+    /// The condition narrows a wildcard.
+    Host(String, Option<Condition>),
     Path(Path),
     Method(String),
     Header(Condition),
@@ -66,14 +67,16 @@ struct Parser<'a> {
     rest: &'a str,
     matchers: Vec<Matcher>,
     flaw: Option<String>,
+    has_middlewares: bool,
 }
 
 /// The terms, and why the route must be stopped. `None` if the text is malformed or too complex.
-pub(super) fn parse(text: &str) -> Option<(Vec<Term>, Option<String>)> {
+pub(super) fn parse(text: &str, has_middlewares: bool) -> Option<(Vec<Term>, Option<String>)> {
     let mut parser = Parser {
         rest: text,
         matchers: Vec::new(),
         flaw: None,
+        has_middlewares,
     };
     let all = parser.either(PARTS_MAX)?;
     if !parser.rest.trim().is_empty() {
@@ -87,10 +90,16 @@ pub(super) fn parse(text: &str) -> Option<(Vec<Term>, Option<String>)> {
 pub(super) fn hosts_in(text: &str) -> BTreeSet<String> {
     let text = text.to_ascii_lowercase();
     let calls = text.split(')').filter_map(|call| call.rsplit_once('('));
+    let patterns = calls
+        .clone()
+        .filter(|(name, _)| name.trim_end().ends_with("hostregexp"));
+    let wildcards =
+        patterns.filter_map(|(_, given)| subdomains(given.trim().trim_matches(['`', '"'])));
     let lists =
         calls.filter(|(name, _)| name.trim_end().trim_end_matches("header").ends_with("host"));
     let names = lists.flat_map(|(_, list)| list.split(['`', '"', '\'', ',', ' ']));
-    names.filter_map(host).collect()
+    let wildcards = wildcards.map(|(wildcard, _)| wildcard);
+    names.filter_map(host).chain(wildcards).collect()
 }
 
 impl<'a> Parser<'a> {
@@ -175,7 +184,10 @@ impl<'a> Parser<'a> {
                 if hosts.len() < arguments.len() {
                     self.stop("Host must have a DNS name without a port");
                 }
-                return hosts.into_iter().map(Matcher::Host).collect();
+                return hosts
+                    .into_iter()
+                    .map(|one| Matcher::Host(one, None))
+                    .collect();
             }
             ("path" | "pathprefix", _) => {
                 let paths = arguments.iter().map(|text| self.path(text, kind == "path"));
@@ -186,6 +198,7 @@ impl<'a> Parser<'a> {
                 return methods.map(Matcher::Method).collect();
             }
             ("hostregexp", [any]) if ANY_HOST.contains(any) => Matcher::Any,
+            ("hostregexp", &[pattern]) => self.host_pattern(pattern),
             ("pathregexp", &[pattern]) => Matcher::Path(Path::Pattern(pattern.to_owned())),
             ("header" | "headers" | "headerregexp" | "headersregexp", &[header, value])
                 if is_matchable(header) =>
@@ -209,6 +222,18 @@ impl<'a> Parser<'a> {
             }
         };
         vec![one]
+    }
+
+    fn host_pattern(&mut self, text: &str) -> Matcher {
+        match subdomains(text) {
+            // Middlewares must also guard deeper names, and those with routes of their own. A match without a host does.
+            Some((_, condition)) if self.has_middlewares => Matcher::Header(condition),
+            Some((wildcard, condition)) => Matcher::Host(wildcard, Some(condition)),
+            None => {
+                self.stop(r"HostRegexp must stand for the subdomains of one domain, as ^.+\.example\.org$ does");
+                Matcher::Any
+            }
+        }
     }
 
     fn path(&mut self, text: &str, is_exact: bool) -> Path {
@@ -239,15 +264,18 @@ impl<'a> Parser<'a> {
     fn term(&mut self, places: &[usize]) -> Option<Term> {
         let (mut term, mut is_repeated) = (Term::default(), false);
         for place in places {
+            if let Matcher::Host(_, Some(condition)) = &self.matchers[*place] {
+                term.headers.push(condition.clone());
+            }
             match &self.matchers[*place] {
-                Matcher::Host(host) if term.host.is_empty() => term.host.clone_from(host),
-                Matcher::Host(host) if *host == term.host => {}
-                Matcher::Host(host) if !host.starts_with('*') && !term.host.starts_with('*') => {
+                Matcher::Host(host, _) if term.host.is_empty() => term.host.clone_from(host),
+                Matcher::Host(host, _) if *host == term.host => {}
+                Matcher::Host(host, _) if !host.starts_with('*') && !term.host.starts_with('*') => {
                     return None;
                 }
                 Matcher::Path(path) if term.path.is_none() => term.path = Some(path.clone()),
                 Matcher::Method(method) if term.method.is_empty() => term.method.clone_from(method),
-                Matcher::Host(_) | Matcher::Path(_) | Matcher::Method(_) => is_repeated = true,
+                Matcher::Host(..) | Matcher::Path(_) | Matcher::Method(_) => is_repeated = true,
                 Matcher::Header(condition) => term.headers.push(condition.clone()),
                 Matcher::Query(condition) => term.query.push(condition.clone()),
                 Matcher::Any => {}
@@ -273,6 +301,42 @@ impl<'a> Parser<'a> {
 fn host(text: &str) -> Option<String> {
     let host = text.trim_end_matches('.').to_ascii_lowercase();
     is_host(host.strip_prefix("*.").unwrap_or(&host)).then_some(host)
+}
+
+/// The wildcard for a `HostRegexp` that stands for subdomains, and the condition that holds for exactly its names.
+fn subdomains(text: &str) -> Option<(String, Condition)> {
+    const ONE_LABEL: &str = "[^.]+";
+    let (start, domain) = if let Some(rest) = text.strip_prefix('{') {
+        let (variable, domain) = rest.split_once("}.")?;
+        let start = variable
+            .split_once(':')
+            .map_or(ONE_LABEL, |(_, start)| start);
+        (start, domain.to_ascii_lowercase())
+    } else {
+        let inner = text.strip_prefix('^')?.strip_suffix('$')?;
+        let (start, rest) = inner.split_once(r"\.")?;
+        let labels = Vec::from_iter(rest.split(r"\."));
+        // A bare dot stands for any character.
+        if labels.iter().any(|label| label.contains('.')) {
+            return None;
+        }
+        (start, labels.join("."))
+    };
+    let class = start
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix("]+"));
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let is_known = matches!(start, ".+" | ".*" | ONE_LABEL)
+        || class.is_some_and(|all| all.chars().all(is_plain));
+    if !is_known || !is_host(&domain) {
+        return None;
+    }
+    let condition = Condition {
+        name: "host".to_owned(),
+        value: format!(r"(?i)^{start}\.{}\.*(?::.*)?$", domain.replace('.', r"\.")),
+        is_pattern: true,
+    };
+    Some((format!("*.{domain}"), condition))
 }
 
 /// Traefik and the proxy give the other headers different values.

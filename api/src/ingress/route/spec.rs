@@ -121,7 +121,8 @@ impl Shared {
     /// Reads `spec.routes[at]`, and returns the annotations of its Ingress too.
     pub(super) fn route(&self, namespace: &str, at: usize, entry: &Value) -> (Route, Annotations) {
         let (field, given) = (format!("spec.routes[{at}]"), text(entry, "/match"));
-        let Some((terms, flaw)) = rule::parse(given) else {
+        let has_middlewares = !list(entry, "/middlewares").is_empty();
+        let Some((terms, flaw)) = rule::parse(given, has_middlewares) else {
             let why = "it is malformed, or has over 256 alternatives; correct or split it";
             let route = Route::closing(rule::hosts_in(given), &format!("{field}.match"), why);
             return (route, Annotations::new());

@@ -27,6 +27,11 @@ fn match_is_read_exactly_or_stops_more_than_it_means() {
         ("Host(`A.test`) || host(`b`) && PathPrefix(\"/x\")", "serves a.test b/x"),
         ("Host(`a`, `b`) && (Path(`/x`) || Method(`get`))", "serves a/x aGET b/x bGET"),
         ("Host(`a`) && Host(`b`) || Host(`*.c`)", "serves *.c"),
+        (r"Host(`a.test`) || HostRegexp(`^.+\.a\.test$`)", "serves a.test *.a.test"),
+        ("HostRegexp(`{name:[a-z]+}.a.test`) || HostRegexp(`{name}.b`)", "serves *.a.test *.b"),
+        (r"HostRegexp(`^.+\.a.test$`)", "stops "),
+        (r"HostRegexp(`^.+\.a\.test`)", "stops "),
+        (r"HostRegexp(`^b|.+\.a\.test$`)", "stops "),
         ("Host(`a`) && PathPrefix(`/x`) && !Path(`/x/y`)", "stops a/x"),
         ("Host(`a`) && ClientIP(`10.0.0.0/8`)", "stops a"),
         ("Host(`a`) && Header(`X-Real-Ip`, `10.0.0.1`)", "stops a"),
@@ -52,4 +57,5 @@ fn claimant_has_every_host_that_a_route_can_get() {
         |rule: &str| Vec::from_iter(host_claims::hosts(&claimant(&object(rule))).into_keys());
     assert_eq!(hosts("Host(`a`) || Path(`/x`)"), ["", "a"]);
     assert_eq!(hosts("Host(`B`) &"), ["b"]);
+    assert_eq!(hosts(r"HostRegexp(`^.+\.a$`)"), ["*.a"]);
 }

@@ -313,3 +313,30 @@ fn auth_url_is_not_asked_of_a_host_with_a_path_matcher() {
     world.expect(&[(ADMIN, "503")]);
     assert!(world.message("shop/admin").contains("router.pathmatcher"));
 }
+
+#[test]
+#[rustfmt::skip]
+fn pattern_for_subdomains_serves_one_label_and_guards_all() {
+    let (any, letters) = (r"^.+\.shop\.example$", "{name:[a-z]+}.shop.example");
+    for (pattern, is_guarded, host, expected) in [
+        (any, false, "a-1.shop.example", "shop/api 1 /"),
+        (any, false, "a.b.shop.example", "404"),
+        (any, false, "own.shop.example", "shop/web 1 /"),
+        (letters, false, "a.shop.example", "shop/api 1 /"),
+        (letters, false, "a-1.shop.example", "404"),
+        (any, true, "a.shop.example", "403"),
+        (any, true, "a.b.shop.example", "403"),
+        (any, true, "own.shop.example", "403"),
+        (any, true, "OWN.shop.example.:80", "403"),
+        (any, true, "shop.example", "shop/web 1 /"),
+        (letters, true, "a.b.shop.example", "404"),
+    ] {
+        let mut world = traefiks_world();
+        let rules = [HOST, "own.shop.example"].map(|name| rule(name, "Prefix", "/", "web"));
+        world.ingress("shop/web", json!({}), json!({"rules": rules}));
+        let middlewares = Vec::from_iter(is_guarded.then(|| json!({"name": "office"})));
+        let changes = json!({"match": format!("HostRegexp(`{pattern}`)"), "priority": 99, "middlewares": middlewares});
+        store(&mut world, "shop/a", json!({"routes": [with(&to("api", ""), &changes)]}));
+        assert_eq!(world.ask(&format!("http://{host}/"), &[]), expected, "{pattern} {host}");
+    }
+}
