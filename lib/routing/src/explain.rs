@@ -274,8 +274,10 @@ impl<'a> Trace<'a> {
                 if let Some(path) = filters.rewrite(found.matched(), &client, &request)? {
                     account.path = path;
                 }
-                if let Some(redirect) = &filters.redirect {
-                    account.status = Some(redirect.status.as_u16());
+                if let Some((status, _)) =
+                    filters.redirection(found.matched(), &client, &request)?
+                {
+                    account.status = Some(status.as_u16());
                 }
             }
         }

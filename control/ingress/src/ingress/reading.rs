@@ -277,6 +277,12 @@ impl Reading {
         self.options.text(Key::BackendProtocol) == Some("AUTO_HTTP")
     }
 
+    /// Whether some requests escape a redirect by annotation. nginx skips that after a `break` in the path's snippet.
+    pub(super) fn may_skip_redirect(&self) -> bool {
+        let snippet = self.options.snippet(Key::ConfigurationSnippet);
+        snippet.is_some_and(|one| one.changes_paths())
+    }
+
     pub(super) fn name(&self) -> &ObjectName {
         &self.age.1
     }
@@ -388,7 +394,7 @@ impl Reading {
         let is_used = !redirects.iter().any(|key| self.options.is_on(*key))
             && (field == DEFAULT_BACKEND || target.and_then(Url::of_target).is_none());
         let backend = lookup.backend(given).unwrap_or_else(|why| {
-            if is_used {
+            if is_used || self.may_skip_redirect() {
                 self.note("BadBackend", format!("{field}: {why}"));
             }
             Backend::Missing

@@ -242,10 +242,8 @@ impl Compilation<'_> {
         }
         if let Action::Forward(backend) = &rule.action
             && !is_blocked
-            && route
-                .filters
-                .as_ref()
-                .is_none_or(|all| all.redirect.is_none())
+            && (route.filters.as_ref())
+                .is_none_or(|all| all.redirect.is_none() || reading.may_skip_redirect())
         {
             if reading.follows_scheme() {
                 let (mut plain, http) = (route.clone(), self.name.attachment(HTTP));
@@ -330,6 +328,10 @@ impl Compilation<'_> {
         }
         let all = self.snippets();
         snippets::apply(&all, &self.name.host, filters);
+        // A change of the path would take the place of the redirect, and the route has no backend.
+        if filters.redirect.is_some() && !self.reading.may_skip_redirect() {
+            filters.substitutions.retain(|one| one.status != 0);
+        }
         // An issuer cannot log in. A rewrite could lead it, and everybody else, to another path.
         if is_challenge(rule) && target.is_none() {
             guards.basic = None;

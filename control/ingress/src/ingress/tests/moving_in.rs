@@ -282,6 +282,23 @@ fn rewrite_target_that_is_a_url_redirects_for_tenants_too() {
 }
 
 #[test]
+#[rustfmt::skip]
+fn only_a_break_in_the_paths_snippet_escapes_a_redirect() {
+    for (snippet, expected) in [("configuration-snippet", "shop/web 1 /b"), ("server-snippet", "302")] {
+        for redirect in ["temporal-redirect", "rewrite-target"] {
+            // A `server-snippet` that rewrites is refused beside `rewrite-target`.
+            if (snippet, redirect) == ("server-snippet", "rewrite-target") {
+                continue;
+            }
+            let mut world = World::new();
+            let annotations = json!({snippet: "rewrite ^/a$ /b break;", redirect: "https://new.example/"});
+            world.ingress("shop/a", annotations, prefix("/", "web"));
+            world.expect(&[("http://shop.example/a", expected), ("http://shop.example/c", "302")]);
+        }
+    }
+}
+
+#[test]
 fn headers_name_each_rules_service() {
     let mut world = World::new();
     let annotations = json!({
