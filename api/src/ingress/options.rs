@@ -165,6 +165,16 @@ impl Options {
         self.path_matcher.as_deref()
     }
 
+    /// For a class with the profile of ingress-nginx, where a narrower match would take requests from the annotations'
+    /// guards. Middlewares keep the matcher, because they were written for it.
+    pub fn ignore_path_matcher(&mut self) -> Option<Finding> {
+        let is_for_nginx = self.middlewares.is_empty();
+        self.path_matcher.take_if(|_| is_for_nginx)?;
+        let field = format!("metadata.annotations[{}]", traefik::PATH_MATCHER);
+        let why = "with the profile nginx, it counts only beside Middlewares";
+        Some(Finding::new(false, &field, why))
+    }
+
     /// Whether it must not be served over HTTPS. Such an Ingress often only redirects, while its twin has the guards.
     pub fn is_plain_only(&self) -> bool {
         self.is_plain_only

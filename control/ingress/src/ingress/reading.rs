@@ -189,6 +189,9 @@ impl Reading {
             ..Self::default()
         };
         lookup.maps_ports = reading.imitates_nginx;
+        if reading.imitates_nginx {
+            findings.extend(reading.options.ignore_path_matcher());
+        }
         let none = IngressSpec::default();
         let spec = ingress.spec.as_ref().unwrap_or(&none);
         reading.read_rules(spec, &mut lookup);

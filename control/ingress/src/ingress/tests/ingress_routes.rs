@@ -304,6 +304,20 @@ fn path_matcher_decides_how_a_free_path_matches() {
 }
 
 #[test]
+#[rustfmt::skip]
+fn path_matcher_narrows_no_guard_of_the_profile_nginx() {
+    const RANGES: &str = "nginx.ingress.kubernetes.io/allowlist-source-range";
+    for (profile, expected) in [("nginx", "403"), ("traefik", "shop/web 1 /a/b")] {
+        let mut world = World::new();
+        set_profile(&mut world, profile);
+        world.ingress("shop/open", json!({}), prefix("/", "web"));
+        world.ingress("shop/a", json!({}), json!({"rules": [rule(HOST, "ImplementationSpecific", "/a", "api")]}));
+        annotate(&mut world, "shop/a", &json!({PATH_MATCHER: "Path", RANGES: "10.0.0.0/8"}));
+        world.expect(&[("http://shop.example/a", "403"), ("http://shop.example/a/b", expected)]);
+    }
+}
+
+#[test]
 fn auth_url_is_not_asked_of_a_host_with_a_path_matcher() {
     let mut world = traefiks_world();
     world.ingress("shop/pages", json!({}), prefix("/oauth2", "web"));
