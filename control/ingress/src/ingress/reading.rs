@@ -121,6 +121,8 @@ pub(super) enum Rank {
     Implied,
     /// It is only for plain HTTP.
     Plain,
+    /// It redirects `/a` to another rule's `/a/`. It yields to every path that is as long as its own.
+    Slash,
     /// It is from an IngressRoute. It has no rival, because the proxy decides by its priority and its conditions.
     Route,
     /// It never wins, but takes a share from the winner.

@@ -514,6 +514,11 @@ fn matching(rule: &Rule) -> Match {
             let pattern = ingress::at_start(&extent::start(&text));
             (r#match::Path::Pattern(pattern), text.len())
         }
+        Path::Exact(text) if rule.rank == Rank::Slash => {
+            // The root has the length 1, and must lose.
+            let length = text.len().saturating_sub(1).max(2);
+            (r#match::Path::Exact(text), length)
+        }
         Path::Exact(text) => (r#match::Path::Exact(text), 0),
         Path::Prefix(text) => (r#match::Path::Prefix(text), 0),
         Path::TextPrefix(text) => (r#match::Path::TextPrefix(text), 0),

@@ -43,7 +43,11 @@ pub(super) fn cost(ingress: &Ingress, inherited: &[Inherited<'_>], cache: &Cache
         let host = rule.host.as_deref().unwrap_or_default();
         let bytes = hosts.entry(host).or_insert(of_host);
         for path in rule.http.iter().flat_map(|http| &http.paths) {
-            *bytes += of_rule + path.path.as_ref().map_or(0, String::len);
+            let text = path.path.as_deref().unwrap_or_default();
+            // Such a path may bring a second rule, which redirects to it.
+            let has_slash =
+                path.path_type == "ImplementationSpecific" && text != "/" && text.ends_with('/');
+            *bytes += (1 + usize::from(has_slash)) * (of_rule + text.len());
             patterns += usize::from(Path::is_pattern(path, &options));
         }
     }

@@ -12,6 +12,9 @@ use crate::ingress::aliases::Inherited;
 impl Reading {
     pub(super) fn imply_rules(&mut self) {
         self.add_own_answers();
+        if self.imitates_nginx && !self.options.is_on(Key::RewriteTarget) {
+            self.add_slashes();
+        }
         let original = self.hosts.keys().find(|host| !host.is_empty()).cloned();
         if self.options.is_on(Key::WwwRedirect) {
             self.add_twins();
@@ -71,6 +74,25 @@ impl Reading {
                     )
                 });
             }
+        }
+    }
+
+    /// nginx redirects `/a` if it has a location `/a/` with a backend. A rewrite turns that location into a pattern.
+    fn add_slashes(&mut self) {
+        for (host, request) in &mut self.hosts {
+            let rules = request.rules.iter().enumerate();
+            let slashes = Vec::from_iter(rules.filter_map(|(at, rule)| {
+                let (Rank::Written, Path::TextPrefix(text)) = (rule.rank, &rule.path) else {
+                    return None;
+                };
+                let path = Path::Exact(text.strip_suffix('/')?.to_owned());
+                let url = "$scheme://$http_host$uri/$is_args$args".to_owned();
+                Some(Rule {
+                    rank: Rank::Slash,
+                    ..implied(format!("slash{at}@{host}"), path, redirect(301, url))
+                })
+            }));
+            request.rules.extend(slashes);
         }
     }
 

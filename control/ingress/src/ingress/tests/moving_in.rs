@@ -370,6 +370,29 @@ fn only_the_profile_brings_the_defaults_of_nginx() {
 }
 
 #[test]
+fn profile_nginx_redirects_to_a_path_with_a_last_slash() {
+    let mut world = World::new();
+    let free = |path: &str| rule(HOST, "ImplementationSpecific", path, "api");
+    world.ingress("shop/root", json!({}), prefix("/", "web"));
+    world.ingress("shop/rival", json!({}), prefix("/taken", "new"));
+    let rules = ["/app/", "/a/", "/taken/"].map(free);
+    world.ingress("shop/a", json!({}), json!({"rules": rules}));
+    let rewrite = json!({"rewrite-target": "/"});
+    world.ingress("shop/b", rewrite, json!({"rules": [free("/old/")]}));
+    world.expect(&[("http://shop.example/app", "shop/web 1 /app")]);
+    annotate_class(&mut world, &json!({PROFILE: "nginx"}));
+    world.expect(&[
+        ("http://shop.example/app?q", "301"),
+        ("http://shop.example/a", "301"),
+        ("http://shop.example/app/", "shop/api 1 /app/"),
+        ("http://shop.example/apple", "shop/web 1 /apple"),
+        ("http://shop.example/taken", "shop/new 1 /taken"),
+        ("http://shop.example/old", "shop/web 1 /old"),
+    ]);
+    assert!(world.reasons("shop/a").is_empty());
+}
+
+#[test]
 fn only_the_profile_nginx_heeds_the_proxied_port() {
     let mut world = World::new();
     world.ingress("shop/a", json!({}), prefix("/", "web"));
