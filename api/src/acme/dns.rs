@@ -58,7 +58,14 @@ pub struct Cloudflare {
 }
 
 /// The zone with the longest name or delegated domain that covers `host`, and whether it is a delegated domain.
+///
+/// A zone that has the name of the host's TXT record comes first, because no other zone can hold that record.
 pub fn zone_of<'a>(zones: &'a [Zone], host: &str) -> Option<(&'a Zone, bool)> {
+    let bare = host.trim_start_matches("*.");
+    let is_own = |zone: &&Zone| zone.name.strip_prefix("_acme-challenge.") == Some(bare);
+    if let Some(zone) = zones.iter().find(is_own) {
+        return Some((zone, false));
+    }
     let domains = zones.iter().flat_map(|zone| {
         let delegated = zone.delegated_domains.iter();
         let delegated = delegated.map(move |domain| (domain, zone, true));
@@ -99,6 +106,7 @@ mod tests {
         let zones: Vec<Zone> = from_value(json!([
             {"name": "a.test"},
             {"name": "acme.b.test", "delegatedDomains": ["b.test", "far.a.test"]},
+            {"name": "_acme-challenge.c.a.test"},
         ]))
         .unwrap();
         for (host, expected) in [
@@ -107,6 +115,9 @@ mod tests {
             ("*.far.a.test", Some(("acme.b.test", true))),
             ("b.test", Some(("acme.b.test", true))),
             ("x.acme.b.test", Some(("acme.b.test", false))),
+            ("c.a.test", Some(("_acme-challenge.c.a.test", false))),
+            ("*.c.a.test", Some(("_acme-challenge.c.a.test", false))),
+            ("x.c.a.test", Some(("a.test", false))),
             ("aa.test", None),
             ("*.test", None),
         ] {
