@@ -3,6 +3,9 @@
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value};
 
+const INSTEAD_OF_ERRORS: &str = "for error pages, use the annotations custom-http-errors and default-backend; \
+    for oauth2-proxy's sign-in, let forwardAuth ask its path /, with --upstream=static://202 and --skip-provider-button";
+
 #[derive(Deserialize)]
 #[serde(
     rename_all = "camelCase",
@@ -115,6 +118,9 @@ impl Spec {
         let [kind] = kinds[..] else {
             return Err("spec must have exactly one field".to_owned());
         };
+        if kind == "errors" {
+            return Err(format!("spec.errors is not honoured; {INSTEAD_OF_ERRORS}"));
+        }
         Self::deserialize(&object["spec"])
             .map_err(|why| format!("spec.{kind} is not honoured: {why}"))
     }

@@ -75,6 +75,8 @@ fn what_is_not_honoured_stops_the_ingress_and_is_named() {
     let login = json!({"forwardAuth": {"address": "http://api.shop/check"}});
     for (specs, expected) in [
         (vec![json!({"plugin": {"geoblock": {}}})], "spec.plugin"),
+        (vec![json!({"errors": {"status": ["500-599"]}})], "custom-http-errors"),
+        (vec![json!({"errors": {"status": ["401-403"]}}), login.clone()], "static://202"),
         (vec![json!({"ipAllowList": {"sourceRange": ["::1"], "ipStrategy": {"depth": 2}}})], "ipStrategy"),
         (vec![json!({"ipAllowList": {"sourceRange": []}})], "sourceRange"),
         (vec![json!({"headers": {"allowedHosts": ["a"]}})], "allowedHosts"),
