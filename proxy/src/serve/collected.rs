@@ -100,7 +100,7 @@ impl Spooled {
     async fn append(&mut self, piece: &[u8]) -> Result<(), OwnAnswer> {
         self.bytes_left += piece.len() as u64;
         if self.bytes_left > spool::BYTES_MAX / 2 {
-            let why = "a body of unknown length may have 1 GiB: send Content-Length";
+            let why = "a body of unknown length may have 1 GiB: send Content-Length, or annotate the Ingress with proxy-request-buffering: off";
             return Err(OwnAnswer::error(StatusCode::PAYLOAD_TOO_LARGE, why));
         }
         if !self.space.grow(piece.len() as u64) {
