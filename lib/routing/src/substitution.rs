@@ -60,14 +60,16 @@ impl Substitution {
             if current.path.len() > SUBJECT_BYTES_MAX {
                 return Err(Refusal::LongPath);
             }
-            match one.apply(client, &current) {
-                Some((None, target)) => {
-                    note(one);
-                    changed = Some((one.step, checked(target, request)?));
-                }
-                Some(redirect) => return Ok(Some(redirect)),
-                None => {}
+            let Some((status, target)) = one.apply(client, &current) else {
+                continue;
+            };
+            // The expansion stops at the bound of this step's request, which may be below the original's.
+            let target = template::bounded(target, &current)?;
+            if status.is_some() {
+                return Ok(Some((status, target)));
             }
+            note(one);
+            changed = Some((one.step, checked(target, request)?));
         }
         Ok(changed.map(|(_, mut target)| {
             if !target.starts_with('/') {

@@ -77,3 +77,26 @@ fn redirect_that_multiplies_a_request_is_refused() {
         assert_eq!(answer.unwrap().map(|it| it.unwrap().1.len()), expected);
     }
 }
+
+#[test]
+fn step_that_is_cut_off_after_a_shorter_path_is_refused() {
+    for status in [0, 302] {
+        let table = crowd(1, &Path::Pattern("/(.*)".into()), |route| {
+            let steps = [(1, "/(.).*", 1, 0), (2, "/(.*)", 35_000, status)];
+            let steps = steps.map(|(step, pattern, copies, status)| proto::Substitution {
+                step,
+                status,
+                pattern: pattern.into(),
+                template: format!("/{}", "$1".repeat(copies)),
+                ..Default::default()
+            });
+            route.filters.get_or_insert_default().substitutions = steps.into();
+        });
+        let url = format!("a/{}", "x".repeat(8_000));
+        let answer = ask(&table, &url, |found, request| {
+            let filters = found.route.filters.as_ref().unwrap();
+            filters.redirection(found.matched(), &CLIENT, request)
+        });
+        assert_eq!(answer.unwrap(), Err(Refusal::LongUrl), "{status}");
+    }
+}
