@@ -228,6 +228,8 @@ fn snippet_that_cannot_be_translated_whole_says_why() {
         ("configuration", "if ($host ~ (.*)) { rewrite ^ https://$1/ permanent; }", "no group"),
         ("configuration", "server_tokens off\ndeny all;", "\"server_tokens\""),
         ("configuration", "deny all", "lacks its semicolon"),
+        ("configuration", "rewrite_by_lua_block { ngx.exit(403) }", "\"rewrite_by_lua_block\": the proxy runs no Lua"),
+        ("server", "location /a { content_by_lua_block { ngx.say('a') } }", "\"content_by_lua_block\": the proxy runs no Lua"),
         ("configuration", "add_header A 'b;", "quote"),
         ("configuration", "} location /a { deny all;", "} too many"),
         ("configuration", r#"add_header A "b\r\nC: d";"#, "one line"),

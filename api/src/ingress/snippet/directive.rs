@@ -17,7 +17,7 @@ pub(super) struct Directive {
 type Text<'a> = Peekable<Chars<'a>>;
 
 /// # Errors
-/// What nginx would refuse too.
+/// What nginx would refuse too, and any block of Lua but [`ACCESS_LUA`].
 pub(super) fn parse(text: &str) -> Result<Vec<Directive>, String> {
     block(&mut text.chars().peekable(), 0)
 }
@@ -36,6 +36,12 @@ fn block(text: &mut Text<'_>, depth: usize) -> Result<Vec<Directive>, String> {
             (Some('{'), Some(name)) if name == ACCESS_LUA => {
                 words.push(lua(text)?);
                 None
+            }
+            (Some('{'), Some(name)) if name.ends_with("_by_lua_block") => {
+                return Err(format!(
+                    "the directive {}: the proxy runs no Lua",
+                    quoted(name)
+                ));
             }
             (Some('{'), _) if depth == DEPTH_MAX => {
                 return Err("has too many nested blocks".to_owned());
