@@ -36,7 +36,12 @@ const TUNING: &str = "access_log chunked_transfer_encoding client_body_buffer_si
     http2_max_header_size ignore_invalid_headers keepalive_requests keepalive_timeout large_client_header_buffers \
     log_not_found proxy_buffer_size proxy_buffering proxy_buffers proxy_busy_buffers_size proxy_cache_bypass \
     proxy_http_version proxy_max_temp_file_size proxy_no_cache proxy_pass_header proxy_socket_keepalive send_timeout \
-    sendfile server_tokens tcp_nodelay tcp_nopush underscores_in_headers";
+    sendfile server_tokens tcp_nodelay tcp_nopush underscores_in_headers \
+    aio aio_write client_body_in_single_buffer directio directio_alignment error_log etag gzip_static if_modified_since \
+    keepalive_disable keepalive_time lingering_close lingering_time lingering_timeout log_subrequest msie_padding \
+    open_file_cache open_file_cache_errors open_file_cache_min_uses open_file_cache_valid output_buffers postpone_output \
+    proxy_headers_hash_bucket_size proxy_headers_hash_max_size proxy_temp_file_write_size read_ahead \
+    reset_timedout_connection rewrite_log send_lowat sendfile_max_chunk ssl_buffer_size";
 
 /// The block of nginx's configuration into which ingress-nginx puts a snippet.
 #[derive(Clone, Copy, PartialEq)]
@@ -211,7 +216,8 @@ impl Snippet {
             (Paths, [verdict @ ("allow" | "deny"), clients], None) => {
                 access.add(*verdict == "allow", clients)?
             }
-            (_, ["proxy_redirect" | "proxy_cache", "off"], None) => {}
+            (_, ["proxy_redirect" | "proxy_cache" | "expires", "off"], None) => {}
+            (Paths, ["expires", "-1" | "epoch"], None) => self.forbid_reuse()?,
             (_, ["proxy_ssl_verify", "off"], None) => self.opposites.push(Key::ProxySslVerify),
             (Server, ["ssl_verify_client", "off"], None) => self.opposites.push(Key::AuthTlsSecret),
             (_, ["proxy_intercept_errors", "off"], None) => {
@@ -229,6 +235,21 @@ impl Snippet {
                         .to_owned(),
                 );
             }
+        }
+        Ok(())
+    }
+
+    /// nginx does that after it has hidden the pod's headers, and before any `add_header`. No other `expires` is
+    /// translated, because an edit applies to errors too, and caches would keep those.
+    fn forbid_reuse(&mut self) -> Result<(), String> {
+        let edits = self.answer_headers.iter();
+        let at = edits.take_while(|one| one.value.is_empty()).count();
+        for (name, value) in [
+            ("cache-control", "no-cache"),
+            ("expires", "Thu, 01 Jan 1970 00:00:01 GMT"),
+        ] {
+            self.answer_headers
+                .insert(at, HeaderEdit::new(name, value, true)?);
         }
         Ok(())
     }
@@ -281,7 +302,8 @@ impl Access {
 fn is_tuning(directive: &Directive) -> bool {
     // With a semicolon missing, the next directive would pass for arguments.
     let (name, arguments) = (&directive.words[0], directive.words.len() - 1);
-    let takes_more = name.starts_with("gzip_") || name.contains("cache");
+    let takes_more = name.starts_with("gzip_")
+        || matches!(name.as_str(), "proxy_cache_bypass" | "proxy_no_cache");
     directive.block.is_none()
         && (arguments <= 2 || takes_more)
         && TUNING.split(' ').any(|one| one == name)

@@ -227,6 +227,9 @@ fn snippet_that_cannot_be_translated_whole_says_why() {
         ("configuration", "if ($host = a) { add_header A b; return 302 /a; }", "only one redirect"),
         ("configuration", "if ($host ~ (.*)) { rewrite ^ https://$1/ permanent; }", "no group"),
         ("configuration", "server_tokens off\ndeny all;", "\"server_tokens\""),
+        ("configuration", "open_file_cache off\ndeny all;", "\"open_file_cache\""),
+        ("configuration", "expires 1h;", "\"expires\""),
+        ("server", "expires -1;", "\"expires\""),
         ("configuration", "deny all", "lacks its semicolon"),
         ("configuration", "rewrite_by_lua_block { ngx.exit(403) }", "\"rewrite_by_lua_block\": the proxy runs no Lua"),
         ("server", "location /a { content_by_lua_block { ngx.say('a') } }", "\"content_by_lua_block\": the proxy runs no Lua"),
@@ -275,6 +278,22 @@ fn snippet_that_cannot_be_translated_whole_says_why() {
     ] {
         let (_, findings) = read(&[(&format!("{name}-snippet"), text)]);
         assert!(findings[0].stops && findings[0].message.contains(expected), "{text}: {findings:?}");
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn tuning_changes_nothing_and_expires_only_its_headers() {
+    let stale = "more_set_headers 'Expires: Thu, 01 Jan 1970 00:00:01 GMT' 'Cache-Control: no-cache';";
+    let (hide, add) = ("proxy_hide_header Expires;", "add_header Cache-Control no-store;");
+    for (name, text, same) in [
+        ("server", "etag off; if_modified_since off; expires off;", "gzip on;"),
+        ("configuration", "open_file_cache max=10 inactive=20s; error_log stderr warn;", "gzip on;"),
+        ("configuration", "expires epoch;", stale),
+        ("configuration", &format!("{add} {hide} expires -1;"), &format!("{hide} {stale} {add}")),
+    ] {
+        let name = format!("{name}-snippet");
+        assert_eq!(read(&[(&name, text)]), (read(&[(&name, same)]).0, Vec::new()), "{text}");
     }
 }
 
