@@ -25,7 +25,7 @@ pub use pattern::{anywhere, at_start, check_pattern};
 pub use snippet::{HeaderEdit, Hosts, Location, Rewrite, Snippet};
 pub use syntax::{is_token, network};
 pub use table::Key;
-pub use traefik::{MIDDLEWARES, PATH_MATCHER, PRIORITY, SERVERS_SCHEME};
+pub use traefik::{MIDDLEWARES, PATH_MATCHER, PRIORITY, SERVERS_SCHEME, joined_name};
 pub use url::Url;
 pub(crate) use url::authority;
 pub use variables::RuleNames;
@@ -77,6 +77,15 @@ pub fn warnings(
     };
     let (options, findings) = Options::read(namespace, &ingress);
     warnings.extend(findings.into_iter().map(|finding| finding.message));
+    // A name with a slash has its two parts apart.
+    let mut names = options
+        .middlewares()
+        .iter()
+        .filter(|one| !one.contains('/'));
+    if let Some(why) = names.find_map(|one| joined_name(one).err()) {
+        let field = format!("metadata.annotations[{MIDDLEWARES}]");
+        warnings.push(Finding::new(true, &field, &why).message);
+    }
     let rules = ingress.spec.iter().flat_map(|spec| &spec.rules).flatten();
     for (at, rule) in rules.enumerate() {
         for (index, path) in rule.http.iter().flat_map(|http| &http.paths).enumerate() {

@@ -412,3 +412,17 @@ fn error_page_for_certificates_must_be_a_fixed_url() {
         assert!(findings.iter().all(|finding| !finding.stops));
     }
 }
+
+#[test]
+fn write_warns_of_a_malformed_name_of_a_middleware() {
+    for (names, count) in [
+        ("shop-a@kubernetescrd, shop/b", 0),
+        ("shop-a@kubernetescrd, login", 1),
+        ("login@file", 1),
+    ] {
+        let ingress = ingress(&[(MIDDLEWARES, names)], "Prefix", "/");
+        let told = warnings("shop", &ingress, |_| Some("fairlead.io/proxy".to_owned()));
+        assert_eq!(told.len(), count, "{names}");
+        assert!(told.iter().all(|one| one.contains("NAMESPACE-NAME@")));
+    }
+}

@@ -40,6 +40,16 @@ pub(super) fn middlewares(annotations: &BTreeMap<String, String>) -> Vec<String>
         .collect()
 }
 
+/// The `NAMESPACE-NAME` in Traefik's name for a Middleware.
+///
+/// # Errors
+/// The name has another form.
+pub fn joined_name(given: &str) -> Result<&str, String> {
+    let joined = given.strip_suffix("@kubernetescrd");
+    joined
+        .ok_or_else(|| format!("{given:?} must name a Middleware as NAMESPACE-NAME@kubernetescrd"))
+}
+
 /// Whether Traefik would serve the Ingress only at port 80.
 pub(super) fn is_plain_only(annotations: &BTreeMap<String, String>) -> bool {
     let listed = annotations.get(ENTRY_POINTS);

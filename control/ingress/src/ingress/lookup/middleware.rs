@@ -1,5 +1,6 @@
 //! Finds Traefik's Middlewares. The cache keeps them as JSON.
 
+use fairlead_api::ingress::joined_name;
 use fairlead_objects::ObjectName;
 use fairlead_store::Key;
 
@@ -25,10 +26,7 @@ impl<'a> Lookup<'a> {
         if let Some((namespace, name)) = given.split_once('/') {
             return Ok(ObjectName::new(namespace, name));
         }
-        let joined = given.strip_suffix("@kubernetescrd");
-        let joined = joined.ok_or_else(|| {
-            format!("{given:?} must name a Middleware as NAMESPACE-NAME@kubernetescrd")
-        })?;
+        let joined = joined_name(given)?;
         let hyphens = joined.match_indices('-').take_while(|(at, _)| *at < 64);
         let mut found = Vec::from_iter(
             hyphens.map(|(at, _)| ObjectName::new(&joined[..at], &joined[at + 1..])),
