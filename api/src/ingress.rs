@@ -77,6 +77,34 @@ pub fn warnings(
     };
     let (options, findings) = Options::read(namespace, &ingress);
     warnings.extend(findings.into_iter().map(|finding| finding.message));
+    warnings.extend(faults(&ingress, &options));
+    warnings.truncate(REPORTED_FIELDS_MAX);
+    warnings
+}
+
+/// Why the IngressClass `class` would not serve an Ingress, or some of its paths. This is only what the two objects show
+/// by themselves. An Ingress of another class has no reasons.
+pub fn refusals(ingress: &Value, class: &Value) -> Vec<String> {
+    let name = class["metadata"]["name"].as_str();
+    let ingress = Ingress::deserialize(ingress).ok();
+    let Some(ingress) = ingress.filter(|one| class_name(one) == name) else {
+        return Vec::new();
+    };
+    let annotation = |name: &str| class["metadata"]["annotations"][name].as_str();
+    let namespace = ingress.metadata.namespace.as_deref().unwrap_or("default");
+    let (mut options, mut findings) = Options::read(namespace, &ingress);
+    findings.extend(options.inherit(&ClassSettings::read(annotation).unwrap_or_default()));
+    if annotation(PROFILE) == Some(NGINX_PROFILE) {
+        findings.extend(options.ignore_path_matcher());
+    }
+    let stopping = findings.into_iter().filter(|finding| finding.stops);
+    let reasons = stopping.map(|finding| finding.message);
+    reasons.chain(faults(&ingress, &options)).collect()
+}
+
+/// The Middlewares' names, the paths and the backends that cannot be served.
+fn faults(ingress: &Ingress, options: &Options) -> Vec<String> {
+    let mut warnings = Vec::new();
     // A name with a slash has its two parts apart.
     let mut names = options
         .middlewares()
@@ -90,7 +118,7 @@ pub fn warnings(
     for (at, rule) in rules.enumerate() {
         for (index, path) in rule.http.iter().flat_map(|http| &http.paths).enumerate() {
             let field = format!("spec.rules[{at}].http.paths[{index}]");
-            if let Err(why) = Path::of(path, &options) {
+            if let Err(why) = Path::of(path, options) {
                 warnings.push(format!("{field}.path: {why}"));
             }
             if path.backend.resource.is_some() {
@@ -98,11 +126,13 @@ pub fn warnings(
             }
         }
     }
-    let fallback = ingress.spec.and_then(|spec| spec.default_backend);
+    let fallback = ingress
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.default_backend.as_ref());
     if fallback.is_some_and(|backend| backend.resource.is_some()) {
         warnings.push(format!("spec.defaultBackend: {ONLY_SERVICES}"));
     }
-    warnings.truncate(REPORTED_FIELDS_MAX);
     warnings
 }
 

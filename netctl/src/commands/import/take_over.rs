@@ -21,8 +21,9 @@ use crate::{global::Global, output, source};
 const CLASSES: &str = "/apis/networking.k8s.io/v1/ingressclasses";
 
 /// The kinds that a plan is made from, with their collections.
-const READ: [(&str, &str); 6] = [
+const READ: [(&str, &str); 7] = [
     ("IngressClass", CLASSES),
+    ("Ingress", "/apis/networking.k8s.io/v1/ingresses"),
     ("Deployment", "/apis/apps/v1/deployments"),
     ("DaemonSet", "/apis/apps/v1/daemonsets"),
     ("Service", "/api/v1/services"),
@@ -40,11 +41,11 @@ pub(crate) struct Options {
     /// Print the new objects and the losses, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Read the class, its controller, and the ConfigMaps and Services from this file instead of the cluster. Implies
+    /// Read the class, its controller, and the ConfigMaps, Services and Ingresses from this file instead of the cluster. Implies
     /// --dry-run. `-` is stdin.
     #[arg(long, short, value_name = "FILE")]
     file: Vec<PathBuf>,
-    /// Go on without these settings, although they guard something.
+    /// Go on without these settings, although they guard something, and without these Ingresses (`NAMESPACE/NAME`).
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     without: Vec<String>,
 }

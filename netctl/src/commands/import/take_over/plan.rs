@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail};
 use fairlead_api::{
     balancing::SHARED_ADDRESS,
-    ingress::{ADDRESSES, ClassSettings, IS_DEFAULT_CLASS, NGINX_PROFILE, PROFILE},
+    ingress::{ADDRESSES, ClassSettings, IS_DEFAULT_CLASS, NGINX_PROFILE, PROFILE, refusals},
     proxy_settings::CONTROLLER,
 };
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ pub(super) struct Draft<'a> {
     pub(super) imported: Imported,
     /// Those of the new class.
     annotations: BTreeMap<String, String>,
-    /// The guards that the user does without.
+    /// The guards and the Ingresses that the user does without.
     without: &'a [String],
 }
 
@@ -85,6 +85,7 @@ impl Plan {
             "metadata": {"name": name, "annotations": draft.annotations},
             "spec": {"controller": CONTROLLER},
         });
+        draft.check_ingresses(&class);
         let mut imported = draft.imported;
         imported.objects.insert(0, class);
         Ok(Self { imported, retired })
@@ -224,6 +225,22 @@ impl<'a> Draft<'a> {
         }
         let why = format!("{key}: {why}; to go on regardless, pass --without {key}");
         self.imported.note_of(subject, Loss::Opened, &why);
+    }
+
+    /// Notes the Ingresses that the new class would not serve.
+    fn check_ingresses(&mut self, class: &Value) {
+        for ingress in of_kind(self.all, "Ingress") {
+            let subject = subject_of(ingress);
+            let key = subject.trim_start_matches("Ingress ");
+            for why in refusals(ingress, class) {
+                if self.without.iter().any(|one| one == key) {
+                    self.imported.note_of(&subject, Loss::Changed, &why);
+                } else {
+                    let why = format!("{why}; to go on regardless, pass --without {key}");
+                    self.imported.note_of(&subject, Loss::LeftOut, &why);
+                }
+            }
+        }
     }
 
     fn annotate(&mut self, name: &str, value: &str) {

@@ -125,6 +125,40 @@ fn lost_guard_refuses_until_the_user_names_it() {
 }
 
 #[test]
+fn ingress_that_would_stop_refuses_until_the_user_names_it() {
+    for (class, snippet, reason) in [
+        ("old", "sub_filter a b;", Some("sub_filter")),
+        ("old", "allow ::1; deny all;", Some("ranges of its class")),
+        ("old", "etag off;", None),
+        ("other", "sub_filter a b;", None),
+    ] {
+        let settings = json!({"whitelist-source-range": "10.0.0.0/8"});
+        let mut all = cluster("k8s.io/ingress-nginx", &NGINX, settings);
+        let mut ingress = object(
+            "Ingress",
+            "shop",
+            json!({"spec": {"ingressClassName": class}}),
+        );
+        ingress["metadata"]["annotations"] =
+            json!({"nginx.ingress.kubernetes.io/configuration-snippet": snippet});
+        all.push(ingress);
+        let verdict = Plan::of(&all, "old", &[]).unwrap().imported.verdict();
+        let Some(reason) = reason else {
+            verdict.unwrap();
+            continue;
+        };
+        let told = verdict.unwrap_err().to_string();
+        assert!(
+            told.contains(reason) && told.ends_with("--without edge/shop"),
+            "{told}"
+        );
+        let plan = Plan::of(&all, "old", &["edge/shop".to_owned()]).unwrap();
+        plan.imported.verdict().unwrap();
+        assert!(plan.imported.warnings.last().unwrap().contains(reason));
+    }
+}
+
+#[test]
 fn flag_that_changes_what_is_served_is_named() {
     for (flag, value, refusals, warnings) in [
         ("annotations-prefix", "nginx.ingress.kubernetes.io", 0, 0),
