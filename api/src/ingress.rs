@@ -20,7 +20,7 @@ use serde_json::Value;
 
 pub use class_settings::{ClassSettings, DEFAULTS, REQUEST_HEADERS, RESPONSE_HEADERS};
 pub use options::{Finding, Options};
-pub use path::Path;
+pub use path::{Path, matcher};
 pub use pattern::{anywhere, at_start, check_pattern};
 pub use snippet::{HeaderEdit, Hosts, Location, Rewrite, Snippet};
 pub use syntax::{is_token, network};

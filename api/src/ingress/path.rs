@@ -126,7 +126,7 @@ fn is_pattern_for_nginx(text: &str, options: &Options) -> bool {
 }
 
 /// Traefik's matcher for a path, if the Ingress chooses one. A chart may have annotations for both controllers.
-fn matcher<'a>(given: &HTTPIngressPath, options: &'a Options) -> Option<&'a str> {
+pub fn matcher<'a>(given: &HTTPIngressPath, options: &'a Options) -> Option<&'a str> {
     let text = given.path.as_deref().filter(|text| !text.is_empty())?;
     let is_free =
         given.path_type == "ImplementationSpecific" && !is_pattern_for_nginx(text, options);

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 
 use fairlead_api::{
     host_rights::Right,
-    ingress::{Key, Options, PATH_MATCHER, Path, Url, route::Route},
+    ingress::{
+        Finding, Key, Options, PATH_MATCHER, PRIORITY, Path, Url, class_name, matcher, route::Route,
+    },
 };
 use fairlead_objects::{ObjectName, annotation};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress};
@@ -12,7 +14,7 @@ use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress};
 use super::{Lookup, Need, service_named, wanted_by};
 use crate::ingress::{
     backend::Backend,
-    class::{HTTP, HTTPS},
+    class::{HTTP, HTTPS, imitates_nginx},
     extent,
 };
 
@@ -67,9 +69,7 @@ impl<'a> Lookup<'a> {
         if is_own && text_of(rule) == "/" {
             return Ok(None);
         }
-        let annotations = ingress.metadata.annotations.iter().flatten();
-        self.spend(annotations.map(|(_, value)| 1 + value.len() / 16).sum())?;
-        let (options, findings) = Options::read(&name.namespace, ingress);
+        let (options, findings) = self.read_options(&name, ingress)?;
         let (protocol, snippet) = (
             options.text(Key::BackendProtocol),
             options.snippet(Key::ConfigurationSnippet),
@@ -118,26 +118,46 @@ impl<'a> Lookup<'a> {
             let ingress: &Ingress = ingress;
             if let Some(route) = Route::of(ingress) {
                 self.spend(route.terms.len())?;
-                rivals.extend(may_take(&route, host, path).then(|| (route.priority, name.clone())));
+                if may_take(&route, host, path) {
+                    rivals.push((
+                        route.priority,
+                        format!("the route {name} of an IngressRoute"),
+                    ));
+                }
             }
-            let matcher = annotation(ingress, PATH_MATCHER).map(str::trim);
+            let options = match annotation(ingress, PATH_MATCHER) {
+                Some(_) => self.read_options(&name, ingress)?.0,
+                None => Options::default(),
+            };
             let rules = ingress.spec.iter().flat_map(|spec| &spec.rules).flatten();
             for rule in rules {
                 let is_for_host = rule.host.as_deref() == Some(host);
                 let http = rule.http.as_ref().filter(|_| is_for_host);
                 let paths = http.map_or(&[][..], |http| http.paths.as_slice());
                 self.spend(1 + paths.len())?;
-                if !paths.is_empty() && matches!(matcher, Some("Path" | "PathRegexp")) {
-                    return Err(format!(
-                        "Ingress {name} has router.pathmatcher, and may get {host}{path}; {INSTEAD}"
-                    ));
-                }
-                for given in paths.iter().filter(|given| may_match(given, path)) {
-                    let rank = (
-                        given.path_type != "Exact",
-                        Reverse(text_of(given).len()),
-                        since,
-                    );
+                for given in paths {
+                    let text = text_of(given);
+                    let is_exact = match matcher(given, &options) {
+                        Some("PathRegexp") if text != "/" => {
+                            if path.contains(&extent::start(text)) {
+                                let stated = annotation(ingress, PRIORITY)
+                                    .and_then(|it| it.trim().parse().ok());
+                                let priority = priority_of(host, given).max(stated.unwrap_or(0));
+                                rivals.push((
+                                    priority,
+                                    format!(
+                                        "a pattern of Ingress {name}, by its router.pathmatcher,"
+                                    ),
+                                ));
+                            }
+                            continue;
+                        }
+                        Some("Path") if text == path => true,
+                        Some("Path") => continue,
+                        _ if may_match(given, path) => given.path_type == "Exact",
+                        _ => continue,
+                    };
+                    let rank = (!is_exact, Reverse(text.len()), since);
                     candidates.push((rank, name.clone(), ingress, given));
                 }
             }
@@ -147,11 +167,9 @@ impl<'a> Lookup<'a> {
             return Ok(None);
         };
         // The Service of the wrong rule might admit everybody.
-        let priority = "Host(``) && PathPrefix(``)".len() + host.len() + text_of(rule).len();
-        if let Some((_, route)) = rivals.iter().find(|rival| rival.0 >= priority as i64) {
-            return Err(format!(
-                "the route {route} of an IngressRoute may get {host}{path}; {INSTEAD}"
-            ));
+        let priority = priority_of(host, rule);
+        if let Some((_, rival)) = rivals.iter().find(|rival| rival.0 >= priority) {
+            return Err(format!("{rival} may get {host}{path}; {INSTEAD}"));
         }
         // Anybody may be the first to claim a host that really is elsewhere, and would then decide who is admitted.
         if rights.are_apart(own, &name.namespace)
@@ -166,6 +184,20 @@ impl<'a> Lookup<'a> {
         Ok(Some((name, ingress, rule)))
     }
 
+    fn read_options(
+        &mut self,
+        name: &ObjectName,
+        ingress: &Ingress,
+    ) -> Result<(Options, Vec<Finding>), String> {
+        let annotations = ingress.metadata.annotations.iter().flatten();
+        self.spend(annotations.map(|(_, value)| 1 + value.len() / 16).sum())?;
+        let (mut options, mut findings) = Options::read(&name.namespace, ingress);
+        if class_name(ingress).is_some_and(|class| imitates_nginx(self.cache, class)) {
+            findings.extend(options.ignore_path_matcher());
+        }
+        Ok((options, findings))
+    }
+
     fn spend(&mut self, effort: usize) -> Result<(), String> {
         self.effort += effort;
         if self.effort > EFFORT_MAX {
@@ -173,6 +205,11 @@ impl<'a> Lookup<'a> {
         }
         Ok(())
     }
+}
+
+/// Traefik's, unless the Ingress states one.
+fn priority_of(host: &str, given: &HTTPIngressPath) -> i64 {
+    ("Host(``) && PathPrefix(``)".len() + host.len() + text_of(given).len()) as i64
 }
 
 fn may_take(route: &Route, host: &str, path: &str) -> bool {

@@ -318,14 +318,30 @@ fn path_matcher_narrows_no_guard_of_the_profile_nginx() {
 }
 
 #[test]
-fn auth_url_is_not_asked_of_a_host_with_a_path_matcher() {
-    let mut world = traefiks_world();
-    world.ingress("shop/pages", json!({}), prefix("/oauth2", "web"));
-    let login = json!({"auth-url": "https://shop.example/oauth2/auth"});
-    world.ingress("shop/admin", login, prefix("/admin", "api"));
-    annotate(&mut world, "shop/pages", &json!({PATH_MATCHER: "Path"}));
-    world.expect(&[(ADMIN, "503")]);
-    assert!(world.message("shop/admin").contains("router.pathmatcher"));
+#[rustfmt::skip]
+fn path_matcher_stops_only_an_auth_url_that_it_may_take() {
+    const FREE: &str = "ImplementationSpecific";
+    for (profile, matcher, kind, path, priority, stops) in [
+        ("traefik", "Path", FREE, "/other", "0", false),
+        ("traefik", "Path", FREE, "/oauth2/auth", "0", false),
+        ("traefik", "PathRegexp", FREE, "/pictures/.*", "0", false),
+        ("traefik", "PathRegexp", FREE, "/auth", "0", false),
+        ("traefik", "PathRegexp", FREE, "/auth", "1000", true),
+        ("traefik", "PathRegexp", FREE, "/(auth|login)", "0", true),
+        ("traefik", "PathRegexp", "Prefix", "/oauth2/auth", "0", false),
+        ("traefik", "PathRegexp", FREE, "/oauth2/auth", "0", true),
+        ("nginx", "PathRegexp", FREE, "/oauth2/auth", "0", false),
+    ] {
+        let mut world = traefiks_world();
+        set_profile(&mut world, profile);
+        world.ingress("shop/pages", json!({}), prefix("/oauth2", "web"));
+        world.ingress("shop/other", json!({}), json!({"rules": [rule(HOST, kind, path, "new")]}));
+        annotate(&mut world, "shop/other", &json!({PATH_MATCHER: matcher, PRIORITY: priority}));
+        let login = json!({"auth-url": "https://shop.example/oauth2/auth"});
+        world.ingress("shop/admin", login, prefix("/admin", "api"));
+        assert_eq!(world.ask(ADMIN, &[]) == "503", stops, "{profile} {matcher} {path}");
+        assert!(!stops || world.message("shop/admin").contains("router.pathmatcher"));
+    }
 }
 
 #[test]
