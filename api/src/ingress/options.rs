@@ -373,6 +373,11 @@ impl Finding {
 
 /// The finding for an annotation of another ingress controller, or with a misspelt prefix.
 fn foreign(annotation: &str, all: &BTreeMap<String, String>) -> Option<(Weight, String)> {
+    if traefik::is_dotted(annotation) {
+        let why =
+            "Traefik 2 and 3 ignore it too; use a Middleware, or a router.* annotation of theirs";
+        return Some((Weight::Optional, why.to_owned()));
+    }
     let ours = PREFIX.trim_end_matches('/');
     let without_slash = || {
         Some((

@@ -131,6 +131,21 @@ fn only_a_missing_protection_stops_an_ingress() {
 }
 
 #[test]
+fn dotted_annotation_of_traefik_gets_a_warning() {
+    for name in [
+        "traefik.frontend.rule.type",
+        "traefik.backend.loadbalancer.stickiness",
+        "traefik.http.routers.shop.middlewares",
+    ] {
+        let mut given = ingress(&[], "Prefix", "/");
+        given["metadata"]["annotations"] = json!({name: "a"});
+        let (_, findings) = Options::read("shop", &Ingress::deserialize(given).unwrap());
+        assert_eq!(findings.len(), 1, "{name}");
+        assert!(!findings[0].stops && findings[0].message.contains(name));
+    }
+}
+
+#[test]
 fn values_get_one_spelling() {
     let (options, _) = read(&[
         ("proxy-body-size", "8M"),

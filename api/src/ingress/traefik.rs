@@ -78,6 +78,11 @@ pub(super) fn is_left_over(annotation: &str, all: &BTreeMap<String, String>) -> 
         && !all.contains_key(&format!("{PREFIX}{}", Key::AuthUrl.name()))
 }
 
+/// Whether it has the form of Traefik's labels for Docker, of which Traefik 1 read some on Ingresses too.
+pub(super) fn is_dotted(annotation: &str) -> bool {
+    annotation.starts_with("traefik.") && !annotation.contains('/')
+}
+
 fn items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim)
 }
