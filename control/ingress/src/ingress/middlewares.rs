@@ -14,7 +14,7 @@ use fairlead_proto_proxy::{
 
 use self::spec::{BasicAuth, ForwardAuth, Spec};
 use super::{backend::Speech, class::HTTPS, lookup::Lookup, template};
-use crate::{part::Part, secret};
+use crate::{Notice, part::Part, secret};
 
 /// With those in chains. It also ends a chain that has itself.
 const MIDDLEWARES_MAX: usize = 32;
@@ -27,6 +27,7 @@ struct Translation<'a> {
     guards: &'a mut Guards,
     filters: &'a mut Filters,
     part: &'a mut Part,
+    notices: &'a mut Vec<Notice>,
     /// Of the Middlewares so far.
     count: usize,
     /// The number of those that change the path.
@@ -42,12 +43,14 @@ pub(super) fn apply(
     route: &mut Route,
     lookup: &mut Lookup<'_>,
     part: &mut Part,
+    notices: &mut Vec<Notice>,
 ) -> Result<Vec<String>, Finding> {
     let mut translation = Translation {
         ingress,
         guards: route.guards.get_or_insert_default(),
         filters: route.filters.get_or_insert_default(),
         part,
+        notices,
         count: 0,
         step: 0,
         stripped: Vec::new(),
@@ -64,6 +67,22 @@ pub(super) fn apply(
     Ok(translation.stripped)
 }
 
+/// Finds an expression that was written for a path but gets a URL, or the other way round.
+fn never_matches(spec: &Spec) -> Option<&'static str> {
+    let begins = |regex: &str, start: &str| {
+        !regex.contains('|') && regex.replace(r"\/", "/").starts_with(start)
+    };
+    match spec {
+        Spec::RedirectRegex { regex, .. } if begins(regex, "^/") && !begins(regex, "^/?") => {
+            Some("spec.redirectRegex.regex gets the whole URL; begin it with ^https?://[^/]+/")
+        }
+        Spec::ReplacePathRegex { regex, .. } if begins(regex, "^http") => {
+            Some("spec.replacePathRegex.regex gets only the path; begin it with ^/")
+        }
+        _ => None,
+    }
+}
+
 impl Translation<'_> {
     fn add(&mut self, name: &ObjectName, lookup: &mut Lookup<'_>) -> Result<(), String> {
         if self.count == MIDDLEWARES_MAX {
@@ -74,6 +93,10 @@ impl Translation<'_> {
         let about = |why| format!("Middleware {name}: {why}");
         let spec = Spec::of(lookup.middleware(name)?).map_err(about)?;
         self.count += 1;
+        self.notices.extend(never_matches(&spec).map(|why| Notice {
+            reason: "Ignored",
+            message: format!("Middleware {name} has no effect: {why}"),
+        }));
         lookup.within(&name.namespace, |lookup| {
             let Spec::Chain { middlewares } = spec else {
                 return self.take(spec, lookup).map_err(about);

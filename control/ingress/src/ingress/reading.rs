@@ -527,8 +527,14 @@ impl Reading {
             return Err(finding);
         }
         self.template = template::route(options, lookup)?;
-        self.stripped =
-            middlewares::apply(name, options, &mut self.template, lookup, &mut self.part)?;
+        self.stripped = middlewares::apply(
+            name,
+            options,
+            &mut self.template,
+            lookup,
+            &mut self.part,
+            &mut self.notices,
+        )?;
         self.speech = template::speech(name, options, lookup, &mut self.part)?;
         let filters = self.template.filters.get_or_insert_default();
         let settings = &self.class_settings;

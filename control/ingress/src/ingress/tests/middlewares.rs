@@ -70,6 +70,24 @@ fn middleware_rewrites_redirects_or_refuses() {
 }
 
 #[test]
+fn regex_that_cannot_match_is_named() {
+    for (kind, regex, is_named) in [
+        ("redirectRegex", "^/old", true),
+        ("redirectRegex", r"^\/old", true),
+        ("redirectRegex", "^/old|/older$", false),
+        ("redirectRegex", "^https?://[^/]+/old", false),
+        ("replacePathRegex", "^https://shop.example/old", true),
+        ("replacePathRegex", "^/old", false),
+    ] {
+        let spec = json!({kind: {"regex": regex, "replacement": "/new"}});
+        let mut world = behind("/", &[spec]);
+        assert_eq!(world.ask(URL, &[]), "shop/web 1 /", "{regex}");
+        let reasons = world.reasons("shop/a");
+        assert_eq!(reasons.contains(&"Ignored"), is_named, "{regex}");
+    }
+}
+
+#[test]
 #[rustfmt::skip]
 fn what_is_not_honoured_stops_the_ingress_and_is_named() {
     let login = json!({"forwardAuth": {"address": "http://api.shop/check"}});
