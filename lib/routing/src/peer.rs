@@ -71,6 +71,11 @@ impl Peer {
         self.client
     }
 
+    /// Whether a request says that it began as HTTPS. Ask before [`Self::introduce`] replaces that header.
+    pub fn claims_https(headers: &HeaderMap) -> bool {
+        headers.get(&PROTO).is_some_and(|scheme| scheme == "https")
+    }
+
     fn relay(
         &self,
         trusted: &Networks,

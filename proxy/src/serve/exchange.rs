@@ -29,6 +29,10 @@ use crate::{
     worker::Common,
 };
 
+/// Behind a balancer that ends TLS, the redirect to HTTPS leads back to itself.
+const UNTRUSTED_SCHEME: &str =
+    "X-Forwarded-Proto is not believed; if this client is a proxy, list it in trustedNetworks";
+
 /// The facts about a request that its answer needs.
 pub(super) struct Exchange<'a> {
     connection: &'a Rc<Client>,
@@ -42,6 +46,8 @@ pub(super) struct Exchange<'a> {
     /// The token of the endpoint that the affinity cookie names.
     preferred: Option<u64>,
     is_https: bool,
+    /// Whether a logged request came in plain, but says that it began as HTTPS.
+    claims_https: bool,
     is_grpc: bool,
     is_head: bool,
     accepts_gzip: bool,
@@ -71,6 +77,9 @@ impl<'a> Exchange<'a> {
             upstream: "",
             preferred: None,
             is_https: false,
+            claims_https: lines.is_some()
+                && connection.tls.is_none()
+                && Peer::claims_https(&request.headers),
             is_grpc: own_answer::is_grpc(&request.headers),
             is_head: request.method == Method::HEAD,
             accepts_gzip: settings.compresses && compression::is_accepted(request),
@@ -329,7 +338,12 @@ impl<'a> Exchange<'a> {
         body: RequestBody,
     ) -> Result<RequestBody, OwnAnswer> {
         guards.screen(client, request).map_err(|stop| match stop {
-            Stop::NeedsHttps(url) => OwnAnswer::redirect(StatusCode::PERMANENT_REDIRECT, url),
+            Stop::NeedsHttps(url) => {
+                if let (true, Some(entry)) = (self.claims_https, &mut self.entry) {
+                    entry.text("error", UNTRUSTED_SCHEME.as_bytes());
+                }
+                OwnAnswer::redirect(StatusCode::PERMANENT_REDIRECT, url)
+            }
             Stop::Forbidden => {
                 OwnAnswer::error(StatusCode::FORBIDDEN, "your address is not admitted")
             }

@@ -8,7 +8,7 @@ use fairlead_proto_proxy::{
 use futures::future::join_all;
 use hyper::body::Frame;
 
-use crate::harness::*;
+use crate::{access_log, harness::*};
 
 fn guarded(change: impl FnOnce(&mut Guards)) -> Route {
     let mut route = route("web");
@@ -67,6 +67,20 @@ async fn only_a_trusted_peer_can_name_the_client() {
     assert_eq!(answer.header("got-x-forwarded-proto"), "http");
     assert_eq!(answer.header("got-x-forwarded-host"), "shop.example");
     assert_eq!(answer.header("got-ssl-client-verify"), "");
+}
+
+#[tokio::test]
+async fn log_explains_a_redirect_that_would_loop() {
+    let pod = Pod::start("a").await;
+    let mut proxy = proxy_with(guarded(|guards| guards.https_port = 443), &pod).await;
+    access_log::start_logging(&mut proxy).await;
+    for (at, (scheme, is_explained)) in [("http", false), ("https", true)].into_iter().enumerate() {
+        let answer = get(&proxy, "/", &[("x-forwarded-proto", scheme)]).await;
+        assert_eq!(answer.status, 308);
+        until(async || access_log::lines(&proxy).len() > at).await;
+        let error = access_log::lines(&proxy)[at]["error"].to_string();
+        assert_eq!(error.contains("trustedNetworks"), is_explained, "{error}");
+    }
 }
 
 #[tokio::test]
