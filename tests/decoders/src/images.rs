@@ -25,9 +25,12 @@ pub fn tar(input: &[u8]) -> Outcome {
         assert!(parts.all(|part| matches!(part, Component::Normal(_))));
         assert!(*mode <= 0o7777);
     }
-    // The end of an archive may be missing.
-    let ended = [blocks, vec![0; 2 * BLOCK_BYTES]].concat();
-    assert!(list_layer(&ended[..]).is_ok_and(|again| again == listed));
+    // The end of an archive may be missing, but no zeros may follow gzip or zstd. Their magic numbers are not text.
+    let is_text = |byte: &u8| byte.is_ascii_graphic() || *byte == 0;
+    if blocks.iter().take(4).all(is_text) {
+        let ended = [blocks, vec![0; 2 * BLOCK_BYTES]].concat();
+        assert!(list_layer(&ended[..]).is_ok_and(|again| again == listed));
+    }
     Ok(())
 }
 

@@ -14,5 +14,6 @@ pub fn list_layer(blob: impl Read) -> io::Result<Vec<(PathBuf, u32)>> {
     while let Some(entry) = entries.read()? {
         listed.push((inside(&entry.path)?, entry.mode));
     }
+    entries.finish()?;
     Ok(listed)
 }
