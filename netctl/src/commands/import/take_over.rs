@@ -80,11 +80,13 @@ pub(crate) async fn run(global: &Global, options: &Options) -> Result<()> {
 
 async fn list(client: &Client) -> Result<Vec<Value>> {
     let mut all = Vec::new();
-    for (kind, path) in READ {
-        let list = client
-            .get(path)
-            .await
-            .with_context(|| format!("get {path}"))?;
+    let built_in = READ.map(|(kind, path)| (kind, path.to_owned()));
+    for (kind, path) in built_in.into_iter().chain(traefik::collections()) {
+        let list = match client.get(&path).await {
+            // Traefik's definitions need not be installed.
+            Err(Error::Refused { code, .. }) if code == 404 => continue,
+            listed => listed.with_context(|| format!("get {path}"))?,
+        };
         for mut object in list["items"].as_array().cloned().unwrap_or_default() {
             object["kind"] = kind.into();
             all.push(object);

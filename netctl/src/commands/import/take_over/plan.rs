@@ -227,18 +227,22 @@ impl<'a> Draft<'a> {
         self.imported.note_of(subject, Loss::Opened, &why);
     }
 
+    /// Notes a `loss` that fails the command, unless the user does without that object.
+    pub(super) fn lose_object(&mut self, object: &Value, loss: Loss, why: &str) {
+        let subject = subject_of(object);
+        let key = subject.rsplit(' ').next().unwrap_or_default();
+        if self.without.iter().any(|one| one == key) {
+            return self.imported.note_of(&subject, Loss::Changed, why);
+        }
+        let why = format!("{why}; to go on regardless, pass --without {key}");
+        self.imported.note_of(&subject, loss, &why);
+    }
+
     /// Notes the Ingresses that the new class would not serve.
     fn check_ingresses(&mut self, class: &Value) {
         for ingress in of_kind(self.all, "Ingress") {
-            let subject = subject_of(ingress);
-            let key = subject.trim_start_matches("Ingress ");
             for why in refusals(ingress, class) {
-                if self.without.iter().any(|one| one == key) {
-                    self.imported.note_of(&subject, Loss::Changed, &why);
-                } else {
-                    let why = format!("{why}; to go on regardless, pass --without {key}");
-                    self.imported.note_of(&subject, Loss::LeftOut, &why);
-                }
+                self.lose_object(ingress, Loss::LeftOut, &why);
             }
         }
     }

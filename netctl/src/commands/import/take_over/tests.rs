@@ -197,6 +197,25 @@ fn traefiks_redirect_is_kept_and_its_default_middlewares_refuse() {
 }
 
 #[test]
+fn traefiks_unread_objects_refuse_until_they_are_named() {
+    let args = ["--providers.kubernetesingress"];
+    for (kind, name, refuses) in [
+        ("IngressRouteTCP", "mail", true),
+        ("IngressRouteUDP", "game", true),
+        ("TLSStore", "default", true),
+        ("TLSOption", "default", true),
+        ("TLSOption", "unused", false),
+    ] {
+        let mut all = cluster("traefik.io/ingress-controller", &args, json!({}));
+        all.push(object(kind, name, json!({})));
+        let verdict =
+            |without: &[String]| Plan::of(&all, "old", without).unwrap().imported.verdict();
+        assert_eq!(verdict(&[]).is_err(), refuses, "{kind} {name}");
+        verdict(&[format!("edge/{name}")]).unwrap();
+    }
+}
+
+#[test]
 fn class_of_an_unknown_controller_is_left_alone() {
     let all = cluster("example.com/other", &NGINX, json!({}));
     assert!(Plan::of(&all, "old", &[]).is_err());
