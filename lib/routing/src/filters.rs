@@ -154,7 +154,7 @@ impl Filters {
         request: &Request<'_>,
     ) -> Option<u64> {
         let key = template::expand(self.hash_key.as_ref()?, matched, client, request);
-        Some(fnv::hash(fnv::START, key.as_bytes()))
+        (!key.is_empty()).then(|| fnv::hash(fnv::START, key.as_bytes()))
     }
 
     /// The change of the redirects with which a target answers this request.

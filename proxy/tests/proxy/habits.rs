@@ -230,6 +230,11 @@ async fn requests_with_one_key_reach_one_pod() {
         used.insert(first.header("pod").to_owned());
     }
     assert_eq!(used.len(), 2);
+    used.clear();
+    for _ in 0..40 {
+        used.insert(client.get("/").await.header("pod").to_owned());
+    }
+    assert_eq!(used.len(), 2, "requests without a key are spread");
 }
 
 #[tokio::test]
