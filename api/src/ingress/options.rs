@@ -303,7 +303,9 @@ impl Options {
     /// Authentication or verification that is half set up stops the Ingress: its author expects a protection.
     fn unmet_needs(&self, annotations: &BTreeMap<String, String>) -> Vec<Finding> {
         let unmet = |key: Key| {
-            let (entry, needed) = (key.entry(), key.entry().needs?.entry().name);
+            let entry = key.entry();
+            // A snippet's directive may stand for it.
+            let needed = entry.needs.filter(|needed| !self.is_on(*needed))?.name();
             // An invalid one has a finding of its own, and `false` is a choice.
             let given = annotations.get(&format!("{PREFIX}{needed}"));
             if !self.is_on(key) || given.is_some_and(|text| !text.trim().is_empty()) {

@@ -217,6 +217,7 @@ impl Snippet {
                 access.add(*verdict == "allow", clients)?
             }
             (_, ["proxy_redirect" | "proxy_cache" | "expires", "off"], None) => {}
+            (Paths, ["proxy_redirect", from, to], None) => self.change_redirects(from, to)?,
             (Paths, ["expires", "-1" | "epoch"], None) => self.forbid_reuse()?,
             (_, ["proxy_ssl_verify", "off"], None) => self.opposites.push(Key::ProxySslVerify),
             (Server, ["ssl_verify_client", "off"], None) => self.opposites.push(Key::AuthTlsSecret),
@@ -236,6 +237,20 @@ impl Snippet {
                 );
             }
         }
+        Ok(())
+    }
+
+    fn change_redirects(&mut self, from: &str, to: &str) -> Result<(), String> {
+        if self
+            .settings
+            .iter()
+            .any(|(key, _)| *key == Key::RedirectFrom)
+        {
+            return Err("may stand only once; remove the others".to_owned());
+        }
+        let pair = [(Key::RedirectFrom, from), (Key::RedirectTo, to)];
+        self.settings
+            .extend(pair.map(|(key, text)| (key, text.to_owned())));
         Ok(())
     }
 

@@ -313,6 +313,23 @@ fn tuning_changes_nothing_and_expires_only_its_headers() {
 }
 
 #[test]
+fn proxy_redirect_counts_as_its_annotations() {
+    let once = "proxy_redirect http:// https://;";
+    let (options, findings) = read(&[("configuration-snippet", once)]);
+    let pair = [Key::RedirectFrom, Key::RedirectTo].map(|key| options.text(key));
+    assert_eq!(
+        (pair, findings),
+        ([Some("http://"), Some("https://")], Vec::new())
+    );
+    for refused in [&once.repeat(2), "proxy_redirect ~^http://(.*) https://$1;"] {
+        assert!(
+            read(&[("configuration-snippet", refused)]).1[0].stops,
+            "{refused}"
+        );
+    }
+}
+
+#[test]
 fn snippet_reads_alike_however_it_is_spelled() {
     let of = |text| read(&[("configuration-snippet", text)]);
     let plain = of("proxy_set_header x-a 'b; #${http_host}'; proxy_read_timeout 3600;");
