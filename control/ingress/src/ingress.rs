@@ -15,6 +15,7 @@ mod extent;
 mod host;
 mod lookup;
 mod middlewares;
+mod mistakes;
 mod profile;
 mod reading;
 mod routes;

@@ -9,7 +9,7 @@ use super::{
     reading::{Rank, Reading, Rule},
     snippets::header,
 };
-use crate::service::Scheme;
+use crate::service::{Found, Scheme};
 
 const STRICT_TRANSPORT_SECURITY: &str = "max-age=31536000; includeSubDomains";
 /// Traefik waits for an answer without a limit.
@@ -56,10 +56,14 @@ pub(super) fn imitate_traefik(route: &mut Route) {
     }
 }
 
+pub(super) fn looks_like_https(found: &Found) -> bool {
+    found.number == i32::from(HTTPS) || found.port.port_name.starts_with("https")
+}
+
 /// Traefik speaks TLS to a port that looks like one for HTTPS, unless its Service names a scheme.
 pub(super) fn with_traefiks_scheme(mut backend: Backend) -> Backend {
     if let Backend::Pods(found) = &mut backend
-        && (found.number == i32::from(HTTPS) || found.port.port_name.starts_with("https"))
+        && looks_like_https(found)
     {
         found.scheme.get_or_insert(Scheme::Https);
     }

@@ -24,7 +24,7 @@ use super::{
     claims::Tenure,
     class, class_headers, cost, error_pages,
     lookup::{Lookup, Need},
-    middlewares, profile, screen, snippets, template,
+    middlewares, mistakes, profile, screen, snippets, template,
 };
 use crate::{
     EntranceName, Notice, Wish,
@@ -342,6 +342,9 @@ impl Reading {
                 let field = format!("spec.rules[{at}].http.paths[{index}]");
                 let (path, action) = match Path::of(given, &self.options) {
                     Ok(path) => {
+                        if let Some(why) = mistakes::of_path(&self.options, &path) {
+                            self.note(mistakes::REASON, format!("{field}.path: {why}"));
+                        }
                         let field = format!("{field}.backend");
                         let path = match (path, &given.path) {
                             (Path::Prefix(_), Some(text)) if self.imitates_traefik => {
@@ -404,10 +407,13 @@ impl Reading {
             }
             Backend::Missing
         });
-        Action::Forward(match self.imitates_traefik {
-            true => profile::with_traefiks_scheme(backend),
-            false => backend,
-        })
+        if self.imitates_traefik {
+            return Action::Forward(profile::with_traefiks_scheme(backend));
+        }
+        if let Some(why) = mistakes::of_backend(&self.options, &backend).filter(|_| is_used) {
+            self.note(mistakes::REASON, format!("{field}: {why}"));
+        }
+        Action::Forward(backend)
     }
 
     fn read_wish(&mut self, ingress: &Ingress, spec: &IngressSpec, lookup: &mut Lookup<'_>) {
@@ -540,6 +546,11 @@ impl Reading {
         let settings = &self.class_settings;
         let missing = error_pages::apply(name, options, settings, filters, lookup, &mut self.part);
         self.notices.extend(missing);
+        self.notices
+            .extend(mistakes::of_login(options).map(|why| Notice {
+                reason: mistakes::REASON,
+                message: format!("{}: {why}", Key::AuthUrl.field()),
+            }));
         let rewrite = options.text(Key::RewriteTarget).map_or(0, str::len);
         let shared = self.template.encoded_len()
             + bytes_of(self.speech.tls.as_ref())

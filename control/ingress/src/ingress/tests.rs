@@ -5,6 +5,7 @@ mod class_settings;
 mod granted_secrets;
 mod ingress_routes;
 mod middlewares;
+mod mistakes;
 mod moving_in;
 mod new_paths;
 mod separation;

@@ -62,7 +62,11 @@ impl<'a> Lookup<'a> {
         }
         self.needs.insert(Need::Host(host.to_owned()));
         let path = url.path.split(['?', '$']).next().unwrap_or_default();
-        let Some((name, ingress, rule)) = self.best_rule(class, host, path)? else {
+        // Rules match a path whose slashes are merged.
+        let mut merged = Vec::from_iter(path.chars());
+        merged.dedup_by(|a, b| (*a, *b) == ('/', '/'));
+        let path = String::from_iter(merged);
+        let Some((name, ingress, rule)) = self.best_rule(class, host, &path)? else {
             return Ok(None);
         };
         // That is the application itself, whose 200 for any path would admit everybody.
