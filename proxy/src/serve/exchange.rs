@@ -7,7 +7,7 @@ use fairlead_routing::{
     Refusal, Route, Stop, Table, Target,
 };
 use http::{
-    HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header, request::Parts,
+    HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, Version, header, request::Parts,
     uri::PathAndQuery,
 };
 use hyper::body::Body as _;
@@ -32,6 +32,9 @@ use crate::{
 /// Behind a balancer that ends TLS, the redirect to HTTPS leads back to itself.
 const UNTRUSTED_SCHEME: &str =
     "X-Forwarded-Proto is not believed; if this client is a proxy, list it in trustedNetworks";
+
+const NO_GRPC: &str =
+    "the pod got gRPC over HTTP/1; set backend-protocol: GRPC, or scheme: h2c in an IngressRoute";
 
 /// The facts about a request that its answer needs.
 pub(super) struct Exchange<'a> {
@@ -220,6 +223,12 @@ impl<'a> Exchange<'a> {
             entry.outcome(self.upstream, endpoint, outcome.attempts);
         }
         let mut answer = outcome.answer?;
+        if let (true, Some(entry)) = (self.is_grpc, &mut self.entry)
+            && answer.version() != Version::HTTP_2
+            && !own_answer::is_grpc(answer.headers())
+        {
+            entry.text("error", NO_GRPC.as_bytes());
+        }
         if let Some(change) = &self.location_change {
             change.apply(answer.headers_mut());
         }

@@ -6,7 +6,7 @@ use fairlead_proto_proxy::{
 };
 use hyper::body::Frame;
 
-use crate::{filters::filtered, harness::*};
+use crate::{access_log, filters::filtered, harness::*};
 
 async fn serving(route: Route) -> (Pod, Proxy) {
     let pod = Pod::start("a").await;
@@ -58,6 +58,22 @@ async fn grpc_stream_is_not_collected() {
     let call = request("POST", "/", &[("content-type", "application/grpc")], body);
     let answer = in_time(proxy.http2().await.begin(call)).await.unwrap();
     assert_eq!(answer.headers()["pod"], "a");
+}
+
+#[tokio::test]
+async fn log_explains_grpc_that_reaches_a_pod_over_http1() {
+    let (_pod, mut proxy) = serving(route("web")).await;
+    access_log::start_logging(&mut proxy).await;
+    let call = request(
+        "POST",
+        "/",
+        &[("content-type", "application/grpc")],
+        full(""),
+    );
+    proxy.http2().await.send(call).await;
+    until(async || !access_log::lines(&proxy).is_empty()).await;
+    let error = access_log::lines(&proxy)[0]["error"].to_string();
+    assert!(error.contains("backend-protocol: GRPC"), "{error}");
 }
 
 #[tokio::test]
