@@ -28,9 +28,10 @@ const OF_SPEC: [(&str, Check); 4] = [
     ("routes", Value::is_array),
     ("tls", Value::is_object),
 ];
-const OF_TLS: [(&str, Check); 4] = [
+const OF_TLS: [(&str, Check); 5] = [
     ("certResolver", Value::is_string),
     ("domains", Value::is_array),
+    ("options", names_no_options),
     ("secretName", |name| {
         name.as_str()
             .is_some_and(|name| name.is_empty() || is_name(name))
@@ -83,7 +84,7 @@ impl Shared {
         let (mut verdict, tls) = (Route::default(), &spec["tls"]);
         check(&mut verdict, "spec.tls", tls, &OF_TLS);
         // Traefik's TLS options hold for a server name, and may ask for client certificates.
-        verdict.closes_hosts = !tls["options"].is_null();
+        verdict.closes_hosts = !names_no_options(&tls["options"]);
         check(&mut verdict, "spec", spec, &OF_SPEC);
         let points = list(spec, "/entryPoints");
         let has = |names: &[&str]| {
@@ -176,6 +177,10 @@ impl Shared {
         }
         (route, annotations)
     }
+}
+
+fn names_no_options(options: &Value) -> bool {
+    options.is_null() || options.as_object().is_some_and(|all| all.is_empty())
 }
 
 fn check(route: &mut Route, field: &str, object: &Value, known: &[(&str, Check)]) {

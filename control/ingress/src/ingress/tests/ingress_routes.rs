@@ -124,6 +124,14 @@ fn route_that_is_not_honoured_keeps_its_requests_and_says_why() {
 }
 
 #[test]
+fn empty_tls_options_stop_no_route() {
+    let mut world = traefiks_world();
+    let spec = json!({"routes": [to("api", "")], "tls": {"options": {}}});
+    store(&mut world, "shop/a", spec);
+    assert!(!world.reasons("shop/a:0").contains(&"NotServed"));
+}
+
+#[test]
 fn entry_points_keep_a_plain_twin_from_the_guarded_route() {
     let mut world = traefiks_world();
     world.tls_secret("shop/tls");
