@@ -51,7 +51,12 @@ pub(super) fn rivals(listeners: &[&Listener]) -> String {
 /// Adds the command that shows the events and conditions of the route's object.
 pub(super) fn ask_why(route: &Route, what: &str) -> String {
     let origin = &route.origin;
-    let (namespace, kind, name) = (&origin.namespace, origin.kind.to_lowercase(), &origin.name);
+    let namespace = &origin.namespace;
+    // The Ingresses that stand for an IngressRoute's routes have its name, a colon and a number.
+    let (kind, name) = match origin.name.split_once(':') {
+        Some((name, _)) => ("ingressroute".to_owned(), name),
+        None => (origin.kind.to_lowercase(), origin.name.as_str()),
+    };
     format!("{what}; see `kubectl -n {namespace} describe {kind} {name}`")
 }
 

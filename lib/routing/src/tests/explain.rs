@@ -133,6 +133,23 @@ fn target_without_endpoints_is_served_by_its_spare_upstream() {
 }
 
 #[test]
+fn hint_names_the_ingress_route_that_is_stored() {
+    let mut items = shop();
+    items.push(route("new", prefix("/new"), |route| {
+        route.status = 503;
+        route.origin = Some(proto::Origin {
+            kind: "Ingress".into(),
+            namespace: "shop".into(),
+            name: "edge:0".into(),
+            rule: String::new(),
+        });
+    }));
+    let account = explain(&items, &question("https://shop.example/new")).unwrap();
+    let command = "`kubectl -n shop describe ingressroute edge`";
+    assert!(account.outcome.contains(command), "{}", account.outcome);
+}
+
+#[test]
 fn certificate_past_its_end_is_called_expired() {
     for (now, expected) in [
         (0, "valid until 4096-01-01"),
