@@ -413,8 +413,14 @@ fn foreign(annotation: &str, all: &BTreeMap<String, String>) -> Option<(Weight, 
     };
     let why = if is_misspelt {
         format!("no annotation has that prefix; did you mean {PREFIX}{name}?")
+    } else if has_twin {
+        format!("it is for another ingress controller, and {PREFIX}{name} counts instead")
+    } else if annotation == traefik::SERVERS_SCHEME {
+        "put it on the Service, where Traefik reads it too".to_owned()
     } else {
-        format!("it is for another ingress controller; replace it by one below {PREFIX}")
+        format!(
+            "it is for another ingress controller; remove it, or replace it by one below {PREFIX}"
+        )
     };
     Some((weight, why))
 }

@@ -146,6 +146,20 @@ fn dotted_annotation_of_traefik_gets_a_warning() {
 }
 
 #[test]
+fn foreign_annotation_gets_advice_that_fits() {
+    for (name, advice) in [
+        ("ingress.kubernetes.io/proxy-body-size", "counts instead"),
+        (traefik::SERVERS_SCHEME, "put it on the Service"),
+        ("nginx.org/websocket-services", "remove it, or replace it"),
+    ] {
+        let mut given = ingress(&[("proxy-body-size", "1m")], "Prefix", "/");
+        given["metadata"]["annotations"][name] = json!("a");
+        let (_, findings) = Options::read("shop", &Ingress::deserialize(given).unwrap());
+        assert!(findings[0].message.contains(advice), "{findings:?}");
+    }
+}
+
+#[test]
 fn values_get_one_spelling() {
     let (options, _) = read(&[
         ("proxy-body-size", "8M"),
