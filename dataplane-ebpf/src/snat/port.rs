@@ -68,8 +68,11 @@ fn prepare(own: &Address, flow: &FlowKey) -> u64 {
 }
 
 /// Finds a port for the saved flow, and inserts its reply entry. Returns 0 if there is none.
+///
+/// It is a global function, because Linux 6.18 would otherwise check the search again for every path that leads to it.
 #[inline(never)]
-fn find(place: u64) -> u32 {
+#[unsafe(export_name = "snat_find_port")]
+extern "C" fn find(place: u64) -> u32 {
     try_find(place).is_some().into()
 }
 
