@@ -21,7 +21,9 @@ mod state;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::net::TcpListener;
+use std::ops::Range;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -54,6 +56,10 @@ pub const KUBECTL: &str = "kubectl";
 
 /// The oldest Kubernetes client that must work.
 pub const KUBECTL_OLD: &str = "kubectl-1.20";
+
+/// Where members' APIs are opened on 127.0.0.1. The kernel gives connections higher ports, so none of them takes the
+/// port of a member that is about to start again.
+const API_PORTS: Range<u16> = 20_000..30_000;
 
 /// A cluster that is running, or was.
 #[derive(Debug)]
@@ -336,9 +342,19 @@ impl Cluster {
     /// The socket on 127.0.0.1, outside of all namespaces, through which the shell reaches the
     /// API of a control host. The same port again when the host is started again.
     fn api_listener(&mut self, control: Host) -> Result<TcpListener> {
-        let port = self.state.api_ports.get(&control.to_string()).copied();
-        let listener = TcpListener::bind(("127.0.0.1", port.unwrap_or(0)))
-            .with_context(|| format!("open a port on 127.0.0.1 for {control}"))?;
+        let open = |port| TcpListener::bind(("127.0.0.1", port));
+        let what = format!("a port on 127.0.0.1 for {control}");
+        let listener = match self.state.api_ports.get(&control.to_string()) {
+            // The children of a killed member can hold its socket for a moment.
+            Some(&port) => Deadline::seconds(10).wait_for(&what, || Ok(Some(open(port)?)))?,
+            None => {
+                // Each cluster begins elsewhere, so that it does not take the port of another's stopped member.
+                let start = RandomState::new().hash_one(control.to_string()) as usize;
+                let ports = API_PORTS.cycle().skip(start % API_PORTS.len());
+                let mut opened = ports.take(API_PORTS.len()).flat_map(open);
+                opened.next().with_context(|| format!("open {what}"))?
+            }
+        };
         let port = listener.local_addr().context("read the port")?.port();
         self.state.api_ports.insert(control.to_string(), port);
         self.save()?;
