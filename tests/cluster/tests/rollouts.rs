@@ -326,15 +326,16 @@ fn upgrade(cluster: &mut Cluster) -> Result<()> {
     check_contains(&table, &["node-1", "node-2", "node-3"]).context(said)?;
     ensure!(cordoned()?.is_empty(), "a node is still cordoned");
 
+    // The lost node comes first: a healthy agent may need longer than this time-out to start on a busy machine.
     let (said, _) = walk(
         cluster,
-        "--no-drain --settle 1 --timeout 15",
+        "node-2 node-3 --no-drain --timeout 5",
         Some(Host::Node(2)),
     )?;
     check_contains(
         &said,
         &[
-            "stopped at node-2, after 1 of 3 nodes",
+            "stopped at node-2, after 0 of 2 nodes",
             "kubectl uncordon node-2",
             "has no session",
         ],
