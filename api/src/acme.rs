@@ -48,8 +48,8 @@ pub struct Issuer {
     /// The account at the issuer to which new ACME accounts are bound, if the issuer demands that. Defaults to none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external_account: Option<ExternalAccount>,
-    /// The names of cert-manager's Issuers and ClusterIssuers that this issuer replaces. Objects whose annotations name
-    /// one get certificates, and its Secrets are renewed. Defaults to none.
+    /// The names of cert-manager's Issuers and ClusterIssuers, and of Traefik's resolvers, that this issuer replaces.
+    /// Objects that name one get certificates, and its Secrets are renewed. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cert_manager_issuers: Vec<String>,
     /// The DNS zones in which the challenge `dns-01` is answered. A host that a zone can prove is proved in no other

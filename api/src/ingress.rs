@@ -25,7 +25,7 @@ pub use pattern::{anywhere, at_start, check_pattern};
 pub use snippet::{HeaderEdit, Hosts, Location, Rewrite, Snippet};
 pub use syntax::{is_token, network};
 pub use table::Key;
-pub use traefik::{MIDDLEWARES, PATH_MATCHER, PRIORITY, SERVERS_SCHEME, joined_name};
+pub use traefik::{MIDDLEWARES, PATH_MATCHER, PRIORITY, RESOLVER, SERVERS_SCHEME, joined_name};
 pub use url::Url;
 pub(crate) use url::authority;
 pub use variables::RuleNames;

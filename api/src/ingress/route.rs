@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub use rule::{Condition, Term};
+pub use spec::backend;
 
 use self::spec::Annotations;
 use super::{CLASS_ANNOTATION, PROFILE, TRAEFIK_PROFILE};
@@ -52,8 +53,8 @@ pub struct Route {
     pub terms: Vec<Term>,
     /// The highest wins.
     pub priority: i64,
-    /// Each with its weight.
-    pub services: Vec<(IngressBackend, u32)>,
+    /// Its backends.
+    pub services: Vec<Service>,
     /// The protocol of all `services`: `http`, `https`, `h2c` or empty.
     pub scheme: String,
     /// A field, and why it stops the route.
@@ -64,11 +65,27 @@ pub struct Route {
     pub remarks: Vec<String>,
 }
 
+/// One entry of a route's `services`.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct Service {
+    /// It may differ from the IngressRoute's.
+    pub namespace: String,
+    /// Its name and its port.
+    pub backend: IngressBackend,
+    /// Its share of the requests.
+    pub weight: u32,
+}
+
 impl Route {
     /// The route that an Ingress stands for.
     pub fn of(ingress: &Ingress) -> Option<Self> {
         source(ingress.metadata.name.as_deref()?)?;
         serde_json::from_str(ingress.metadata.annotations.as_ref()?.get(ANNOTATION)?).ok()
+    }
+
+    /// Whether its purpose is to keep requests from other routes, as with `noop@internal`.
+    pub fn only_refuses(&self) -> bool {
+        self.services.is_empty() && self.problem.is_none()
     }
 
     /// Keeps the first problem.

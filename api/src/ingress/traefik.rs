@@ -10,6 +10,8 @@ pub const MIDDLEWARES: &str = "traefik.ingress.kubernetes.io/router.middlewares"
 pub const PRIORITY: &str = "traefik.ingress.kubernetes.io/router.priority";
 /// The annotation that says how the paths of the type `ImplementationSpecific` match.
 pub const PATH_MATCHER: &str = "traefik.ingress.kubernetes.io/router.pathmatcher";
+/// The annotation that names the ACME issuer of an Ingress without a Secret.
+pub const RESOLVER: &str = "traefik.ingress.kubernetes.io/router.tls.certresolver";
 pub(super) const ENTRY_POINTS: &str = "traefik.ingress.kubernetes.io/router.entrypoints";
 const TLS: &str = "traefik.ingress.kubernetes.io/router.tls";
 /// The annotation of a Service that names its pods' protocol: `http`, `https` or `h2c`.
@@ -59,7 +61,7 @@ pub(super) fn is_plain_only(annotations: &BTreeMap<String, String>) -> bool {
 /// Whether the functions above tell all that the annotation means.
 pub(super) fn is_honoured(annotation: &str, value: &str) -> bool {
     match annotation {
-        MIDDLEWARES => true,
+        MIDDLEWARES | RESOLVER => true,
         PATH_MATCHER => matches!(value, "Path" | "PathPrefix" | "PathRegexp"),
         PRIORITY => value.parse::<i64>().is_ok(),
         ENTRY_POINTS => items(value).all(|one| PLAIN.contains(&one) || SECURE.contains(&one)),

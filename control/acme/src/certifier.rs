@@ -439,7 +439,7 @@ impl Pass<'_> {
                 .get(name)
                 .map(|one| About::object(&**one)),
         };
-        if let Some(about) = about {
+        if let Some(about) = source.about_route(cache).or(about) {
             let recorder = &self.certifier.recorder;
             recorder.record(&about, severity, reason, message).await;
         }

@@ -1,7 +1,8 @@
 //! Finds the objects that a plan is compiled from.
 
 use fairlead_api::{catalog::Catalog, ingress::route, kinds, network, resource::Resource};
-use fairlead_objects::{About, Change, Changed, ObjectName};
+use fairlead_objects::{About, Cache, Change, Changed, ObjectName, Serialized};
+use fairlead_store::Key;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::Source;
@@ -66,6 +67,19 @@ impl Source {
             Self { kind, name },
             catalog.by_plural(group, route::PLURAL)?,
         ))
+    }
+
+    /// How an event names the IngressRoute that it stands for, if it does.
+    pub fn about_route(&self, cache: &Cache) -> Option<About> {
+        let (group, name) = route::source(&self.name.name).filter(|_| self.kind == "Ingress")?;
+        let key = Key::object(group, route::PLURAL, self.name.namespace(), name);
+        let metadata = Serialized(cache.others.get(&key)?.clone()).metadata();
+        Some(About {
+            api_version: format!("{group}/v1alpha1"),
+            kind: route::KIND.to_owned(),
+            name: ObjectName::new(&self.name.namespace, name),
+            uid: metadata.uid.unwrap_or_default(),
+        })
     }
 
     /// How an event names it. `metadata` are its own.

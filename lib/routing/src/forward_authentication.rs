@@ -15,6 +15,15 @@ use crate::{
     unusable::{self, Unusable},
 };
 
+/// The proxy's own words about a request, which every question has.
+const ALWAYS_KEPT: [&str; 5] = [
+    "host",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-port",
+    "x-forwarded-proto",
+];
+
 /// A server that decides whether a request may pass.
 pub struct ForwardAuthentication {
     /// The key of its upstream.
@@ -28,13 +37,19 @@ pub struct ForwardAuthentication {
     external: Option<ExternalAuth>,
     step: u32,
     request_headers: Derived,
+    /// Empty for all. Sorted.
+    kept_headers: Vec<String>,
 }
 
 impl ForwardAuthentication {
     pub(crate) fn new(spec: &proto::ForwardAuthentication) -> Result<Self, Unusable> {
         let method = match spec.method.as_str() {
             "" => Method::GET,
-            _ if spec.external.is_some() || spec.step > 0 || !spec.request_headers.is_empty() => {
+            _ if spec.external.is_some()
+                || spec.step > 0
+                || !spec.request_headers.is_empty()
+                || !spec.kept_headers.is_empty() =>
+            {
                 Method::GET
             }
             other => (other.try_into().ok().filter(|m| *m != Method::CONNECT))
@@ -54,6 +69,12 @@ impl ForwardAuthentication {
             let name = unusable::changeable_name(&one.name)?;
             request_headers.push(name, unusable::header_value(&one.value)?);
         }
+        let mut kept_headers = Vec::from_iter(
+            spec.kept_headers
+                .iter()
+                .map(|name| name.to_ascii_lowercase()),
+        );
+        kept_headers.sort_unstable();
         let external = spec.external.as_ref();
         let external = external.map(|own| ExternalAuth::new(own, &spec.path));
         Ok(Self {
@@ -66,6 +87,7 @@ impl ForwardAuthentication {
             sign_in: spec.sign_in.clone(),
             step: spec.step,
             request_headers,
+            kept_headers,
         })
     }
 
@@ -82,6 +104,14 @@ impl ForwardAuthentication {
         }
         let (mut headers, filters) = (request.headers.clone(), found.route.filters.iter());
         self.request_headers.clone().apply(&mut headers);
+        if !self.kept_headers.is_empty() {
+            remove_where(&mut headers, |name| {
+                let listed = self
+                    .kept_headers
+                    .binary_search_by(|one| one.as_str().cmp(name));
+                listed.is_err() && !ALWAYS_KEPT.contains(&name)
+            });
+        }
         let earlier =
             filters.flat_map(|all| Substitution::rewrites_before(&all.substitutions, self.step));
         let changed = Substitution::apply_all(earlier, client, request, |one| {

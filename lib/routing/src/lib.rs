@@ -46,7 +46,7 @@ mod users;
 pub use affinity::Affinity;
 pub use cors::Cors;
 pub use counters::Counters;
-pub use error_pages::ErrorPages;
+pub use error_pages::{Author, ErrorPages};
 pub use explain::{Explanation, Question, QuestionError, Step, TargetAccount, explain};
 pub use filters::{Filters, Mirror, Redirect};
 pub use forward_authentication::ForwardAuthentication;

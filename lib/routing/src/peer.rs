@@ -13,7 +13,7 @@ static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+pub(crate) static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// The other end of a connection: a client, or a proxy in front of this one.
 pub struct Peer {

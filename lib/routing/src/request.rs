@@ -1,10 +1,13 @@
 //! The parts of a request that routes match.
 
-use std::{borrow::Cow, net::Ipv6Addr};
+use std::{
+    borrow::Cow,
+    net::{IpAddr, Ipv6Addr},
+};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 
-use crate::{path, refusal::Refusal};
+use crate::{path, peer::REAL_IP, refusal::Refusal};
 
 /// A request's head, normalised.
 #[derive(Clone, Copy)]
@@ -81,6 +84,11 @@ impl<'a> Request<'a> {
     /// The values of a header, joined by commas (RFC 9110 §5.3).
     pub(crate) fn header(&self, name: &HeaderName) -> Option<Cow<'a, [u8]>> {
         joined(self.headers, name, b",")
+    }
+
+    /// The address that [`Peer::introduce`](crate::Peer::introduce) has put in place of the client's own word.
+    pub(crate) fn client_address(&self) -> Option<IpAddr> {
+        self.headers.get(&REAL_IP)?.to_str().ok()?.parse().ok()
     }
 
     /// The values of a query parameter, decoded.

@@ -134,7 +134,7 @@ impl Route {
         spec: &proto::Route,
         faults: &mut Vec<Unusable>,
     ) -> Result<(), Unusable> {
-        self.status = unusable::status(spec.status)?;
+        self.status = unusable::status(spec.status)?.filter(|_| !spec.is_status_for_older);
         if let Some(guards) = spec.guards.as_ref().filter(|g| **g != Default::default()) {
             self.guards = Some(Box::new(Guards::new(guards, &self.origin, faults)?));
         }

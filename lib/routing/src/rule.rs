@@ -1,13 +1,13 @@
 //! One match of a route.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, slice};
 
 use fairlead_proto_proxy::{self as proto, r#match};
 use http::{HeaderName, Method, header};
 use smallvec::SmallVec;
 
 use crate::{
-    Pattern, Request,
+    Networks, Pattern, Request,
     effort::Effort,
     path,
     pattern::SUBJECT_BYTES_MAX,
@@ -31,6 +31,8 @@ struct Conditions {
     headers: Box<[(HeaderName, Expected)]>,
     query: Box<[(String, Expected)]>,
     cookies: Box<[(String, Expected)]>,
+    clients: Option<Networks>,
+    unless: Box<[Rule]>,
     is_metered: bool,
 }
 
@@ -103,13 +105,23 @@ impl Rule {
             headers_and_cookies: spec.headers.len() + spec.cookies.len(),
             parameters: spec.query.len(),
         };
-        let has_conditions =
-            specificity.has_method || specificity.headers_and_cookies + specificity.parameters > 0;
+        let clients = (!spec.client_network.is_empty())
+            .then(|| Networks::new(slice::from_ref(&spec.client_network)))
+            .transpose()?;
+        let has_conditions = specificity.has_method
+            || clients.is_some()
+            || specificity.headers_and_cookies + specificity.parameters + spec.unless.len() > 0;
+        let unless = spec
+            .unless
+            .iter()
+            .map(|one| Self::new(position, one, is_metered));
         let conditions = Conditions {
             method,
             headers: fields(&spec.headers, is_metered, unusable::header_name)?,
             query: fields(&spec.query, is_metered, |name| Ok(name.to_owned()))?,
             cookies: fields(&spec.cookies, is_metered, |name| Ok(name.to_owned()))?,
+            clients,
+            unless: unless.collect::<Result<_, _>>()?,
             is_metered,
         };
         Ok(Self {
@@ -138,11 +150,23 @@ impl Rule {
         self.path.holds(request.path.as_bytes(), effort)
             && (self.conditions.as_ref()).is_none_or(|conditions| conditions.hold(request, effort))
     }
+
+    /// Whether one of its exceptions holds.
+    pub(crate) fn excludes(&self, request: &Request<'_>, effort: &mut Effort) -> bool {
+        (self.conditions.as_ref()).is_some_and(|conditions| conditions.exclude(request, effort))
+    }
 }
 
 impl Conditions {
     fn hold(&self, request: &Request<'_>, effort: &mut Effort) -> bool {
         if self.method.as_ref().is_some_and(|m| m != request.method) {
+            return false;
+        }
+        if let Some(clients) = &self.clients
+            && !request
+                .client_address()
+                .is_some_and(|one| clients.contains(one))
+        {
             return false;
         }
         if self.is_metered && (effort.is_exhausted() || !effort.spend(self.steps(request))) {
@@ -161,7 +185,16 @@ impl Conditions {
         }) && self.cookies.iter().all(|(name, expected)| {
             let value = request.cookie(name);
             value.is_some_and(|value| expected.is(value, effort))
-        })
+        }) && !self.exclude(request, effort)
+    }
+
+    /// A doubt that counts for a rule counts against its exceptions, and the other way round.
+    fn exclude(&self, request: &Request<'_>, effort: &mut Effort) -> bool {
+        let is_generous = effort.is_generous;
+        effort.is_generous = effort.favours_guards && !is_generous;
+        let is_excluded = self.unless.iter().any(|one| one.holds(request, effort));
+        effort.is_generous = is_generous;
+        is_excluded
     }
 
     /// What it takes to find the values of all its fields in `request`.

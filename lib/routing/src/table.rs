@@ -190,9 +190,16 @@ impl Table {
         let found = self.best(listener, site, request, effort)?;
         let found = found.ok_or(Refusal::NoRoute)?;
         for path in path::lenient_readings(request.path) {
-            let path = &path;
-            let other = self.best(listener, site, &Request { path, ..*request }, effort)?;
-            if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route)) {
+            let reading = &Request {
+                path: &path,
+                ..*request
+            };
+            let other = self.best(listener, site, reading, effort)?;
+            if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route))
+                || found
+                    .rule
+                    .is_some_and(|rule| rule.excludes(reading, effort))
+            {
                 return Err(Refusal::AmbiguousPath);
             }
         }

@@ -1,6 +1,6 @@
 //! Replaces an error by a page from another server.
 
-use fairlead_routing::{self as routing, ErrorPages};
+use fairlead_routing::{self as routing, Author, ErrorPages};
 use http::{HeaderValue, Method, Request, Response, header, request::Parts};
 
 use super::own_answer::{self, OwnAnswer};
@@ -15,6 +15,7 @@ use crate::{
 pub(super) struct ErrorPage<'a> {
     pages: &'a ErrorPages,
     question: Box<Parts>,
+    url: Box<str>,
 }
 
 impl<'a> ErrorPage<'a> {
@@ -28,18 +29,27 @@ impl<'a> ErrorPage<'a> {
         if request.method == Method::HEAD {
             question.method = Method::HEAD;
         }
-        Self { pages, question }
+        let url = pages.url(client, request).into();
+        Self {
+            pages,
+            question,
+            url,
+        }
     }
 
     pub(super) fn replaces(&self, answer: &Result<Response<AnswerBody>, OwnAnswer>) -> bool {
         match answer {
-            Ok(answer) => self.pages.replace(answer.status(), true),
-            Err(own @ OwnAnswer::Error(_)) => self.pages.replace(own.status(), false),
+            Ok(answer) => self.pages.replace(answer.status(), Author::Target),
+            Err(own @ OwnAnswer::Error(_)) => self.pages.replace(own.status(), Author::Proxy),
+            // The proxy's own whole answers are no errors.
+            Err(OwnAnswer::Whole(answer)) if answer.status().as_u16() >= 400 => {
+                self.pages.replace(answer.status(), Author::Login)
+            }
             Err(OwnAnswer::Whole(_)) => false,
         }
     }
 
-    /// As in ingress-nginx, the page has the status that its server gives it. The body of `error` never goes out.
+    /// The body of `error` never goes out.
     pub(super) async fn fetch(
         mut self,
         client: &Client,
@@ -55,9 +65,17 @@ impl<'a> ErrorPage<'a> {
             upstream: &self.pages.upstream,
             ..Forward::default()
         };
-        let outcome = forward::send(client, forward, &self.question, RequestBody::Empty).await;
-        let plain = |_| own_answer::text(error.status, format!("{}\n", error.status));
-        let mut page = outcome.answer.unwrap_or_else(plain);
+        let mut page = None;
+        if let Some(place) = self.pages.place(error.status, &self.url) {
+            self.question.uri = place;
+            let outcome = forward::send(client, forward, &self.question, RequestBody::Empty).await;
+            page = outcome.answer.ok();
+        }
+        if let Some((page, status)) = page.as_mut().zip(self.pages.status_for(error.status)) {
+            *page.status_mut() = status;
+        }
+        let plain = || own_answer::text(error.status, format!("{}\n", error.status));
+        let mut page = page.unwrap_or_else(plain);
         for name in [header::WWW_AUTHENTICATE, header::RETRY_AFTER] {
             for value in error.headers.get_all(&name) {
                 page.headers_mut().append(&name, value.clone());

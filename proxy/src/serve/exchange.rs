@@ -333,6 +333,9 @@ impl<'a> Exchange<'a> {
             entry.route(&route.origin);
         }
         match route.status {
+            Some(status @ StatusCode::FORBIDDEN) => {
+                Err(OwnAnswer::error(status, "this path is closed"))
+            }
             Some(status) => Err(OwnAnswer::error(status, "the route is not served")),
             None => Ok(found),
         }

@@ -1,6 +1,6 @@
 //! Error pages, and the upstream that stands in for one without endpoints.
 
-use fairlead_proto_proxy::{ErrorPages, Route};
+use fairlead_proto_proxy::{ErrorPages, ForwardAuthentication, Guards, Route, StatusChange};
 
 use crate::{filters::filtered, harness::*};
 
@@ -43,6 +43,47 @@ async fn listed_errors_get_a_page_whose_server_sees_no_credentials() {
     assert_eq!(proxy.get("/status/404").await.header("pod"), "web");
     proxy.put([item("web", upstream(&[]))]).await;
     assert_eq!(proxy.get("/").await.header("got-x-code"), "503");
+}
+
+#[tokio::test]
+async fn page_at_a_target_keeps_the_status_and_may_replace_a_refusal() {
+    let (web, pages) = (Pod::start("web").await, Pod::start("pages").await);
+    let mut route = filtered(|filters| {
+        filters.error_pages = Some(ErrorPages {
+            statuses: vec![401, 404],
+            upstream: "pages".into(),
+            target: "/{originalStatus}/{status}?rd={url}".into(),
+            status_changes: vec![StatusChange { from: 401, to: 302 }],
+            ..ErrorPages::default()
+        });
+    });
+    let mut proxy = Proxy::with([
+        item("route", route.clone()),
+        item("web", upstream(&[&web])),
+        item("pages", upstream(&[&pages])),
+    ])
+    .await;
+    let answer = proxy.get("/status/404?a&b").await;
+    assert_eq!((answer.status, answer.header("pod")), (404, "pages"));
+    let target = answer.header("target");
+    assert!(target.starts_with("/404/404?rd=http%3A%2F%2F"), "{target}");
+    assert!(target.ends_with("%2Fstatus%2F404%3Fa%26b"), "{target}");
+
+    route.guards = Some(Guards {
+        forward: Some(ForwardAuthentication {
+            upstream: "web".into(),
+            path: "/status/401".into(),
+            ..ForwardAuthentication::default()
+        }),
+        ..Guards::default()
+    });
+    for (replaces, expected) in [(false, (401, "web")), (true, (302, "pages"))] {
+        let pages = route.filters.as_mut().unwrap().error_pages.as_mut();
+        pages.unwrap().replaces_refusals = replaces;
+        proxy.put([item("route", route.clone())]).await;
+        let answer = proxy.get("/").await;
+        assert_eq!((answer.status, answer.header("pod")), expected);
+    }
 }
 
 #[tokio::test]

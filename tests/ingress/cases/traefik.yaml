@@ -166,6 +166,12 @@
     relative: 302 GET / | Login-Status: 302 | Login-Header: Location: /in
     cookie: 200 GET / | Login-Header: Set-Cookie: a=1
 
+- name: login-few-headers
+  ingresses: [{middlewares: [{forwardAuth: {address: "http://login.shop.svc/check", authRequestHeaders: [Cookie, Login-Status]}}]}]
+  requests: |
+    200 GET /a | Cookie: a=1 | X-Other: a
+    401 GET /a | Login-Status: 401
+
 - name: login-by-name
   ingresses: [{middlewares: [{forwardAuth: {address: "http://login/check"}}]}]
   requests: |
@@ -270,6 +276,45 @@
   requests: |
     403 GET /app/a
     200 GET /app/a | from 127.0.0.2
+
+- name: login-and-errors
+  ingresses:
+    - middlewares: [{errors: {status: ["404", 500-599], query: "/{status}.html?from={url}", service: {name: pages, port: 80}}}]
+    - paths: [Prefix /private web]
+      middlewares:
+        - errors: {status: [401-403], statusRewrites: {"401": 302}, query: "/start/{originalStatus}", service: {name: pages, port: 80}}
+        - forwardAuth: {address: "http://login.shop.svc/check"}
+    - paths: [Prefix /late web]
+      middlewares:
+        - ipAllowList: {sourceRange: [127.0.0.2]}
+        - errors: {status: ["403"], service: {name: pages, port: 80}}
+  requests: |
+    200 GET /
+    403 GET / | Web-Status: 403
+    page: 404 GET /a?b=c | Web-Status: 404
+    page: 503 POST / | body 10 | Web-Status: 503
+    page: 302 GET /private | Login-Status: 401
+    page: 403 GET /private | Login-Status: 403
+    403 GET /late
+    page: 403 GET /late | from 127.0.0.2 | Web-Status: 403
+
+- name: clients
+  objects:
+    - kind: IngressRoute
+      metadata: {name: clients}
+      spec:
+        routes:
+          - {kind: Rule, match: "Host(`clients.shop.test`) && Path(`/a`) && ClientIP(`127.0.0.2/31`)", services: [{name: api, port: 80}]}
+          - {kind: Rule, match: "Host(`clients.shop.test`) && Path(`/b`) && !ClientIP(`127.0.0.2`)", services: [{name: api, port: 80}]}
+          - {kind: Rule, match: "Host(`clients.shop.test`) && !(PathPrefix(`/c`) || Header(`X-Robot`, `1`))", priority: 1, services: [{name: web, port: 80}]}
+  requests: |
+    200 GET /a
+    200 GET /a | X-Real-Ip: 127.0.0.2
+    200 GET /a | from 127.0.0.3
+    200 GET /b
+    200 GET /b | from 127.0.0.2
+    404 GET /c
+    404 GET /d | X-Robot: 1
 
 - name: routes
   objects:

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
 use serde::{Deserialize, Serialize};
 
-use crate::ingress::{Options, Path, is_token, url::is_host};
+use crate::ingress::{Options, Path, is_token, network, url::is_host};
 
 const TERMS_MAX: usize = 256;
 /// For the matchers of one term, and for the nesting.
@@ -37,6 +37,10 @@ pub struct Term {
     pub headers: Vec<Condition>,
     /// The parameters that its query must have.
     pub query: Vec<Condition>,
+    /// The CIDR of the client's address. Empty for any.
+    pub client: String,
+    /// None of them may hold. Each has one part, which is no host.
+    pub unless: Vec<Term>,
 }
 
 /// A header or a parameter.
@@ -57,6 +61,8 @@ enum Matcher {
     Method(String),
     Header(Condition),
     Query(Condition),
+    Client(String),
+    Not(Box<Term>),
     Any,
 }
 
@@ -68,6 +74,8 @@ struct Parser<'a> {
     matchers: Vec<Matcher>,
     flaw: Option<String>,
     has_middlewares: bool,
+    /// Whether an odd number of `!` applies. By De Morgan's laws, they move to the single matchers.
+    is_negated: bool,
 }
 
 /// The terms, and why the route must be stopped. `None` if the text is malformed or too complex.
@@ -77,6 +85,7 @@ pub(super) fn parse(text: &str, has_middlewares: bool) -> Option<(Vec<Term>, Opt
         matchers: Vec::new(),
         flaw: None,
         has_middlewares,
+        is_negated: false,
     };
     let all = parser.either(PARTS_MAX)?;
     if !parser.rest.trim().is_empty() {
@@ -105,8 +114,8 @@ pub(super) fn hosts_in(text: &str) -> BTreeSet<String> {
 impl<'a> Parser<'a> {
     fn either(&mut self, depth: usize) -> Option<Alternatives> {
         let mut all = self.both(depth)?;
-        while all.len() <= TERMS_MAX && self.skip("||") {
-            all.extend(self.both(depth)?);
+        while self.skip("||") {
+            all = join(all, self.both(depth)?, self.is_negated)?;
         }
         (all.len() <= TERMS_MAX).then_some(all)
     }
@@ -114,42 +123,60 @@ impl<'a> Parser<'a> {
     fn both(&mut self, depth: usize) -> Option<Alternatives> {
         let mut all = self.operand(depth)?;
         while self.skip("&&") {
-            let more = self.operand(depth)?;
-            if all.len() * more.len() > TERMS_MAX {
-                return None;
-            }
-            let pairs = all.iter().flat_map(|one| {
-                more.iter()
-                    .map(move |other| [one.as_slice(), other.as_slice()].concat())
-            });
-            all = pairs.collect();
-            if all.iter().any(|one| one.len() > PARTS_MAX) {
-                return None;
-            }
+            all = join(all, self.operand(depth)?, !self.is_negated)?;
         }
         Some(all)
     }
 
     fn operand(&mut self, depth: usize) -> Option<Alternatives> {
         let depth = depth.checked_sub(1)?;
-        let found = if self.skip("!") {
-            self.operand(depth)?;
-            self.stop(
-                "! is not honoured; give the excluded requests a route with a higher priority",
-            );
-            vec![Matcher::Any]
-        } else if self.skip("(") {
+        if self.skip("!") {
+            self.is_negated ^= true;
+            let all = self.operand(depth);
+            self.is_negated ^= true;
+            return all;
+        }
+        if self.skip("(") {
             let all = self.either(depth)?;
             return self.skip(")").then_some(all);
-        } else {
-            let (name, arguments) = self.call()?;
-            self.interpret(name, &arguments)
-        };
+        }
+        let (name, arguments) = self.call()?;
         let first = self.matchers.len();
+        if self.is_negated {
+            let found = self.negate(name, &arguments);
+            self.matchers.extend(found);
+            let places = Vec::from_iter(first..self.matchers.len());
+            return (places.len() <= PARTS_MAX).then(|| vec![places]);
+        }
+        let found = self.interpret(name, &arguments);
         self.matchers.extend(found);
         Some(Vec::from_iter(
             (first..self.matchers.len()).map(|at| vec![at]),
         ))
+    }
+
+    /// All of the results must hold.
+    fn negate(&mut self, name: &str, arguments: &[&str]) -> Vec<Matcher> {
+        let earlier = self.flaw.take();
+        let found = self.interpret(name, arguments);
+        if name.to_ascii_lowercase().starts_with("host") {
+            self.stop(
+                "! before a host is not honoured; give that host a route with a higher priority",
+            );
+        }
+        // What stands in for a flawed matcher is too wide, so its opposite would be too narrow.
+        let is_exact = self.flaw.is_none();
+        self.flaw = earlier.or(self.flaw.take());
+        let exception = |matcher| {
+            let mut term = Term::default();
+            term.add(&matcher);
+            Matcher::Not(Box::new(term))
+        };
+        found
+            .into_iter()
+            .filter(|_| is_exact)
+            .map(exception)
+            .collect()
     }
 
     fn call(&mut self) -> Option<(&'a str, Vec<&'a str>)> {
@@ -213,7 +240,13 @@ impl<'a> Parser<'a> {
                 Matcher::Query(condition(key, value))
             }
             ("clientip", _) => {
-                self.stop("ClientIP is not honoured; use the Middleware ipAllowList");
+                let networks = arguments
+                    .iter()
+                    .map(|one| network(one).map(Matcher::Client));
+                if let Some(all) = networks.collect() {
+                    return all;
+                }
+                self.stop("ClientIP must have an address or a CIDR");
                 Matcher::Any
             }
             _ => {
@@ -264,25 +297,18 @@ impl<'a> Parser<'a> {
     fn term(&mut self, places: &[usize]) -> Option<Term> {
         let (mut term, mut is_repeated) = (Term::default(), false);
         for place in places {
-            if let Matcher::Host(_, Some(condition)) = &self.matchers[*place] {
-                term.headers.push(condition.clone());
+            let matcher = &self.matchers[*place];
+            if let Matcher::Host(host, _) = matcher
+                && ![host.as_str(), ""].contains(&term.host.as_str())
+                && !host.starts_with('*')
+                && !term.host.starts_with('*')
+            {
+                return None;
             }
-            match &self.matchers[*place] {
-                Matcher::Host(host, _) if term.host.is_empty() => term.host.clone_from(host),
-                Matcher::Host(host, _) if *host == term.host => {}
-                Matcher::Host(host, _) if !host.starts_with('*') && !term.host.starts_with('*') => {
-                    return None;
-                }
-                Matcher::Path(path) if term.path.is_none() => term.path = Some(path.clone()),
-                Matcher::Method(method) if term.method.is_empty() => term.method.clone_from(method),
-                Matcher::Host(..) | Matcher::Path(_) | Matcher::Method(_) => is_repeated = true,
-                Matcher::Header(condition) => term.headers.push(condition.clone()),
-                Matcher::Query(condition) => term.query.push(condition.clone()),
-                Matcher::Any => {}
-            }
+            is_repeated |= !term.add(matcher);
         }
         if is_repeated {
-            self.stop("&& joins two hosts, two paths or two methods; keep one");
+            self.stop("&& joins two hosts, two paths, two methods or two of ClientIP; keep one");
         }
         Some(term)
     }
@@ -296,6 +322,45 @@ impl<'a> Parser<'a> {
     fn stop(&mut self, why: &str) {
         self.flaw.get_or_insert_with(|| why.to_owned());
     }
+}
+
+impl Term {
+    /// Returns false if it has a part of that kind already, and can have only one.
+    fn add(&mut self, matcher: &Matcher) -> bool {
+        if let Matcher::Host(_, Some(condition)) = matcher {
+            self.headers.push(condition.clone());
+        }
+        match matcher {
+            Matcher::Host(host, _) if self.host.is_empty() => self.host.clone_from(host),
+            Matcher::Host(host, _) => return *host == self.host,
+            Matcher::Path(path) if self.path.is_none() => self.path = Some(path.clone()),
+            Matcher::Method(method) if self.method.is_empty() => self.method.clone_from(method),
+            Matcher::Client(network) if self.client.is_empty() => self.client.clone_from(network),
+            Matcher::Path(_) | Matcher::Method(_) | Matcher::Client(_) => return false,
+            Matcher::Header(condition) => self.headers.push(condition.clone()),
+            Matcher::Query(condition) => self.query.push(condition.clone()),
+            Matcher::Not(exception) => self.unless.push((**exception).clone()),
+            Matcher::Any => {}
+        }
+        true
+    }
+}
+
+/// `None` if the result is too complex.
+fn join(mut all: Alternatives, more: Alternatives, needs_both: bool) -> Option<Alternatives> {
+    if !needs_both {
+        all.extend(more);
+        return (all.len() <= TERMS_MAX).then_some(all);
+    }
+    if all.len() * more.len() > TERMS_MAX {
+        return None;
+    }
+    let pairs = all.iter().flat_map(|one| {
+        more.iter()
+            .map(move |other| [one.as_slice(), other.as_slice()].concat())
+    });
+    let all = Vec::from_iter(pairs);
+    all.iter().all(|one| one.len() <= PARTS_MAX).then_some(all)
 }
 
 fn host(text: &str) -> Option<String> {

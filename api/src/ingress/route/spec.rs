@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::networking::v1::{IngressBackend, IngressServiceBackend, ServiceBackendPort};
 use serde_json::Value;
 
-use super::{Route, rule};
+use super::{Route, Service, rule};
 use crate::{
     ingress::{
-        traefik::{ENTRY_POINTS, MIDDLEWARES, PLAIN, SECURE},
+        Key, is_token,
+        table::PREFIX,
+        traefik::{ENTRY_POINTS, MIDDLEWARES, PLAIN, RESOLVER, SECURE},
         url::is_host as is_name,
     },
     json::{list, text},
@@ -18,6 +20,7 @@ pub(super) type Annotations = BTreeMap<String, String>;
 
 const SERVICES_MAX: usize = 16;
 const UNKNOWN: &str = "this field or its value is not honoured; remove it";
+const SAME_FOR_ALL: &str = "must be the same for all services of a route";
 
 /// Tells whether a field's value is honoured.
 type Check = fn(&Value) -> bool;
@@ -49,10 +52,13 @@ const OF_ROUTE: [(&str, Check); 7] = [
     }),
     ("syntax", Value::is_string),
 ];
-const OF_SERVICE: [(&str, Check); 10] = [
+const OF_SERVICE: [(&str, Check); 11] = [
     ("kind", |kind| kind == "Service"),
     ("name", |name| name.as_str().is_some_and(is_name)),
-    ("namespace", Value::is_string),
+    ("namespace", |name| {
+        name.as_str()
+            .is_some_and(|name| name.is_empty() || is_name(name))
+    }),
     ("nativeLB", Value::is_boolean),
     ("passHostHeader", |passes| passes.as_bool() == Some(true)),
     ("port", |port| {
@@ -62,6 +68,11 @@ const OF_SERVICE: [(&str, Check); 10] = [
     ("scheme", |scheme| {
         matches!(scheme.as_str(), Some("http" | "https" | "h2c"))
     }),
+    ("sticky", |sticky| {
+        sticky
+            .as_object()
+            .is_some_and(|all| all.keys().all(|key| key == "cookie"))
+    }),
     ("strategy", |way| {
         matches!(way.as_str(), Some("RoundRobin" | "wrr" | "p2c"))
     }),
@@ -70,9 +81,30 @@ const OF_SERVICE: [(&str, Check); 10] = [
     }),
 ];
 
+const OF_COOKIE: [(&str, Check); 7] = [
+    ("domain", |name| {
+        name.as_str()
+            .is_some_and(|name| is_name(name.trim_start_matches('.')))
+    }),
+    ("httpOnly", Value::is_boolean),
+    ("maxAge", |seconds| {
+        seconds
+            .as_u64()
+            .is_some_and(|seconds| seconds <= 1_000_000_000)
+    }),
+    ("name", |name| name.as_str().is_some_and(is_token)),
+    ("path", |path| {
+        path.as_str().is_some_and(|path| path.starts_with('/'))
+    }),
+    ("sameSite", |mode| same_site(mode).is_some()),
+    ("secure", Value::is_boolean),
+];
+
 /// The fields that hold for all routes.
 pub(super) struct Shared {
     pub(super) secret: Option<String>,
+    /// Only without a `secret`.
+    resolver: Option<String>,
     /// The only entry point.
     only: Option<&'static str>,
     /// Only its problem, whether that closes the hosts, and its remarks count.
@@ -107,13 +139,16 @@ impl Shared {
             }
         };
         let secret = Some(text(tls, "/secretName")).filter(|name| is_name(name));
-        if secret.is_none() && !(tls["certResolver"].is_null() && tls["store"].is_null()) {
-            let why =
-                "ignored: certResolver and store give no certificate; name a Secret in secretName";
+        let resolver = tls["certResolver"]
+            .as_str()
+            .filter(|name| secret.is_none() && !name.is_empty());
+        if secret.is_none() && resolver.is_none() && !tls["store"].is_null() {
+            let why = "ignored: store gives no certificate; name a Secret in secretName";
             verdict.remarks.push(format!("spec.tls: {why}"));
         }
         Self {
             secret: secret.map(str::to_owned),
+            resolver: resolver.map(|name| name.chars().take(253).collect()),
             only,
             verdict,
         }
@@ -141,22 +176,23 @@ impl Shared {
             route.stop(&format!("{field}.match"), &why);
         }
         check(&mut route, &field, entry, &OF_ROUTE);
-        for (index, service) in list(entry, "/services")
-            .iter()
-            .take(SERVICES_MAX)
-            .enumerate()
-        {
-            add_service(
-                &mut route,
-                &format!("{field}.services[{index}]"),
-                namespace,
-                service,
-            );
+        let services = list(entry, "/services");
+        for (index, service) in services.iter().take(SERVICES_MAX).enumerate() {
+            let field = format!("{field}.services[{index}]");
+            add_service(&mut route, &field, namespace, service);
+            if service["sticky"] != services[0]["sticky"] {
+                route.stop(&format!("{field}.sticky"), SAME_FOR_ALL);
+            }
         }
-        let mut annotations = Annotations::new();
+        let mut annotations = affinity(&entry["services"][0]["sticky"]["cookie"]);
         annotations.extend(
             self.only
                 .map(|point| (ENTRY_POINTS.to_owned(), point.to_owned())),
+        );
+        annotations.extend(
+            self.resolver
+                .clone()
+                .map(|name| (RESOLVER.to_owned(), name)),
         );
         let names = list(entry, "/middlewares")
             .iter()
@@ -169,11 +205,14 @@ impl Shared {
             Some(names) if names.is_empty() => {}
             Some(names) => {
                 annotations.insert(MIDDLEWARES.to_owned(), names.join(","));
-                if route.terms.iter().any(|term| term.host.is_empty()) {
-                    let why = "without Host, it does not guard the hosts of separated namespaces; name its hosts";
-                    route.remarks.push(format!("{field}.match: {why}"));
-                }
             }
+        }
+        if (has_middlewares || route.only_refuses())
+            && route.terms.iter().any(|term| term.host.is_empty())
+        {
+            let why =
+                "without Host, it does not guard the hosts of separated namespaces; name its hosts";
+            route.remarks.push(format!("{field}.match: {why}"));
         }
         (route, annotations)
     }
@@ -201,26 +240,38 @@ fn add_service(route: &mut Route, field: &str, namespace: &str, service: &Value)
     if name == "noop@internal" {
         return;
     }
-    check(route, field, service, &OF_SERVICE);
-    if !["", namespace].contains(&text(service, "/namespace")) {
-        let why = "must be the IngressRoute's own; create the route beside the Service";
-        route.stop(&format!("{field}.namespace"), why);
+    if name.ends_with("@internal") {
+        let why = "it is a part of Traefik, such as its dashboard; remove the route";
+        route.stop(&format!("{field}.name"), why);
     }
+    check(route, field, service, &OF_SERVICE);
+    let cookie = &service["sticky"]["cookie"];
+    check(route, &format!("{field}.sticky.cookie"), cookie, &OF_COOKIE);
     let scheme = text(service, "/scheme");
     if route.services.is_empty() {
         route.scheme = scheme.chars().take("https".len()).collect();
     } else if route.scheme != scheme {
-        route.stop(
-            &format!("{field}.scheme"),
-            "must be the same for all services of a route",
-        );
+        route.stop(&format!("{field}.scheme"), SAME_FOR_ALL);
     }
+    let weight = service["weight"]
+        .as_u64()
+        .and_then(|weight| weight.try_into().ok());
+    let stated = Some(text(service, "/namespace")).filter(|name| is_name(name));
+    route.services.push(Service {
+        namespace: stated.unwrap_or(namespace).to_owned(),
+        backend: backend(service),
+        weight: weight.unwrap_or(1),
+    });
+}
+
+/// The `name` and the `port` of Traefik's reference to a Service.
+pub fn backend(service: &Value) -> IngressBackend {
     let port = &service["port"];
     let number = port.as_u64().or_else(|| port.as_str()?.parse().ok());
-    let backend = IngressBackend {
+    IngressBackend {
         resource: None,
         service: Some(IngressServiceBackend {
-            name: name.to_owned(),
+            name: text(service, "/name").to_owned(),
             port: Some(ServiceBackendPort {
                 name: port
                     .as_str()
@@ -229,11 +280,39 @@ fn add_service(route: &mut Route, field: &str, namespace: &str, service: &Value)
                 number: number.and_then(|number| number.try_into().ok()),
             }),
         }),
-    };
-    let weight = service["weight"]
-        .as_u64()
-        .and_then(|weight| weight.try_into().ok());
-    route.services.push((backend, weight.unwrap_or(1)));
+    }
+}
+
+/// The annotations that stand for `sticky.cookie`.
+fn affinity(cookie: &Value) -> Annotations {
+    if cookie.is_null() {
+        return Annotations::new();
+    }
+    let given = |field: &str| cookie[field].as_str().map(str::to_owned);
+    let values = [
+        (Key::Affinity, Some("cookie".to_owned())),
+        (Key::CookieName, given("name")),
+        (Key::CookiePath, given("path")),
+        (Key::CookieDomain, given("domain")),
+        (
+            Key::CookieMaxAge,
+            cookie["maxAge"].as_u64().map(|seconds| seconds.to_string()),
+        ),
+        (
+            Key::CookieSameSite,
+            same_site(&cookie["sameSite"]).map(str::to_owned),
+        ),
+    ];
+    let named =
+        |(key, value): (Key, Option<String>)| Some((format!("{PREFIX}{}", key.name()), value?));
+    values.into_iter().filter_map(named).collect()
+}
+
+fn same_site(given: &Value) -> Option<&'static str> {
+    let given = given.as_str()?;
+    ["Strict", "Lax", "None"]
+        .into_iter()
+        .find(|mode| mode.eq_ignore_ascii_case(given))
 }
 
 /// As the annotation of an Ingress names it.

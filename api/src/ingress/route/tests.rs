@@ -5,13 +5,17 @@ fn object(rule: &str) -> Value {
     json!({"metadata": {"name": "a", "namespace": "shop"}, "spec": {"routes": [{"match": rule}]}})
 }
 
-/// Each term as `HOST PATH METHOD`, and then the verdict.
+/// Its host, path, method and client, and each exception after a `!`.
+fn spell(term: &Term) -> String {
+    let path = term.path.as_ref().map_or("", Path::text);
+    let own = format!("{}{path}{}{}", term.host, term.method, term.client);
+    (term.unless.iter()).fold(own, |all, one| format!("{all}!{}", spell(one)))
+}
+
+/// The verdict, and then each term.
 fn read(rule: &str) -> String {
     let route = Route::of(&ingresses(GROUPS[0], &object(rule), false)[0]).unwrap();
-    let terms = route.terms.iter().map(|term| {
-        let path = term.path.as_ref().map_or("", Path::text);
-        format!("{}{path}{}", term.host, term.method)
-    });
+    let terms = route.terms.iter().map(spell);
     let verdict = match (route.closes_hosts, &route.problem) {
         (true, _) => "closes",
         (false, Some(_)) => "stops",
@@ -32,8 +36,14 @@ fn match_is_read_exactly_or_stops_more_than_it_means() {
         (r"HostRegexp(`^.+\.a.test$`)", "stops "),
         (r"HostRegexp(`^.+\.a\.test`)", "stops "),
         (r"HostRegexp(`^b|.+\.a\.test$`)", "stops "),
-        ("Host(`a`) && PathPrefix(`/x`) && !Path(`/x/y`)", "stops a/x"),
-        ("Host(`a`) && ClientIP(`10.0.0.0/8`)", "stops a"),
+        ("Host(`a`) && PathPrefix(`/x`) && !Path(`/x/y`)", "serves a/x!/x/y"),
+        ("Host(`a`) && !(Path(`/x`) || Method(`GET`, `PUT`))", "serves a!/x!GET!PUT"),
+        ("Host(`a`) && !(Path(`/x`) && !Method(`GET`))", "serves a!/x aGET"),
+        ("Host(`a`) && !Path(`/x/{id}`)", "stops a"),
+        ("Path(`/x`) && !Host(`a`)", "stops /x"),
+        ("Host(`a`) && ClientIP(`10.1.0.0/8`, `::1`)", "serves a10.0.0.0/8 a::1/128"),
+        ("Host(`a`) && !ClientIP(`10.0.0.1`)", "serves a!10.0.0.1/32"),
+        ("Host(`a`) && !ClientIP(`office`)", "stops a"),
         ("Host(`a`) && Header(`X-Real-Ip`, `10.0.0.1`)", "stops a"),
         ("Host(`a`) && Path(`/x/{id}`)", "stops a/x/"),
         ("Host(`a`) && PathPrefix(`/x`) && PathRegexp(`y`)", "stops a/x"),
@@ -48,6 +58,11 @@ fn match_is_read_exactly_or_stops_more_than_it_means() {
 fn match_with_too_many_alternatives_closes_its_hosts() {
     let doubling = " && (Query(`a`) || Query(`b`))".repeat(40);
     assert_eq!(read(&format!("Host(`a`){doubling}")), "closes a");
+    let negated = " || Query(`a`) && Query(`b`)".repeat(40);
+    assert_eq!(
+        read(&format!("Host(`a`) && !(Path(`/`){negated})")),
+        "closes a"
+    );
     assert_eq!(read(&("(".repeat(100_000) + "Host(`a`)")), "closes a");
 }
 

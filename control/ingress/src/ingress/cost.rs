@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairlead_api::ingress::{Key, Path};
+use fairlead_proto_proxy::{Match, r#match};
 use prost::Message;
 
 use super::{
@@ -41,9 +42,7 @@ pub(super) fn of(reading: &Reading, lookup: &Lookup<'_>, endpoints: &Endpoints) 
                 of_paths += PATTERN_BYTES;
             }
             if let Some(conditions) = rule.conditions.as_deref() {
-                let fields = conditions.headers.iter().chain(&conditions.query);
-                let patterns = fields.filter(|field| field.is_pattern).count();
-                of_paths += conditions.encoded_len() + patterns * PATTERN_BYTES;
+                of_paths += conditions.encoded_len() + patterns(conditions) * PATTERN_BYTES;
             }
             if let Action::Redirect(redirect) = &rule.action {
                 of_paths += redirect.encoded_len();
@@ -72,6 +71,13 @@ pub(super) fn of(reading: &Reading, lookup: &Lookup<'_>, endpoints: &Endpoints) 
         (cost.served, cost.repeatable) = (0, 0);
     }
     cost
+}
+
+fn patterns(conditions: &Match) -> usize {
+    let fields = conditions.headers.iter().chain(&conditions.query);
+    fields.filter(|field| field.is_pattern).count()
+        + usize::from(matches!(conditions.path, Some(r#match::Path::Pattern(_))))
+        + conditions.unless.iter().map(patterns).sum::<usize>()
 }
 
 /// See [`expansion`].

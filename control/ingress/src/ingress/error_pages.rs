@@ -23,6 +23,14 @@ pub(super) fn apply(
     part: &mut Part,
 ) -> Option<Notice> {
     let statuses = options.list(Key::CustomErrors).unwrap_or_default();
+    if filters.error_pages.is_some() && (!statuses.is_empty() || options.is_on(Key::DefaultBackend))
+    {
+        let why = "ignored: the Middleware errors replaces it and default-backend";
+        return Some(Notice {
+            reason: "Ignored",
+            message: format!("{}: {why}", Key::CustomErrors.field()),
+        });
+    }
     let own = options.text(Key::DefaultBackend);
     let service = match (own, &class.default_backend) {
         (Some(name), _) => Some(ObjectName::new(&ingress.namespace, name)),
@@ -57,6 +65,7 @@ pub(super) fn apply(
                 header("x-ingress-name", &ingress.name),
             ],
             spares_targets: options.is_on(Key::SparesPodsErrors),
+            ..ErrorPages::default()
         });
     }
     let whose = if own.is_some() {
@@ -75,7 +84,8 @@ pub(super) fn name_service(backend: &Backend, route: &mut Route) {
     let pages = route
         .filters
         .as_mut()
-        .and_then(|all| all.error_pages.as_mut());
+        .and_then(|all| all.error_pages.as_mut())
+        .filter(|pages| pages.target.is_empty());
     if let (Some(pages), Backend::Pods(found)) = (pages, backend) {
         pages.headers.extend([
             header("x-service-name", &found.port.service.name),

@@ -10,7 +10,11 @@ use std::{
 };
 
 use fairlead_api::{
-    cluster_dns, host_rights::HostRights, ingress::ONLY_SERVICES, kinds, network::DEFAULT_VPC,
+    cluster_dns,
+    host_rights::HostRights,
+    ingress::{ONLY_SERVICES, route},
+    kinds,
+    network::DEFAULT_VPC,
 };
 use fairlead_objects::{Cache, ObjectName};
 use fairlead_proto_proxy::Item;
@@ -159,7 +163,34 @@ impl<'a> Lookup<'a> {
         self.service(ObjectName::new(self.namespace, service), wanted)
     }
 
-    /// A Service's first port. Only a class may name a Service of another namespace.
+    /// The backend of an object of Traefik's `kind`. Another namespace must consent even if the two are not apart,
+    /// because its policies admit the proxy as such.
+    pub(super) fn traefiks_backend(
+        &mut self,
+        kind: &str,
+        namespace: &str,
+        given: &IngressBackend,
+    ) -> Result<Backend, String> {
+        let (service, wanted) = wanted_by(given)?;
+        let name = ObjectName::new(namespace, service);
+        if namespace != self.namespace {
+            if self.vpc_of(namespace) != self.vpc_of(self.namespace) {
+                return Err(format!("Service {name} is in another VPC"));
+            }
+            self.needs.insert(Need::Grants(namespace.to_owned()));
+            let from = ((route::GROUPS[0], kind), self.namespace);
+            if !reference_grant::permits(self.cache, from, (("", "Service"), &name)) {
+                return Err(format!(
+                    "Service {name} is in another namespace; add a ReferenceGrant there from the kind {kind} of the \
+                     group traefik.io in the namespace {}, to the kind Service",
+                    self.namespace
+                ));
+            }
+        }
+        self.service(name, wanted)
+    }
+
+    /// The first port of a Service, which a class may name in any namespace.
     pub(super) fn first_port(&mut self, name: ObjectName) -> Result<Backend, String> {
         let service = self.cache.services.get(&name);
         let first = service.and_then(|one| one.spec.as_ref()?.ports.as_ref()?.first());

@@ -2,6 +2,7 @@
 //!
 //! Traefik runs them in their order, and the proxy has a fixed one. If that could change a verdict, it is an error.
 
+mod errors;
 mod headers;
 mod paths;
 mod spec;
@@ -99,7 +100,7 @@ impl Translation<'_> {
         }));
         lookup.within(&name.namespace, |lookup| {
             let Spec::Chain { middlewares } = spec else {
-                return self.take(spec, lookup).map_err(about);
+                return self.take(spec, &name.namespace, lookup).map_err(about);
             };
             middlewares.iter().try_for_each(|link| {
                 let namespace = link.namespace.as_ref().unwrap_or(&name.namespace);
@@ -112,7 +113,7 @@ impl Translation<'_> {
         })
     }
 
-    fn take(&mut self, spec: Spec, lookup: &mut Lookup<'_>) -> Result<(), String> {
+    fn take(&mut self, spec: Spec, namespace: &str, lookup: &mut Lookup<'_>) -> Result<(), String> {
         match spec {
             Spec::Chain { .. } => unreachable!("`add` follows a chain"),
             Spec::AddPrefix { prefix } => self.substitute(vec![paths::starting(&prefix, "$1")?])?,
@@ -166,6 +167,11 @@ impl Translation<'_> {
                 let limits = [self.guards.body_bytes_max, max_request_body_bytes].into_iter();
                 self.guards.body_bytes_max = limits.filter(|bytes| *bytes > 0).min().unwrap_or(0);
                 self.filters.collects_body = true;
+            }
+            Spec::Errors(given) => {
+                let place = (self.ingress, namespace);
+                let pages = errors::pages(&given, place, self.guards, lookup, self.part)?;
+                set_once(&mut self.filters.error_pages, pages, "Middleware errors")?;
             }
             Spec::IpAllowList { source_range } => self.admit_only(&source_range)?,
             Spec::RateLimit(given) => self.limit(&given)?,
@@ -263,7 +269,11 @@ impl Translation<'_> {
         forward.request_headers = headers::for_server(self.filters, &given.auth_response_headers)?;
         forward.response_headers = given.auth_response_headers;
         forward.step = self.step;
-        if forward.step > 0 || !forward.request_headers.is_empty() {
+        forward.kept_headers = given.auth_request_headers;
+        if forward.step > 0
+            || !forward.request_headers.is_empty()
+            || !forward.kept_headers.is_empty()
+        {
             NO_METHOD.clone_into(&mut forward.method);
         }
         self.guards.relays_refusals = true;

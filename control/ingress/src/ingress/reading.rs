@@ -2,6 +2,7 @@
 
 mod implied;
 mod names;
+mod resolver;
 mod route;
 
 use std::{
@@ -208,6 +209,8 @@ impl Reading {
             if route.is_none() {
                 reading.read_wish(ingress, spec, &mut lookup);
             }
+            let resolved = reading.read_resolver(ingress, &mut lookup);
+            let spec = resolved.as_ref().unwrap_or(spec);
             findings.extend(reading.read_certificates(spec, &mut lookup).err());
             reading.imply_rules();
             reading.leave_barred_hosts();

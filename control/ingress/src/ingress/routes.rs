@@ -448,6 +448,10 @@ impl Compilation<'_> {
     }
 
     fn add(&mut self, id: &str, mut route: Route) {
+        let is_narrowed = |one: &Match| !(one.client_network.is_empty() && one.unless.is_empty());
+        if route.status == 0 && route.matches.iter().any(is_narrowed) {
+            (route.status, route.is_status_for_older) = (UNAVAILABLE, true);
+        }
         route.is_metered = self.reading.is_tenants;
         route.guards.take_if(|all| *all == Guards::default());
         let key = keys::route(&source(self.reading.name()), id);
@@ -508,6 +512,15 @@ fn pattern_length(rule: &Rule) -> usize {
     }
 }
 
+pub(super) fn path_match(path: Path) -> r#match::Path {
+    match path {
+        Path::Exact(text) => r#match::Path::Exact(text),
+        Path::Prefix(text) => r#match::Path::Prefix(text),
+        Path::TextPrefix(text) => r#match::Path::TextPrefix(text),
+        Path::Pattern(text) => r#match::Path::Pattern(ingress::at_start(&text)),
+    }
+}
+
 fn matching(rule: &Rule) -> Match {
     let (path, length) = match rule.path.clone() {
         Path::Pattern(text) if matches!(rule.action, Action::Block) => {
@@ -519,13 +532,8 @@ fn matching(rule: &Rule) -> Match {
             let length = text.len().saturating_sub(1).max(2);
             (r#match::Path::Exact(text), length)
         }
-        Path::Exact(text) => (r#match::Path::Exact(text), 0),
-        Path::Prefix(text) => (r#match::Path::Prefix(text), 0),
-        Path::TextPrefix(text) => (r#match::Path::TextPrefix(text), 0),
-        Path::Pattern(text) => (
-            r#match::Path::Pattern(ingress::at_start(&text)),
-            pattern_length(rule),
-        ),
+        path @ Path::Pattern(_) => (path_match(path), pattern_length(rule)),
+        path @ (Path::Exact(_) | Path::Prefix(_) | Path::TextPrefix(_)) => (path_match(path), 0),
     };
     Match {
         path: Some(path),

@@ -1,4 +1,4 @@
-//! Extends a route with Middlewares but without `Host` to the hosts that other objects name.
+//! Extends a route that guards or refuses, but has no `Host`, to the hosts that other objects name.
 //!
 //! The proxy looks only at the routes of a request's host, so those hosts would otherwise lack the guard.
 
@@ -8,7 +8,7 @@ use fairlead_api::{
     host_claims::{self, Claim, Claims},
     host_rights::HostRights,
     ingress::{
-        self, MIDDLEWARES,
+        self, MIDDLEWARES, RESOLVER,
         route::{self, Route, Term},
     },
 };
@@ -27,6 +27,7 @@ pub(super) fn is_one(ingress: &Ingress) -> bool {
     Route::of(ingress).is_some_and(|route| {
         let problem = route.problem.as_ref();
         let may_guard = annotation(ingress, MIDDLEWARES).is_some()
+            || route.only_refuses()
             || problem.is_some_and(|(field, _)| field.ends_with(".middlewares"));
         may_guard && route.terms.iter().any(|term| term.host.is_empty())
     })
@@ -70,6 +71,7 @@ pub(super) fn extension<'a>(
     extension.metadata.name = Some(parts.join(":"));
     let claims = Claims::from_iter(hosts.iter().map(|host| (host.clone(), LAST_CLAIM)));
     let annotations = extension.metadata.annotations.get_or_insert_default();
+    annotations.remove(RESOLVER);
     annotations.insert(
         host_claims::ANNOTATION.to_owned(),
         json!(claims).to_string(),

@@ -63,6 +63,7 @@ pub(super) fn ask_why(route: &Route, what: &str) -> String {
 /// Why a route gives every request `status`.
 pub(super) fn unserved(route: &Route, status: u16) -> String {
     let what = match (route.origin.kind.as_str(), status) {
+        ("Ingress", 403) => "a snippet refuses this path",
         ("Ingress", 404) => "only the host's owner can route ACME challenges",
         ("Ingress", _) => "the Ingress, or this path of it, is not served",
         _ => "the rule is not served",
@@ -101,27 +102,39 @@ pub(super) fn rule(route: &Route, matched: Option<Option<&proto::Match>>) -> Ste
         None => parts.add("for requests that match nothing else"),
         Some(None) => parts.add("for every request"),
         Some(Some(matched)) => {
-            parts.add(match &matched.path {
-                None => "any path".into(),
-                Some(Path::Exact(path)) => format!("path {path}"),
-                Some(Path::Prefix(path)) => format!("prefix {path}"),
-                Some(Path::TextPrefix(path)) => format!("path begins with {path}"),
-                Some(Path::Pattern(path)) => format!("path matches {path}"),
-            });
-            parts.unless_unset("method {}", &matched.method);
-            for (what, fields) in [
-                ("header", &matched.headers),
-                ("parameter", &matched.query),
-                ("cookie", &matched.cookies),
-            ] {
-                for field in fields {
-                    let verb = if field.is_pattern { "matches" } else { "is" };
-                    parts.add(format!("{what} {} {verb} {}", field.name, field.value));
-                }
+            if matched.path.is_none() {
+                parts.add("any path");
             }
+            parts.0.extend(demands(matched));
         }
     }
     parts.step(&route.key)
+}
+
+fn demands(spec: &proto::Match) -> Vec<String> {
+    let mut parts = Parts::default();
+    parts.0.extend(spec.path.as_ref().map(|path| match path {
+        Path::Exact(path) => format!("path {path}"),
+        Path::Prefix(path) => format!("prefix {path}"),
+        Path::TextPrefix(path) => format!("path begins with {path}"),
+        Path::Pattern(path) => format!("path matches {path}"),
+    }));
+    parts.unless_unset("method {}", &spec.method);
+    parts.unless_unset("client in {}", &spec.client_network);
+    for (what, fields) in [
+        ("header", &spec.headers),
+        ("parameter", &spec.query),
+        ("cookie", &spec.cookies),
+    ] {
+        for field in fields {
+            let verb = if field.is_pattern { "matches" } else { "is" };
+            parts.add(format!("{what} {} {verb} {}", field.name, field.value));
+        }
+    }
+    for exception in &spec.unless {
+        parts.unless_unset("unless {}", demands(exception).join(" and "));
+    }
+    parts.0
 }
 
 pub(super) fn guards(items: &Items<'_>, spec: &proto::Guards) -> Vec<String> {
@@ -216,6 +229,7 @@ pub(super) fn filters(items: &Items<'_>, spec: Option<&proto::Filters>) -> Vec<S
                 upstream_name(items, key)
             ),
         });
+        lines.unless_unset("finds those pages at {}", &pages.target);
     }
     let both = [
         ("request", &spec.request_headers),

@@ -277,3 +277,46 @@ fn weights_divide_the_draws() {
     });
     assert_eq!(drawn.unwrap(), "abbbabbb");
 }
+
+#[test]
+fn client_network_and_exceptions_narrow_a_match() {
+    let unless = |path, headers| proto::Match {
+        path,
+        headers,
+        ..Default::default()
+    };
+    let table = table([
+        route("office", prefix("/office"), |route| {
+            route.matches[0].client_network = "10.0.0.0/8".into();
+            (route.status, route.is_status_for_older) = (503, true);
+        }),
+        route("open", prefix("/shop"), |route| {
+            route.matches[0].unless = vec![
+                unless(Some(prefix("/shop/admin")), vec![]),
+                unless(None, vec![field("role", "robot")]),
+            ];
+        }),
+        route("closed", prefix("/"), |route| {
+            route.matches[0].headers = vec![field("role", "robot")];
+            route.status = 403;
+        }),
+    ]);
+    check(
+        &table,
+        &[
+            ("h/office\nx-real-ip: 10.1.2.3", "office"),
+            ("h/office\nx-real-ip: 192.0.2.1", "404"),
+            ("h/office", "404"),
+            ("h/shop/a", "open"),
+            ("h/shop/admin", "404"),
+            ("h/shop/a\nrole: robot", "closed"),
+            // A pod could read these as the excepted requests.
+            ("h/shop/admin;a", "400"),
+            ("h/shop/a\nrole: a\nrole: robot", "400"),
+        ],
+    );
+    let status = ask(&table, "h/office\nx-real-ip: 10.1.2.3", |found, _| {
+        found.route.status
+    });
+    assert_eq!(status, Ok(None));
+}

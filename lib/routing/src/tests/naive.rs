@@ -59,6 +59,7 @@ fn any_match() -> impl Strategy<Value = proto::Match> {
                 query,
                 cookies,
                 pattern_length,
+                ..Default::default()
             },
         )
 }

@@ -1,10 +1,9 @@
 //! The Middlewares that are honoured. An unknown field may guard something, so it is an error.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value};
-
-const INSTEAD_OF_ERRORS: &str = "for error pages, use the annotations custom-http-errors and default-backend; \
-    for oauth2-proxy's sign-in, let forwardAuth ask its path /, with --upstream=static://202 and --skip-provider-button";
 
 #[derive(Deserialize)]
 #[serde(
@@ -29,6 +28,7 @@ pub(super) enum Spec {
         middlewares: Vec<Link>,
     },
     Compress {},
+    Errors(Errors),
     ForwardAuth(ForwardAuth),
     Headers(Map<String, Value>),
     #[serde(alias = "ipWhiteList")]
@@ -75,6 +75,7 @@ pub(super) struct BasicAuth {
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct ForwardAuth {
     pub(super) address: String,
+    pub(super) auth_request_headers: Vec<String>,
     pub(super) auth_response_headers: Vec<String>,
     pub(super) tls: Tls,
     /// The ProxySettings decide whose headers are believed.
@@ -83,6 +84,16 @@ pub(super) struct ForwardAuth {
     /// The proxy streams that body.
     #[serde(rename = "maxResponseBodySize")]
     _body_bytes_max: IgnoredAny,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Errors {
+    /// Each is a status or a range.
+    pub(super) status: Vec<String>,
+    pub(super) status_rewrites: BTreeMap<String, u32>,
+    pub(super) service: Value,
+    pub(super) query: String,
 }
 
 /// How an authentication server's certificate is checked.
@@ -118,9 +129,6 @@ impl Spec {
         let [kind] = kinds[..] else {
             return Err("spec must have exactly one field".to_owned());
         };
-        if kind == "errors" {
-            return Err(format!("spec.errors is not honoured; {INSTEAD_OF_ERRORS}"));
-        }
         Self::deserialize(&object["spec"])
             .map_err(|why| format!("spec.{kind} is not honoured: {why}"))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairlead_api::ingress::{
     Finding, MIDDLEWARES, PRIORITY, Path, anywhere, at_start, check_pattern,
-    route::{Condition, Route, Term},
+    route::{self, Condition, Route, Term},
 };
 use fairlead_objects::annotation;
 use fairlead_proto_proxy::{Field, Match, Target};
@@ -12,7 +12,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 use prost::Message;
 
 use super::{Action, Rank, Reading, Rule};
-use crate::ingress::{backend::Backend, class::HTTPS, lookup::Lookup, profile};
+use crate::ingress::{backend::Backend, class::HTTPS, lookup::Lookup, profile, routes};
 
 impl Reading {
     /// The annotation by which a stored Ingress ranks among routes.
@@ -65,8 +65,9 @@ impl Reading {
     }
 
     fn read_services(&mut self, route: &Route, lookup: &mut Lookup<'_>) {
-        for (index, (given, weight)) in route.services.iter().enumerate() {
-            let backend = lookup.backend(given).unwrap_or_else(|why| {
+        for (index, given) in route.services.iter().enumerate() {
+            let found = lookup.traefiks_backend(route::KIND, &given.namespace, &given.backend);
+            let backend = found.unwrap_or_else(|why| {
                 let field = self.route_field();
                 self.note("BadBackend", format!("{field}.services[{index}]: {why}"));
                 Backend::Missing
@@ -81,7 +82,7 @@ impl Reading {
             speech.is_open &= route.scheme.is_empty();
             let target = Target {
                 upstream: profile::with_traefiks_scheme(backend).add_to(&mut self.part, &speech),
-                weight: *weight,
+                weight: given.weight,
                 filters: None,
             };
             self.copied_bytes += route.terms.len() * target.encoded_len();
@@ -116,7 +117,18 @@ fn matching(term: &Term) -> Result<(Path, Match), String> {
         }
         path => path.unwrap_or_else(Path::root),
     };
+    let exception = |one: &Term| {
+        let (path, conditions) = matching(one)?;
+        let path = one.path.is_some().then(|| routes::path_match(path));
+        Ok::<_, String>(Match { path, ..conditions })
+    };
     let conditions = Match {
+        client_network: term.client.clone(),
+        unless: term
+            .unless
+            .iter()
+            .map(exception)
+            .collect::<Result<_, _>>()?,
         method: term.method.clone(),
         headers: term.headers.iter().map(field).collect::<Result<_, _>>()?,
         query: term.query.iter().map(field).collect::<Result<_, _>>()?,

@@ -1,7 +1,7 @@
 //! Traefik's IngressRoutes, and the profile that serves them.
 
 use fairlead_api::ingress::{
-    DEFAULTS, MIDDLEWARES, PATH_MATCHER, PRIORITY, PROFILE, SERVERS_SCHEME,
+    DEFAULTS, MIDDLEWARES, PATH_MATCHER, PRIORITY, PROFILE, RESOLVER, SERVERS_SCHEME,
 };
 use fairlead_store::Key;
 
@@ -102,13 +102,15 @@ fn route_that_is_not_honoured_keeps_its_requests_and_says_why() {
     let admin = to("api", " && PathPrefix(`/admin`)");
     let service = |changes: Value| json!({"services": [with(&admin["services"][0], &changes)]});
     for (changes, of_spec, expected) in [
-        (to("api", " && PathPrefix(`/admin`) && ClientIP(`::1`)"), json!({}), "spec.routes[0].match: the route is not served: ClientIP"),
+        (to("api", " && PathPrefix(`/admin`) && ClientIP(`office`)"), json!({}), "spec.routes[0].match: the route is not served: ClientIP"),
         (to("api", " && PathRegexp(`(?=/admin)`)"), json!({}), "RE2"),
         (to("api", " && PathPrefix(`/admin`"), json!({}), "malformed"),
         (json!({"middlewares": [{"name": "absent"}]}), json!({}), "spec.routes[0].middlewares: the route is not served"),
         (json!({"middlewares": [{"name": "login@file"}]}), json!({}), "login@file"),
         (service(json!({"kind": "TraefikService"})), json!({}), "services[0].kind"),
-        (service(json!({"namespace": "bank"})), json!({}), "services[0].namespace"),
+        (service(json!({"namespace": "a b"})), json!({}), "services[0].namespace"),
+        (service(json!({"name": "api@internal"})), json!({}), "dashboard"),
+        (service(json!({"sticky": {"cookie": {"maxAge": -1}}})), json!({}), "sticky.cookie.maxAge"),
         (service(json!({"serversTransport": "strict"})), json!({}), "serversTransport"),
         (json!({}), json!({"entryPoints": ["internal"]}), "spec.entryPoints"),
         (json!({"priority": 1}), json!({"tls": {"options": {"name": "clients"}}}), "spec.tls.options"),
@@ -121,6 +123,115 @@ fn route_that_is_not_honoured_keeps_its_requests_and_says_why() {
         assert!(message.contains(expected), "{message}");
         assert_eq!(preview_route(&world.cache, "traefik.io", &named("shop/a"))[0].message, message);
     }
+}
+
+#[test]
+#[rustfmt::skip]
+fn client_and_negation_choose_a_route_that_older_proxies_refuse() {
+    for (rest, expected) in [
+        (" && ClientIP(`192.0.2.0/24`)", "shop/api 1 /admin"),
+        (" && ClientIP(`10.0.0.0/8`)", "shop/web 1 /admin"),
+        (" && !ClientIP(`10.0.0.0/8`)", "shop/api 1 /admin"),
+        (" && !ClientIP(`192.0.2.1`)", "shop/web 1 /admin"),
+        (" && !PathRegexp(`min$`)", "shop/web 1 /admin"),
+        (" && !(PathPrefix(`/adm`) && Method(`PUT`))", "shop/api 1 /admin"),
+    ] {
+        let mut world = traefiks_world();
+        store(&mut world, "shop/a", json!({"routes": [to("api", rest), to("web", "")]}));
+        assert_eq!(world.ask(ADMIN, &[("x-real-ip", "10.0.0.1")]), expected, "{rest}");
+        let route = world.route("shop/a:0");
+        assert_eq!((route.status, route.is_status_for_older), (503, true));
+    }
+}
+
+#[test]
+fn route_without_a_host_or_a_backend_refuses_at_other_objects_hosts() {
+    let mut world = traefiks_world();
+    world.ingress("shop/web", json!({}), prefix("/", "web"));
+    let noop = json!({"name": "noop@internal", "kind": "TraefikService"});
+    let refusing = json!({"match": "PathPrefix(`/admin`)", "priority": 99, "services": [noop]});
+    store(&mut world, "shop/a", json!({"routes": [refusing]}));
+    world.expect(&[
+        (ADMIN, "nobody 1 /admin"),
+        ("https://shop.example/", "shop/web 1 /"),
+    ]);
+    assert!(world.message("shop/a:0").contains("without Host"));
+}
+
+#[test]
+fn service_of_another_namespace_is_used_only_while_it_is_granted() {
+    let mut world = traefiks_world();
+    let mut route = to("api", "");
+    route["services"][0]["namespace"] = json!("bank");
+    store(&mut world, "shop/a", json!({"routes": [route]}));
+    for (group, kind, expected) in [
+        ("traefik.io", "IngressRoute", "bank/api 1 /admin"),
+        ("networking.k8s.io", "Ingress", "nobody 1 /admin"),
+    ] {
+        let from = json!({"group": group, "kind": kind, "namespace": "shop"});
+        let grant = json!({"spec": {"from": [from], "to": [{"group": "", "kind": "Service"}]}});
+        put(&mut world.cache.reference_grants, "bank/shop", grant);
+        world.expect(&[(ADMIN, expected)]);
+    }
+    assert!(
+        world
+            .message("shop/a:0")
+            .contains("from the kind IngressRoute")
+    );
+}
+
+#[test]
+fn sticky_cookie_becomes_the_routes_affinity() {
+    let mut world = traefiks_world();
+    let mut route = to("api", "");
+    route["services"][0]["sticky"] =
+        json!({"cookie": {"name": "pod", "sameSite": "none", "maxAge": 60, "secure": true}});
+    store(&mut world, "shop/a", json!({"routes": [route]}));
+    let cookie = world.route("shop/a:0").affinity.unwrap();
+    assert_eq!(
+        (&*cookie.cookie, &*cookie.same_site, cookie.max_age_seconds),
+        ("pod", "None", 60)
+    );
+    assert!(world.reasons("shop/a:0").is_empty());
+}
+
+#[test]
+fn resolver_orders_the_own_hosts_once_the_settings_list_it() {
+    let mut world = traefiks_world();
+    let everywhere = json!({"match": "PathPrefix(`/admin`)", "middlewares": [{"name": "office"}]});
+    let spec = json!({"routes": [to("web", ""), everywhere], "tls": {"certResolver": "le"}});
+    store(&mut world, "shop/a", spec);
+    let rules = json!({"rules": [rule("blog.example", "Prefix", "/", "api")]});
+    world.ingress("shop/blog", json!({}), rules);
+    annotate(&mut world, "shop/blog", &json!({RESOLVER: "le"}));
+    assert!(world.plan().wishes.is_empty());
+    for name in ["shop/a:0", "shop/blog"] {
+        assert!(world.message(name).contains("certManagerIssuers"));
+    }
+
+    world.settings(json!({"acme": {"certManagerIssuers": ["le"]}}));
+    let plan = world.plan();
+    let wished = plan.wishes.values().flat_map(|wish| &wish.secrets);
+    let wished = wished.map(|(secret, hosts)| format!("{secret} {:?}", hosts.served));
+    let own = r#"a-acme-tls {"shop.example"}"#;
+    assert_eq!(
+        Vec::from_iter(wished),
+        [own, own, r#"blog-acme-tls {"blog.example"}"#]
+    );
+    assert!(world.reasons("shop/a:0").is_empty());
+    let about = source(&named("shop/a:0"))
+        .about_route(&world.cache)
+        .unwrap();
+    assert_eq!(
+        (&*about.kind, about.name),
+        ("IngressRoute", named("shop/a"))
+    );
+
+    world.tls_secret("shop/a-acme-tls");
+    assert_eq!(
+        world.secure_site(HOST).certificates,
+        ["certificate/shop/a-acme-tls"]
+    );
 }
 
 #[test]

@@ -93,8 +93,12 @@ fn what_is_not_honoured_stops_the_ingress_and_is_named() {
     let login = json!({"forwardAuth": {"address": "http://api.shop/check"}});
     for (specs, expected) in [
         (vec![json!({"plugin": {"geoblock": {}}})], "spec.plugin"),
-        (vec![json!({"errors": {"status": ["500-599"]}})], "custom-http-errors"),
-        (vec![json!({"errors": {"status": ["401-403"]}}), login.clone()], "static://202"),
+        (vec![json!({"errors": {"status": ["500-599"]}})], "spec.errors.service: name a Service"),
+        (vec![json!({"errors": {"status": ["599-500"]}})], "spec.errors.status must"),
+        (vec![json!({"errors": {"statusRewrites": {"401": 204}}})], "cannot lead to 204"),
+        (vec![json!({"errors": {"query": "/a b"}})], "spec.errors.query"),
+        (vec![json!({"errors": {"service": {"name": "api", "port": 80, "namespace": "bank"}}})], "from the kind Middleware"),
+        (vec![json!({"errors": {"service": {"name": "api", "port": 80, "serversTransport": "a"}}})], "serversTransport"),
         (vec![json!({"ipAllowList": {"sourceRange": ["::1"], "ipStrategy": {"depth": 2}}})], "ipStrategy"),
         (vec![json!({"ipAllowList": {"sourceRange": []}})], "sourceRange"),
         (vec![json!({"headers": {"allowedHosts": ["a"]}})], "allowedHosts"),
@@ -310,5 +314,34 @@ fn servers_certificate_is_checked_as_the_middleware_asks() {
         let used = server(&mut world).tls;
         let seen = used.as_ref().map(|one| (one.server_name.as_str(), one.system_authorities, !one.authorities_pem.is_empty()));
         assert_eq!(seen, expected, "{address} {tls}");
+    }
+}
+
+#[test]
+fn errors_sees_only_the_refusals_of_later_middlewares() {
+    let errors = json!({"errors": {
+        "status": ["401-403", "502"],
+        "statusRewrites": {"401": 302},
+        "service": {"name": "api", "port": "http"},
+        "query": "oauth2/start?rd={url}",
+    }});
+    let login = json!({"forwardAuth": {"address": "http://api.shop/check"}});
+    for (specs, replaces_refusals, spared) in [
+        ([errors.clone(), only("::1"), login.clone()], true, vec![]),
+        ([only("::1"), login, errors], false, vec![403]),
+    ] {
+        let mut world = behind("/", &specs);
+        let pages = world.route("shop/a").filters.unwrap().error_pages.unwrap();
+        assert_eq!(pages.statuses, [401, 402, 403, 502]);
+        assert_eq!(pages.target, "/oauth2/start?rd={url}");
+        assert_eq!(pages.status_changes[0].to, 302);
+        assert_eq!(
+            world.plan().upstreams[&pages.upstream].service,
+            named("shop/api")
+        );
+        assert_eq!(
+            (pages.replaces_refusals, pages.spared_statuses),
+            (replaces_refusals, spared)
+        );
     }
 }

@@ -280,6 +280,10 @@ pub struct Route {
     /// Whether it is a tenant's. A request may spend only a limited effort on the patterns and conditions of such routes.
     #[prost(bool, tag = "14")]
     pub is_metered: bool,
+    /// Whether `status` is only for proxies that do not know `Match.client_network` and `Match.unless`. Those match too
+    /// many requests, and so must serve none.
+    #[prost(bool, tag = "15")]
+    pub is_status_for_older: bool,
 }
 /// The object that a route comes from. The proxy uses it only as the labels of logs and metrics.
 #[allow(clippy::all)]
@@ -321,6 +325,12 @@ pub struct Match {
     /// follow Traefik's priorities.
     #[prost(uint32, tag = "9")]
     pub pattern_length: u32,
+    /// A CIDR that has the client's address. Empty: any client.
+    #[prost(string, tag = "10")]
+    pub client_network: ::prost::alloc::string::String,
+    /// The request must meet none of them. They do not change the rank.
+    #[prost(message, repeated, tag = "11")]
+    pub unless: ::prost::alloc::vec::Vec<Match>,
     /// Absent: any path. Paths are normalised first.
     #[prost(oneof = "r#match::Path", tags = "1, 2, 3, 4")]
     pub path: ::core::option::Option<r#match::Path>,
@@ -444,6 +454,9 @@ pub struct ForwardAuthentication {
     /// `method` must be invalid and stands for GET, so that an older proxy refuses the route instead of asking another question.
     #[prost(message, repeated, tag = "9")]
     pub request_headers: ::prost::alloc::vec::Vec<Header>,
+    /// If there are any, the question has only these of the request's headers. `method` must then be invalid too.
+    #[prost(string, repeated, tag = "10")]
+    pub kept_headers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Makes a `ForwardAuthentication` follow the Gateway API. The server gets the request's own method and host, and its path
 /// after `path`, which has no variables. Only 200 admits the request. Without `response_headers`, all are copied.
@@ -520,6 +533,27 @@ pub struct ErrorPages {
     /// Whether the answers of the route's targets pass.
     #[prost(bool, tag = "4")]
     pub spares_targets: bool,
+    /// If set, the upstream is asked for this path and query instead, and the client gets the page with the error's status.
+    /// It may contain {status}, {originalStatus} and {url}.
+    #[prost(string, tag = "5")]
+    pub target: ::prost::alloc::string::String,
+    /// With `target`: the status that the client gets in place of another.
+    #[prost(message, repeated, tag = "6")]
+    pub status_changes: ::prost::alloc::vec::Vec<StatusChange>,
+    /// Whether it replaces the errors of an authentication server too.
+    #[prost(bool, tag = "7")]
+    pub replaces_refusals: bool,
+    /// The proxy's own errors with these statuses pass.
+    #[prost(uint32, repeated, tag = "8")]
+    pub spared_statuses: ::prost::alloc::vec::Vec<u32>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatusChange {
+    #[prost(uint32, tag = "1")]
+    pub from: u32,
+    #[prost(uint32, tag = "2")]
+    pub to: u32,
 }
 /// Replaces the beginning of the URL in a target's `Location` and `Refresh`. Both texts may contain variables.
 #[allow(clippy::all)]
