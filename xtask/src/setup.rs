@@ -183,13 +183,15 @@ const NEEDS_OF_KUBERNETES: [Need; 3] = [
         find: kubernetes::find,
         install: kubernetes::install,
     },
-    Need {
-        name: "containerd 1.7",
-        purpose: "kubelet's runtime, in target/tools/containerd-1.7",
-        find: kubernetes::find_containerd,
-        install: kubernetes::install_containerd,
-    },
+    NEED_OF_NEWER_CONTAINERD,
 ];
+
+const NEED_OF_NEWER_CONTAINERD: Need = Need {
+    name: "containerd 1.7",
+    purpose: "the long suite's CRI runtime, in target/tools/containerd-1.7",
+    find: containerd::find_newer,
+    install: containerd::install_newer,
+};
 
 /// The part of them that `bench api` needs.
 const NEED_OF_BENCH_API: Need = Need {
@@ -472,6 +474,14 @@ pub(crate) fn ensure_arm64(workspace: &Workspace, progress: &Progress) -> Result
 /// Something could not be installed; the error says what to do.
 pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_KUBERNETES, workspace, progress, false)
+}
+
+/// Finds or installs containerd 1.7, and reports only what changed.
+///
+/// # Errors
+/// It could not be installed; the error says what to do.
+pub(crate) fn ensure_newer_containerd(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide(&[NEED_OF_NEWER_CONTAINERD], workspace, progress, false)
 }
 
 /// Finds or installs the peer of `bench api`, and reports only what changed.

@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{Deadline, Workspace};
+use crate::{Deadline, Workspace, by_suite};
 
 /// A running daemon. Dropping it kills the daemon, and leaves its containers.
 pub struct Containerd {
@@ -16,14 +16,23 @@ pub struct Containerd {
 }
 
 impl Containerd {
-    /// Where its packages are unpacked.
+    /// Where Debian 12's packages are unpacked: containerd 1.6, runc and the CNI plugins.
     pub fn root(workspace: &Workspace) -> PathBuf {
         workspace.target().join("tools/containerd")
     }
 
-    /// The daemon's program.
+    /// Where Debian 13's containerd 1.7 is unpacked.
+    pub fn newer_root(workspace: &Workspace) -> PathBuf {
+        workspace.target().join("tools/containerd-1.7")
+    }
+
+    /// The daemon's program: version 1.6 in the short suite, and 1.7 in the long one.
     pub fn program(workspace: &Workspace) -> PathBuf {
-        Self::root(workspace).join("usr/bin/containerd")
+        Self::programs(workspace).join("containerd")
+    }
+
+    fn programs(workspace: &Workspace) -> PathBuf {
+        by_suite(Self::root(workspace), Self::newer_root(workspace)).join("usr/bin")
     }
 
     /// The socket of a daemon that has `folder`.
@@ -65,8 +74,10 @@ containerd.runtimes.runc = {{ runtime_type = "io.containerd.runc.v2", options = 
         let (path, log) = (folder.join("config.toml"), folder.join("log"));
         fs::write(&path, config)?;
         let output = File::create(&log)?;
+        let programs = Self::programs(workspace);
         let search = format!(
-            "{0}/usr/bin:{0}/usr/sbin:/usr/sbin:/usr/bin",
+            "{}:{}/usr/sbin:/usr/sbin:/usr/bin",
+            programs.display(),
             root.display()
         );
         command
@@ -78,7 +89,7 @@ containerd.runtimes.runc = {{ runtime_type = "io.containerd.runc.v2", options = 
         let containerd = Self {
             process: process.context("start containerd (run `cargo xtask setup`)")?,
             folder: folder.to_owned(),
-            programs: root.join("usr/bin"),
+            programs,
         };
         let said = || fs::read_to_string(&log).unwrap_or_default();
         let booted = Deadline::seconds(60).until("containerd booted", || {

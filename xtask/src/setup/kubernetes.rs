@@ -1,14 +1,12 @@
 //! Kubernetes' own programs, which the long suite compares Fairlead with. Only one release counts, because the
 //! differences that the docs list are that release's.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use testbed::Workspace;
 
 use super::conda::Program;
-use super::trixie;
 use crate::cargo::probe;
 
 const SERVER: &str = "kubernetes-server=1.34.3=h6950dcc_0";
@@ -82,27 +80,6 @@ fn install_all(programs: &[Program], workspace: &Workspace) -> Result<()> {
         );
     }
     Ok(())
-}
-
-pub(super) fn find_containerd(workspace: &Workspace) -> Option<String> {
-    version(&containerd(workspace).join("usr/bin/containerd"), "1.7.")
-}
-
-/// Unpacks Debian 13's containerd. Neither Debian nor conda-forge has version 2.
-///
-/// # Errors
-/// Debian's packages are out of reach.
-pub(super) fn install_containerd(workspace: &Workspace) -> Result<()> {
-    let folder = super::fresh_folder(workspace, "containerd-1.7")?;
-    trixie::unpack(&folder, "containerd", "containerd")?;
-    let place = containerd(workspace);
-    fs::rename(folder.join("root"), &place)
-        .and_then(|()| fs::remove_dir_all(&folder))
-        .with_context(|| format!("place {}", place.display()))
-}
-
-fn containerd(workspace: &Workspace) -> PathBuf {
-    workspace.tools().with_file_name("containerd-1.7")
 }
 
 fn release(program: &Path) -> Option<String> {

@@ -86,7 +86,12 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
     };
     match part {
         Part::Packets => at_full_size("package(packet-tests) & test(/^(random|trace)::/)"),
-        Part::Kills => at_full_size("package(cluster-tests) & test(/^node::/)"),
+        Part::Kills => {
+            setup::ensure_newer_containerd(workspace, progress)?;
+            at_full_size(
+                "(package(cluster-tests) & test(/^node::/)) | (package(fairlead-pods) & test(/^runtimes::/))",
+            )
+        }
         Part::Rollouts => at_full_size("package(cluster-tests) & test(/^(rollouts|datagrams)::/)"),
         Part::Bgp => at_full_size("package(cluster-tests) & test(/^bgp::/)"),
         Part::Ingress => {

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 pub(super) enum Part {
     /// Millions of random packets.
     Packets,
-    /// Many kills of an agent while pods start and end.
+    /// Many kills of an agent while pods start and end, and the runtimes' tests with containerd 1.7.
     Kills,
     /// Rollouts under 100,000 requests, beside nftables, and datagrams while pods and agents change.
     Rollouts,
