@@ -1,6 +1,9 @@
 //! Reads certificates and other data from Secrets. An error names the Secret, and never quotes its data.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use fairlead_api::kinds;
 use fairlead_objects::{Cache, ObjectName};
@@ -11,6 +14,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 use serde::Deserialize;
+use x509_parser::extensions::GeneralName;
 
 use crate::{
     authorities::{Authorities, Unusable, certificates},
@@ -78,6 +82,21 @@ pub(crate) fn certificate(
         key: keys::certificate(secret),
         value: Some(Value::Certificate(certificate)),
     }))
+}
+
+/// The hosts and wildcards for which the first certificate of `tls.crt` is valid.
+pub(crate) fn hosts(cache: &Cache, secret: &ObjectName) -> BTreeSet<String> {
+    let read = || {
+        let chain = certificates(&text(cache, secret, "tls.crt").ok()?)?;
+        let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
+        let names = &leaf.subject_alternative_name().ok()??.value.general_names;
+        let hosts = names.iter().filter_map(|name| match name {
+            GeneralName::DNSName(host) => Some(host.to_ascii_lowercase()),
+            _ => None,
+        });
+        Some(BTreeSet::from_iter(hosts))
+    };
+    read().unwrap_or_default()
 }
 
 /// The authorities of `ca.crt`, with the revocation lists beside it.

@@ -1,5 +1,6 @@
 //! One Ingress's demands, without regard to the others.
 
+mod certificates;
 mod implied;
 mod names;
 mod resolver;
@@ -10,9 +11,8 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::{
-    ingress::{ClassSettings, Finding, Key, Options, Path, Url, route::Route as Translated},
-    kinds,
+use fairlead_api::ingress::{
+    ClassSettings, Finding, Key, Options, Path, Url, route::Route as Translated,
 };
 use fairlead_objects::ObjectName;
 use fairlead_proto_proxy::{ClientAuthentication, ForwardAuthentication, Match, Redirect, Route};
@@ -39,8 +39,6 @@ use crate::{
 const COPIES_BYTES_MAX: usize = 16 << 20;
 /// Roughly what a host or a route costs without its texts.
 const ITEM_BYTES: usize = 1024;
-/// Roughly what it costs that a TLS entry applies to a host.
-const TLS_USE_BYTES: usize = 128;
 const DEFAULT_BACKEND: &str = "spec.defaultBackend";
 
 /// A time in seconds, and the Ingress's name. The least wins a conflict.
@@ -426,68 +424,6 @@ impl Reading {
             lookup.needs.insert(Need::Settings);
         }
         self.wish = wish.map(|wish| (wish, spec.tls.clone().unwrap_or_default()));
-    }
-
-    /// Whether a Secret is missing, and the ACME client will make it or say why not.
-    fn awaits(&self, secret: &str, lookup: &Lookup<'_>) -> bool {
-        let key = || ObjectName::new(&self.name().namespace, secret).key(&kinds::SECRET);
-        self.wish.as_ref().is_some_and(|(wish, _)| wish.is_valid)
-            && lookup.cache.others.get(&key()).is_none()
-    }
-
-    fn read_certificates(
-        &mut self,
-        spec: &IngressSpec,
-        lookup: &mut Lookup<'_>,
-    ) -> Result<(), Finding> {
-        let mut by_wildcard: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for host in self.hosts.keys() {
-            if let Some(wildcard) = wildcard_for(host) {
-                by_wildcard.entry(wildcard).or_default().push(host.clone());
-            }
-        }
-        let mut uses = 0_usize;
-        for (at, tls) in spec.tls.iter().flatten().enumerate() {
-            let name = tls.secret_name.as_deref().filter(|name| !name.is_empty());
-            let found = name.map(|name| lookup.certificate(name)).transpose();
-            let secret = found.unwrap_or_else(|why| {
-                let instead = "the default certificate is served";
-                let message = format!("spec.tls[{at}].secretName: {why}; {instead}");
-                if !name.is_some_and(|name| self.awaits(name, lookup)) {
-                    self.note("BadCertificate", message);
-                }
-                None
-            });
-            let listed = tls.hosts.as_deref().unwrap_or_default();
-            let mut names = BTreeSet::from([String::new()]);
-            if listed.is_empty() {
-                names.extend(self.hosts.keys().cloned());
-            }
-            for one in BTreeSet::from_iter(listed) {
-                names.insert(one.clone());
-                names.extend(wildcard_for(one));
-                names.extend(by_wildcard.get(one).into_iter().flatten().cloned());
-            }
-            let mut is_used = false;
-            for host in &names {
-                if let Some(request) = self.hosts.get_mut(host) {
-                    let secrets = request.certificates.get_or_insert_default();
-                    let new = secret.clone().filter(|one| !secrets.contains(one));
-                    secrets.extend(new);
-                    is_used = true;
-                    uses += 1;
-                }
-            }
-            if uses > COPIES_BYTES_MAX / TLS_USE_BYTES {
-                let why = "too many entries apply to too many hosts; list each host in one entry";
-                return Err(Finding::new(true, "spec.tls", why));
-            }
-            if !is_used {
-                let why = "ignored: no rule has one of these hosts";
-                self.note("Ignored", format!("spec.tls[{at}].hosts: {why}"));
-            }
-        }
-        Ok(())
     }
 
     /// A tenant pays for what a request and a route take, and these would have no price.

@@ -515,3 +515,35 @@ fn preview_tells_what_the_plan_will() {
     }
     assert!(crate::preview(&world.cache, &named("shop/first")).is_empty());
 }
+
+#[test]
+fn profile_gives_an_unlisted_host_the_certificate_that_is_valid_for_it() {
+    let mut world = World::new();
+    let issue = |world: &mut World, name: &str| {
+        let subject = Subject {
+            common_name: "any",
+            organization: None,
+            names: &[name.to_owned()],
+        };
+        let authority = Authority::generate("test").unwrap();
+        let leaf = authority.issue(&subject, Usage::Server).unwrap();
+        let (chain, key) = (leaf.certificate_pem.as_str(), leaf.key_pem.as_str());
+        world.secret("shop/tls", &[("tls.crt", chain), ("tls.key", key)]);
+    };
+    issue(&mut world, "*.shop.example");
+    let hosts = ["a.shop.example", "b.other.example"];
+    let rules = hosts.map(|host| rule(host, "Prefix", "/", "web"));
+    let spec = with_tls(json!({"rules": rules}), "tls");
+    world.ingress("shop/a", json!({}), spec);
+    let counts = |world: &mut World| hosts.map(|host| world.secure_site(host).certificates.len());
+    assert_eq!(counts(&mut world), [0, 0]);
+    assert_eq!(world.reasons("shop/a"), ["Ignored"]);
+
+    for profile in ["nginx", "traefik"] {
+        annotate_class(&mut world, &json!({PROFILE: profile}));
+        assert_eq!(counts(&mut world), [1, 0], "{profile}");
+        assert!(world.reasons("shop/a").is_empty(), "{profile}");
+    }
+    issue(&mut world, "b.other.example");
+    assert_eq!(counts(&mut world), [0, 1]);
+}
