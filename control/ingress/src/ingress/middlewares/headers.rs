@@ -28,8 +28,15 @@ const TEXTS: [(&str, &str); 7] = [
     ("permissionsPolicy", "permissions-policy"),
     ("referrerPolicy", "referrer-policy"),
 ];
-/// The proxy always sends `Vary`, and the ProxySettings decide whose headers it believes.
-const NEEDLESS: [&str; 3] = ["addVaryHeader", "hostsProxyHeaders", "sslProxyHeaders"];
+/// The proxy always sends `Vary`, and the ProxySettings decide whose headers it believes. The last two only shape the
+/// redirect of `sslRedirect`, which here is always permanent and keeps the host.
+const NEEDLESS: [&str; 5] = [
+    "addVaryHeader",
+    "hostsProxyHeaders",
+    "sslProxyHeaders",
+    "sslHost",
+    "sslTemporaryRedirect",
+];
 /// The headers that describe a request to an authentication server. Traefik may keep or replace a custom value.
 const OF_QUESTIONS: [&str; 11] = [
     "x-auth-request-redirect",

@@ -61,6 +61,7 @@ fn middleware_rewrites_redirects_or_refuses() {
         (json!({"redirectScheme": {"scheme": "https", "permanent": true}}), "308"),
         (json!({"redirectRegex": {"regex": "^http://shop(.*)q$", "replacement": "https://b$1", "permanent": true}}), "301"),
         (json!({"redirectRegex": {"regex": r"^http://(www\.)?", "replacement": "http://"}}), "shop/web 1 /app/a?q"),
+        (json!({"headers": {"sslRedirect": true, "sslHost": "shop.example", "sslTemporaryRedirect": true}}), "308"),
         (only("192.0.2.0/24"), "shop/web 1 /app/a?q"),
         (json!({"ipWhiteList": {"sourceRange": ["10.0.0.1"]}}), "403"),
     ] {
