@@ -16,6 +16,9 @@ use crate::Version;
 /// The order's name in a member's `store`, and in an agent's data directory.
 pub const ORDER_FILE: &str = "upgrade-order.json";
 
+/// While this file lies beside an order, systemd starts the runner.
+const BELL_FILE: &str = "upgrade-order.new";
+
 const BYTES_MAX: u64 = 4096;
 const ID_BYTES_MAX: usize = 128;
 
@@ -55,7 +58,13 @@ impl Order {
             return Ok(());
         }
         let bytes = serde_json::to_vec(self)?;
-        write_atomically(&folder.join(ORDER_FILE), &bytes, Survives::PowerLoss)
+        write_atomically(&folder.join(ORDER_FILE), &bytes, Survives::PowerLoss)?;
+        File::create(folder.join(BELL_FILE)).map(drop)
+    }
+
+    /// Tells systemd that the runner is about to read the order in `folder`. A later order starts the runner again.
+    pub fn acknowledge(folder: &Path) -> io::Result<()> {
+        remove_file_if_any(&folder.join(BELL_FILE))
     }
 
     /// Removes the order in `folder`, if there is one. The runner finishes a step that it has begun.
@@ -123,6 +132,10 @@ mod tests {
         assert_eq!(order.version, "0.4.0".parse().ok());
         order.step = Step::Download;
         order.write(folder).unwrap();
+        assert!(folder.join(BELL_FILE).exists());
+        Order::acknowledge(folder).unwrap();
+        order.write(folder).unwrap();
+        assert!(!folder.join(BELL_FILE).exists());
         assert_eq!(Order::read(folder).unwrap(), Some(order));
         Order::withdraw(folder).unwrap();
         assert_eq!(Order::read(folder).unwrap(), None);
