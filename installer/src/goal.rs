@@ -199,7 +199,10 @@ pub(crate) mod tests {
         match Cli::parse_from(words).command {
             Command::Init(init) => with(Goal::Init(&init)),
             Command::Join(join) => with(Goal::Join(&join)),
-            Command::Disk(_) | Command::JoinCommand(_) | Command::Reset(_) => {
+            Command::Disk(_)
+            | Command::JoinCommand(_)
+            | Command::Upgrade(_)
+            | Command::Reset(_) => {
                 panic!("{line} has no goal")
             }
         }

@@ -1,7 +1,8 @@
 //! Puts a machine into a cluster, and takes it out again. It checks the machine, and drives `fairlead-control`,
 //! `fairlead-agent` and systemd.
 //!
-//! It keeps no state of its own. Each run reads from the programs' files what is done already, and does the rest.
+//! Only an upgrade keeps state of its own. Any other run reads from the programs' files what is done already, and does
+//! the rest.
 
 #![forbid(unsafe_code)]
 
@@ -20,6 +21,7 @@ mod reset;
 mod setup;
 mod system;
 mod systemd;
+mod upgrade;
 mod wait;
 
 use std::{
@@ -33,13 +35,14 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Parser, Subcommand};
 use fairlead_pki::JoinToken;
+use fairlead_upgrade::Version;
 use ipnetwork::IpNetwork;
 
 use crate::{checks::Check, goal::Goal, installed::Installed};
 
 const LOCK: &str = "/run/fairlead.lock";
 
-/// Set up a machine of a Fairlead cluster, or remove Fairlead's data from it.
+/// Set up a machine of a Fairlead cluster, upgrade it, or remove Fairlead's data from it.
 #[derive(Parser)]
 #[command(name = "fairlead", version)]
 struct Cli {
@@ -55,6 +58,8 @@ enum Command {
     Join(Join),
     /// On a member: make a token, and print the command that joins another machine.
     JoinCommand(JoinCommand),
+    /// Install a release from apt's sources on this machine. If it does not become healthy, the machine goes back.
+    Upgrade(Upgrade),
     /// Leave the cluster, and delete this machine's pods, local volumes and data. A pool keeps its volumes.
     Reset(Reset),
     /// Manage the disks of this node's pool of volumes.
@@ -171,6 +176,27 @@ struct JoinCommand {
 }
 
 #[derive(Args)]
+struct Upgrade {
+    /// The release, such as 0.4.0.
+    #[arg(
+        id = "release",
+        value_name = "VERSION",
+        required_unless_present = "orders"
+    )]
+    version: Option<Version>,
+    /// Only download and verify the packages. Nothing restarts.
+    #[arg(long)]
+    download_only: bool,
+    /// How long the new programs may take to become healthy.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=3600))]
+    timeout: u32,
+    /// Obey the orders of this machine's member and agent. fairlead-upgrade.service runs this.
+    #[arg(long, exclusive = true)]
+    orders: bool,
+}
+
+#[derive(Args)]
 struct Reset {
     /// Do not ask.
     #[arg(short, long)]
@@ -208,6 +234,10 @@ async fn run(command: Command) -> Result<()> {
         nix::unistd::geteuid().is_root(),
         "this needs root: run it with sudo"
     );
+    if let Command::Upgrade(upgrade) = &command {
+        // The runner takes the lock, and only while it installs.
+        return upgrade::run(upgrade).await;
+    }
     let _lock = lock()?;
     let installed = Installed::read()?;
     match command {
@@ -224,6 +254,7 @@ async fn run(command: Command) -> Result<()> {
             Ok(())
         }
         Command::Disk(DiskCommand::Add(add)) => disk::add(&add),
+        Command::Upgrade(_) => unreachable!("it has returned above"),
         Command::Reset(reset) => reset::run(&reset, &installed).await,
     }
 }

@@ -4,6 +4,7 @@ use std::{
     env,
     path::PathBuf,
     process::{Command, Stdio},
+    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -24,8 +25,25 @@ pub(crate) fn find(program: &str) -> Option<PathBuf> {
 /// Runs a program to its end, and returns its standard output. If it fails, the error is what it said.
 pub(crate) fn run(program: &str, arguments: &[impl AsRef<str>]) -> Result<String> {
     let file = find(program).with_context(|| format!("{program} is not installed"))?;
-    let done = Command::new(file)
-        .args(arguments.iter().map(AsRef::<str>::as_ref))
+    let mut command = Command::new(file);
+    command.args(arguments.iter().map(AsRef::<str>::as_ref));
+    finish(program, &mut command)
+}
+
+/// A command for one of Debian's tools, which asks nothing, speaks English, and is ended after `limit`.
+pub(crate) fn unattended(program: &str, limit: Duration) -> Command {
+    let mut command = Command::new("timeout");
+    command
+        .args(["--verbose", "--kill-after=10"])
+        .args([&limit.as_secs().to_string(), program])
+        .envs([("LC_ALL", "C"), ("DEBIAN_FRONTEND", "noninteractive")])
+        .env("PATH", TOOLS_PATH);
+    command
+}
+
+/// As [`run`], for a prepared command.
+pub(crate) fn finish(program: &str, command: &mut Command) -> Result<String> {
+    let done = command
         .env_remove("RUST_BACKTRACE")
         .stdin(Stdio::null())
         .output()

@@ -13,6 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use fairlead_files::remove_file_if_any;
+use fairlead_upgrade::RUNNER_DIR;
 
 use self::{data::Directory, departure::Departure};
 use crate::{
@@ -66,6 +67,8 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
     departure.leave(reset.force).await?;
     eprintln!("Stopping the services");
     let units = [
+        systemd::ORDERS,
+        systemd::RUNNER,
         systemd::AGENT,
         systemd::REGISTRY,
         systemd::MEMBER_SOCKET,
@@ -85,6 +88,7 @@ pub(crate) async fn run(reset: &Reset, installed: &Installed) -> Result<()> {
         Directory::open(RUN_DIR)?.clear()?;
         forget(NODE_FILE)?;
     }
+    Directory::open(RUNNER_DIR)?.clear()?;
     node_dir.clear()?;
     close_firewall(&closing);
     println!(

@@ -69,6 +69,9 @@ async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<
     if installed.node.is_none() || is_disowned(installed).await {
         make_node(goal, installed, member.as_ref(), place).await?;
     }
+    if systemd::ORDERS.is_installed() {
+        systemd::ORDERS.start()?;
+    }
     eprintln!("Starting the agent");
     systemd::AGENT.start()?;
     let api = Api::as_node(&Installed::read()?.known_members)?;

@@ -14,6 +14,8 @@ pub(crate) const MEMBER_SOCKET: Unit = Unit("fairlead-control.socket");
 pub(crate) const AGENT: Unit = Unit("fairlead-agent.service");
 pub(crate) const REGISTRY: Unit = Unit("fairlead-registry.service");
 pub(crate) const STANDALONE: Unit = Unit("fairlead-standalone.service");
+pub(crate) const RUNNER: Unit = Unit("fairlead-upgrade.service");
+pub(crate) const ORDERS: Unit = Unit("fairlead-upgrade.path");
 
 /// The test of sd_booted(3).
 pub(crate) fn is_running() -> bool {
@@ -39,6 +41,18 @@ impl Unit {
     pub(crate) fn restarts(self) -> u32 {
         let count = self.property("NRestarts");
         count.and_then(|count| count.parse().ok()).unwrap_or(0)
+    }
+
+    /// Its main process, while it has one.
+    pub(crate) fn pid(self) -> Option<u32> {
+        let pid = self.property("MainPID")?.parse().ok();
+        pid.filter(|pid| *pid != 0)
+    }
+
+    /// Starts it now, and leaves open whether it starts at a boot.
+    pub(crate) fn start_once(self) -> Result<()> {
+        self.forget_failures();
+        programs::run("systemctl", &["start", self.0]).map(drop)
     }
 
     /// Starts it now and at each boot. A unit that runs is not restarted.

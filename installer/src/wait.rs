@@ -23,15 +23,17 @@ const RESTARTS_MAX: u32 = 2;
 
 /// Returns the members once this one votes.
 pub(crate) async fn for_member(own: &Identity, limit: Duration) -> Result<Vec<MemberRow>> {
-    let look = async || {
-        let members = Api::as_admin(&[own.advertise])?.members().await?;
-        let row = members.iter().find(|row| row.id == own.id);
-        let row = row.context("the cluster has not admitted it yet")?;
-        ensure!(row.role != "learner", "it copies the cluster's data");
-        ensure!(row.state == "ready", "its state is {}", row.state);
-        Ok(members)
-    };
+    let look = async || check_member(own).await;
     until("the member", systemd::MEMBER, limit, look).await
+}
+
+pub(crate) async fn check_member(own: &Identity) -> Result<Vec<MemberRow>> {
+    let members = Api::as_admin(&[own.advertise])?.members().await?;
+    let row = members.iter().find(|row| row.id == own.id);
+    let row = row.context("the cluster has not admitted it yet")?;
+    ensure!(row.role != "learner", "it copies the cluster's data");
+    ensure!(row.state == "ready", "its state is {}", row.state);
+    Ok(members)
 }
 
 pub(crate) async fn for_node(api: &Api, name: &str, limit: Duration) -> Result<()> {
