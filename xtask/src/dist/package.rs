@@ -36,7 +36,7 @@ const PACKAGES: [Package; 4] = [
         summary: "sets up a machine of a Fairlead cluster with one command, and resets it",
         needs: &["fairlead-control", "fairlead-agent"],
         recommends: &[],
-        units: &[],
+        units: &["fairlead-upgrade.path", "fairlead-upgrade.service"],
         files: &[],
     },
     Package {

@@ -16,6 +16,14 @@ for unit in @UNITS@; do
     # After an upgrade, what runs goes on with the new program. Pods and packets do not wait for it, and sockets
     # stay open meanwhile.
     case "$2:$unit" in
+        # This unit may be what runs dpkg.
+        *:fairlead-upgrade.service) ;;
+        # A machine that is in a cluster already takes orders from now on, unless its owner has masked the unit.
+        *:fairlead-upgrade.path)
+            if [ -e /var/lib/fairlead/control/control.toml ] || [ -e /var/lib/fairlead/agent/agent.toml ]; then
+                [ "$(systemctl is-enabled "$unit")" = masked ] || systemctl enable --now "$unit"
+            fi
+            ;;
         ?*:*.service) systemctl try-restart "$unit" ;;
     esac
 done
