@@ -1,5 +1,7 @@
 //! Installs the packages of `cargo xtask dist` on a clean machine, with the commands in docs/deploy.md.
 
+mod upgrades;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -23,10 +25,39 @@ fn packages_install_on_debian_and_the_guide_works() {
 fn follow_the_guide() -> Result<()> {
     let workspace = Workspace::locate()?;
     let guide = Guide::read(&workspace)?;
-    let folder = tempfile::tempdir().context("make a folder for the packages")?;
     let machine = Machine::boot(&workspace.tools().with_file_name("debian"))?;
     let router = connect(&machine)?;
-    for package in packages(&workspace, &folder.path().join("dist"))? {
+    install(&workspace, &guide, &machine)?;
+    deploy_example(&workspace, &machine)?;
+    check_answer(&guide, &router, Deadline::seconds(60))?;
+    let status = "netctl --socket /var/lib/fairlead/agent/agent.sock service ls";
+    let listed = machine.run(status)?;
+    ensure!(listed.contains("hello/hello"), "{listed}");
+
+    // An upgrade restarts the running programs, and traffic continues.
+    let started = "systemctl show --property=MainPID --value fairlead-agent fairlead-control";
+    let before = machine.run(started)?;
+    // It also enables the runner, which earlier releases lack.
+    machine.run("systemctl disable --now fairlead-upgrade.path; dpkg --install ./*.deb")?;
+    machine.run("systemctl is-active fairlead-upgrade.path")?;
+    ensure!(machine.run(started)? != before, "the old programs run on");
+    check_answer(&guide, &router, Deadline::seconds(30))?;
+    machine.run("apt remove --yes fairlead-agent")?;
+    ensure!(!machine.run(started)?.is_empty());
+    check_answer(&guide, &router, Deadline::seconds(30))?;
+
+    machine.run(
+        "bash -c 'source /usr/share/bash-completion/completions/netctl && complete -p netctl'",
+    )?;
+    let page = machine.run("zcat /usr/share/man/man1/netctl-service-ls.1.gz")?;
+    ensure!(page.contains(".TH"), "{page}");
+    Ok(())
+}
+
+/// Installs the packages, and makes a cluster.
+fn install(workspace: &Workspace, guide: &Guide, machine: &Machine) -> Result<()> {
+    let folder = tempfile::tempdir().context("make a folder for the packages")?;
+    for package in packages(workspace, &folder.path().join("dist"))? {
         machine.put(&package, "/root")?;
     }
     machine.put(&workspace.tools().join("kubectl"), "/usr/local/bin")?;
@@ -41,32 +72,15 @@ fn follow_the_guide() -> Result<()> {
         nodes.contains("\na ") && nodes.contains(" Ready "),
         "{nodes}"
     );
-    let kubectl = |arguments: &str| machine.run(&format!("kubectl {arguments}"));
+    Ok(())
+}
 
+fn deploy_example(workspace: &Workspace, machine: &Machine) -> Result<()> {
+    let kubectl = |arguments: &str| machine.run(&format!("kubectl {arguments}"));
     machine.put(&workspace.hello_image(), "/var/lib/fairlead/agent/images")?;
     let examples = "/usr/share/doc/fairlead-control/examples";
     kubectl(&format!("apply -f {examples}/hello.yaml"))?;
     kubectl("-n hello rollout status deployment/hello --timeout=90s")?;
-    check_answer(&guide, &router, Deadline::seconds(60))?;
-    let status = "netctl --socket /var/lib/fairlead/agent/agent.sock service ls";
-    let listed = machine.run(status)?;
-    ensure!(listed.contains("hello/hello"), "{listed}");
-
-    // An upgrade restarts the running programs, and traffic continues.
-    let started = "systemctl show --property=MainPID --value fairlead-agent fairlead-control";
-    let before = machine.run(started)?;
-    machine.run("dpkg --install ./*.deb")?;
-    ensure!(machine.run(started)? != before, "the old programs run on");
-    check_answer(&guide, &router, Deadline::seconds(30))?;
-    machine.run("apt remove --yes fairlead-agent")?;
-    ensure!(!machine.run(started)?.is_empty());
-    check_answer(&guide, &router, Deadline::seconds(30))?;
-
-    machine.run(
-        "bash -c 'source /usr/share/bash-completion/completions/netctl && complete -p netctl'",
-    )?;
-    let page = machine.run("zcat /usr/share/man/man1/netctl-service-ls.1.gz")?;
-    ensure!(page.contains(".TH"), "{page}");
     Ok(())
 }
 

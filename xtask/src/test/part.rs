@@ -41,7 +41,7 @@ pub(super) enum Part {
     Console,
     /// A program that uses Kubernetes' library for Go.
     ClientGo,
-    /// The packages and the guide's first steps, on a bare Debian in a container.
+    /// The packages, the guide's first steps, and a machine's upgrades, on a bare Debian in a container.
     Packages,
     /// The tests of the benchmarks' own code.
     Benchmarks,
@@ -149,7 +149,7 @@ impl Part {
                 "api/machinery control/apiserver tests/cluster/tests/client_go.rs tests/cluster/tests/clients/go"
             }
             Self::Packages => {
-                "deploy/systemd docs/deploy.md installer tests/cluster/tests/packages.rs xtask/src/dist*"
+                "deploy/systemd docs/deploy.md installer lib/upgrade tests/cluster/tests/packages* xtask/src/dist*"
             }
             Self::Benchmarks => "bench :!bench/*.md",
             Self::Kernels => {
