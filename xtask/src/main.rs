@@ -15,6 +15,7 @@ mod exec;
 mod fuzz;
 mod image;
 mod kernels;
+mod manual;
 mod setup;
 mod skew;
 mod status;
@@ -47,6 +48,8 @@ enum Command {
     Image,
     /// Build the console's pages anew, into control/console/pages.
     Console,
+    /// Build the manual as a site with search, and check its links: target/manual.
+    Manual(manual::Options),
     /// Start a cluster on this machine, deploy the example and send it requests.
     Up(up::Options),
     /// Remove a cluster, whatever state it is in.
@@ -97,6 +100,7 @@ fn run(command: Command) -> Result<ExitCode> {
         }
         Command::Image => image::build(&workspace, &progress)?,
         Command::Console => console::build(&workspace, &progress)?,
+        Command::Manual(options) => manual::run(&options, &workspace, &progress)?,
         Command::Up(options) => up::run(&options, &workspace, &progress)?,
         Command::Down(options) => down::run(&options, &workspace, &progress)?,
         Command::Status => status::run(&workspace)?,

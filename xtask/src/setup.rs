@@ -16,6 +16,7 @@ mod keepalived;
 pub(crate) mod kernels;
 mod kubectl;
 mod kubernetes;
+mod mdbook;
 mod oauth2_proxy;
 mod packages;
 mod prometheus;
@@ -296,6 +297,14 @@ const NEED_OF_CONSOLE: Need = Need {
     install: console::install_node,
 };
 
+/// The tool that only the manual's site needs.
+const NEED_OF_MANUAL: Need = Need {
+    name: "mdBook",
+    purpose: "makes the manual's site, in target/tools/bin/mdbook",
+    find: mdbook::find,
+    install: mdbook::install,
+};
+
 /// The tools that only the tests need.
 const NEEDS_OF_TESTS: [Need; 20] = [
     NEED_OF_BGP,
@@ -525,6 +534,14 @@ pub(crate) fn ensure_peers(workspace: &Workspace, progress: &Progress) -> Result
 /// One could not be installed; the error says what to do.
 pub(crate) fn ensure_backups(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide(&NEEDS_OF_BACKUPS, workspace, progress, false)
+}
+
+/// Finds or installs mdBook, and reports only what changed.
+///
+/// # Errors
+/// It could not be installed; the error says what to do.
+pub(crate) fn ensure_mdbook(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_MANUAL], workspace, progress, false)
 }
 
 /// Finds or installs oauth2-proxy, and reports only what changed.

@@ -8,7 +8,7 @@ use testbed::{LONG_SUITE, Workspace};
 use super::due::Subject;
 use super::part::Part;
 use super::runner::Runner;
-use crate::{cargo, console, kernels, setup, skew};
+use crate::{cargo, console, kernels, manual, setup, skew};
 
 /// Nextest's filter for the rarer ways in which an agent takes over or enlarges maps. Each test loads the programs up
 /// to ten times. The short suite keeps an upgrade and its reversal, an interrupted one, and a growth under traffic.
@@ -47,7 +47,10 @@ pub(super) fn run(parts: &[Part], only_due: bool, runner: &mut Runner) -> Result
         let names = if names.is_empty() { "no part" } else { &names };
         runner.progress.step(format!("test: due: {names}"));
     }
-    if chosen.iter().any(|(part, _)| *part != Part::Arm64) {
+    if chosen
+        .iter()
+        .any(|(part, _)| !matches!(part, Part::Arm64 | Part::Manual))
+    {
         runner.build()?;
     }
     let mut failures = Vec::new();
@@ -142,6 +145,9 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
             console::install(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^console::/)")
         }
+        Part::Manual => runner.times.phase(name, || {
+            manual::run(&manual::Options::default(), workspace, progress)
+        }),
         Part::ClientGo => {
             setup::ensure_client_go(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^client_go::/)")

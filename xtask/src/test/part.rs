@@ -39,6 +39,8 @@ pub(super) enum Part {
     Pipeline,
     /// Every page of the console in Chromium.
     Console,
+    /// The manual's site, with all its links and anchors.
+    Manual,
     /// A program that uses Kubernetes' library for Go.
     ClientGo,
     /// The packages, the guide's first steps, and a machine's upgrades, on a bare Debian in a container.
@@ -70,10 +72,10 @@ impl Part {
 
     /// Whether the part runs as a whole, and not as tests of nextest.
     pub(super) fn is_one_program(self) -> bool {
-        use Part::{Arm64, Chaos, Churn, Debian, Kernels, Skew, Volumes};
+        use Part::{Arm64, Chaos, Churn, Debian, Kernels, Manual, Skew, Volumes};
         matches!(
             self,
-            Kernels | Volumes | Debian | Skew | Chaos | Churn | Arm64
+            Kernels | Volumes | Debian | Skew | Chaos | Churn | Arm64 | Manual
         )
     }
 
@@ -145,6 +147,7 @@ impl Part {
             Self::Console => {
                 "console control/apiserver/src/live* control/console control/live tests/cluster/tests/console.rs"
             }
+            Self::Manual => "*.md docs xtask/src/manual* xtask/src/setup/mdbook.rs",
             Self::ClientGo => {
                 "api/machinery control/apiserver tests/cluster/tests/client_go.rs tests/cluster/tests/clients/go"
             }

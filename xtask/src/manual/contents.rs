@@ -1,0 +1,63 @@
+//! Reads the pages' titles and links, and derives mdBook's table of contents from the index.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use pulldown_cmark::{Event, Options, Parser, Tag};
+
+use super::{FRONT, INDEX, resolve};
+
+/// The title of each page, by its path in the work tree.
+pub(super) type Titles = BTreeMap<PathBuf, String>;
+
+pub(super) fn title(text: &str) -> Option<&str> {
+    text.lines().next()?.strip_prefix("# ")
+}
+
+/// The files of the work tree that the links and pictures of `page` name, in their order.
+pub(super) fn targets(page: &Path, text: &str) -> Vec<PathBuf> {
+    let target = |event| match event {
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. })
+            if !dest_url.contains(':') =>
+        {
+            resolve(page, &dest_url)
+        }
+        _ => None,
+    };
+    Vec::from_iter(Parser::new_ext(text, Options::ENABLE_TABLES).filter_map(target))
+}
+
+/// mdBook's `SUMMARY.md`. Each section of the index is a part, and a page stands where the index first links to it.
+/// Pages that the index lacks come last, because mdBook renders only listed pages.
+pub(super) fn summary(index: &str, mut pages: Titles) -> String {
+    let link = |(path, title): (PathBuf, String)| format!("[{title}]({})", path.display());
+    let first = [FRONT, INDEX].map(|page| pages.remove_entry(Path::new(page)));
+    let mut lines = Vec::from_iter(first.into_iter().flatten().map(link));
+    for section in index.split("\n## ").skip(1) {
+        let heading = section.lines().next().unwrap_or_default();
+        lines.push(format!("\n# {heading}\n"));
+        let listed = targets(Path::new(INDEX), section).into_iter();
+        let listed = listed.filter_map(|page| pages.remove_entry(&page));
+        lines.extend(listed.map(|page| format!("- {}", link(page))));
+    }
+    lines.extend(pages.into_iter().map(|page| format!("- {}", link(page))));
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sections_become_parts_and_each_page_is_listed_once() {
+        let index = "# Index\n\n## Start\n\n| page |\n|---|\n| [b](b.md#x), [a](a.md) |\n\n\
+            ## More\n\n[b](b.md) [s](../S.md) [file](x.yaml) [away](https://example.com/a.md)";
+        let pages = [FRONT, INDEX, "docs/a.md", "docs/b.md", "S.md", "other.md"];
+        let pages = Titles::from(pages.map(|page| (page.into(), "T".to_owned())));
+        assert_eq!(
+            summary(index, pages),
+            "[T](README.md)\n[T](docs/README.md)\n\n# Start\n\n- [T](docs/b.md)\n- [T](docs/a.md)\n\n\
+             # More\n\n- [T](S.md)\n- [T](other.md)"
+        );
+    }
+}
