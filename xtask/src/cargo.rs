@@ -69,6 +69,18 @@ pub(crate) fn run_to_end(command: &mut Command, what: &str) -> Result<()> {
     Ok(())
 }
 
+/// Runs any command, and returns what it prints.
+///
+/// # Errors
+/// It cannot be run, or failed; the error names `what`, and has what the command said.
+pub(crate) fn output(command: &mut Command, what: &str) -> Result<String> {
+    let done = command.output().with_context(|| format!("run {what}"))?;
+    if !done.status.success() {
+        bail!("{what}: {}", String::from_utf8_lossy(&done.stderr).trim());
+    }
+    Ok(String::from_utf8_lossy(&done.stdout).trim().to_owned())
+}
+
 /// What a command prints, when it can be run and succeeds.
 pub(crate) fn probe(program: impl AsRef<OsStr>, arguments: &[&str]) -> Option<String> {
     let done = Command::new(program).args(arguments).output().ok()?;

@@ -1,39 +1,35 @@
 //! `cargo xtask dist`: one folder with all that a real machine needs, and the same as Debian packages.
 
+mod architecture;
+mod contents;
 mod package;
+mod rpm;
+mod stamp;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result};
 use clap::Args;
 use testbed::{Progress, Workspace};
 
+pub(crate) use self::architecture::Architecture;
+pub(crate) use self::contents::{Contents, Programs};
+pub(crate) use self::package::{pack_debs, pack_rpms};
+pub(crate) use self::stamp::{Stamp, parse_version};
 use crate::{cargo, setup};
 
 /// The profile of Cargo.toml that makes small programs.
 pub(crate) const PROFILE: &str = "release-small";
 
 /// The programs of a deployment. The eBPF object is inside the agent.
-const PROGRAMS: [&str; 6] = [
+pub(crate) const PROGRAMS: [&str; 6] = [
     "fairlead",
     "fairlead-control",
     "fairlead-agent",
     "fairlead-proxy",
     "fairlead-follower",
     "netctl",
-];
-
-/// Folders and files of the work tree that are copied as they are, and where to.
-const COPIED: [(&str, &str); 7] = [
-    ("deploy/systemd", "systemd"),
-    ("deploy/examples", "examples"),
-    ("deploy/monitoring", "monitoring"),
-    ("docs/deploy.md", "deploy.md"),
-    ("docs/releases.md", "releases.md"),
-    ("docs/upgrading.md", "upgrading.md"),
-    ("LICENSE", "LICENSE"),
 ];
 
 #[derive(Debug, Args)]
@@ -64,21 +60,14 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     if dist.exists() {
         fs::remove_dir_all(&dist).with_context(|| format!("remove {}", dist.display()))?;
     }
-    for program in PROGRAMS {
-        let to = dist.join("bin").join(program);
-        copy(&from.binary(program)?, &to)?;
-        if options.built {
-            let mut strip = Command::new("strip");
-            cargo::run_to_end(strip.arg("--strip-debug").arg(&to), "strip")?;
-        }
-    }
-    for (from, to) in COPIED {
-        copy(&workspace.root().join(from), &dist.join(to))?;
-    }
-    let compression = if options.built { "none" } else { "xz" };
-    for package in package::all(workspace, &dist, compression)? {
-        progress.step(format!("packed {}", package.display()));
-    }
+    let programs = Programs {
+        folder: from.binaries().to_owned(),
+        netctl: from.binary("netctl")?,
+        are_for_tests: options.built,
+    };
+    let stamp = Stamp::read(workspace)?;
+    let contents = Contents::gather(&programs, &stamp, &dist, workspace)?;
+    pack_debs(&contents, &dist)?;
     progress.step(format!(
         "{} is complete: docs/deploy.md says what to do with it",
         dist.display()
@@ -107,6 +96,26 @@ pub(crate) fn of_built(folder: &Path, workspace: &Workspace, progress: &Progress
         output: Some(folder.to_owned()),
     };
     run(&options, workspace, progress)
+}
+
+/// The files in `folder` and its subfolders, relative to it and sorted.
+///
+/// # Errors
+/// A folder cannot be read.
+pub(crate) fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))? {
+        let entry = entry?;
+        let name = PathBuf::from(entry.file_name());
+        if entry.path().is_dir() {
+            let below = files_below(&entry.path())?;
+            files.extend(below.iter().map(|file| name.join(file)));
+        } else {
+            files.push(name);
+        }
+    }
+    files.sort();
+    Ok(files)
 }
 
 /// Copies a file, or the files of a folder. It skips crates, which build only inside the work tree.

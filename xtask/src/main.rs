@@ -16,6 +16,7 @@ mod fuzz;
 mod image;
 mod kernels;
 mod manual;
+mod release;
 mod setup;
 mod skew;
 mod status;
@@ -73,6 +74,8 @@ enum Command {
     ApiTypes(api_types::Options),
     /// Make the packages for real machines, and a folder with the same: target/dist.
     Dist(dist::Options),
+    /// Add a version to a folder that a web server can serve: signed repositories, tarballs, the install script.
+    Release(release::Options),
 }
 
 fn main() -> ExitCode {
@@ -112,6 +115,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Bench(subject) => bench::run(&subject, &workspace, &progress)?,
         Command::ApiTypes(options) => api_types::run(&options, &workspace, &progress)?,
         Command::Dist(options) => dist::run(&options, &workspace, &progress)?,
+        Command::Release(options) => release::run(&options, &workspace, &progress)?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,29 +1,31 @@
-//! Packages for `apt install ./…`, made of a filled `dist` folder by dpkg-deb.
+//! The packages: what each holds, and how dpkg-deb packs it.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use testbed::Workspace;
 
-use super::copy;
-use crate::cargo::{probe, run_to_end};
+use super::contents::glibc_of;
+use super::{Contents, copy, files_below, rpm};
+use crate::cargo::{output, probe, run_to_end};
 
 /// Where units expect programs that people install by hand, and where those of packages are.
 const BY_HAND: &str = "/usr/local/bin/";
 const BY_PACKAGE: &str = "/usr/bin/";
 
 /// What a package holds besides its program.
-struct Package {
+pub(super) struct Package {
     /// Also its program's.
-    name: &'static str,
-    summary: &'static str,
+    pub(super) name: &'static str,
+    pub(super) summary: &'static str,
     /// Packages of ours that it needs, in its own version or a later one.
-    needs: &'static [&'static str],
-    /// Debian's packages that only some of its features need.
-    recommends: &'static [&'static str],
+    pub(super) needs: &'static [&'static str],
+    /// Debian's packages that it needs. Name only what the smallest Debian has, so that it installs without a network.
+    pub(super) depends: &'static [&'static str],
+    /// Debian's packages that only some of its features need. apt and the install script add them if they can.
+    pub(super) recommends: &'static [&'static str],
     /// Of systemd; they are neither enabled nor started, for they need `init` or `join` first.
     units: &'static [&'static str],
     /// Files of the dist folder, and where they go.
@@ -35,6 +37,7 @@ const PACKAGES: [Package; 4] = [
         name: "fairlead",
         summary: "sets up a machine of a Fairlead cluster with one command, and resets it",
         needs: &["fairlead-control", "fairlead-agent"],
+        depends: &[],
         recommends: &[],
         units: &["fairlead-upgrade.path", "fairlead-upgrade.service"],
         files: &[],
@@ -43,7 +46,8 @@ const PACKAGES: [Package; 4] = [
         name: "fairlead-control",
         summary: "control plane of Fairlead clusters: the Kubernetes API on a raft log",
         needs: &[],
-        recommends: &[],
+        depends: &[],
+        recommends: &["ca-certificates"],
         units: &["fairlead-control.service", "fairlead-control.socket"],
         files: &[
             ("deploy.md", "usr/share/doc/fairlead-control/deploy.md"),
@@ -66,7 +70,8 @@ const PACKAGES: [Package; 4] = [
         name: "fairlead-agent",
         summary: "node of a Fairlead cluster, or a load balancer by itself: pods and eBPF packet path",
         needs: &[],
-        recommends: &["ca-certificates", "openssh-client", "restic"],
+        depends: &["mount"],
+        recommends: &["ca-certificates", "e2fsprogs", "openssh-client", "restic"],
         units: &[
             "fairlead-agent.service",
             "fairlead-registry.service",
@@ -85,6 +90,7 @@ const PACKAGES: [Package; 4] = [
         name: "netctl",
         summary: "looks into the packet path of Fairlead nodes",
         needs: &[],
+        depends: &[],
         recommends: &[],
         units: &[],
         files: &[],
@@ -98,44 +104,63 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "usr/share/fish/vendor_completions.d/netctl.fish"),
 ];
 
-/// Packs the programs of the folder `dist`, and puts the packages there.
+impl Package {
+    /// dpkg's scripts, by their names.
+    pub(super) fn scripts(&self) -> Vec<(&'static str, String)> {
+        if self.units.is_empty() {
+            return Vec::new();
+        }
+        let units = self.units.join(" ");
+        let scripts = [
+            ("postinst", include_str!("postinst.sh")),
+            ("prerm", include_str!("prerm.sh")),
+            ("postrm", include_str!("postrm.sh")),
+        ];
+        Vec::from(scripts.map(|(name, text)| (name, text.replace("@UNITS@", &units))))
+    }
+}
+
+/// Puts Debian's packages of `contents` into `folder`.
 ///
 /// # Errors
 /// This machine has no dpkg-deb, or something cannot be read or written.
-pub(super) fn all(workspace: &Workspace, dist: &Path, compression: &str) -> Result<Vec<PathBuf>> {
-    let version = version(workspace);
-    let architecture = probe("dpkg", &["--print-architecture"])
-        .context("run dpkg: packages are made on Debian and its relatives")?;
-    let folder = tempfile::tempdir().context("make a folder for the packages")?;
-    let pack = |package: &Package| {
-        let tree = folder.path().join(package.name);
-        fill(package, dist, &tree)?;
-        describe(package, &tree, &version, &architecture)?;
-        let file = dist.join(format!("{}_{version}_{architecture}.deb", package.name));
-        let mut dpkg = Command::new("dpkg-deb");
-        dpkg.args(["--root-owner-group", &format!("-Z{compression}"), "--build"])
-            .args([&tree, &file])
-            .stdout(std::io::stderr());
-        run_to_end(&mut dpkg, "dpkg-deb")?;
-        Ok(file)
-    };
-    PACKAGES.iter().map(pack).collect()
+pub(crate) fn pack_debs(contents: &Contents, folder: &Path) -> Result<()> {
+    pack_each(contents, |package, tree| {
+        if package.name == "netctl" {
+            let pin = tree.join("etc/apt/preferences.d/fairlead-netctl.pref");
+            write(&pin, include_str!("netctl.pref"), 0o644)?;
+        }
+        describe(package, contents, tree)?;
+        contents.stamp.apply(tree)?;
+        let compression = if contents.is_compressed { "xz" } else { "none" };
+        let mut dpkg = contents.stamp.command("dpkg-deb");
+        dpkg.args(["--root-owner-group", &format!("-Z{compression}"), "--build"]);
+        output(dpkg.args([tree, folder]), "dpkg-deb").map(drop)
+    })
 }
 
-/// A later commit makes a later version, so that apt takes it for an upgrade.
-fn version(workspace: &Workspace) -> String {
-    let released = env!("CARGO_PKG_VERSION");
-    let root = workspace.root().display().to_string();
-    let format = ["--date=format-local:%Y%m%d%H%M%S", "--format=%cd.%h"];
-    let commit = probe("git", &["-C", &root, "log", "-1", format[0], format[1]]);
-    commit.map_or_else(
-        || released.to_owned(),
-        |commit| format!("{released}+{commit}"),
-    )
+/// Puts RPM packages of `contents` into `folder`.
+///
+/// # Errors
+/// This machine has no rpmbuild, or something cannot be read or written.
+pub(crate) fn pack_rpms(contents: &Contents, folder: &Path) -> Result<()> {
+    pack_each(contents, |package, tree| {
+        contents.stamp.apply(tree)?;
+        rpm::pack(package, contents, tree, folder)
+    })
+}
+
+fn pack_each(contents: &Contents, pack: impl Fn(&Package, &Path) -> Result<()>) -> Result<()> {
+    PACKAGES.iter().try_for_each(|package| {
+        let tree = tempfile::tempdir().context("make a folder for a package")?;
+        fill(package, contents, tree.path())?;
+        pack(package, tree.path())
+    })
 }
 
 /// Lays the package's files out as they will be on a machine.
-fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<()> {
+fn fill(package: &Package, contents: &Contents, tree: &Path) -> Result<()> {
+    let dist = contents.folder;
     let program = dist.join("bin").join(package.name);
     copy(&program, &tree.join("usr/bin").join(package.name))?;
     copy(
@@ -156,7 +181,7 @@ fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<()> {
     }
     if package.name == "netctl" {
         for (shell, to) in COMPLETIONS {
-            let script = probe(&program, &["completion", shell]);
+            let script = probe(contents.netctl, &["completion", shell]);
             write(
                 &tree.join(to),
                 &script.context("netctl completes no commands")?,
@@ -165,7 +190,7 @@ fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<()> {
         }
         let pages = tree.join("usr/share/man/man1");
         fs::create_dir_all(&pages).context("make a folder for manual pages")?;
-        let mut write_pages = Command::new(&program);
+        let mut write_pages = Command::new(contents.netctl);
         run_to_end(
             write_pages.arg("manual-pages").arg(&pages),
             "netctl manual-pages",
@@ -181,49 +206,33 @@ fn fill(package: &Package, dist: &Path, tree: &Path) -> Result<()> {
 }
 
 /// Writes what dpkg wants to know: deb-control(5).
-fn describe(package: &Package, tree: &Path, version: &str, architecture: &str) -> Result<()> {
-    let mut versions = String::new();
-    for program in fs::read_dir(tree.join("usr/bin")).context("list the package's programs")? {
-        let program = program?.path();
-        versions += &probe("readelf", &["--version-info", &program.to_string_lossy()])
-            .context("run readelf, of the package binutils")?;
+fn describe(package: &Package, contents: &Contents, tree: &Path) -> Result<()> {
+    let (version, architecture) = (&contents.stamp.version, contents.architecture.name());
+    let mut kibibytes = 0;
+    for file in files_below(tree)? {
+        kibibytes += fs::metadata(tree.join(file))?.len().div_ceil(1024);
     }
     let control = tree.join("DEBIAN");
     let needs = package.needs.iter();
     let needs = String::from_iter(needs.map(|name| format!(", {name} (>= {version})")));
+    let depends = String::from_iter(package.depends.iter().map(|name| format!(", {name}")));
     let recommends = match package.recommends {
         [] => String::new(),
         names => format!("Recommends: {}\n", names.join(", ")),
     };
     let text = format!(
         "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\n\
-         Maintainer: Fairlead\nSection: net\nPriority: optional\n\
-         Depends: libc6 (>= 2.{glibc}), libgcc-s1{needs}\n{recommends}Description: {summary}\n",
+         Maintainer: Fairlead\nSection: net\nPriority: optional\nInstalled-Size: {kibibytes}\n\
+         Depends: libc6 (>= 2.{glibc}), libgcc-s1{depends}{needs}\n{recommends}Description: {summary}\n",
         name = package.name,
-        glibc = glibc(&versions),
+        glibc = glibc_of(&tree.join("usr/bin"))?,
         summary = package.summary,
     );
     write(&control.join("control"), &text, 0o644)?;
-    if !package.units.is_empty() {
-        let units = package.units.join(" ");
-        for (name, text) in [
-            ("postinst", include_str!("postinst.sh")),
-            ("prerm", include_str!("prerm.sh")),
-            ("postrm", include_str!("postrm.sh")),
-        ] {
-            write(&control.join(name), &text.replace("@UNITS@", &units), 0o755)?;
-        }
+    for (name, text) in package.scripts() {
+        write(&control.join(name), &text, 0o755)?;
     }
     Ok(())
-}
-
-/// The newest minor version of glibc 2 that the output of `readelf --version-info` names.
-fn glibc(versions: &str) -> u32 {
-    let minors = versions.split("GLIBC_2.").skip(1).filter_map(|rest| {
-        let digits = rest.split(|one: char| !one.is_ascii_digit()).next()?;
-        digits.parse().ok()
-    });
-    minors.max().unwrap_or(0)
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
@@ -232,16 +241,4 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
         .and_then(|()| fs::write(path, text))
         .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(mode)))
         .with_context(|| format!("write {}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn program_needs_the_newest_glibc_that_it_names() {
-        let versions = "2 (GLIBC_2.2.5) Name: GLIBC_2.34  Name: GLIBC_2.9\nName: GLIBC_PRIVATE";
-        assert_eq!(glibc(versions), 34);
-        assert_eq!(glibc("GLIBC_2."), 0);
-    }
 }

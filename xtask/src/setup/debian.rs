@@ -9,40 +9,68 @@ use testbed::Workspace;
 
 use crate::cargo::run_to_end;
 
-/// The release that packages are for.
-const RELEASE: &str = "bookworm";
-
-fn folder(workspace: &Workspace) -> PathBuf {
-    workspace.tools().with_file_name("debian")
+/// A minimal Debian among the tools.
+pub(super) struct Root {
+    folder: &'static str,
+    release: &'static str,
+    /// What it gets beyond the minimum, separated by commas.
+    packages: &'static str,
 }
 
-/// Its version.
-pub(super) fn find(workspace: &Workspace) -> Option<String> {
-    let version = fs::read_to_string(folder(workspace).join("etc/debian_version")).ok()?;
-    Some(format!("Debian {}", version.trim()))
-}
+/// Debian 12, the oldest release that packages are for.
+pub(super) const BOOKWORM: Root = Root {
+    folder: "debian",
+    release: "bookworm",
+    packages: "systemd",
+};
 
-/// # Errors
-/// Debian's packages are out of reach.
-pub(super) fn install(workspace: &Workspace) -> Result<()> {
-    let made = super::fresh_folder(workspace, "debian")?;
-    bootstrap("systemd", &made)?;
-    let place = folder(workspace);
-    // Only what is whole is there.
-    fs::rename(&made, &place).with_context(|| format!("place {}", place.display()))
+/// Debian 13.
+pub(super) const TRIXIE: Root = Root {
+    folder: "debian-13",
+    release: "trixie",
+    packages: "systemd",
+};
+
+/// It stands in for a system of Red Hat's family.
+pub(super) const WITH_DNF: Root = Root {
+    folder: "debian-dnf",
+    release: "bookworm",
+    packages: "systemd,curl,dnf",
+};
+
+impl Root {
+    fn place(&self, workspace: &Workspace) -> PathBuf {
+        workspace.tools().with_file_name(self.folder)
+    }
+
+    /// Its version.
+    pub(super) fn find(&self, workspace: &Workspace) -> Option<String> {
+        let version = fs::read_to_string(self.place(workspace).join("etc/debian_version")).ok()?;
+        Some(format!("Debian {}", version.trim()))
+    }
+
+    /// # Errors
+    /// Debian's packages are out of reach.
+    pub(super) fn install(&self, workspace: &Workspace) -> Result<()> {
+        let made = super::fresh_folder(workspace, self.folder)?;
+        bootstrap(self.release, self.packages, &made)?;
+        let place = self.place(workspace);
+        // Only what is whole is there.
+        fs::rename(&made, &place).with_context(|| format!("place {}", place.display()))
+    }
 }
 
 /// Lays out a minimal Debian with further `packages`, which commas separate.
 ///
 /// # Errors
 /// Debian's packages are out of reach.
-pub(super) fn bootstrap(packages: &str, tree: &Path) -> Result<()> {
+pub(super) fn bootstrap(release: &str, packages: &str, tree: &Path) -> Result<()> {
     let mut debootstrap = Command::new("debootstrap");
     debootstrap
         .args([
             "--variant=minbase",
             &format!("--include={packages}"),
-            RELEASE,
+            release,
         ])
         .arg(tree)
         .stdout(Stdio::null());

@@ -78,7 +78,7 @@ pub(super) fn install(workspace: &Workspace) -> Result<()> {
         &tree.join(modules),
         "virtio_pci\nvirtio_blk\next4\ncrc32c\n",
     )?;
-    debian::bootstrap(PACKAGES, &tree)?;
+    debian::bootstrap("bookworm", PACKAGES, &tree)?;
     for (path, text) in FILES {
         write(&tree.join(path), text)?;
     }

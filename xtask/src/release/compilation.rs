@@ -1,0 +1,117 @@
+//! Compiles a commit so that the programs do not depend on where the clone lies.
+//!
+//! Remapping paths is not enough for that. The eBPF programs are a workspace of their own, so cargo mixes the absolute
+//! path of `lib/dataplane-common` into their symbols, and their BTF quotes each source line by its real path. So the
+//! commit is copied to a fixed place, and cargo's home gets a fixed name there.
+
+use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Context, Result, ensure};
+use testbed::{Progress, Workspace};
+
+use crate::cargo::{output, run_to_end};
+use crate::dist::{Architecture, PROFILE, Programs};
+use crate::setup;
+
+const PLACE: &str = "/var/tmp/fairlead-release";
+
+/// The copy of the commit. It is removed with this value, and so are the programs.
+pub(super) struct Compilation<'a> {
+    workspace: &'a Workspace,
+}
+
+impl<'a> Compilation<'a> {
+    /// # Errors
+    /// The work tree differs from the commit, or another release is being compiled.
+    pub(super) fn prepare(workspace: &'a Workspace, progress: &Progress) -> Result<Self> {
+        let git = |arguments: &[&str]| {
+            let mut git = Command::new("git");
+            output(git.current_dir(workspace.root()).args(arguments), "git")
+        };
+        let changes = git(&["status", "--short"])?;
+        ensure!(
+            changes.is_empty(),
+            "a release is made of a commit, so commit or remove these changes:\n{changes}"
+        );
+        setup::ensure(workspace, progress)?;
+        // It must be new, because every user may write to its parent.
+        let made = fs::DirBuilder::new().mode(0o700).create(PLACE);
+        made.with_context(|| {
+            format!("make {PLACE}; if no other release is being made, remove it")
+        })?;
+        let compilation = Self { workspace };
+        git(&[
+            "checkout-index",
+            "--all",
+            &format!("--prefix={PLACE}/source/"),
+        ])?;
+        let home = env::var_os("CARGO_HOME").map(PathBuf::from);
+        let home = home.or_else(|| Some(env::home_dir()?.join(".cargo")));
+        let home = std::path::absolute(home.context("set CARGO_HOME")?)?;
+        symlink(home, Path::new(PLACE).join("cargo")).context("link cargo's home")?;
+        Ok(compilation)
+    }
+
+    /// # Errors
+    /// This machine cannot compile for one of the architectures, or something does not build.
+    pub(super) fn run(
+        &self,
+        wanted: &[Architecture],
+        progress: &Progress,
+    ) -> Result<Vec<Programs>> {
+        let native = Architecture::of(&env::current_exe()?)?;
+        ensure!(
+            wanted.contains(&native),
+            "add {} to --architectures: its netctl writes the manual pages",
+            native.name()
+        );
+        if wanted.iter().any(|one| !one.is_native()) {
+            ensure!(
+                native == Architecture::Amd64,
+                "this machine compiles only for itself: pass --architectures {}",
+                native.name()
+            );
+            setup::ensure_arm64(self.workspace, progress)?;
+        }
+        let place = Path::new(PLACE);
+        let target = place.join("target");
+        let mut rustc = Command::new("rustc");
+        let sysroot = output(rustc.args(["--print", "sysroot"]), "rustc")?;
+        let compile = |architecture: &Architecture| {
+            let name = architecture.name();
+            progress.step(format!(
+                "release: compile for {name}: that takes up to an hour"
+            ));
+            let mut build = architecture.build(self.workspace, &target);
+            build
+                .args(["--profile", PROFILE])
+                .current_dir(place.join("source"))
+                .env("CARGO_HOME", place.join("cargo"))
+                // rustup keeps the standard library's sources in the user's home. This also displaces the user's flags.
+                .env(
+                    "CARGO_ENCODED_RUSTFLAGS",
+                    format!("--remap-path-prefix={sysroot}=/rust"),
+                )
+                // The allocator's C code holds the time of its compilation.
+                .env("SOURCE_DATE_EPOCH", "1");
+            run_to_end(&mut build, &format!("the build for {name}"))?;
+            Ok(Programs {
+                folder: architecture.programs(&target, PROFILE),
+                netctl: native.programs(&target, PROFILE).join("netctl"),
+                are_for_tests: false,
+            })
+        };
+        wanted.iter().map(compile).collect()
+    }
+}
+
+impl Drop for Compilation<'_> {
+    fn drop(&mut self) {
+        if let Err(error) = fs::remove_dir_all(PLACE) {
+            eprintln!("warning: remove {PLACE}: {error}");
+        }
+    }
+}
