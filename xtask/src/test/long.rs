@@ -152,7 +152,10 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
             setup::ensure_client_go(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^client_go::/)")
         }
-        Part::Packages => at_full_size("package(cluster-tests) & test(/^packages::/)"),
+        Part::Packages => {
+            setup::ensure_release(workspace, progress, false)?;
+            at_full_size("package(cluster-tests) & test(/^packages::/)")
+        }
         Part::Benchmarks => at_full_size("package(bench-*)"),
         Part::Kernels => runner.times.phase(name, || {
             kernels::run(&kernels::Options::default(), workspace, progress)

@@ -21,7 +21,7 @@ const PATIENCE_S: u64 = 400;
 type Step = fn(&Site) -> Result<()>;
 
 /// Each step starts from the state that the last one left.
-const STEPS: [(&str, Step); 10] = [
+const STEPS: [(&str, Step); 11] = [
     ("a wrong signature or checksum is refused", forgery),
     ("apt alone upgrades nothing", unasked),
     ("a full disk is noticed first", full_disk),
@@ -30,6 +30,7 @@ const STEPS: [(&str, Step); 10] = [
     ("a release that does not start is undone", broken_release),
     ("a disk that fills during dpkg is survived", filling_disk),
     ("an installation outlasts a kill during dpkg", kill),
+    ("the repository of a real release serves", real_release),
     ("an order reboots once", reboot),
     ("reset removes the runner's files", reset),
 ];
@@ -156,6 +157,25 @@ fn kill(site: &Site) -> Result<()> {
     site.runs("9.2.0")
 }
 
+fn real_release(site: &Site) -> Result<()> {
+    let xtask = Workspace::locate()?.binary("xtask")?;
+    site.gpg(&format!(
+        "'{}' release --built --only apt --key owner --url http://127.0.0.1 --version 9.3.0 --output release
+         tar --create --file release.tar --remove-files release",
+        xtask.display()
+    ))?;
+    let archive = site.keys.path().join("release.tar");
+    site.machine.put(&archive, "/srv")?;
+    site.run(&format!(
+        "cd /srv; tar --extract --file release.tar; rm -r release.tar apt
+         echo '{SOURCE} file:/srv/release/apt stable main' >{SOURCES}
+         apt-get update; apt-get --yes dist-upgrade"
+    ))?;
+    site.runs("9.2.0")?;
+    site.run("fairlead upgrade 9.3.0")?;
+    site.runs("9.3.0")
+}
+
 /// A container cannot boot again, so its `reboot.target` only counts, and the boot id is a file.
 fn reboot(site: &Site) -> Result<()> {
     site.run(
@@ -164,7 +184,7 @@ fn reboot(site: &Site) -> Result<()> {
          printf '[Service]\\nType=oneshot\\nExecStart=mktemp /run/reboot-XXX' >count.service
          systemctl daemon-reload",
     )?;
-    site.order(STORE, "reboot", "Reboot", "9.2.0")?;
+    site.order(STORE, "reboot", "Reboot", "9.3.0")?;
     site.until("ls /run/reboot-???")?;
     site.expect("reboot", "Running", "Rebooting")?;
     site.run(
@@ -173,7 +193,7 @@ fn reboot(site: &Site) -> Result<()> {
          systemctl start multi-user.target",
     )?;
     site.expect("reboot", "Done", "")?;
-    site.order(AGENT, "reboot", "Reboot", "9.2.0")?;
+    site.order(AGENT, "reboot", "Reboot", "9.3.0")?;
     site.until(&format!("test ! -e {AGENT}/upgrade-order.new"))?;
     site.wait_for_runner()?;
     let count = site.run("umount /proc/sys/kernel/random/boot_id; ls /run/reboot-??? | wc -l")?;
