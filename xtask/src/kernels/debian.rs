@@ -4,6 +4,7 @@
 
 mod images;
 mod install;
+mod orders;
 mod removal;
 mod server;
 mod upkeep;
@@ -18,7 +19,7 @@ use crate::setup;
 type Step = fn(&mut Server) -> Result<()>;
 
 /// Each step starts from the state that the last one left.
-const STEPS: [(&str, Step); 12] = [
+const STEPS: [(&str, Step); 14] = [
     ("apt installs the packages", install::packages),
     ("the standalone balancer's unit runs", install::standalone),
     ("the guide leads to an answer at a VIP", install::guide),
@@ -31,10 +32,14 @@ const STEPS: [(&str, Step); 12] = [
     ("running pods do not hold up a halt", upkeep::halt),
     ("reset leaves nothing of the cluster", removal::reset),
     ("the machine makes a new cluster", removal::start_over),
+    ("an upgrade outlasts a loss of power", orders::lose_power),
+    ("an order reboots the machine", orders::reboot),
 ];
 
-/// The positions of the steps that all later ones need.
+/// The positions of the steps that the later ones need, up to the reset.
 const NEEDED: [usize; 4] = [0, 2, 3, 4];
+/// The position of the step that makes a new cluster. It needs only the packages.
+const ANEW: usize = 11;
 
 /// Runs the steps, beginning with the one whose name contains `from`. Needed steps before it run too.
 ///
@@ -44,12 +49,13 @@ pub(super) fn check(from: &str, workspace: &Workspace, progress: &Progress) -> R
     let names = STEPS.map(|(what, _)| what);
     let first = names.iter().position(|what| what.contains(from));
     let first = first.with_context(|| format!("no step's name contains {from:?}: {names:#?}"))?;
+    let needed: &[usize] = if first < ANEW { &NEEDED } else { &[0, ANEW] };
     setup::ensure_server(workspace, progress)?;
     progress.step("check: Debian 12 boots");
     let mut server = Server::boot(workspace, progress)?;
     let _registry = images::serve(&server)?;
     for (position, (what, step)) in STEPS.into_iter().enumerate() {
-        if position < first && !NEEDED.contains(&position) {
+        if position < first && !needed.contains(&position) {
             continue;
         }
         progress.step(format!("check: {what}"));

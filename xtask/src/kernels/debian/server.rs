@@ -82,6 +82,11 @@ impl Server {
         Ok(began.elapsed())
     }
 
+    /// Ends the machine at once. What it has not written to its disks is lost.
+    pub(super) fn cut_power(&mut self) {
+        self.guest.switch_off();
+    }
+
     /// Boots from the disks as the last run has left them.
     pub(super) fn boot_again(&mut self) -> Result<()> {
         self.guest = power_on(&self.workspace, &self.router, self.files.path())?;
