@@ -4,7 +4,7 @@
 //! path of `lib/dataplane-common` into their symbols, and their BTF quotes each source line by its real path. So the
 //! commit is copied to a fixed place, and cargo's home gets a fixed name there.
 
-use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -16,7 +16,9 @@ use crate::cargo::{output, run_to_end};
 use crate::dist::{Architecture, PROFILE, Programs};
 use crate::setup;
 
-const PLACE: &str = "/var/tmp/fairlead-release";
+/// Cargo obeys `.cargo/config.toml` in each folder above the sources, so no other user may write to any of them.
+const PARENT: &str = "/var/cache/fairlead-release";
+const PLACE: &str = "/var/cache/fairlead-release/build";
 
 /// The copy of the commit. It is removed with this value, and so are the programs.
 pub(super) struct Compilation<'a> {
@@ -37,9 +39,9 @@ impl<'a> Compilation<'a> {
             "a release is made of a commit, so commit or remove these changes:\n{changes}"
         );
         setup::ensure(workspace, progress)?;
-        // It must be new, because every user may write to its parent.
-        let made = fs::DirBuilder::new().mode(0o700).create(PLACE);
-        made.with_context(|| {
+        fs::create_dir_all(PARENT)
+            .with_context(|| format!("run `sudo install -d -o $USER {PARENT}` once"))?;
+        fs::create_dir(PLACE).with_context(|| {
             format!("make {PLACE}; if no other release is being made, remove it")
         })?;
         let compilation = Self { workspace };

@@ -240,7 +240,11 @@ add_tools() {
     if [ -n "$missing" ] && [ -z "$offline" ] && [ "$method" != tarball ]; then
         say "Installing from the system's mirrors:$missing"
         # shellcheck disable=SC2086 # It is a list of words.
-        if (install_from_mirrors $missing); then missing=; else say "warning: $(tail -n 1 "$work/log")"; fi
+        if (install_from_mirrors $missing); then
+            missing=
+        else
+            say "warning: that failed, and Fairlead goes on without them. $(grep -m1 '^E' "$work/log")"
+        fi
     fi
 }
 
@@ -249,10 +253,9 @@ install_from_mirrors() {
         quietly dnf --assumeyes install "$@"
         return
     fi
-    set -- -o Acquire::Retries=0 -o Acquire::http::Timeout=15 install --no-install-recommends "$@"
     # One broken source makes this fail, while the others may be enough.
-    apt_get "$1" "$2" "$3" "$4" update || true
-    apt_get "$@"
+    apt_get -o Acquire::Retries=0 -o Acquire::http::Timeout=15 update || true
+    apt_get -o Acquire::Retries=0 -o Acquire::http::Timeout=15 install --no-install-recommends "$@"
 }
 
 advise() {
