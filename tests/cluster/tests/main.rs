@@ -35,6 +35,7 @@ mod noisy_neighbour;
 mod notifier;
 mod packages;
 mod pipeline;
+mod release;
 mod rollouts;
 mod services;
 mod serving;

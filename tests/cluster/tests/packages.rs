@@ -103,7 +103,7 @@ fn packages(workspace: &Workspace, folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Joins the machine to a router, which has a route for the services' addresses.
-fn connect(machine: &Machine) -> Result<NetNs> {
+pub(crate) fn connect(machine: &Machine) -> Result<NetNs> {
     let router = NetNs::unique("guide")?;
     let network = machine.network()?;
     router.ip(&format!(

@@ -35,7 +35,7 @@ pub(super) const TRIXIE: Root = Root {
 pub(super) const WITH_DNF: Root = Root {
     folder: "debian-dnf",
     release: "bookworm",
-    packages: "systemd,curl,dnf",
+    packages: "systemd,curl,dnf,rpm",
 };
 
 impl Root {

@@ -24,7 +24,7 @@ const COMBINATIONS: &str = "package(cluster-tests) & test(/^(matrix|survival|sle
 pub(super) fn own_tests() -> String {
     format!(
         "({TAKEOVERS}) | ({COMBINATIONS}) | package(bench-*) \
-         | (package(cluster-tests) & test(/^(console|datagrams|layouts|packages)::/))"
+         | (package(cluster-tests) & test(/^(console|datagrams|layouts|packages|release)::/))"
     )
 }
 
@@ -155,6 +155,10 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         Part::Packages => {
             setup::ensure_release(workspace, progress, false)?;
             at_full_size("package(cluster-tests) & test(/^packages::/)")
+        }
+        Part::Release => {
+            setup::ensure_release_tests(workspace, progress)?;
+            at_full_size("package(cluster-tests) & test(/^release::/)")
         }
         Part::Benchmarks => at_full_size("package(bench-*)"),
         Part::Kernels => runner.times.phase(name, || {

@@ -45,6 +45,8 @@ pub(super) enum Part {
     ClientGo,
     /// The packages, the guide's first steps, and a machine's upgrades, on a bare Debian in a container.
     Packages,
+    /// A release and its install script, on bare Debian 12 and 13 in containers.
+    Release,
     /// The tests of the benchmarks' own code.
     Benchmarks,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI, WireGuard and a loss of power.
@@ -154,6 +156,9 @@ impl Part {
             Self::Packages => {
                 "deploy/systemd docs/deploy.md installer lib/upgrade tests/cluster/tests/packages* xtask/src/dist*"
             }
+            Self::Release => {
+                "deploy/systemd docs/deploy.md tests/cluster/tests/release* xtask/src/dist* xtask/src/release*"
+            }
             Self::Benchmarks => "bench :!bench/*.md",
             Self::Kernels => {
                 "dataplane-ebpf node-agent/dataplane node-agent/runtime node-agent/shim node-agent/volumes \
@@ -176,7 +181,8 @@ impl Part {
             }
             Self::Churn => "control node-agent tests/chaos",
             Self::Arm64 => {
-                "Cargo.lock control follower installer lib netctl node-agent proxy xtask/src/test/arm64.rs"
+                "Cargo.lock control follower installer lib netctl node-agent proxy xtask/src/dist/architecture.rs \
+             xtask/src/test/arm64.rs"
             }
         }
     }
