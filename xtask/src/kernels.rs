@@ -33,6 +33,7 @@ use self::initramfs::Cpio;
 use self::machine::{Hardware, Machine};
 use crate::cards::WIRES;
 use crate::setup::kernels::{SERIES, image};
+use crate::setup::server::Debian;
 use crate::{build, cargo, image as hello, setup};
 
 /// What the program's last line begins with.
@@ -58,9 +59,11 @@ pub(crate) struct Options {
     /// Only check the encryption between two nodes whose addresses have this family.
     #[arg(long, conflicts_with_all = ["node", "mtu", "pods", "debian"])]
     encryption: Option<Family>,
-    /// Instead, boot Debian 12 with systemd, install the packages, and follow docs/deploy.md.
-    #[arg(long, conflicts_with_all = ["node", "mtu", "pods"])]
-    debian: bool,
+    /// Instead, boot Debian with systemd, install the packages, and follow docs/deploy.md. On 13, a release's script
+    /// installs them, and AppArmor is on.
+    #[arg(long, value_name = "RELEASE", num_args = 0..=1, default_missing_value = "12")]
+    #[arg(conflicts_with_all = ["node", "mtu", "pods"])]
+    debian: Option<Debian>,
     /// With --debian, begin at the step whose name contains this text. Only the steps that it needs run before it.
     #[arg(long, value_name = "TEXT", requires = "debian")]
     from_step: Option<String>,
@@ -112,9 +115,9 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     if let Some(layout) = options.layout {
         return layouts::check(layout, workspace, progress);
     }
-    if options.debian {
+    if let Some(release) = options.debian {
         let from = options.from_step.as_deref().unwrap_or_default();
-        return debian::check(from, workspace, progress);
+        return debian::check(release, from, workspace, progress);
     }
     if options.pods {
         return pods::check(workspace, progress, &[(0, WIRES[0])], |_, _| Ok(()));
@@ -143,7 +146,7 @@ fn build_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
     build::ebpf(workspace, progress)?;
     progress.step("build: programs");
     let programs = "kernel-check layout-check sctp-check machine-init hello traffic fairlead-control fairlead-agent \
-                    fairlead-proxy fairlead-follower netctl";
+                    fairlead-proxy fairlead-follower netctl fairlead";
     let programs = programs.replace(' ', " --bin ");
     cargo::run(workspace, &format!("build --workspace --bin {programs}"))?;
     hello::build(workspace, progress)?;
@@ -155,7 +158,7 @@ fn build_programs(workspace: &Workspace, progress: &Progress) -> Result<()> {
 /// # Errors
 /// A step fails.
 pub(crate) fn check_debian(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    debian::check("", workspace, progress)
+    debian::check(Debian::Bookworm, "", workspace, progress)
 }
 
 /// Runs all steps of the proof of [`volumes`]. The programs must be built.

@@ -36,6 +36,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use testbed::{Progress, Workspace};
 
+use self::server::Debian;
 use crate::cache::Cache;
 
 /// Something that must be there.
@@ -197,16 +198,21 @@ const NEED_OF_POSTGRES: Need = Need {
     install: server::install_postgres,
 };
 
-/// The tools that only the check of a whole Debian machine needs.
-const NEEDS_OF_SERVER: [Need; 2] = [
-    Need {
-        name: "a Debian server",
-        purpose: "its disk and kernel, in target/tools/server",
-        find: server::find,
-        install: server::install,
-    },
-    NEED_OF_POSTGRES,
-];
+/// The machine that the check of a whole Debian 12 boots.
+const NEED_OF_SERVER_12: Need = Need {
+    name: "a Debian server",
+    purpose: "its disk and kernel, in target/tools/server",
+    find: |workspace| server::find(Debian::Bookworm, workspace),
+    install: |workspace| server::install(Debian::Bookworm, workspace),
+};
+
+/// The same with Debian 13.
+const NEED_OF_SERVER_13: Need = Need {
+    name: "a Debian 13 server",
+    purpose: "its disk and kernel, in target/tools/server-13",
+    find: |workspace| server::find(Debian::Trixie, workspace),
+    install: |workspace| server::install(Debian::Trixie, workspace),
+};
 
 /// The tools that only the comparison with Kubernetes needs.
 const NEEDS_OF_KUBERNETES: [Need; 3] = [
@@ -643,8 +649,16 @@ pub(crate) fn ensure_receivers(workspace: &Workspace, progress: &Progress) -> Re
 ///
 /// # Errors
 /// Something could not be installed; the error says what to do.
-pub(crate) fn ensure_server(workspace: &Workspace, progress: &Progress) -> Result<()> {
-    let needs = NEEDS_OF_TESTS.iter().chain(&NEEDS_OF_SERVER);
+pub(crate) fn ensure_server(
+    release: Debian,
+    workspace: &Workspace,
+    progress: &Progress,
+) -> Result<()> {
+    let own: &[&Need] = match release {
+        Debian::Bookworm => &[&NEED_OF_SERVER_12, &NEED_OF_POSTGRES],
+        Debian::Trixie => &[&NEED_OF_SERVER_13, &NEED_OF_POSTGRES, &NEED_OF_RELEASE],
+    };
+    let needs = NEEDS_OF_TESTS.iter().chain(own.iter().copied());
     provide(needs, workspace, progress, false)
 }
 

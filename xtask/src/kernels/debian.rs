@@ -1,4 +1,4 @@
-//! A real machine's life: Debian 12 with systemd and cgroup v2 alone, our packages, and the steps of docs/deploy.md.
+//! A real machine's life: Debian 12 or 13 with systemd and cgroup v2 alone, our packages, and the steps of docs/deploy.md.
 //!
 //! The machine is the guide's `a`. Its router is a network namespace, which also runs kubectl and a registry.
 
@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use testbed::{Progress, Workspace};
 
 use self::server::Server;
-use crate::setup;
+use crate::setup::{self, server::Debian};
 
 type Step = fn(&mut Server) -> Result<()>;
 
@@ -45,14 +45,19 @@ const ANEW: usize = 11;
 ///
 /// # Errors
 /// No step has that name, or one fails. That error has the cluster's warnings and the end of the machine's journal.
-pub(super) fn check(from: &str, workspace: &Workspace, progress: &Progress) -> Result<()> {
+pub(super) fn check(
+    release: Debian,
+    from: &str,
+    workspace: &Workspace,
+    progress: &Progress,
+) -> Result<()> {
     let names = STEPS.map(|(what, _)| what);
     let first = names.iter().position(|what| what.contains(from));
     let first = first.with_context(|| format!("no step's name contains {from:?}: {names:#?}"))?;
     let needed: &[usize] = if first < ANEW { &NEEDED } else { &[0, ANEW] };
-    setup::ensure_server(workspace, progress)?;
-    progress.step("check: Debian 12 boots");
-    let mut server = Server::boot(workspace, progress)?;
+    setup::ensure_server(release, workspace, progress)?;
+    progress.step(format!("check: {} boots", release.name()));
+    let mut server = Server::boot(release, workspace, progress)?;
     let _registry = images::serve(&server)?;
     for (position, (what, step)) in STEPS.into_iter().enumerate() {
         if position < first && !needed.contains(&position) {

@@ -1,4 +1,4 @@
-//! The disk of a Debian 12 server, with its kernel, systemd and containerd, and PostgreSQL's files for an image.
+//! The disk of a Debian server, with its kernel, systemd and containerd, and PostgreSQL's files for an image.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use clap::ValueEnum;
 use testbed::Workspace;
 
 use super::{debian, packages};
@@ -46,9 +47,45 @@ const POSTGRES_LIBRARIES: &[&str] = &[
     "tzdata",
 ];
 
-/// The folder with `disk`, `vmlinuz` and `initrd.img`.
-pub(crate) fn folder(workspace: &Workspace) -> PathBuf {
-    workspace.tools().with_file_name("server")
+/// A release of Debian.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Debian {
+    #[value(name = "12")]
+    Bookworm,
+    #[value(name = "13")]
+    Trixie,
+}
+
+impl Debian {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Bookworm => "Debian 12",
+            Self::Trixie => "Debian 13",
+        }
+    }
+
+    /// The folder with `disk`, `vmlinuz` and `initrd.img`.
+    pub(crate) fn folder(self, workspace: &Workspace) -> PathBuf {
+        workspace.tools().with_file_name(match self {
+            Self::Bookworm => "server",
+            Self::Trixie => "server-13",
+        })
+    }
+
+    fn codename(self) -> &'static str {
+        match self {
+            Self::Bookworm => "bookworm",
+            Self::Trixie => "trixie",
+        }
+    }
+
+    fn packages(self) -> String {
+        match self {
+            Self::Bookworm => PACKAGES.to_owned(),
+            // Debian's installer adds these too.
+            Self::Trixie => format!("{PACKAGES},apparmor,e2fsprogs"),
+        }
+    }
 }
 
 /// Where PostgreSQL's packages are unpacked.
@@ -57,18 +94,18 @@ pub(crate) fn postgres(workspace: &Workspace) -> PathBuf {
 }
 
 /// A disk that was made from other settings counts as missing.
-pub(super) fn find(workspace: &Workspace) -> Option<String> {
-    let made_from = fs::read_to_string(folder(workspace).join("settings")).ok()?;
-    (made_from == settings()).then(|| "Debian 12".to_owned())
+pub(super) fn find(release: Debian, workspace: &Workspace) -> Option<String> {
+    let made_from = fs::read_to_string(release.folder(workspace).join("settings")).ok()?;
+    (made_from == settings(release)).then(|| release.name().to_owned())
 }
 
-fn settings() -> String {
-    format!("{PACKAGES} {FILES:?}")
+fn settings(release: Debian) -> String {
+    format!("{} {FILES:?}", release.packages())
 }
 
 /// # Errors
 /// Debian's packages are out of reach.
-pub(super) fn install(workspace: &Workspace) -> Result<()> {
+pub(super) fn install(release: Debian, workspace: &Workspace) -> Result<()> {
     let tree = super::fresh_folder(workspace, "server")?;
     // With the default, the initrd holds hundreds of drivers, and takes minutes to build and to unpack.
     let drivers = "etc/initramfs-tools/conf.d/drivers";
@@ -78,7 +115,7 @@ pub(super) fn install(workspace: &Workspace) -> Result<()> {
         &tree.join(modules),
         "virtio_pci\nvirtio_blk\next4\ncrc32c\n",
     )?;
-    debian::bootstrap("bookworm", PACKAGES, &tree)?;
+    debian::bootstrap(release.codename(), &release.packages(), &tree)?;
     for (path, text) in FILES {
         write(&tree.join(path), text)?;
     }
@@ -90,14 +127,14 @@ pub(super) fn install(workspace: &Workspace) -> Result<()> {
     run_to_end(&mut enable, "systemctl enable")?;
     fs::remove_dir_all(tree.join("var/cache/apt")).context("remove the packages")?;
 
-    let place = folder(workspace);
+    let place = release.folder(workspace);
     fs::create_dir_all(&place).with_context(|| format!("make {}", place.display()))?;
     for file in ["vmlinuz", "initrd.img"] {
         fs::copy(tree.join(file), place.join(file)).with_context(|| format!("copy {file}"))?;
     }
     make_disk(&tree, &place.join("disk"))?;
     fs::remove_dir_all(&tree).with_context(|| format!("remove {}", tree.display()))?;
-    write(&place.join("settings"), &settings())
+    write(&place.join("settings"), &settings(release))
 }
 
 /// Makes a disk with ext4 that holds `tree`.

@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use super::images::{CERTIFICATE, REGISTRY};
 use super::server::{ROUTER, Server};
 use super::workloads::check_vip;
+use crate::setup::server::Debian;
 
 pub(super) const AGENT_TOML: &str = "/var/lib/fairlead/agent/agent.toml";
 const CONTROL_TOML: &str = "/var/lib/fairlead/control/control.toml";
@@ -17,7 +18,16 @@ pub(super) fn packages(server: &mut Server) -> Result<()> {
     ensure!(system == "systemd\ncgroup2fs", "{system}");
     // The machine reaches no mirror with the recommended packages.
     server.run("echo 'APT::Install-Recommends false;' > /etc/apt/apt.conf.d/offline")?;
-    server.follow("apt install ./")?;
+    match server.release {
+        Debian::Bookworm => server.follow("apt install ./")?,
+        Debian::Trixie => {
+            server
+                .run("aa-enabled; grep --quiet enforce /sys/kernel/security/apparmor/profiles")?;
+            server.follow("sh release/install.sh")?;
+            // The next steps begin on a machine that is in no cluster.
+            server.run("fairlead reset --yes")?
+        }
+    };
     server.run("ln -s /root/kubectl /usr/local/bin/").map(drop)
 }
 

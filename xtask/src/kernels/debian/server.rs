@@ -13,7 +13,7 @@ use testbed::{Deadline, Guide, Kubectl, NetNs, Progress, Workspace};
 
 use crate::kernels::guest::Guest;
 use crate::kernels::machine::{Hardware, Machine, drive};
-use crate::setup::server::{folder, make_disk};
+use crate::setup::server::{Debian, make_disk};
 use crate::{cargo, dist};
 
 /// The router's address.
@@ -30,20 +30,29 @@ pub(super) struct Server {
     /// Comes first, so that qemu ends before its namespace and its disks go.
     guest: Guest,
     pub(super) router: NetNs,
+    pub(super) release: Debian,
     pub(super) guide: Guide,
     pub(super) workspace: Workspace,
     files: TempDir,
 }
 
 impl Server {
-    /// Boots a new machine. Root's home directory has the packages, kubectl and the example.
-    pub(super) fn boot(workspace: &Workspace, progress: &Progress) -> Result<Self> {
+    /// Boots a new machine. Root's home directory has the packages, kubectl and the example. On Debian 13, it
+    /// also has a release.
+    pub(super) fn boot(
+        release: Debian,
+        workspace: &Workspace,
+        progress: &Progress,
+    ) -> Result<Self> {
         let files = tempfile::tempdir().context("make a folder for the machine")?;
         let home = files.path().join("home");
         dist::of_built(&home, workspace, progress)?;
         fs::create_dir_all(home.join("deploy"))?;
         fs::rename(home.join("examples"), home.join("deploy/examples"))?;
         fs::remove_dir_all(home.join("bin"))?;
+        if release == Debian::Trixie {
+            make_release(&home.join("release"), workspace)?;
+        }
         for (from, name) in [
             (workspace.binary("machine-init")?, "machine-init"),
             (workspace.tools().join(KUBECTL), "kubectl"),
@@ -55,7 +64,8 @@ impl Server {
         fs::remove_dir_all(home)?;
         let mut copy = Command::new("cp");
         copy.arg("--sparse=always");
-        copy.arg(folder(workspace).join("disk")).arg(files.path());
+        copy.arg(release.folder(workspace).join("disk"))
+            .arg(files.path());
         cargo::run_to_end(&mut copy, "copy the machine's disk")?;
 
         let router = NetNs::unique("debian")?;
@@ -67,9 +77,10 @@ impl Server {
             "link set wire master eth0 up".to_owned(),
         ])?;
         Ok(Self {
-            guest: power_on(workspace, &router, files.path())?,
+            guest: power_on(release, workspace, &router, files.path())?,
             guide: Guide::read(workspace)?,
             workspace: workspace.clone(),
+            release,
             router,
             files,
         })
@@ -89,7 +100,12 @@ impl Server {
 
     /// Boots from the disks as the last run has left them.
     pub(super) fn boot_again(&mut self) -> Result<()> {
-        self.guest = power_on(&self.workspace, &self.router, self.files.path())?;
+        self.guest = power_on(
+            self.release,
+            &self.workspace,
+            &self.router,
+            self.files.path(),
+        )?;
         Ok(())
     }
 
@@ -151,13 +167,24 @@ impl Server {
     }
 }
 
-fn power_on(workspace: &Workspace, router: &NetNs, files: &Path) -> Result<Guest> {
+/// Packs the built programs, and signs them with a key that ends with this call.
+fn make_release(folder: &Path, workspace: &Workspace) -> Result<()> {
+    let keys = tempfile::tempdir().context("make a folder for a key")?;
+    let script = r#"chmod 700 "$GNUPGHOME"; gpg --batch --quiet --passphrase '' --quick-generate-key test ed25519
+        "$0" release --built --only apt --key test --url http://release.invalid --output "$1""#;
+    let mut make = Command::new("sh");
+    make.env("GNUPGHOME", keys.path()).args(["-ec", script]);
+    make.arg(workspace.binary("xtask")?).arg(folder);
+    cargo::run_to_end(&mut make, "make a release")
+}
+
+fn power_on(release: Debian, workspace: &Workspace, router: &NetNs, files: &Path) -> Result<Guest> {
     let card = "-netdev tap,id=wire,ifname=wire,script=no,downscript=no -device virtio-net-pci,netdev=wire";
     let disks = ["disk", "home-disk"].map(|name| drive(&files.join(name)));
     let devices = card.split(' ').map(str::to_owned).chain(disks.concat());
     let machine = Machine::start(Hardware {
-        kernel: &folder(workspace).join("vmlinuz"),
-        initramfs: &folder(workspace).join("initrd.img"),
+        kernel: &release.folder(workspace).join("vmlinuz"),
+        initramfs: &release.folder(workspace).join("initrd.img"),
         parameters: "root=/dev/vda net.ifnames=0",
         memory_mib: MEMORY_MIB,
         processors: 2,
