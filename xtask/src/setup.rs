@@ -603,6 +603,14 @@ pub(crate) fn ensure_backups(workspace: &Workspace, progress: &Progress) -> Resu
     provide(&NEEDS_OF_BACKUPS, workspace, progress, false)
 }
 
+/// Finds or installs the files of PostgreSQL, and reports only what changed.
+///
+/// # Errors
+/// They could not be installed; the error says what to do.
+pub(crate) fn ensure_postgres(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    provide([&NEED_OF_POSTGRES], workspace, progress, false)
+}
+
 /// Finds or installs mdBook, and reports only what changed.
 ///
 /// # Errors

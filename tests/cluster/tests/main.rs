@@ -47,6 +47,7 @@ mod survival;
 mod tenants;
 mod three_controls;
 mod triggers;
+mod tutorials;
 mod upgrade;
 mod volume_backups;
 mod vpc;

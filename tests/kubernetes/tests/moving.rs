@@ -35,10 +35,13 @@ fn guide_moves_objects_addresses_and_data() -> Result<()> {
     let guide = fs::read_to_string(workspace.root().join("docs/moving.md"))?;
     let blocks = guide.split("\n```sh").skip(1);
     let commands = String::from_iter(blocks.filter_map(|rest| rest.split("```").next()));
-    let [before, after] =
-        ["before.sh", "after.sh"].map(|name| fs::read_to_string(files.join(name)));
+    let [start, before, after] = ["control-plane.sh", "before.sh", "after.sh"]
+        .map(|name| fs::read_to_string(files.join(name)));
     let script = folder.join("moving.sh");
-    fs::write(&script, [IMAGE, &before?, &commands, &after?].join("\n"))?;
+    fs::write(
+        &script,
+        [IMAGE, &start?, &before?, &commands, &after?].join("\n"),
+    )?;
 
     let (tools, binaries) = (workspace.tools(), workspace.binaries());
     let path = format!(

@@ -26,6 +26,7 @@ mod router;
 mod suite;
 mod sys;
 pub mod traffic;
+mod tutorial;
 mod workspace;
 
 pub use bench_figures::{Output, percentile, table};
@@ -42,4 +43,5 @@ pub use suite::{LONG_SUITE, STEP, by_suite};
 pub use sys::bpf::{MapDefinition, PinnedMap};
 pub use sys::{forbid_fragments, hold_lease, load_module};
 pub use testkit::{Deadline, SLOWNESS};
+pub use tutorial::Tutorial;
 pub use workspace::Workspace;

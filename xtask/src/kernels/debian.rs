@@ -2,7 +2,7 @@
 //!
 //! The machine is the guide's `a`. Its router is a network namespace, which also runs kubectl and a registry.
 
-mod images;
+pub(super) mod images;
 mod install;
 mod orders;
 mod removal;

@@ -11,6 +11,7 @@ mod measure;
 mod objects;
 mod pools;
 mod site;
+mod tutorial;
 mod writer;
 
 use std::time::Instant;
@@ -71,6 +72,8 @@ enum Step {
     Block,
     /// A claim moves to another class.
     Move,
+    /// The tutorial: PostgreSQL keeps its row through the death of its machine.
+    Tutorial,
     /// Two copies get every write, and are verified.
     Copies,
     /// Snapshots and growth with two copies.
@@ -136,6 +139,7 @@ impl Step {
             Self::Growth => pools::growth(site, "pool"),
             Self::Block => pools::block(site),
             Self::Move => pools::relocation(site, "a", "pool"),
+            Self::Tutorial => tutorial::follow(site),
             Self::Copies => copies::verify(site),
             Self::Features => {
                 pools::snapshot(site, "replicated").and_then(|()| pools::growth(site, "replicated"))

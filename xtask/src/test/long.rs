@@ -24,7 +24,7 @@ const COMBINATIONS: &str = "package(cluster-tests) & test(/^(matrix|survival|sle
 pub(super) fn own_tests() -> String {
     format!(
         "({TAKEOVERS}) | ({COMBINATIONS}) | package(bench-*) \
-         | (package(cluster-tests) & test(/^(console|datagrams|layouts|packages|release)::/))"
+         | (package(cluster-tests) & test(/^(console|datagrams|layouts|packages|release|tutorials)::/))"
     )
 }
 
@@ -159,6 +159,10 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         Part::Release => {
             setup::ensure_release_tests(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^release::/)")
+        }
+        Part::Tutorials => {
+            setup::ensure_kubernetes(workspace, progress)?;
+            at_full_size("package(cluster-tests) & test(/^tutorials::/)")
         }
         Part::Benchmarks => at_full_size("package(bench-*)"),
         Part::Kernels => runner.times.phase(name, || {

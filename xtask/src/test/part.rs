@@ -47,6 +47,8 @@ pub(super) enum Part {
     Packages,
     /// A release and its install script, on bare Debian 12 and 13 in containers.
     Release,
+    /// The tutorials, on bare Debian machines in containers. The one on PostgreSQL is a step of `volumes`.
+    Tutorials,
     /// The tests of the benchmarks' own code.
     Benchmarks,
     /// Whole nodes on Debian's kernels under qemu, with NFS, iSCSI, WireGuard and a loss of power.
@@ -159,6 +161,10 @@ impl Part {
             Self::Release => {
                 "deploy/systemd docs/deploy.md tests/cluster/tests/release* xtask/src/dist* xtask/src/release*"
             }
+            Self::Tutorials => {
+                "control/acme deploy/systemd docs/tutorials installer node-agent/*standalone* tests/cluster/tests/tutorials* \
+             tests/kubernetes/tests/moving/control-plane.sh xtask/src/dist*"
+            }
             Self::Benchmarks => "bench :!bench/*.md",
             Self::Kernels => {
                 "dataplane-ebpf node-agent/dataplane node-agent/runtime node-agent/shim node-agent/volumes \
@@ -166,7 +172,7 @@ impl Part {
             }
             Self::Volumes => {
                 "control/controllers/src/storage* installer/src/disk* node-agent/volumes xtask/src/kernels/volumes* \
-             lib/copies"
+             lib/copies docs/tutorials/postgresql.md"
             }
             Self::Debian => {
                 "deploy/systemd docs/deploy.md installer node-agent/runtime node-agent/shim node-agent/src/shutdown.rs \

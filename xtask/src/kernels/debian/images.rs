@@ -17,7 +17,7 @@ pub(super) const REGISTRY: &str = "192.0.2.1:5000";
 /// The name of its certificate's file, for [`Server::file`].
 pub(super) const CERTIFICATE: &str = "certificate.pem";
 
-const POSTGRES_PROGRAMS: &str = "usr/lib/postgresql/15/bin";
+pub(in crate::kernels) const POSTGRES_PROGRAMS: &str = "usr/lib/postgresql/15/bin";
 
 /// Starts the registry, and pushes the images.
 pub(super) fn serve(server: &Server) -> Result<Registry> {
@@ -42,7 +42,7 @@ pub(super) fn serve(server: &Server) -> Result<Registry> {
 }
 
 /// Adds the files that the server, `initdb` and `psql` need.
-fn add_postgres(packages: &Path, tree: &Path) -> Result<()> {
+pub(in crate::kernels) fn add_postgres(packages: &Path, tree: &Path) -> Result<()> {
     let programs = ["postgres", "initdb", "psql"].map(|name| format!("{POSTGRES_PROGRAMS}/{name}"));
     for program in programs {
         copy(&packages.join(&program), &tree.join(&program))?;
@@ -65,7 +65,7 @@ fn add_postgres(packages: &Path, tree: &Path) -> Result<()> {
 }
 
 /// Copies a file or a folder, following links.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(in crate::kernels) fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to.parent().expect("the path has a folder"))?;
     run_to_end(Command::new("cp").arg("-rLT").args([from, to]), "cp")
 }
