@@ -85,7 +85,7 @@ fn deploy_example(workspace: &Workspace, machine: &Machine) -> Result<()> {
 }
 
 /// The packages of the programs as they are built.
-pub(crate) fn packages(workspace: &Workspace, folder: &Path) -> Result<Vec<PathBuf>> {
+fn packages(workspace: &Workspace, folder: &Path) -> Result<Vec<PathBuf>> {
     let done = Command::new(workspace.binary("xtask")?)
         .args(["dist", "--built", "--output"])
         .arg(folder)

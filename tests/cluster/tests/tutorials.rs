@@ -3,17 +3,19 @@
 mod balancers;
 mod one_server;
 
-use std::{
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::Machine;
 use tempfile::TempDir;
 use testbed::{NetNs, NetNsHandle, Workspace};
 
-use crate::packages::packages;
+/// Makes `release.tar` from the programs as they are built, with a key of its own. `$0` is xtask.
+const RELEASE: &str = r#"
+    mkdir -m700 keys; export GNUPGHOME=$PWD/keys
+    gpg --batch --passphrase '' --quick-generate-key test@example.com ed25519 sign never
+    "$0" release --built --only apt --key test@example.com --url https://release.example --output release
+    tar -cf release.tar release; rm -r release keys"#;
 
 /// The reader's own computer. It is also the switch and the router of one network, and leads nowhere else.
 struct Desk {
@@ -23,13 +25,18 @@ struct Desk {
     /// The first three numbers of the network's addresses.
     network: &'static str,
     home: TempDir,
-    packages: Vec<PathBuf>,
     workspace: Workspace,
 }
 
 impl Desk {
     fn new(network: &'static str) -> Result<Self> {
         let (workspace, home) = (Workspace::locate()?, tempfile::tempdir()?);
+        let mut release = Command::new("sh");
+        release
+            .args(["-ec", RELEASE])
+            .arg(workspace.binary("xtask")?);
+        let made = release.current_dir(home.path()).status()?;
+        ensure!(made.success(), "make a release: {made}");
         let netns = NetNs::unique("desk")?;
         netns.ip_batch(&[
             "link set lo up".to_owned(),
@@ -39,7 +46,6 @@ impl Desk {
         ])?;
         let desk = Self {
             servers: Vec::new(),
-            packages: packages(&workspace, &home.path().join("dist"))?,
             netns,
             network,
             home,
@@ -67,16 +73,15 @@ impl Desk {
         self.netns.take_xdp_frames(&cable)
     }
 
-    /// Boots a machine that has the packages in root's home directory.
+    /// Boots a machine that has the release in root's home directory.
     fn boot(&self, name: &str, number: u8) -> Result<Machine> {
         let machine = Machine::boot(&self.workspace.tools().with_file_name("debian"))?;
         self.plug(&machine.network()?, number)?;
-        for package in &self.packages {
-            machine.put(package, "/root")?;
-        }
-        // The machine reaches no mirror with the recommended packages.
-        machine.run("echo 'APT::Install-Recommends false;' > /etc/apt/apt.conf.d/offline")?;
-        machine.run(&format!("hostname {name}"))?;
+        machine.put(&self.home.path().join("release.tar"), "/root")?;
+        // Without sources, the install script looks for no mirror, and only advises on the missing packages.
+        machine.run(&format!(
+            "hostname {name}; tar -xf release.tar; rm release.tar /etc/apt/sources.list"
+        ))?;
         Ok(machine)
     }
 

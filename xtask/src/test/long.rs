@@ -162,6 +162,7 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         }
         Part::Tutorials => {
             setup::ensure_kubernetes(workspace, progress)?;
+            setup::ensure_release(workspace, progress, false)?;
             at_full_size("package(cluster-tests) & test(/^tutorials::/)")
         }
         Part::Benchmarks => at_full_size("package(bench-*)"),

@@ -163,7 +163,7 @@ impl Part {
             }
             Self::Tutorials => {
                 "control/acme deploy/systemd docs/tutorials installer node-agent/*standalone* tests/cluster/tests/tutorials* \
-             tests/kubernetes/tests/moving/control-plane.sh xtask/src/dist*"
+             tests/kubernetes/tests/moving/control-plane.sh xtask/src/dist* xtask/src/release*"
             }
             Self::Benchmarks => "bench :!bench/*.md",
             Self::Kernels => {

@@ -25,7 +25,7 @@ fn pair_of_balancers_outlasts_a_pulled_cable() -> Result<()> {
         file = file.replace(secret, desk.shell("openssl rand -hex 16")?.trim());
     }
     for (balancer, file) in [(&lb1, file.clone()), (&lb2, for_lb2(&file))] {
-        page.run("apt install", |script| balancer.run(script))?;
+        page.run("sh release", |script| balancer.run(script))?;
         save(balancer, "/etc/fairlead/services.yaml", &file)?;
         page.run("chmod", |script| balancer.run(script))?;
     }

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::Result;
 use cluster_tests::Machine;
-use testbed::{Deadline, Tutorial, skip_without_root};
+use testbed::{Deadline, Tutorial, cluster::KUBECTL_OLD, skip_without_root};
 
 use super::{Desk, save};
 
@@ -36,8 +36,10 @@ fn one_server_gets_https_and_an_application_from_k3s() -> Result<()> {
 fn install(desk: &Desk, server: &Machine) -> Result<()> {
     let mut page = Tutorial::read(&desk.workspace, "one-server")?;
     let on_server = |script: &str| server.run(script);
-    server.put(&desk.workspace.tools().join("kubectl"), "/usr/local/bin")?;
-    page.run("apt install", on_server)?;
+    // The script would install this version from Debian 12's mirrors.
+    server.put(&desk.workspace.tools().join(KUBECTL_OLD), "/root")?;
+    server.run(&format!("mv {KUBECTL_OLD} /usr/local/bin/kubectl"))?;
+    page.run("sh release", on_server)?;
     page.run("kubectl get nodes", on_server)?;
     server.put(&desk.workspace.hello_program(), "/root")?;
     server.run(IMAGES)?;
