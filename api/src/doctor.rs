@@ -55,6 +55,8 @@ checks! {
     ClaimBackupFailing,
     /// Members and agents run different versions.
     VersionsDiffer,
+    /// The latest Upgrade has failed.
+    UpgradeStopped,
     /// A machine's clock differs from the others'.
     ClockSkewed,
     /// A node is not ready.

@@ -77,6 +77,7 @@ pub mod storage_class;
 pub mod storage_pool;
 pub mod subnet;
 pub mod trigger;
+pub mod upgrade;
 pub mod validating_admission_policy;
 pub mod validating_admission_policy_binding;
 pub mod validating_webhook_configuration;

@@ -56,6 +56,7 @@ pub mod tenant;
 mod tests;
 pub mod traffic_policy;
 pub mod trigger;
+pub mod upgrade;
 pub mod volume_backup;
 
 pub use fairlead_machinery::object::Encoded;

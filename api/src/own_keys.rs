@@ -57,6 +57,7 @@ const ANNOTATIONS: Keys = &[
     crate::encryption::PUBLIC_KEYS,
     crate::encryption::STEP,
     crate::notifier::TEST,
+    crate::upgrade::CORDONED,
     traffic_policy::MODE,
     traffic_policy::EGRESS_NAMES,
     traffic_policy::EXTRA_RULES,

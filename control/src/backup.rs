@@ -23,6 +23,7 @@ use fairlead_store::{Entry, Keys};
 
 use fairlead_outbound::Outbound;
 use kit::Kit;
+pub(crate) use schedule::write_now;
 pub(crate) use service::Service;
 pub(crate) use settings::Settings;
 

@@ -55,7 +55,9 @@ pub(crate) fn enter(data_dir: &Path, flags: Options) -> anyhow::Result<PathBuf> 
     // The environment may name any file for these.
     fairlead_http::tls::system_roots();
     let pages = env::var_os(CONSOLE_PAGES).filter(|_| cfg!(debug_assertions));
-    let reach = Reach::of_settings().reading(pages);
+    let reach = Reach::of_settings()
+        .reading(pages)
+        .reading([fairlead_upgrade::RUNNER_DIR]);
     reach.writing(owned.folders).enforce()?;
     let kept: &[Capability] = match identity {
         Identity::Root => &OF_ROOT,

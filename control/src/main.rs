@@ -22,6 +22,7 @@ mod options;
 mod rotate;
 mod run;
 mod token;
+mod upgrades;
 mod vitals;
 mod withdrawal;
 mod workers;

@@ -21,6 +21,7 @@ use fairlead_registry::Registry;
 use fairlead_scheduler::SchedulerMetrics;
 use fairlead_store::{Limits, MemberId, Store, Timing};
 use fairlead_stream::tunnel;
+use fairlead_upgrade::relay::Relay;
 use tokio::{
     net::TcpSocket,
     signal::unix::{SignalKind, signal},
@@ -37,7 +38,7 @@ use crate::{
     membership,
     nodes::ConnectedNodes,
     options::Options,
-    vitals,
+    upgrades, vitals,
     workers::Workers,
 };
 
@@ -108,11 +109,13 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
         store.clone(),
     )?;
     let backups = backup::start(backups, data_dir)?;
+    let relay = Arc::new(Relay::new(&layout.store()));
     let own_vitals = vitals::source(
         &layout.store(),
         Arc::clone(&credentials),
         Arc::clone(&backups),
         encrypts_store,
+        Arc::clone(&relay),
     );
     store.answer_vitals_with(own_vitals);
     let registry = Registry::default();
@@ -181,6 +184,23 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
         outbound.clone(),
         config.cluster.service_cidr,
         stopped(stop.clone()),
+    ));
+    let upgrader = upgrades::config(
+        &config.member,
+        Arc::clone(&credentials),
+        publisher.clone(),
+        Arc::clone(&backups),
+    );
+    workers.spawn(fairlead_upgrader::run(
+        informer.clone(),
+        upgrader,
+        stopped(stop.clone()),
+    ));
+    let own_name = config.member.name.clone();
+    workers.spawn(fairlead_upgrader::pass_own_orders(
+        store.clone(),
+        own_name,
+        relay,
     ));
     let asked = doctor.clone();
     let mut controllers = workers.spawn(run_controllers(

@@ -1,8 +1,9 @@
-//! This member's facts for the doctor.
+//! This member's facts for the doctor and for Upgrades.
 
 use std::{path::Path, sync::Arc, time::SystemTime};
 
 use fairlead_store::VitalsSource;
+use fairlead_upgrade::relay::Relay;
 use fairlead_views::vitals::{Disk, Vitals};
 
 use crate::{backup, credentials::Credentials};
@@ -12,6 +13,7 @@ pub(crate) fn source(
     credentials: Arc<Credentials>,
     backups: Arc<backup::Service>,
     encrypts_store: bool,
+    relay: Arc<Relay>,
 ) -> VitalsSource {
     let store_dir = store_dir.to_owned();
     Box::new(move || {
@@ -20,6 +22,7 @@ pub(crate) fn source(
             certificates: credentials.certificates(),
             backups: backups.vitals(),
             encrypts_store: Some(encrypts_store),
+            machine: serde_json::json!(relay.answer()),
             ..Vitals::default()
         };
         vitals.encode(SystemTime::now())

@@ -6,8 +6,8 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::{
     commands::{
-        console, doctor, flows, images, import, logs, lvs, observe, suggest, tenants, trace,
-        triggers, upgrade, volumes,
+        cluster_upgrade, console, doctor, flows, images, import, logs, lvs, observe, suggest,
+        tenants, trace, triggers, upgrade, volumes,
     },
     global::Global,
 };
@@ -47,6 +47,10 @@ pub(crate) enum Command {
     Tenant(tenants::Command),
     /// Claims: list them, save them, and restore them from their backups. The default verb is `ls`.
     Volume(Box<volumes::Options>),
+    /// Upgrade or reboot the cluster's machines, one at a time. Without a version or --reboot, show the current Upgrade.
+    ///
+    /// The leader does the work, so it goes on if this command ends. An installation needs no drain.
+    Upgrade(Box<cluster_upgrade::Options>),
     /// Read the pools, BGP objects and policies of MetalLB, Cilium or Calico, and print Fairlead's. Warns of each setting that is lost.
     Import(import::Options),
     /// Take over the IngressClass of ingress-nginx or Traefik, with its settings and its address. Names each setting that is lost.

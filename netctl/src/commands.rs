@@ -2,6 +2,7 @@
 
 pub(crate) mod backends;
 pub(crate) mod bgp;
+pub(crate) mod cluster_upgrade;
 pub(crate) mod console;
 pub(crate) mod dns;
 pub(crate) mod doctor;

@@ -1,4 +1,4 @@
-//! Serves the streams that the control plane opens to this node: logs, queries, usage, `exec`, `attach` and
+//! Serves the streams that the control plane opens to this node: logs, queries, usage, an Upgrade's orders, `exec`, `attach` and
 //! `port-forward`.
 
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use fairlead_pods::{LogRequest, LogSearch};
 use fairlead_proto_node::OpenTunnel;
 use fairlead_stream::{Sender, Stream, pod, tunnel};
+use fairlead_upgrade::relay::{self, Relay};
 use fairlead_views::{logs, query::Relayed, sleep, usage};
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
@@ -105,6 +106,14 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
         "query" => {
             let query: Relayed = parse(open)?;
             node.views().of(query.view, query.params).await?.to_string()
+        }
+        relay::STREAM => {
+            let (relay, request) = (Relay::new(&node.data_dir), parse(open)?);
+            let answer = tokio::task::spawn_blocking(move || {
+                relay.pass(&request);
+                relay.answer()
+            });
+            serde_json::json!(answer.await.map_err(|error| error.to_string())?).to_string()
         }
         usage::USAGE => serde_json::to_string(&node.pods.usage()).expect("usage is plain data"),
         usage::TRAFFIC => {

@@ -16,7 +16,7 @@ use fairlead_access::{Action, Authorizer, Objects, User, check_grant, node, toke
 use fairlead_api::{
     kinds::{
         BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, INGRESS, LOG_PIPELINE,
-        NAMESPACE, NOTIFIER, SERVICE, TRIGGER, VOLUME_BACKUP,
+        NAMESPACE, NOTIFIER, SERVICE, TRIGGER, UPGRADE, VOLUME_BACKUP,
     },
     resource::Resource,
     status::Status,
@@ -229,6 +229,8 @@ pub(crate) fn check_write(
         senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *VOLUME_BACKUP {
         senders::check_backup(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *UPGRADE {
+        check_upgrade(may, context.subject)?;
     } else if *resource == *NAMESPACE {
         namespace_settings::check_write(may, context.subject, &old()?, &decision.object)?;
     }
@@ -239,6 +241,20 @@ pub(crate) fn check_write(
         stored,
         &decision.as_stored(),
     )
+}
+
+/// An Upgrade restarts every machine, evicts any pod, and its checks read any object. Its status gives the orders.
+fn check_upgrade(may: impl Fn(&Action<'_>) -> bool, subject: Subject<'_>) -> Result<(), Status> {
+    let everything = Objects {
+        group: "*",
+        resource: "*",
+        ..Objects::default()
+    };
+    if may(&Action::Resource("*", everything)) {
+        return Ok(());
+    }
+    let why = "only an administrator may write an Upgrade: ask for the ClusterRole cluster-admin";
+    Err(subject.resource.forbidden_because(subject.name, why))
 }
 
 /// The checks of one request. They share one linearizable read, so a revocation holds on every member as soon

@@ -17,6 +17,7 @@ mod source_filter;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod upgrades;
 mod versions;
 
 use fairlead_api::doctor::Check;
@@ -26,10 +27,11 @@ use crate::{facts::Facts, symptom::Symptom};
 
 /// All symptoms. A check gives at most one for each subject.
 pub(crate) fn examine(facts: &Facts) -> Vec<Symptom> {
-    let checks: [fn(&Facts, &mut Vec<Symptom>); 16] = [
+    let checks: [fn(&Facts, &mut Vec<Symptom>); 17] = [
         members::check,
         machines::check,
         versions::check,
+        upgrades::check,
         nodes::check,
         source_filter::check,
         encryption::check,

@@ -73,7 +73,7 @@ pub(crate) fn grace(check: Check) -> SignedDuration {
         VipUnannounced => 0,
         CarrierLost | RangeOverlaps => 1,
         StoreFilling | BackupsOff | VersionsDiffer | TableFilling | EncryptionFailing => 0,
-        SourcesFiltered => 0,
+        SourcesFiltered | UpgradeStopped => 0,
         ClaimBackupOld | ClaimBackupFailing => 0,
         ClaimWithoutBackup => 60,
         MemberDown | DiskFilling | CertificateExpiring | NodeBehind | ServiceSetAside => 1,

@@ -54,6 +54,7 @@ impl Health {
             ("", "Node") => node(object),
             ("net.fairlead.io", "StoragePool") => storage_pool(object),
             ("net.fairlead.io", "PoolVolume") => pool_volume(object),
+            ("net.fairlead.io", "Upgrade") => upgrade(object),
             ("snapshot.storage.k8s.io", "VolumeSnapshot" | "VolumeSnapshotContent") => {
                 snapshot(object)
             }
@@ -166,6 +167,17 @@ fn pool_volume(record: &Value) -> Health {
         state @ "Degraded" => Health::new(State::Warning, state).with_error(message),
         state @ "Unavailable" => Health::new(State::Failing, state).with_error(message),
         state => Health::new(State::Progressing, state).waiting_for(message),
+    }
+}
+
+fn upgrade(upgrade: &Value) -> Health {
+    let message = text(upgrade, "/status/message");
+    match text(upgrade, "/status/phase") {
+        phase @ "Succeeded" => Health::new(State::Done, phase),
+        phase @ "Failed" => Health::new(State::Failing, phase).with_error(message),
+        _ if upgrade["spec"]["paused"] == true => Health::new(State::Paused, "Paused"),
+        "" => Health::new(State::Progressing, "Pending").waiting_for(message),
+        phase => Health::new(State::Progressing, phase).waiting_for(message),
     }
 }
 

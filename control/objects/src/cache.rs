@@ -23,6 +23,7 @@ use fairlead_api::{
         pool::StoragePool,
         snapshot::{VolumeSnapshot, VolumeSnapshotClass, VolumeSnapshotContent},
     },
+    upgrade::Upgrade,
     volume_backup::{VolumeBackup, VolumeBackupRun},
 };
 use fairlead_store::Key;
@@ -451,6 +452,8 @@ cache! {
     log_pipelines: LogPipeline,
     /// ClusterLogPipelines.
     cluster_log_pipelines: ClusterLogPipeline,
+    /// Upgrades.
+    upgrades: Upgrade,
     /// ClusterRoles.
     cluster_roles: ClusterRole,
 }

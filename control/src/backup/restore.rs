@@ -6,8 +6,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use fairlead_api::upgrade::Upgrade;
 use fairlead_credentials::Trust;
-use fairlead_store::{Limits, MemberId, Timing};
+use fairlead_store::{Entry, Limits, MemberId, Timing};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -61,6 +62,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
     }
     let losses = restore.lost_site.then(|| lost_site::rewrite(&mut entries));
     open_restores::cancel(&mut entries);
+    cancel_upgrades(&mut entries);
     let revision = head.restored_revision(Timestamp::now());
     fairlead_store::restore(store, keys, entries, revision).await?;
 
@@ -96,6 +98,13 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
         eprintln!("First fix the options in {}: {error:#}", file.display());
     }
     Ok(())
+}
+
+/// An Upgrade's own backup holds that Upgrade, which must not go on in a restored cluster.
+fn cancel_upgrades(entries: &mut Vec<Entry>) {
+    let open = lost_site::objects::<Upgrade>(entries).filter(|(_, it)| it.is_under_way());
+    let changes = open.map(|(entry, _)| (entry.key.clone(), None)).collect();
+    lost_site::apply(entries, changes);
 }
 
 /// Returns whether a member's files are in the way, if they may be replaced.
@@ -212,6 +221,20 @@ mod tests {
         let error = restore_sample(directory.path(), "--replace").await;
         assert!(error.unwrap_err().starts_with("stop the member first"));
         store.shutdown().await;
+    }
+
+    #[test]
+    fn restored_cluster_continues_no_upgrade() {
+        let upgrade = |phase: &str| Entry {
+            key: Key::object("net.fairlead.io", "upgrades", None, phase),
+            value: format!(r#"{{"status":{{"phase":"{phase}"}}}}"#).into(),
+            revision: fairlead_api::Revision(1),
+            index: Default::default(),
+        };
+        let mut entries = vec![upgrade("BackingUp"), upgrade("Succeeded")];
+        cancel_upgrades(&mut entries);
+        let kept = Vec::from_iter(entries.into_iter().map(|entry| entry.key));
+        assert_eq!(kept, [upgrade("Succeeded").key]);
     }
 
     #[tokio::test]

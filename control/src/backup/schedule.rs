@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    path::PathBuf,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -71,8 +72,19 @@ pub(super) async fn run(service: Arc<Service>, outbound: Outbound) {
     }
 }
 
+/// Adds a backup to the series at once, and returns its file. It is not uploaded.
+pub(crate) async fn write_now(service: Arc<Service>) -> anyhow::Result<PathBuf> {
+    let schedule = service.settings.schedule.as_ref();
+    let schedule = schedule.context("--backup-interval 0 leaves it no folder for backups")?;
+    let name = schedule.series.name(Timestamp::now());
+    write(Arc::clone(&service), name.clone()).await?;
+    Ok(schedule.directory.join(name))
+}
+
 /// Writes a backup, removes the expired ones, and returns the new one's length in bytes.
 async fn write(service: Arc<Service>, name: String) -> anyhow::Result<u64> {
+    let writing = Arc::clone(&service);
+    let _alone = writing.series_lock.lock().await;
     // A member without a quorum must not replace good backups by stale ones.
     let snapshot = service.store.linearizable().await?;
     let keys = load_keys(service.settings.key_file.as_deref())?;

@@ -19,6 +19,8 @@ pub(crate) struct Service {
     pub(super) store: Store,
     pub(super) settings: Settings,
     pub(super) successes: Successes,
+    /// A writer of the series removes its unfinished files, so there must be only one.
+    pub(super) series_lock: tokio::sync::Mutex<()>,
     kit: Kit,
     credentials: Arc<Credentials>,
 }
@@ -35,6 +37,7 @@ impl Service {
             store,
             settings,
             successes: Successes::default(),
+            series_lock: tokio::sync::Mutex::default(),
             kit: Kit::gather(config, &credentials.authorities())?,
             credentials,
         })

@@ -8,6 +8,8 @@
 
 mod machine;
 mod order;
+pub mod relay;
+mod skew;
 mod version;
 
 pub use machine::{Facts, Machine, RUNNER_DIR, Report, State};

@@ -41,6 +41,9 @@ pub struct Vitals {
     /// A node's BGP sessions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub bgp: Vec<BgpSession>,
+    /// A member's `fairlead_upgrade::relay::Answer`, for an Upgrade. The doctor does not read it.
+    #[serde(skip_serializing_if = "serde_json::Value::is_null")]
+    pub machine: serde_json::Value,
 }
 
 /// A node's session with one peer.

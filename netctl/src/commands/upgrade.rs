@@ -1,21 +1,20 @@
 //! `netctl node upgrade`. Progress goes to stderr, and the summary to stdout.
 
-mod plan;
-
 use std::{net::IpAddr, process::Stdio, time::Duration};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
+use fairlead_api::upgrade::drain::{Fate, unhealthy_copies};
 use fairlead_client::{Client, Error};
+use fairlead_upgrade::Version;
 use fairlead_views::status::NodeProgress;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{
     process::Command,
     time::{Instant, sleep, timeout},
 };
 
-use self::plan::Version;
 use crate::{
     output::Output,
     source::{self, Source},
@@ -33,7 +32,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "COMMAND")]
     exec: String,
     /// The new version. Nodes that have it are skipped, and the others must come back with it.
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", value_parser = Version::of_program)]
     to: Option<Version>,
     /// Leave all pods where they are. They go on running while their agent restarts.
     #[arg(long)]
@@ -87,7 +86,7 @@ pub(crate) async fn run(source: &Source, options: &Options, output: Output) -> a
         bail!("an upgrade needs the control plane: give --kubeconfig, not --socket");
     };
     if let Some(version) = options.to {
-        let members = text(&api.get("/version").await?["gitVersion"]).parse();
+        let members = Version::of_program(&text(&api.get("/version").await?["gitVersion"]));
         members
             .and_then(|members| version.check_against(members))
             .map_err(|why| anyhow!("--to: {why}"))?;
@@ -148,11 +147,11 @@ impl Step<'_> {
         if self
             .options
             .to
-            .is_some_and(|version| before.version().parse() == Ok(version))
+            .is_some_and(|version| Version::of_program(&before.version()) == Ok(version))
         {
             return Ok(None);
         }
-        let address = plan::address(&before.object).with_context(|| {
+        let address = address(&before.object).with_context(|| {
             format!("{node} reports no valid InternalIP: repair it, or name only the other nodes")
         })?;
         self.await_copies().await?;
@@ -187,7 +186,8 @@ impl Step<'_> {
                 list => list.context("list the volumes in pools")?,
             };
             let mut volumes = list["items"].as_array().into_iter().flatten();
-            let Some(obstacle) = volumes.find_map(|it| plan::unhealthy_copies(it, self.node))
+            let Some(obstacle) = volumes
+                .find_map(|it| unhealthy_copies(&Deserialize::deserialize(it).ok()?, self.node))
             else {
                 return Ok(());
             };
@@ -221,9 +221,7 @@ impl Step<'_> {
                 ))
                 .await?;
             let pods = pods["items"].as_array().into_iter().flatten();
-            let mut pods = Vec::from_iter(
-                pods.filter(|pod| plan::is_evicted(pod, self.options.delete_emptydir_data)),
-            );
+            let mut pods = Vec::from_iter(pods.filter(|pod| self.evicts(pod)));
             let uid = |pod: &&Value| pod["metadata"]["uid"].clone();
             let first = first.get_or_insert_with(|| pods.iter().map(uid).collect());
             pods.retain(|pod| first.contains(&uid(pod)));
@@ -269,6 +267,12 @@ impl Step<'_> {
             }
             sleep(LOOK_PERIOD).await;
         }
+    }
+
+    /// The other pods go on running while their agent restarts.
+    fn evicts(&self, pod: &Value) -> bool {
+        let fate = |pod| Fate::of(&pod, self.options.delete_emptydir_data);
+        Deserialize::deserialize(pod).map(fate).ok() == Some(Fate::Evicted)
     }
 
     async fn execute(&self, address: IpAddr) -> anyhow::Result<()> {
@@ -341,7 +345,7 @@ impl Step<'_> {
         let has_other_version = self
             .options
             .to
-            .is_some_and(|version| now.version().parse() != Ok(version));
+            .is_some_and(|version| Version::of_program(&now.version()) != Ok(version));
         now.trouble()
             .or_else(|| {
                 (session(now) == session(before)).then(|| "has not restarted its agent".to_owned())
@@ -408,4 +412,31 @@ impl Seen {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
+}
+
+/// A Node's first `InternalIP`. The node has written that text, and a shell would split it into options of `ssh`.
+fn address(node: &Value) -> Option<IpAddr> {
+    let mut addresses = node["status"]["addresses"].as_array()?.iter();
+    let internal = addresses.find(|address| address["type"] == "InternalIP")?;
+    internal["address"].as_str()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_gets_only_an_ip_address() {
+        for (text, is_valid) in [
+            ("192.0.2.1", true),
+            ("2001:db8::1", true),
+            ("192.0.2.1 -v", false),
+            ("n1.example", false),
+        ] {
+            let addresses = json!([{"type": "Hostname", "address": "n1"}, {"type": "InternalIP", "address": text}]);
+            let found = address(&json!({"status": {"addresses": addresses}}));
+            let found = found.map(|ip| ip.to_string());
+            assert_eq!(found.as_deref(), is_valid.then_some(text));
+        }
+    }
 }

@@ -49,5 +49,6 @@ mod three_controls;
 mod triggers;
 mod tutorials;
 mod upgrade;
+mod upgrade_object;
 mod volume_backups;
 mod vpc;

@@ -40,6 +40,9 @@ const SOURCES: &[&str] = &[
     "bgp.rs",
     "storage/pool.rs",
     "storage/copies.rs",
+    "upgrade.rs",
+    "upgrade/status.rs",
+    "upgrade/window.rs",
 ];
 
 const REGENERATE: &str = "FAIRLEAD_BLESS=1 cargo nextest run -p reference-page";

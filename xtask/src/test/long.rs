@@ -75,7 +75,7 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
         runner.step.is_none() || !part.is_one_program(),
         "this part has no steps: leave `--step` out"
     );
-    // Only tests that need a part's own tools are ignored, so the others' filters match none of them.
+    // Only tests that belong to one part alone are ignored, so the others' filters match none of them.
     let mut at_full_size = |filter| {
         let arguments = [
             "--filterset",
@@ -116,7 +116,7 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
                  | (package(fairlead-plan) & test(/::(histories|model)::/))",
         ),
         Part::Failover => at_full_size(
-            "(package(cluster-tests) & test(/^(api_address|services|three_controls)::/)) \
+            "(package(cluster-tests) & test(/^(api_address|services|three_controls|upgrade_object)::/)) \
                  | (package(fairlead-dataplane) & test(hosts_follow_a_vip)) \
                  | (package(fairlead-agent) & test(/^failover::/))",
         ),

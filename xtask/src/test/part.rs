@@ -125,7 +125,8 @@ impl Part {
                 "control/controllers/src/node_lifecycle* control/publisher/src/announcements* \
              control/publisher/src/liveness* control/src/api_address.rs control/store node-agent/vrrp \
              node-agent/*standalone* node-agent/tests tests/cluster/tests/api_address.rs \
-             tests/cluster/tests/services* tests/cluster/tests/three_controls.rs"
+             tests/cluster/tests/services* tests/cluster/tests/three_controls.rs control/upgrader \
+             lib/upgrade tests/cluster/tests/upgrade_object.rs"
             }
             Self::Kubernetes => {
                 "api deploy/moving node-agent/pods node-agent/podspec node-agent/runtime node-agent/shim \

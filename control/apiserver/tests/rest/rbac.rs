@@ -397,3 +397,31 @@ async fn reviews_report_the_roles_of_a_user() {
         assert_eq!(answer.expect(201).to_string().contains("secrets"), expected);
     }
 }
+
+#[tokio::test]
+async fn only_an_administrator_writes_an_upgrade_and_only_one_runs() {
+    const UPGRADES: &str = "/apis/net.fairlead.io/v1alpha1/upgrades";
+    let server = Server::start().await;
+    let upgrade = |name: &str, dry_run: bool| json!({"metadata": {"name": name}, "spec": {"reboot": "Always", "dryRun": dry_run}});
+    grant(&server, "operator", rule(&["*"], "*.net.fairlead.io", &[])).await;
+    let (operator, owner) = (
+        server.client("operator", None),
+        server.client("owner", None),
+    );
+    let refusal = operator.post(UPGRADES, &upgrade("a", false)).await;
+    assert_refused(refusal, 403, "only an administrator");
+    grant(&server, "owner", rule(&["*"], "*.*", &[])).await;
+    let mut created = owner.post(UPGRADES, &upgrade("a", false)).await.expect(201);
+    let refusal = owner.post(UPGRADES, &upgrade("b", false)).await;
+    assert_refused(refusal, 422, "the Upgrade a has not ended");
+    owner.post(UPGRADES, &upgrade("b", true)).await.expect(201);
+    created["status"] = json!({"phase": "Failed"});
+    let status = format!("{UPGRADES}/a/status");
+    assert_refused(
+        operator.put(&status, &created).await,
+        403,
+        "only an administrator",
+    );
+    owner.put(&status, &created).await.expect(200);
+    owner.post(UPGRADES, &upgrade("c", false)).await.expect(201);
+}

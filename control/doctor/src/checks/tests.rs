@@ -613,3 +613,21 @@ fn pipeline_that_is_not_ready_is_found() {
         lasting(|facts| facts.senders.push(sender), &[found.as_str()]);
     }
 }
+
+#[test]
+fn failed_upgrade_is_named_until_a_later_one_exists() {
+    let put_upgrade = |facts: &mut Facts, age_s: i64, phase: &str| {
+        let metadata = json!({"name": phase.to_lowercase(), "creationTimestamp": ago(age_s)});
+        let upgrade = json!({"metadata": metadata, "status": {"phase": phase, "message": "why"}});
+        put(&mut facts.objects.upgrades, patched(upgrade, &[]));
+    };
+    lasting(
+        |facts| put_upgrade(facts, 9, "Failed"),
+        &["warning UpgradeStopped"],
+    );
+    let retried = |facts: &mut Facts| {
+        put_upgrade(facts, 9, "Failed");
+        put_upgrade(facts, 5, "Installing");
+    };
+    lasting(retried, &[]);
+}

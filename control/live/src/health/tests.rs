@@ -187,3 +187,17 @@ fn pools_and_their_volumes_show_their_faults() {
     );
     assert_eq!(of(snapshot, json!({"readyToUse": true})), "Ok|Ready||");
 }
+
+#[test]
+fn upgrade_shows_its_wait_or_its_failure() {
+    for (phase, paused, expected) in [
+        ("Installing", false, "Progressing|Installing||why"),
+        ("Installing", true, "Paused|Paused||"),
+        ("Failed", true, "Failing|Failed|why|"),
+        ("Succeeded", false, "Done|Succeeded||"),
+    ] {
+        let object =
+            json!({"spec": {"paused": paused}, "status": {"phase": phase, "message": "why"}});
+        assert_eq!(summary(&Health::of(&kinds::UPGRADE, &object)), expected);
+    }
+}

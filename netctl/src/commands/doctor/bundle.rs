@@ -49,7 +49,7 @@ const KINDS: [(&str, &str, &str); 10] = [
     (
         "apis/net.fairlead.io/v1alpha1",
         "logpipelines volumebackups volumebackupruns",
-        "vpcs subnets clusterlogpipelines notifiers",
+        "vpcs subnets clusterlogpipelines notifiers upgrades",
     ),
 ];
 /// These show no packet's payload and no request's header.

@@ -17,6 +17,9 @@ const CONTROL_START_S: u64 = 60;
 /// How long all nodes together may take until they are ready.
 const NODES_READY_S: u64 = 120;
 
+/// Names the folder, beside a program's orders, that stands for its machine in an Upgrade.
+const MACHINE_ROOT: &str = "FAIRLEAD_MACHINE_ROOT";
+
 /// Settings of an agent. A developer's disk is often fuller than a node's may be.
 pub const NO_DISK_EVICTION: &str = "[pods.eviction]\ndisk_percent = 0\n";
 
@@ -228,6 +231,7 @@ impl Cluster {
             .launch(control, self.workspace.binary("fairlead-control")?)?
             .arguments(["run", "--data-dir"])
             .arguments([self.layout.data(control)])
+            .environment(MACHINE_ROOT, "machine")
             .listener(listener)
             .start(&self.layout.log(control))?;
         self.record(control, process)
@@ -275,6 +279,7 @@ impl Cluster {
             .launch(node, program)?
             .arguments(["run", "--data-dir"])
             .arguments([self.layout.data(node)])
+            .environment(MACHINE_ROOT, "machine")
             .start(&self.layout.log(node))?;
         self.record(node, process)
     }

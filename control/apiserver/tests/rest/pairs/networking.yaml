@@ -105,6 +105,16 @@
     - [{spec: {groupWaitSeconds: -1}}, 'spec.groupWaitSeconds: Invalid value: -1']
   status: {lastError: refused}
 
+- path: /apis/net.fairlead.io/v1alpha1/upgrades
+  object: {spec: {version: 0.4.0}}
+  row: [0.4.0, <none>, Preparing, 0/0, <none>]
+  invalid:
+    - [{spec: {version: latest}}, 'spec.version: Invalid value: "latest"']
+  refused_changes:
+    - [{spec: {version: 0.5.0}}, 'spec.version: Invalid value: "0.5.0": field is immutable']
+  status: {phase: Preparing}
+  changes: [{spec: {paused: true}}]
+
 - path: /apis/net.fairlead.io/v1alpha1/addresspools
   object: {spec: {addresses: [198.51.100.0/28]}}
   invalid:

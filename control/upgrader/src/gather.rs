@@ -1,0 +1,74 @@
+//! Asks the members and the agents.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use fairlead_api::upgrade::UpgradeMachine;
+use fairlead_outbound::{Nodes, ask_each};
+use fairlead_store::{Answer as Survey, NamedMember, Store};
+use fairlead_upgrade::relay::{self, Answer, Request};
+use fairlead_views::vitals::Vitals;
+use futures::future::join_all;
+use serde_json::json;
+
+use crate::facts::Member;
+
+/// The entries of the log that a member may lack, because writes go on during the survey.
+const LAG_MAX: u64 = 1000;
+
+pub(crate) async fn members(store: &Store) -> Vec<Member> {
+    let survey = store.survey().await;
+    let leader = store.leadership().borrow().leader.as_ref().map(|it| it.id);
+    let applied = survey.iter().filter_map(|(_, answer)| match answer {
+        Survey::Described(description) => Some(description.applied),
+        Survey::Silent | Survey::Older => None,
+    });
+    let newest = applied.max().unwrap_or_default();
+    let describe = |(NamedMember { name, member }, answer): (NamedMember, Survey)| {
+        let description = match &answer {
+            Survey::Described(description) => Some(description),
+            Survey::Silent | Survey::Older => None,
+        };
+        let trouble = match description {
+            _ if !answer.is_serving() => Some("is down or cut off"),
+            _ if !member.voter => Some("does not vote yet"),
+            Some(it) if newest - it.applied > LAG_MAX => Some("is behind"),
+            Some(_) | None => None,
+        };
+        let address = member.endpoint.trim_start_matches("https://");
+        Member {
+            name,
+            address: address.parse::<SocketAddr>().ok().map(|it| it.ip()),
+            is_leader: leader == Some(member.id),
+            version: description.and_then(|it| it.version.parse().ok()),
+            trouble,
+        }
+    };
+    survey.into_iter().map(describe).collect()
+}
+
+/// The answers by the machines' names. Only agents are sent their requests, because a member reads its own from the store.
+pub(crate) async fn answers(
+    store: &Store,
+    nodes: &dyn Nodes,
+    requests: &[(&UpgradeMachine, Request)],
+) -> BTreeMap<String, Answer> {
+    let mut of_agents = Vec::new();
+    let mut of_members = Vec::new();
+    for (machine, request) in requests {
+        match machine.member.is_empty() {
+            true => of_agents.push((machine.name.clone(), json!(request))),
+            false => of_members.push(of_member(store, machine)),
+        }
+    }
+    let mut answers = ask_each(nodes, of_agents, relay::STREAM).await;
+    answers.extend(join_all(of_members).await.into_iter().flatten());
+    answers
+}
+
+async fn of_member(store: &Store, machine: &UpgradeMachine) -> Option<(String, Answer)> {
+    let members = store.named_members();
+    let named = NamedMember::find(&members, &machine.member).ok()?;
+    let vitals: Vitals = serde_json::from_slice(&store.vitals_of(&named.member).await?).ok()?;
+    let answer = serde_json::from_value(vitals.machine).ok()?;
+    Some((machine.name.clone(), answer))
+}

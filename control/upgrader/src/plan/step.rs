@@ -1,0 +1,272 @@
+//! One machine's next step.
+//!
+//! ```text
+//! Pending → Prepared → Downloading → Downloaded
+//! Downloaded → Checking (⇄ HandingOver) → Installing → Settling → Installed or Done
+//! Prepared or Installed → Checking (⇄ HandingOver) → Cordoning → Draining → Rebooting → Settling → Done
+//! ```
+
+use fairlead_api::upgrade::{MachineStep, Upgrade, UpgradeMachine, UpgradePhase, drain};
+use fairlead_objects::Object;
+use fairlead_upgrade::{Report, State, Step, Version, relay::Answer};
+
+use crate::{
+    facts::{Facts, Member},
+    pods, work,
+};
+
+/// For a machine's first answer, and for a cordon.
+const ANSWER_SECONDS: i32 = 60;
+const DOWNLOAD_SECONDS: i32 = 1800;
+const DRAIN_SECONDS: i32 = 900;
+const REBOOT_SECONDS: i32 = 900;
+const SETTLE_SECONDS: i32 = 10;
+/// For installing the new packages, and the former ones again.
+const PACKAGES_SECONDS: i32 = 600;
+
+pub(super) enum Next {
+    Enter(MachineStep),
+    Wait(String, Limit),
+    /// The Upgrade fails.
+    Stop(MachineStep, String),
+}
+
+pub(super) struct Limit {
+    pub(super) seconds: i32,
+    /// The field of `spec.limits` that it follows from.
+    pub(super) field: Option<&'static str>,
+}
+
+pub(super) fn next(upgrade: &Upgrade, machine: &UpgradeMachine, facts: &Facts) -> Next {
+    let turn = Turn {
+        upgrade,
+        machine,
+        facts,
+    };
+    match turn.next() {
+        Ok(step) => Next::Enter(step),
+        Err(Halt::Wait(why)) => Next::Wait(why, turn.limit()),
+        Err(Halt::Stop(step, why)) => Next::Stop(step, why),
+    }
+}
+
+struct Turn<'a> {
+    upgrade: &'a Upgrade,
+    machine: &'a UpgradeMachine,
+    facts: &'a Facts,
+}
+
+enum Halt {
+    Wait(String),
+    Stop(MachineStep, String),
+}
+
+fn wait_if(why: Option<String>) -> Result<(), Halt> {
+    why.map_or(Ok(()), |why| Err(Halt::Wait(why)))
+}
+
+fn wait<T>(why: &str) -> Result<T, Halt> {
+    Err(Halt::Wait(why.to_owned()))
+}
+
+fn fail<T>(why: &str) -> Result<T, Halt> {
+    Err(Halt::Stop(MachineStep::Failed, why.to_owned()))
+}
+
+impl Turn<'_> {
+    fn next(&self) -> Result<MachineStep, Halt> {
+        use MachineStep::*;
+        let (spec, facts) = (&self.upgrade.spec, self.facts);
+        let is_held = work::hold(spec, facts.now).is_some();
+        match self.machine.step {
+            Pending => self.prepare(),
+            Downloading => self.await_report(Step::Download).map(|()| Downloaded),
+            Checking | HandingOver | Cordoning | Draining if is_held => Ok(self.rest()),
+            Checking | Cordoning | Draining if self.is_rebooting() && self.has_rebooted() => {
+                Ok(Done)
+            }
+            Checking => self.check(),
+            HandingOver if facts.leads(self.machine) => {
+                wait(facts.refusal.as_deref().unwrap_or("it still leads"))
+            }
+            HandingOver => Ok(Checking),
+            Installing => self.install(),
+            Cordoning if self.is_schedulable() => wait("its node still takes pods"),
+            Cordoning => Ok(Draining),
+            Draining => self.drain(),
+            Rebooting => self.reboot(),
+            Settling => self.settle(),
+            step @ (Prepared | Downloaded | Installed | Done | WentBack | Failed) => Ok(step),
+        }
+    }
+
+    fn limit(&self) -> Limit {
+        use MachineStep::*;
+        let (spec, limits) = (&self.upgrade.spec, &self.upgrade.spec.limits);
+        let of = |given: Option<i32>, default, field| (given.unwrap_or(default), Some(field));
+        let healthy = work::healthy_seconds(spec);
+        let (seconds, field) = match self.machine.step {
+            Downloading => of(limits.download_seconds, DOWNLOAD_SECONDS, "downloadSeconds"),
+            Checking | HandingOver => (work::wait_seconds(spec), Some("waitSeconds")),
+            Installing => (2 * healthy + PACKAGES_SECONDS, Some("healthySeconds")),
+            Draining => of(limits.drain_seconds, DRAIN_SECONDS, "drainSeconds"),
+            Rebooting => of(limits.reboot_seconds, REBOOT_SECONDS, "rebootSeconds"),
+            Settling => (self.settle_seconds() + healthy, None),
+            Pending | Cordoning => (ANSWER_SECONDS, None),
+            Prepared | Downloaded | Installed | Done | WentBack | Failed => (i32::MAX, None),
+        };
+        Limit { seconds, field }
+    }
+
+    fn prepare(&self) -> Result<MachineStep, Halt> {
+        let Some(answer) = self.facts.answers.get(&self.machine.name) else {
+            return wait(
+                "it does not answer. Start it, or leave it out. If its release knows no Upgrades, upgrade it by hand",
+            );
+        };
+        if self.upgrade.spec.version.is_empty() && !self.machine.reboots {
+            return Ok(MachineStep::Done);
+        }
+        if !answer.facts.has_runner {
+            return fail(
+                "nothing on it would obey an order. Install the package fairlead there, and run \
+                 `systemctl enable --now fairlead-upgrade.path`. Or leave the machine out",
+            );
+        }
+        if self.machine.reboots && self.machine.boot_id.is_empty() {
+            return fail("it cannot read its boot id, so no reboot could be confirmed");
+        }
+        if (self.answer()?.report.as_ref()).is_some_and(|it| it.state == State::Running) {
+            return wait("it still obeys an earlier order");
+        }
+        Ok(MachineStep::Prepared)
+    }
+
+    fn check(&self) -> Result<MachineStep, Halt> {
+        self.await_safety()?;
+        wait_if(self.facts.refusal.clone())?;
+        let is_drained = self.machine.is_node && self.facts.objects.nodes.count() > 1;
+        Ok(
+            if self.facts.leads(self.machine) && self.facts.members.len() > 1 {
+                MachineStep::HandingOver
+            } else if !self.is_rebooting() {
+                MachineStep::Installing
+            } else if is_drained {
+                MachineStep::Cordoning
+            } else {
+                MachineStep::Rebooting
+            },
+        )
+    }
+
+    /// Waits until the cluster can do without this machine. An earlier machine may have failed since its turn.
+    fn await_safety(&self) -> Result<(), Halt> {
+        let (machine, facts) = (self.machine, self.facts);
+        if !machine.member.is_empty() {
+            let complaint = facts.members.iter().find_map(Member::complaint);
+            wait_if(complaint.map(|it| format!("the quorum needs every member, and {it}")))?;
+        }
+        let mut chosen = self.upgrade.status.machines.iter();
+        wait_if(chosen.find_map(|it| facts.trouble(it)))?;
+        if machine.is_node {
+            let mut volumes = facts.objects.pool_volumes.iter();
+            wait_if(volumes.find_map(|it| drain::unhealthy_copies(it, &machine.name)))?;
+        }
+        self.answer().map(drop)
+    }
+
+    fn install(&self) -> Result<MachineStep, Halt> {
+        self.await_report(Step::Install)?;
+        wait_if(self.facts.trouble(self.machine))?;
+        let new = self.upgrade.spec.version.parse::<Version>().ok();
+        let versions = self.facts.versions(self.machine);
+        match versions.into_iter().find(|version| *version != new) {
+            Some(Some(old)) => wait(&format!("one of its programs still runs {old}")),
+            Some(None) => wait("one of its programs does not say its version"),
+            None => Ok(MachineStep::Settling),
+        }
+    }
+
+    /// The user's checks are not repeated, because the drain itself may break them.
+    fn drain(&self) -> Result<MachineStep, Halt> {
+        wait_if(self.facts.refusal.clone())?;
+        let pods = pods::of_drain(&self.facts.objects, &self.upgrade.spec, self.machine);
+        let staying = pods.into_iter().find(|(_, leaves)| *leaves);
+        wait_if(staying.map(|(pod, _)| format!("{} is still there", pod.object_name())))?;
+        self.await_safety()?;
+        Ok(MachineStep::Rebooting)
+    }
+
+    fn reboot(&self) -> Result<MachineStep, Halt> {
+        if !self.has_rebooted() {
+            self.await_report(Step::Reboot)?;
+            return wait("its boot id has not changed");
+        }
+        wait_if(self.facts.trouble(self.machine))?;
+        Ok(MachineStep::Settling)
+    }
+
+    fn settle(&self) -> Result<MachineStep, Halt> {
+        wait_if(self.facts.trouble(self.machine))?;
+        let since = self.machine.since.as_ref().map_or(0, |it| it.0.as_second());
+        if self.facts.now.as_second() - since < self.settle_seconds().into() {
+            return wait("it is back, and runs for a while");
+        }
+        Ok(match self.machine.reboots && !self.is_rebooting() {
+            true => MachineStep::Installed,
+            false => MachineStep::Done,
+        })
+    }
+
+    fn await_report(&self, step: Step) -> Result<(), Halt> {
+        let id = work::order_id(self.upgrade, step);
+        let report = self.answer()?.report.as_ref().filter(|it| it.id == id);
+        let Some(Report { state, message, .. }) = report else {
+            return wait("its runner, fairlead-upgrade.service, has not taken the order");
+        };
+        match state {
+            State::Running => wait(message),
+            State::Done => Ok(()),
+            State::WentBack => {
+                let why = format!("it went back to its former release: {message}");
+                Err(Halt::Stop(MachineStep::WentBack, why))
+            }
+            State::Failed => fail(message),
+        }
+    }
+
+    fn answer(&self) -> Result<&Answer, Halt> {
+        match self.facts.answers.get(&self.machine.name) {
+            Some(answer) if answer.error.is_empty() => Ok(answer),
+            Some(answer) => wait(&answer.error),
+            None => wait("it does not answer"),
+        }
+    }
+
+    /// The step at which it waits for its turn.
+    fn rest(&self) -> MachineStep {
+        match (self.is_rebooting(), self.upgrade.spec.version.is_empty()) {
+            (false, _) => MachineStep::Downloaded,
+            (true, false) => MachineStep::Installed,
+            (true, true) => MachineStep::Prepared,
+        }
+    }
+
+    fn is_rebooting(&self) -> bool {
+        self.upgrade.status.phase == UpgradePhase::Rebooting
+    }
+
+    fn has_rebooted(&self) -> bool {
+        let answer = self.facts.answers.get(&self.machine.name);
+        answer.is_some_and(|it| !["", &self.machine.boot_id].contains(&it.facts.boot_id.as_str()))
+    }
+
+    fn is_schedulable(&self) -> bool {
+        let node = self.facts.node(&self.machine.name);
+        node.and_then(|node| node.spec.as_ref()?.unschedulable) != Some(true)
+    }
+
+    fn settle_seconds(&self) -> i32 {
+        self.upgrade.spec.settle_seconds.unwrap_or(SETTLE_SECONDS)
+    }
+}
