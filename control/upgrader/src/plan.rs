@@ -129,11 +129,11 @@ impl Plan<'_> {
     }
 
     fn download(&mut self) -> Outcome {
-        let wait = self.step_all(MachineStep::Downloading)?;
-        Ok(wait.unwrap_or_else(|| {
-            self.status.phase = UpgradePhase::BackingUp;
-            "the leader writes a backup".to_owned()
-        }))
+        if let Some(wait) = self.step_all(MachineStep::Downloading)? {
+            return Ok(wait);
+        }
+        self.status.phase = UpgradePhase::BackingUp;
+        self.back_up()
     }
 
     fn back_up(&mut self) -> Outcome {
@@ -145,7 +145,10 @@ impl Plan<'_> {
                 ));
             }
             None if self.upgrade.spec.skip_backup => {}
-            None => return Ok(work::hold(&self.upgrade.spec, self.facts.now).unwrap_or_default()),
+            None => {
+                let hold = work::hold(&self.upgrade.spec, self.facts.now);
+                return Ok(hold.unwrap_or_else(|| "the leader writes a backup".to_owned()));
+            }
         }
         self.status.phase = UpgradePhase::Installing;
         self.take_turns()
