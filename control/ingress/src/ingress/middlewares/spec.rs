@@ -129,6 +129,9 @@ impl Spec {
         let [kind] = kinds[..] else {
             return Err("spec must have exactly one field".to_owned());
         };
+        if kind == "plugin" {
+            return Err("spec.plugin is not honoured, because the proxy runs no plugins; replace or remove it".to_owned());
+        }
         Self::deserialize(&object["spec"])
             .map_err(|why| format!("spec.{kind} is not honoured: {why}"))
     }

@@ -41,6 +41,13 @@ impl Reading {
             );
             return None;
         }
+        if self.hosts.keys().all(String::is_empty) {
+            self.note(
+                "Ignored",
+                format!("{field}: ignored: it orders only the hosts of rules; name one"),
+            );
+            return None;
+        }
         lookup.needs.insert(Need::Settings);
         let metadata = ObjectMeta {
             annotations: Some([(OF_CERT_MANAGER[0].to_owned(), resolver.to_owned())].into()),

@@ -232,6 +232,11 @@ fn resolver_orders_the_own_hosts_once_the_settings_list_it() {
         world.secure_site(HOST).certificates,
         ["certificate/shop/a-acme-tls"]
     );
+
+    let spec = json!({"routes": [{"match": "Path(`/a`)", "services": [{"name": "web", "port": 80}]}], "tls": {"certResolver": "le"}});
+    store(&mut world, "shop/a", spec);
+    let notices = preview_route(&world.cache, "traefik.io", &named("shop/a"));
+    assert!(notices[0].message.contains("only the hosts of rules"));
 }
 
 #[test]
