@@ -118,6 +118,8 @@ async fn own_errors_are_text_or_grpc_statuses() {
         assert_eq!((answer.status, answer.header("grpc-status")), (200, code));
     }
     let traffic = proxy.traffic().await;
+    let closed = proxy.get("/").await;
+    assert_eq!(closed.body, "403 Forbidden: this path is closed\n");
     assert_eq!(traffic.unmatched, 3);
     assert_eq!(traffic.routes[0].statuses, [0, 0, 0, 2, 4]);
 }
