@@ -16,12 +16,18 @@ const RUNNER: &str = "/var/lib/fairlead-upgrade";
 const PIDS: &str = "systemctl show --property=MainPID --value fairlead-agent fairlead-control";
 const SOURCES: &str = "/etc/apt/sources.list";
 const SOURCE: &str = "deb [signed-by=/etc/apt/owner.asc]";
+const CONTAINERS: &str = "kubectl -n hello get pods -o jsonpath={..containerID}";
+const BREAK_AGENT: &str =
+    "printf '#!/bin/sh\\necho no such luck; exit 1' >fairlead-agent/usr/bin/fairlead-agent";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PATIENCE_S: u64 = 400;
 
 type Step = fn(&Site) -> Result<()>;
 
 /// Each step starts from the state that the last one left.
-const STEPS: [(&str, Step); 11] = [
+const STEPS: [(&str, Step); 13] = [
+    ("an Upgrade stops at a broken release", object_goes_back),
+    ("an Upgrade upgrades a cluster of one machine", by_object),
     ("a wrong signature or checksum is refused", forgery),
     ("apt alone upgrades nothing", unasked),
     ("a full disk is noticed first", full_disk),
@@ -50,6 +56,35 @@ fn machine_upgrades_itself_or_goes_back() {
     }
 }
 
+/// It is as long as this version, so it can replace that inside the programs.
+fn next_version() -> String {
+    let (start, last) = VERSION.split_at(VERSION.len() - 1);
+    format!("{start}{}", last.parse::<u8>().expect("a digit") + 1)
+}
+
+fn object_goes_back(site: &Site) -> Result<()> {
+    let next = next_version();
+    site.publish(&next, BREAK_AGENT)?;
+    site.sign("owner")?;
+    let said = site.refuses(&format!("netctl upgrade {next}"), "a: it went back")?;
+    ensure!(said.contains("no such luck"), "{said}");
+    site.runs(VERSION)
+}
+
+fn by_object(site: &Site) -> Result<()> {
+    let (next, before) = (next_version(), site.run(CONTAINERS)?);
+    let pattern = VERSION.replace('.', "[.]");
+    let renumber = format!("LC_ALL=C sed -i 's/{pattern}/{next}/g' */usr/bin/*");
+    site.publish(&next, &renumber)?;
+    site.sign("owner")?;
+    site.run(&format!(
+        "netctl upgrade {next}
+         kubectl get nodes | grep v{next}-fairlead; kubectl version | grep fairlead-{next}"
+    ))?;
+    ensure!(site.run(CONTAINERS)? == before, "containers were replaced");
+    site.runs(&next)
+}
+
 fn forgery(site: &Site) -> Result<()> {
     site.publish("9.0.0", ":")?;
     site.sign("stranger")?;
@@ -61,12 +96,12 @@ fn forgery(site: &Site) -> Result<()> {
     site.refuses("fairlead upgrade 9.0.0", "Hash Sum mismatch")?;
     site.run("cd /srv/apt; mv whole fairlead.deb")?;
     site.refuses("fairlead upgrade 9.9.9", "check the version")?;
-    site.runs(env!("CARGO_PKG_VERSION"))
+    site.runs(&next_version())
 }
 
 fn unasked(site: &Site) -> Result<()> {
     site.run("apt-get update; apt-get --yes dist-upgrade")?;
-    site.runs(env!("CARGO_PKG_VERSION"))
+    site.runs(&next_version())
 }
 
 fn full_disk(site: &Site) -> Result<()> {
@@ -79,8 +114,7 @@ fn full_disk(site: &Site) -> Result<()> {
 }
 
 fn good_upgrade(site: &Site) -> Result<()> {
-    let pod = "kubectl -n hello get pods -o jsonpath={..containerID}";
-    let before = (site.run(PIDS)?, site.run(pod)?);
+    let before = (site.run(PIDS)?, site.run(CONTAINERS)?);
     site.order(STORE, "early", "Install", "9.0.0")?;
     site.expect("early", "Failed", "is not downloaded")?;
     site.order(STORE, "download", "Download", "9.0.0")?;
@@ -91,7 +125,7 @@ fn good_upgrade(site: &Site) -> Result<()> {
     site.run(
         "systemctl stop repository
          systemd-run --unit=rival apt-get --yes -o 'DPkg::Pre-Invoke::=touch /run/locked; sleep infinity' \
-             install --reinstall /root/fairlead_*.deb",
+             install --allow-downgrades /root/fairlead_*.deb",
     )?;
     site.until("test -e /run/locked")?;
     site.order(STORE, "install", "Install", "9.0.0")?;
@@ -99,7 +133,10 @@ fn good_upgrade(site: &Site) -> Result<()> {
     site.run("systemctl stop rival")?;
     site.expect("install", "Done", "healthy")?;
     ensure!(site.run(PIDS)? != before.0, "the old programs run on");
-    ensure!(site.run(pod)? == before.1, "containers were replaced");
+    ensure!(
+        site.run(CONTAINERS)? == before.1,
+        "containers were replaced"
+    );
     site.run(&format!("echo '{SOURCE} file:/srv/apt ./' >{SOURCES}"))?;
     site.runs("9.0.0")
 }
@@ -122,9 +159,7 @@ fn bad_orders(site: &Site) -> Result<()> {
 fn broken_release(site: &Site) -> Result<()> {
     let sums = "sha256sum /usr/bin/fairlead* /usr/lib/systemd/system/fairlead* /var/lib/dpkg/info/fairlead*.p*";
     let before = site.run(sums)?;
-    let break_agent =
-        "printf '#!/bin/sh\\necho no such luck; exit 1' >fairlead-agent/usr/bin/fairlead-agent";
-    site.publish("9.1.0", break_agent)?;
+    site.publish("9.1.0", BREAK_AGENT)?;
     site.sign("owner")?;
     let said = site.refuses("fairlead upgrade 9.1.0", "went back from 9.1.0")?;
     ensure!(said.contains("no such luck"), "{said}");
