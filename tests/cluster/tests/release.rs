@@ -2,7 +2,7 @@
 //!
 //! Two tests install the real programs. The others take small stand-ins, and so can install many times.
 
-mod maker;
+pub(crate) mod maker;
 mod server;
 
 use std::fs;

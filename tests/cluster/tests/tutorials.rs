@@ -10,12 +10,7 @@ use cluster_tests::Machine;
 use tempfile::TempDir;
 use testbed::{NetNs, NetNsHandle, Workspace};
 
-/// Makes `release.tar` from the programs as they are built, with a key of its own. `$0` is xtask.
-const RELEASE: &str = r#"
-    mkdir -m700 keys; export GNUPGHOME=$PWD/keys
-    gpg --batch --passphrase '' --quick-generate-key test@example.com ed25519 sign never
-    "$0" release --built --only apt --key test@example.com --url https://release.example --output release
-    tar -cf release.tar release; rm -r release keys"#;
+use crate::release::maker::Maker;
 
 /// The reader's own computer. It is also the switch and the router of one network, and leads nowhere else.
 struct Desk {
@@ -25,18 +20,15 @@ struct Desk {
     /// The first three numbers of the network's addresses.
     network: &'static str,
     home: TempDir,
+    maker: Maker,
     workspace: Workspace,
 }
 
 impl Desk {
     fn new(network: &'static str) -> Result<Self> {
         let (workspace, home) = (Workspace::locate()?, tempfile::tempdir()?);
-        let mut release = Command::new("sh");
-        release
-            .args(["-ec", RELEASE])
-            .arg(workspace.binary("xtask")?);
-        let made = release.current_dir(home.path()).status()?;
-        ensure!(made.success(), "make a release: {made}");
+        let maker = Maker::new("ed25519")?;
+        maker.run("release --output release --only apt")?;
         let netns = NetNs::unique("desk")?;
         netns.ip_batch(&[
             "link set lo up".to_owned(),
@@ -49,6 +41,7 @@ impl Desk {
             netns,
             network,
             home,
+            maker,
             workspace,
         };
         desk.shell("printf '%s\\n' silent show-error max-time=5 > .curlrc")?;
@@ -77,11 +70,9 @@ impl Desk {
     fn boot(&self, name: &str, number: u8) -> Result<Machine> {
         let machine = Machine::boot(&self.workspace.tools().with_file_name("debian"))?;
         self.plug(&machine.network()?, number)?;
-        machine.put(&self.home.path().join("release.tar"), "/root")?;
+        self.maker.copy("release", &machine)?;
         // Without sources, the install script looks for no mirror, and only advises on the missing packages.
-        machine.run(&format!(
-            "hostname {name}; tar -xf release.tar; rm release.tar /etc/apt/sources.list"
-        ))?;
+        machine.run(&format!("hostname {name}; rm /etc/apt/sources.list"))?;
         Ok(machine)
     }
 

@@ -16,7 +16,7 @@ const PROGRAMS: &str =
     "fairlead fairlead-control fairlead-agent fairlead-proxy fairlead-follower netctl";
 
 /// A folder with a keyring, stand-ins for the programs in `amd64` and `arm64`, and `release`.
-pub(super) struct Maker {
+pub(crate) struct Maker {
     xtask: PathBuf,
     /// gpg's agent ends when its folder goes.
     folder: TempDir,
@@ -24,7 +24,7 @@ pub(super) struct Maker {
 
 impl Maker {
     /// `algorithm` is that of the key, such as `ed25519`.
-    pub(super) fn new(algorithm: &str) -> Result<Self> {
+    pub(crate) fn new(algorithm: &str) -> Result<Self> {
         let maker = Self {
             xtask: Workspace::locate()?.binary("xtask")?,
             folder: tempfile::tempdir().context("make a folder for releases")?,
@@ -42,7 +42,7 @@ impl Maker {
     }
 
     /// Runs a script in the folder. Its function `release` is `cargo xtask release --built` with the key.
-    pub(super) fn run(&self, script: &str) -> Result<String> {
+    pub(crate) fn run(&self, script: &str) -> Result<String> {
         let release = format!(
             r#"release() {{ "$0" release --built --key test@example.com --url {URL} "$@"; }}"#
         );
@@ -79,7 +79,7 @@ impl Maker {
     }
 
     /// Copies a folder into root's home on a machine.
-    pub(super) fn copy(&self, name: &str, machine: &cluster_tests::Machine) -> Result<()> {
+    pub(crate) fn copy(&self, name: &str, machine: &cluster_tests::Machine) -> Result<()> {
         self.run(&format!("tar -cf copy.tar {name}"))?;
         machine.put(&self.path("copy.tar"), "/root")?;
         fs::remove_file(self.path("copy.tar"))?;
