@@ -207,8 +207,12 @@ impl Table {
             effort.favours_guards = true;
             let readings = path::lenient_readings(request.path);
             for path in readings.iter().map(String::as_str).chain([request.path]) {
-                let other = self.best(listener, site, &Request { path, ..*request }, effort)?;
-                if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route)) {
+                let reading = &Request { path, ..*request };
+                let other = self.best(listener, site, reading, effort)?;
+                effort.is_generous = false;
+                if other.is_some_and(|other| other.route.is_closed_to_clients_of(found.route))
+                    || (found.rule).is_some_and(|rule| rule.excludes(reading, effort))
+                {
                     return Err(Refusal::AmbiguousField);
                 }
             }

@@ -26,7 +26,7 @@ use super::{
 use crate::{Notice, budget::ROUTES_MAX, keys, part::Part};
 
 const NOT_FOUND: u32 = 404;
-const UNAVAILABLE: u32 = 503;
+pub(super) const UNAVAILABLE: u32 = 503;
 /// Bounds the events of an Ingress with many rules.
 const NOTICES_MAX: usize = 20;
 

@@ -294,6 +294,7 @@ fn client_network_and_exceptions_narrow_a_match() {
             route.matches[0].unless = vec![
                 unless(Some(prefix("/shop/admin")), vec![]),
                 unless(None, vec![field("role", "robot")]),
+                unless(None, vec![field("mode", "debug")]),
             ];
         }),
         route("closed", prefix("/"), |route| {
@@ -313,6 +314,8 @@ fn client_network_and_exceptions_narrow_a_match() {
             // A pod could read these as the excepted requests.
             ("h/shop/admin;a", "400"),
             ("h/shop/a\nrole: a\nrole: robot", "400"),
+            ("h/shop/a\nmode: a\nmode: debug", "400"),
+            ("h/shop/a\nmode: a\nmode: b", "open"),
         ],
     );
     let status = ask(&table, "h/office\nx-real-ip: 10.1.2.3", |found, _| {

@@ -29,6 +29,13 @@ impl Reading {
         self.priority = Some(route.priority);
         self.closes_hosts = route.closes_hosts;
         let mut problem = route.problem.clone();
+        // Only a refusal counts as a guard, which other spellings of the path cannot pass.
+        let action = if route.only_refuses() && self.options.middlewares().is_empty() {
+            Action::Refuse(routes::UNAVAILABLE)
+        } else {
+            // The template gets the targets.
+            Action::Forward(Backend::Missing)
+        };
         for (index, term) in route.terms.iter().enumerate() {
             let (path, conditions) = matching(term).unwrap_or_else(|rule| {
                 let field = format!("{}.match", self.route_field());
@@ -44,8 +51,7 @@ impl Reading {
                 id: format!("0.{index}"),
                 rank: Rank::Route,
                 path,
-                // The template gets the targets.
-                action: Action::Forward(Backend::Missing),
+                action: action.clone(),
                 is_rewritten: false,
                 conditions: Some(Arc::new(conditions)),
             });

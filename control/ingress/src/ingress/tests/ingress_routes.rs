@@ -152,7 +152,8 @@ fn route_without_a_host_or_a_backend_refuses_at_other_objects_hosts() {
     let refusing = json!({"match": "PathPrefix(`/admin`)", "priority": 99, "services": [noop]});
     store(&mut world, "shop/a", json!({"routes": [refusing]}));
     world.expect(&[
-        (ADMIN, "nobody 1 /admin"),
+        (ADMIN, "503"),
+        ("https://shop.example/%2Fadmin", "400"),
         ("https://shop.example/", "shop/web 1 /"),
     ]);
     assert!(world.message("shop/a:0").contains("without Host"));
