@@ -229,7 +229,10 @@ impl Host {
                 Some((reading, secrets))
             });
             let certificates = offers
-                .min_by_key(|(reading, secrets)| (is_foreign(reading), secrets.is_empty()))
+                .min_by_key(|(reading, secrets)| {
+                    let is_unlisted = reading.hosts[name].is_unlisted;
+                    (is_unlisted, is_foreign(reading), secrets.is_empty())
+                })
                 .map(|(reading, secrets)| (reading.name().clone(), secrets.clone()));
             let clients = self.members.values().find_map(|reading| {
                 let check = reading.clients.as_ref().filter(|_| !is_foreign(reading))?;

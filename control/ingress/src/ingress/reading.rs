@@ -87,6 +87,8 @@ pub(super) struct HostRequest {
     pub(super) rules: Vec<Rule>,
     /// `None` without TLS. Otherwise the usable Secrets, which may be none.
     pub(super) certificates: Option<Vec<ObjectName>>,
+    /// Whether it has its certificate only because that is valid for it. Any entry that lists the host then wins.
+    pub(super) is_unlisted: bool,
     pub(super) forward: Option<ForwardAuthentication>,
     /// The host of which this one is an alias.
     pub(super) original: Option<String>,

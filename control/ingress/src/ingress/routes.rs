@@ -78,6 +78,7 @@ impl Compilation<'_> {
         if let Some((ingress, served)) = &host.terms.certificates
             && let Some(own) = &request.certificates
             && !own.is_empty()
+            && !request.is_unlisted
             && own != served
         {
             let why = format!("Ingress {ingress} decides the certificate; remove one spec.tls");

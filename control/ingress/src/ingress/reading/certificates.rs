@@ -124,6 +124,7 @@ impl Reading {
                 let request = self.hosts.get_mut(host);
                 if let Some(request) = request.filter(|one| one.certificates.is_none()) {
                     request.certificates = Some(vec![secret.clone()]);
+                    request.is_unlisted = true;
                     is_used = true;
                 }
             }

@@ -103,6 +103,7 @@ impl Reading {
             let request = HostRequest {
                 rules: vec![implied(format!("www@{twin}"), Path::root(), action)],
                 certificates: request.certificates.clone(),
+                is_unlisted: request.is_unlisted,
                 ..HostRequest::default()
             };
             Some((twin, request))

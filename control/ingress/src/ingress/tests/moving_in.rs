@@ -546,4 +546,18 @@ fn profile_gives_an_unlisted_host_the_certificate_that_is_valid_for_it() {
     }
     issue(&mut world, "b.other.example");
     assert_eq!(counts(&mut world), [0, 1]);
+
+    world.tls_secret("shop/own");
+    let tls = json!([{"hosts": [hosts[1]], "secretName": "own"}]);
+    let rules = [rule(hosts[1], "Prefix", "/b", "web")];
+    world.ingress(
+        "shop/younger",
+        json!({}),
+        json!({"rules": rules, "tls": tls}),
+    );
+    assert_eq!(
+        world.secure_site(hosts[1]).certificates,
+        ["certificate/shop/own"]
+    );
+    assert!(world.reasons("shop/a").is_empty());
 }
