@@ -1,6 +1,9 @@
 //! Traefik's certificate resolvers. The ACME client takes one over as it does an issuer of cert-manager.
 
-use fairlead_api::ingress::{RESOLVER, route};
+use fairlead_api::{
+    acme,
+    ingress::{RESOLVER, route},
+};
 use fairlead_objects::annotation;
 use k8s_openapi::{
     api::networking::v1::{Ingress, IngressSpec, IngressTLS},
@@ -49,8 +52,14 @@ impl Reading {
             return None;
         }
         lookup.needs.insert(Need::Settings);
+        let choice = annotation(ingress, acme::ANNOTATION).map(|text| (acme::ANNOTATION, text));
+        let annotations = choice.into_iter().chain([(OF_CERT_MANAGER[0], resolver)]);
         let metadata = ObjectMeta {
-            annotations: Some([(OF_CERT_MANAGER[0].to_owned(), resolver.to_owned())].into()),
+            annotations: Some(
+                annotations
+                    .map(|(key, text)| (key.to_owned(), text.to_owned()))
+                    .collect(),
+            ),
             ..ObjectMeta::default()
         };
         let Some(wish) = Wish::of(

@@ -228,6 +228,10 @@ fn resolver_orders_the_own_hosts_once_the_settings_list_it() {
         ("IngressRoute", named("shop/a"))
     );
 
+    let declines = json!({RESOLVER: "le", fairlead_api::acme::ANNOTATION: "false"});
+    annotate(&mut world, "shop/blog", &declines);
+    assert_eq!(world.plan().wishes.len(), 2);
+
     world.tls_secret("shop/a-acme-tls");
     assert_eq!(
         world.secure_site(HOST).certificates,
