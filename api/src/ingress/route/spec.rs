@@ -184,7 +184,7 @@ impl Shared {
                 route.stop(&format!("{field}.sticky"), SAME_FOR_ALL);
             }
         }
-        let mut annotations = affinity(&entry["services"][0]["sticky"]["cookie"]);
+        let mut annotations = affinity(&entry["services"][0]);
         annotations.extend(
             self.only
                 .map(|point| (ENTRY_POINTS.to_owned(), point.to_owned())),
@@ -283,15 +283,18 @@ pub fn backend(service: &Value) -> IngressBackend {
     }
 }
 
-/// The annotations that stand for `sticky.cookie`.
-fn affinity(cookie: &Value) -> Annotations {
+/// The annotations that stand for a service's `sticky.cookie`.
+fn affinity(service: &Value) -> Annotations {
+    let cookie = &service["sticky"]["cookie"];
     if cookie.is_null() {
         return Annotations::new();
     }
     let given = |field: &str| cookie[field].as_str().map(str::to_owned);
+    // Two routes of one host must not overwrite each other's cookie.
+    let unnamed = || Some(format!("sticky-{:.63}", text(service, "/name")));
     let values = [
         (Key::Affinity, Some("cookie".to_owned())),
-        (Key::CookieName, given("name")),
+        (Key::CookieName, given("name").or_else(unnamed)),
         (Key::CookiePath, given("path")),
         (Key::CookieDomain, given("domain")),
         (

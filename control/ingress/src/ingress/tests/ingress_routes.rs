@@ -193,6 +193,12 @@ fn sticky_cookie_becomes_the_routes_affinity() {
         (&*cookie.cookie, &*cookie.same_site, cookie.max_age_seconds),
         ("pod", "None", 60)
     );
+    route["services"][0]["sticky"] = json!({"cookie": {}});
+    store(&mut world, "shop/a", json!({"routes": [route]}));
+    assert_eq!(
+        world.route("shop/a:0").affinity.unwrap().cookie,
+        "sticky-api"
+    );
     assert!(world.reasons("shop/a:0").is_empty());
 }
 
