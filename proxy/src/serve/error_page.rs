@@ -55,6 +55,8 @@ impl<'a> ErrorPage<'a> {
         client: &Client,
         error: Result<Response<AnswerBody>, OwnAnswer>,
     ) -> Response<AnswerBody> {
+        // The login that follows may need its server's cookies.
+        let cookies = matches!(error, Err(OwnAnswer::Whole(_))).then_some(header::SET_COOKIE);
         let (error, body) = error
             .unwrap_or_else(|own| own.into_response(false))
             .into_parts();
@@ -76,7 +78,10 @@ impl<'a> ErrorPage<'a> {
         }
         let plain = || own_answer::text(error.status, format!("{}\n", error.status));
         let mut page = page.unwrap_or_else(plain);
-        for name in [header::WWW_AUTHENTICATE, header::RETRY_AFTER] {
+        for name in [header::WWW_AUTHENTICATE, header::RETRY_AFTER]
+            .into_iter()
+            .chain(cookies)
+        {
             for value in error.headers.get_all(&name) {
                 page.headers_mut().append(&name, value.clone());
             }

@@ -72,7 +72,7 @@ async fn page_at_a_target_keeps_the_status_and_may_replace_a_refusal() {
     route.guards = Some(Guards {
         forward: Some(ForwardAuthentication {
             upstream: "web".into(),
-            path: "/status/401".into(),
+            path: "/refuse".into(),
             ..ForwardAuthentication::default()
         }),
         ..Guards::default()
@@ -83,6 +83,7 @@ async fn page_at_a_target_keeps_the_status_and_may_replace_a_refusal() {
         proxy.put([item("route", route.clone())]).await;
         let answer = proxy.get("/").await;
         assert_eq!((answer.status, answer.header("pod")), expected);
+        assert_eq!(answer.header("set-cookie"), "attempt=1");
     }
 }
 

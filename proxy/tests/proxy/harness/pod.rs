@@ -101,7 +101,7 @@ pub(crate) async fn serve_echo(name: &'static str, stream: impl Io) {
 /// `authority`, `version`, and each header of the request after `got-`.
 ///
 /// `/status/N` has that status, `/bytes/N` that many bytes, `/hang` no answer, and `/collect` waits for the whole
-/// body. After an upgrade it echoes the bytes.
+/// body. `/refuse` has 401 and a cookie. After an upgrade it echoes the bytes.
 async fn echo(name: &str, mut request: Request<Incoming>) -> Response<Body> {
     let uri = request.uri().clone();
     let mut answer = Response::builder()
@@ -126,6 +126,10 @@ async fn echo(name: &str, mut request: Request<Incoming>) -> Response<Body> {
     }
     let body = match uri.path().split('/').collect::<Vec<_>>()[..] {
         ["", "status", status] => return answer.status(status).body(full("")).unwrap(),
+        ["", "refuse"] => {
+            answer = answer.status(401).header("set-cookie", "attempt=1");
+            full("")
+        }
         ["", "bytes", count] if request.method() == "HEAD" => {
             answer = answer.header("content-length", count);
             full("")
