@@ -1,6 +1,7 @@
 //! What a reboot means for a node's pods.
 
 use fairlead_api::{
+    selector::LabelSelector,
     storage::{self, pool},
     upgrade::{UpgradeMachine, UpgradeSpec, drain::Fate},
 };
@@ -26,6 +27,24 @@ pub(crate) fn of_drain<'a>(
         }
     });
     pods.collect()
+}
+
+/// Why these pods may not all be down at once. An eviction's dry run judges each one alone.
+pub(crate) fn exceeded_budget(objects: &Cache, pods: &[&Pod]) -> Option<String> {
+    objects.pod_disruption_budgets.iter().find_map(|budget| {
+        let selector = LabelSelector::from_object(budget.spec.as_ref()?.selector.as_ref()?).ok()?;
+        let covered = pods.iter().filter(|pod| {
+            pod.metadata.namespace == budget.metadata.namespace
+                && pod_state::is_ready(pod)
+                && selector.matches(&pod.metadata.labels.clone().unwrap_or_default())
+        });
+        let allowed = budget.status.as_ref().and_then(|it| it.disruptions_allowed);
+        let (count, allowed) = (covered.count(), allowed.unwrap_or(0).max(0).unsigned_abs());
+        (count > allowed as usize).then(|| {
+            let name = budget.object_name();
+            format!("the disruption budget {name} allows {allowed} pods to be down, and {count} stay on this node")
+        })
+    })
 }
 
 /// The pods that nothing stands in for during a node's reboot, as `NAMESPACE/NAME: REASON`.

@@ -5,12 +5,21 @@ use std::collections::BTreeSet;
 use fairlead_api::upgrade::{UpgradeMachine, UpgradeSpec};
 use fairlead_objects::nodes;
 use fairlead_upgrade::Version;
-use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::facts::Facts;
+use crate::facts::{Facts, Member};
 
 /// The chosen machines, in their order.
 pub(super) fn machines(spec: &UpgradeSpec, facts: &Facts) -> Result<Vec<UpgradeMachine>, String> {
+    for member in &facts.members {
+        if let [one, other, ..] = &Vec::from_iter(nodes_of(member, facts))[..] {
+            return Err(format!(
+                "the nodes {one} and {other} both have the address or the name of the member {}, so its machine is not known: \
+                 correct or delete the node that is not on that machine",
+                member.name
+            ));
+        }
+    }
     let mut machines = all(facts);
     let is_called =
         |machine: &UpgradeMachine, name: &String| *name == machine.name || *name == machine.member;
@@ -74,7 +83,16 @@ pub(super) fn check_versions(
     Ok(())
 }
 
-/// A member shares its machine with the node that has its address, or else its name.
+/// The nodes that have a member's address or its name. A node can report any address, so there may be several.
+fn nodes_of<'a>(member: &'a Member, facts: &'a Facts) -> impl Iterator<Item = &'a str> {
+    facts.objects.nodes.iter().filter_map(|node| {
+        let name = node.metadata.name.as_deref()?;
+        let has_address = nodes::claimed(node).any(|it| Some(it) == member.address);
+        (has_address || name == member.name).then_some(name)
+    })
+}
+
+/// A member shares its machine with the node that has its address or its name.
 fn all(facts: &Facts) -> Vec<UpgradeMachine> {
     let machine = |name: &str, is_node| UpgradeMachine {
         name: name.to_owned(),
@@ -82,14 +100,11 @@ fn all(facts: &Facts) -> Vec<UpgradeMachine> {
         since: Some(Time(facts.now)),
         ..UpgradeMachine::default()
     };
-    let nodes = Vec::from_iter(facts.objects.nodes.iter());
-    let name_of = |node: &Node| node.metadata.name.clone().unwrap_or_default();
-    let mut machines = Vec::from_iter(nodes.iter().map(|node| machine(&name_of(node), true)));
+    let names = (facts.objects.nodes.iter()).filter_map(|node| node.metadata.name.as_deref());
+    let mut machines = Vec::from_iter(names.map(|name| machine(name, true)));
     for member in &facts.members {
-        let has_address = |node: &Node| nodes::claimed(node).any(|it| Some(it) == member.address);
-        let by_name = || nodes.iter().position(|node| name_of(node) == member.name);
-        let shared = nodes.iter().position(|node| has_address(node));
-        let shared = shared.or_else(by_name);
+        let node = nodes_of(member, facts).next();
+        let shared = machines.iter().position(|it| Some(&*it.name) == node);
         let index = shared.filter(|index| machines[*index].member.is_empty());
         let index = index.unwrap_or_else(|| {
             machines.push(machine(&member.name, false));

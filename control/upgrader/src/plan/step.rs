@@ -73,6 +73,16 @@ fn fail<T>(why: &str) -> Result<T, Halt> {
     Err(Halt::Stop(MachineStep::Failed, why.to_owned()))
 }
 
+fn check_runner(answer: &Answer) -> Result<(), Halt> {
+    if answer.facts.has_runner {
+        return Ok(());
+    }
+    fail(
+        "nothing on it would obey an order. Install the package fairlead there, and run \
+         `systemctl enable --now fairlead-upgrade.path`. Or leave the machine out",
+    )
+}
+
 impl Turn<'_> {
     fn next(&self) -> Result<MachineStep, Halt> {
         use MachineStep::*;
@@ -83,7 +93,7 @@ impl Turn<'_> {
             Downloading => self.await_report(Step::Download).map(|()| Downloaded),
             Checking | HandingOver | Cordoning | Draining if is_held => Ok(self.rest()),
             Checking | Cordoning | Draining if self.is_rebooting() && self.has_rebooted() => {
-                Ok(Done)
+                Ok(Settling)
             }
             Checking => self.check(),
             HandingOver if facts.leads(self.machine) => {
@@ -127,12 +137,7 @@ impl Turn<'_> {
         if self.upgrade.spec.version.is_empty() && !self.machine.reboots {
             return Ok(MachineStep::Done);
         }
-        if !answer.facts.has_runner {
-            return fail(
-                "nothing on it would obey an order. Install the package fairlead there, and run \
-                 `systemctl enable --now fairlead-upgrade.path`. Or leave the machine out",
-            );
-        }
+        check_runner(answer)?;
         if self.machine.reboots && self.machine.boot_id.is_empty() {
             return fail("it cannot read its boot id, so no reboot could be confirmed");
         }
@@ -172,7 +177,7 @@ impl Turn<'_> {
             let mut volumes = facts.objects.pool_volumes.iter();
             wait_if(volumes.find_map(|it| drain::unhealthy_copies(it, &machine.name)))?;
         }
-        self.answer().map(drop)
+        check_runner(self.answer()?)
     }
 
     fn install(&self) -> Result<MachineStep, Halt> {
@@ -191,8 +196,10 @@ impl Turn<'_> {
     fn drain(&self) -> Result<MachineStep, Halt> {
         wait_if(self.facts.refusal.clone())?;
         let pods = pods::of_drain(&self.facts.objects, &self.upgrade.spec, self.machine);
-        let staying = pods.into_iter().find(|(_, leaves)| *leaves);
-        wait_if(staying.map(|(pod, _)| format!("{} is still there", pod.object_name())))?;
+        let leaving = pods.iter().find(|(_, leaves)| *leaves);
+        wait_if(leaving.map(|(pod, _)| format!("{} is still there", pod.object_name())))?;
+        let staying = Vec::from_iter(pods.into_iter().map(|(pod, _)| pod));
+        wait_if(pods::exceeded_budget(&self.facts.objects, &staying))?;
         self.await_safety()?;
         Ok(MachineStep::Rebooting)
     }

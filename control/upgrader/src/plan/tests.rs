@@ -392,6 +392,57 @@ fn member_shares_its_machine_with_the_node_at_its_address() {
     });
     assert_eq!(world.run().0, "cordon n1, drain n1, reboot n1, uncordon n1");
     assert_eq!(world.upgrade.status.machines[0].member, "b");
+
+    let status = world.facts.node("n1").unwrap().status.clone();
+    world.change_node("n2", |it| it.status = status);
+    world.upgrade.status = UpgradeStatus::default();
+    let (_, end) = world.run();
+    assert!(end.starts_with("Failed: the nodes n1 and n2 both"), "{end}");
+}
+
+#[test]
+fn pods_that_stay_count_together_against_their_budget() {
+    let stays = [json!({
+        "spec": {"volumes": [{"emptyDir": {}}]},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+    })];
+    for (allowed, expected) in [(1, "and 2 stay on this node"), (2, "are done")] {
+        let mut world = World::new(json!({"reboot": "Always", "machines": ["n1"]}));
+        world.set_pods([pod("one", &stays), pod("two", &stays)]);
+        let budget = json!({
+            "metadata": {"namespace": "shop", "name": "all"},
+            "spec": {"selector": {}}, "status": {"disruptionsAllowed": allowed},
+        });
+        let budgets = &mut world.facts.objects.pod_disruption_budgets;
+        budgets.set(
+            ObjectName::new("shop", "all"),
+            Some(Arc::new(patched(budget, &[]))),
+        );
+        let (deeds, end) = world.run();
+        assert!(end.ends_with(expected), "{end}");
+        assert_eq!(deeds.contains("reboot"), allowed == 2);
+    }
+}
+
+#[test]
+fn change_on_a_machine_before_its_turn_is_noticed() {
+    type Change = fn(&mut World);
+    let opts_out: Change = |world| world.machine("n2").facts.has_runner = false;
+    let returns_unwell: Change = |world| {
+        world.machine("n2").facts.boot_id = "second".to_owned();
+        world.facts.connected.remove("n2");
+    };
+    for (change, expected) in [
+        (opts_out, "n2: nothing on it would obey"),
+        (returns_unwell, "the node n2 has no session"),
+    ] {
+        let mut world = World::new(json!({"reboot": "Always", "machines": ["n2"]}));
+        world.run_until(|status| is_at(status, MachineStep::Checking));
+        change(&mut world);
+        let (deeds, end) = world.run();
+        assert!(end.starts_with("Failed") && end.contains(expected), "{end}");
+        assert_eq!(deeds, "");
+    }
 }
 
 #[test]
