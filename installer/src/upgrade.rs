@@ -43,6 +43,7 @@ pub(crate) async fn run(upgrade: &Upgrade) -> Result<()> {
             step,
             version: Some(version),
             healthy_within_seconds: upgrade.timeout,
+            boot_id: Machine::this().facts().boot_id,
         };
         let written = order.write(folder);
         written.with_context(|| format!("cannot write into {RUNNER_DIR}"))?;

@@ -58,6 +58,8 @@ pub(crate) fn request(upgrade: &Upgrade, machine: &UpgradeMachine) -> Option<Req
         step,
         version: upgrade.spec.version.parse().ok(),
         healthy_within_seconds: healthy_seconds(&upgrade.spec).unsigned_abs(),
+        // The relay fills it in.
+        boot_id: String::new(),
     });
     let boot_id = machine.boot_id.clone();
     Some(Request { order, boot_id })

@@ -185,6 +185,7 @@ mod tests {
             step: Step::Reboot,
             version: None,
             healthy_within_seconds: 1,
+            boot_id: String::new(),
         }
     }
 

@@ -92,9 +92,21 @@ fn folders() -> [PathBuf; 3] {
     [store, NODE_DIR.into(), RUNNER_DIR.into()]
 }
 
+/// The orders that hold during this boot.
 fn orders() -> Vec<Order> {
+    let boot_id = Machine::this().facts().boot_id;
     let orders = folders().map(|folder| Order::read(&folder).ok().flatten());
-    orders.into_iter().flatten().collect()
+    let holds = |order: &Order| order.boot_id.is_empty() || order.boot_id == boot_id;
+    orders.into_iter().flatten().filter(holds).collect()
+}
+
+/// A wait for a lock can take minutes. The cluster may have gone on to another machine since.
+fn check_still_wanted(order: &Order) -> Result<()> {
+    ensure!(
+        orders().contains(order),
+        "the order was withdrawn before the machine was changed"
+    );
+    Ok(())
 }
 
 fn reports() -> Result<Vec<Report>> {
@@ -175,6 +187,7 @@ async fn install(order: &Order, to: Version) -> Result<Outcome> {
     }
     say(order, "Taking dpkg's lock");
     let (_ours, lock) = locks().await?;
+    check_still_wanted(order)?;
     let from = dpkg::installed()?;
     check_space(&from, &[COPIES_INSTALLED])?;
     ensure!(
@@ -266,6 +279,7 @@ async fn shut_down(order: &Order) -> Result<Infallible> {
         Some(_) => Some(wait_for_lock(dpkg::Lock::take).await?),
         None => None,
     };
+    check_still_wanted(order)?;
     programs::run("systemctl", &["reboot"])?;
     tokio::time::sleep(SHUTDOWN_WAIT).await;
     bail!("the machine has not shut down: see `systemctl list-jobs` and `systemd-inhibit --list`")

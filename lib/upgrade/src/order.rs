@@ -34,6 +34,9 @@ pub struct Order {
     pub version: Option<Version>,
     /// How long the new programs may take to become healthy, before the machine goes back.
     pub healthy_within_seconds: u32,
+    /// If it is set, the runner begins the order only during this boot. A forgotten order thus does no harm at the next start.
+    #[serde(default)]
+    pub boot_id: String,
 }
 
 /// What an order asks for.

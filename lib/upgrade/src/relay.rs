@@ -91,13 +91,14 @@ impl Relay {
     }
 
     fn write(&self, request: &Request) -> io::Result<()> {
-        let has_rebooted = || self.machine.facts().boot_id != request.boot_id;
-        match &request.order {
-            Some(order) if order.step != Step::Reboot || !has_rebooted() => {
-                order.write(&self.folder)
-            }
-            Some(_) | None => Order::withdraw(&self.folder),
+        let Some(order) = request.order.clone() else {
+            return Order::withdraw(&self.folder);
+        };
+        let boot_id = self.machine.facts().boot_id;
+        if order.step == Step::Reboot && boot_id != request.boot_id {
+            return Order::withdraw(&self.folder);
         }
+        Order { boot_id, ..order }.write(&self.folder)
     }
 
     fn error(&self) -> MutexGuard<'_, String> {
@@ -115,6 +116,7 @@ mod tests {
             step: Step::Reboot,
             version: None,
             healthy_within_seconds: 1,
+            boot_id: String::new(),
         };
         Request {
             order: Some(order),
@@ -134,7 +136,8 @@ mod tests {
             (Request::default(), false),
         ] {
             relay.pass(&request);
-            assert_eq!(Order::read(folder.path()).unwrap().is_some(), is_written);
+            let written = Order::read(folder.path()).unwrap().map(|it| it.boot_id);
+            assert_eq!(written, is_written.then(|| now.clone()));
         }
     }
 

@@ -128,9 +128,11 @@ fn good_upgrade(site: &Site) -> Result<()> {
              install --allow-downgrades /root/fairlead_*.deb",
     )?;
     site.until("test -e /run/locked")?;
+    site.order(STORE, "cancelled", "Install", "9.0.0")?;
+    site.expect("cancelled", "Running", "dpkg's lock")?;
     site.order(STORE, "install", "Install", "9.0.0")?;
-    site.expect("install", "Running", "dpkg's lock")?;
     site.run("systemctl stop rival")?;
+    site.until("journalctl --unit fairlead-upgrade | grep 'cancelled: Failed.*withdrawn'")?;
     site.expect("install", "Done", "healthy")?;
     ensure!(site.run(PIDS)? != before.0, "the old programs run on");
     ensure!(
@@ -219,6 +221,9 @@ fn reboot(site: &Site) -> Result<()> {
          printf '[Service]\\nType=oneshot\\nExecStart=mktemp /run/reboot-XXX' >count.service
          systemctl daemon-reload",
     )?;
+    let stale =
+        json!({"id": "stale", "step": "Reboot", "healthy_within_seconds": 1, "boot_id": "earlier"});
+    site.run(&format!("echo '{stale}' >{RUNNER}/upgrade-order.json"))?;
     site.order(STORE, "reboot", "Reboot", "9.3.0")?;
     site.until("ls /run/reboot-???")?;
     site.expect("reboot", "Running", "Rebooting")?;
