@@ -16,7 +16,10 @@ fn systemd_never_gives_up_on_a_service() {
     for file in services {
         let unit = read(&file);
         let restart = setting(&unit, "[Service]", "Restart");
-        assert_eq!(restart, Some("always"), "Restart of {file:?}");
+        // The runner ends when it has no more orders.
+        let is_runner = file.ends_with("fairlead-upgrade.service");
+        let expected = if is_runner { "on-failure" } else { "always" };
+        assert_eq!(restart, Some(expected), "Restart of {file:?}");
         // systemd ignores this key in `[Service]`.
         let interval = setting(&unit, "[Unit]", "StartLimitIntervalSec");
         assert_eq!(interval, Some("0"), "StartLimitIntervalSec of {file:?}");
