@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 16 << 10;
 const LINES_MAX: usize = 32;
 
 /// The annotations that can have a default. None of them claims a host, or names an object of the Ingress's namespace.
-const INHERITED: [Key; 17] = [
+const INHERITED: [Key; 18] = [
     Key::Allowlist,
     Key::Whitelist,
     Key::Denylist,
@@ -30,6 +30,7 @@ const INHERITED: [Key; 17] = [
     Key::SendTimeout,
     Key::NextUpstream,
     Key::NextUpstreamTries,
+    Key::NextUpstreamTimeout,
     Key::HashBy,
     Key::RedirectFrom,
     Key::RedirectTo,

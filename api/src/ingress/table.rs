@@ -92,6 +92,7 @@ honoured! {
     SendTimeout "proxy-send-timeout" Optional SECONDS;
     NextUpstream "proxy-next-upstream" Optional Failures;
     NextUpstreamTries "proxy-next-upstream-tries" Optional Number(0, 10);
+    NextUpstreamTimeout "proxy-next-upstream-timeout" Optional Number(0, 2_000_000);
     HashBy "upstream-hash-by" Optional HashKey;
     RedirectFrom "proxy-redirect-from" Optional UrlStart => RedirectTo;
     RedirectTo "proxy-redirect-to" Optional UrlStart => RedirectFrom;
@@ -276,7 +277,6 @@ pub(super) const LACKING: &[Lacking] = &[
             "proxy-cookie-domain=off",
             "proxy-cookie-path=off",
             "proxy-http-version=1.1",
-            "proxy-next-upstream-timeout=0",
             "relative-redirects=true",
             "use-port-in-redirects=false",
         ],

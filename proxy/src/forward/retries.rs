@@ -1,6 +1,6 @@
 //! Decides whether a request is tried again.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fairlead_proto_proxy::Retry;
 use http::{Method, StatusCode};
@@ -36,6 +36,8 @@ pub(super) struct Retries<'a> {
     may_resend: bool,
     retries_left: u32,
     repeats_left: u32,
+    /// No retry begins later.
+    end: Option<Instant>,
 }
 
 impl<'a> Retries<'a> {
@@ -46,6 +48,9 @@ impl<'a> Retries<'a> {
             retries_left: policy
                 .map_or(ENDPOINTS_MAX - 1, |policy| policy.attempts.min(RETRIES_MAX)),
             repeats_left: REPEATS_MAX,
+            end: policy
+                .and_then(|policy| millis(policy.within_ms))
+                .map(|time| Instant::now() + time),
         }
     }
 
@@ -81,7 +86,8 @@ impl<'a> Retries<'a> {
             Err(Miss::Sent(Failure::TimedOut)) => self.may_resend && self.policy.is_some(),
             Err(Miss::Sent(_)) => false,
         };
-        if !is_retry || self.retries_left == 0 {
+        let is_late = || self.end.is_some_and(|end| Instant::now() >= end);
+        if !is_retry || self.retries_left == 0 || is_late() {
             return Next::Stop;
         }
         self.retries_left -= 1;
@@ -109,11 +115,25 @@ mod tests {
     }
 
     #[test]
+    fn no_retry_begins_after_the_policys_time() {
+        let policy = Retry {
+            attempts: 9,
+            within_ms: 3_600_000,
+            ..Retry::default()
+        };
+        let mut retries = Retries::new(Some(&policy), &Method::GET, true);
+        let unsent = Err(Miss::Unsent(Failure::Connect));
+        assert_eq!(retries.after(unsent), Next::Another(Duration::ZERO));
+        assert!(retries.end.replace(Instant::now()).is_some());
+        assert_eq!(retries.after(unsent), Next::Stop);
+    }
+
+    #[test]
     fn only_what_may_be_repeated_is_tried_again() {
         let policy = Retry {
             attempts: 4,
             statuses: vec![503],
-            backoff_ms: 0,
+            ..Retry::default()
         };
         let (unsent, broken) = (Miss::Unsent(Failure::Connect), Miss::Sent(Failure::Broken));
         // The attempts in all: of GET, PUT with a body and POST, and of the same under the policy.

@@ -151,6 +151,7 @@ async fn policy_repeats_a_small_body_after_a_listed_status() {
             attempts: 2,
             statuses: vec![503],
             backoff_ms: 1,
+            within_ms: 0,
         }),
         ..route("web")
     };

@@ -358,12 +358,14 @@
     - {paths: [Exact /c trio]}
     - {paths: [Exact /d trio], annotations: {proxy-read-timeout: "1", proxy-next-upstream-tries: "2"}}
     - {paths: [Exact /e trio], annotations: {proxy-read-timeout: "1"}}
+    - {paths: [Exact /f trio], annotations: {proxy-read-timeout: "2", proxy-next-upstream-timeout: "1"}}
   nginx: |
     location = /a { include path.conf; proxy_pass http://trio; proxy_next_upstream error timeout http_503; proxy_next_upstream_tries 2; }
     location = /b { include path.conf; proxy_pass http://trio; proxy_next_upstream http_503 non_idempotent; }
     location = /c { include path.conf; proxy_pass http://trio; }
     location = /d { include path.conf; proxy_pass http://trio; proxy_read_timeout 1s; proxy_next_upstream_tries 2; }
     location = /e { include path.conf; proxy_pass http://trio; proxy_read_timeout 1s; }
+    location = /f { include path.conf; proxy_pass http://trio; proxy_read_timeout 2s; proxy_next_upstream_timeout 1s; }
   requests: |
     503 GET /a | Trio-Status: 503
     503 PUT /a | Trio-Status: 503 | body 10
@@ -374,6 +376,7 @@
     unsafe: 503 POST /b | Trio-Status: 503 | body 10
     504 GET /d | Trio-Status: never
     timeout: 504 GET /e | Trio-Status: never
+    504 GET /f | Trio-Status: never
 
 - name: pod-redirects
   ingresses:

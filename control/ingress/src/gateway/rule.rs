@@ -238,6 +238,7 @@ fn retry(given: &gateway::Retry) -> Retry {
         attempts: attempts.unwrap_or(DEFAULT_RETRIES),
         statuses: given.codes.clone(),
         backoff_ms: milliseconds(given.backoff.as_deref()),
+        within_ms: 0,
     }
 }
 

@@ -404,9 +404,11 @@ fn retry(options: &Options) -> Option<Retry> {
     };
     let status = |failure: &String| failure.strip_prefix("http_")?.parse::<u32>().ok();
     let statuses = Vec::from_iter(failures.iter().filter_map(status));
-    (tries != TRIES || !statuses.is_empty()).then(|| Retry {
+    let within_ms = number(options, Key::NextUpstreamTimeout).unwrap_or(0) * 1000;
+    (tries != TRIES || !statuses.is_empty() || within_ms > 0).then(|| Retry {
         attempts: tries - 1,
         statuses,
+        within_ms,
         ..Retry::default()
     })
 }

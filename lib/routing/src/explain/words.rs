@@ -271,6 +271,7 @@ pub(super) fn delivery(spec: &proto::Route) -> Vec<String> {
         lines.add(format!("retries up to {} times", retry.attempts));
         let statuses: Vec<String> = retry.statuses.iter().map(u32::to_string).collect();
         lines.unless_unset("retries after the statuses {}", statuses.join(", "));
+        lines.unless_unset("begins no retry after {} ms", retry.within_ms);
     }
     if let Some(affinity) = &spec.affinity {
         lines.add(format!(

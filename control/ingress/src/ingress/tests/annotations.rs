@@ -54,6 +54,7 @@ fn connections_to_backends_are_tuned() {
         ("proxy-connect-timeout", "7", "connect_ms: 7000"),
         ("proxy-next-upstream-tries", "5", "attempts: 4,"),
         ("proxy-next-upstream-tries", "0", "attempts: 9,"),
+        ("proxy-next-upstream-timeout", "5", "within_ms: 5000"),
         ("proxy-ssl-name", "inner.example", "server_name: 'inner.example'"),
         ("proxy-ssl-secret", "shop/tls", "client_certificate: 'certificate/shop/tls'"),
     ]);

@@ -730,6 +730,9 @@ pub struct Retry {
     pub statuses: ::prost::alloc::vec::Vec<u32>,
     #[prost(uint32, tag = "3")]
     pub backoff_ms: u32,
+    /// No further attempt begins this long after the first. 0: no limit.
+    #[prost(uint32, tag = "4")]
+    pub within_ms: u32,
 }
 /// A cookie names the endpoint.
 #[allow(clippy::all)]
