@@ -11,7 +11,7 @@ use crate::resource::Resource;
 
 pub use definition::plugin_list;
 pub use grant::NetworkGrant;
-pub use selection::{Selection, selections};
+pub use selection::{Selection, check_default_network, selections};
 pub(crate) use selection::{errors, warnings};
 
 /// The group of [`KIND`].
@@ -23,6 +23,8 @@ pub const PLURAL: &str = "network-attachment-definitions";
 
 /// The annotation in which a pod names its further networks.
 pub const NETWORKS: &str = "k8s.v1.cni.cncf.io/networks";
+/// The annotation by which Multus gives a pod another network in place of the cluster's. No node obeys it.
+pub const DEFAULT_NETWORK: &str = "v1.multus-cni.io/default-network";
 /// The annotation that lists the interfaces of such a pod, once it has them.
 pub const STATUS: &str = "k8s.v1.cni.cncf.io/network-status";
 /// The annotation of a Namespace that lists the networks which its pods may join.

@@ -1,4 +1,4 @@
-//! Reads and checks the annotation in which a pod names its further networks.
+//! Reads and checks the annotations in which a pod names its networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use ipnetwork::IpNetwork;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::NETWORKS;
+use super::{DEFAULT_NETWORK, NETWORKS};
 use crate::names;
 use crate::status::FieldError;
 
@@ -133,6 +133,20 @@ fn of_entry(entry: &str) -> Selection {
     }
 }
 
+/// Checks the value of [`DEFAULT_NETWORK`] for a pod without `hostNetwork`.
+///
+/// # Errors
+/// It names a network. It may be meant to keep the pod off the cluster's network, so the pod must not start.
+pub fn check_default_network(text: Option<&str>) -> Result<(), String> {
+    if text.is_none_or(|text| text.trim().is_empty()) {
+        return Ok(());
+    }
+    Err(format!(
+        "the annotation {DEFAULT_NETWORK} is not supported: eth0 is always in the cluster's network. Remove it, name \
+         that network in {NETWORKS}, and close eth0 by a NetworkPolicy"
+    ))
+}
+
 /// Checks the annotation of a pod or a template, whose metadata is at the path `at`. A stored value may stay, so that
 /// it does not block the object's other updates.
 pub(crate) fn errors(new: &Value, old: Option<&Value>, at: &str) -> Option<FieldError> {
@@ -145,16 +159,21 @@ pub(crate) fn errors(new: &Value, old: Option<&Value>, at: &str) -> Option<Field
 /// The warning for a pod or a template, whose metadata is at the path `at`. Multus itself may serve a node's pods, so
 /// what only it obeys is not refused.
 pub(crate) fn warnings(pod: &Value, at: &str) -> Option<String> {
-    let all = selections(written(pod)?, "").ok()?;
-    if pod["spec"]["hostNetwork"] == true && !all.is_empty() {
+    let default = pod["metadata"]["annotations"][DEFAULT_NETWORK].as_str();
+    let (key, why) = if let Err(why) = check_default_network(default) {
+        (DEFAULT_NETWORK, Some(why))
+    } else {
+        let all = selections(written(pod)?, "").ok();
+        let all = all.filter(|all| !all.is_empty())?;
+        (NETWORKS, all.iter().find_map(Selection::unsupported))
+    };
+    let field = format!("{at}.annotations[{key}]");
+    if pod["spec"]["hostNetwork"] == true {
         return Some(format!(
-            "{at}.annotations[{NETWORKS}] has no effect: a pod with hostNetwork has the node's interfaces"
+            "{field} has no effect: a pod with hostNetwork has the node's interfaces"
         ));
     }
-    let why = all.iter().find_map(Selection::unsupported)?;
-    Some(format!(
-        "{at}.annotations[{NETWORKS}]: the pod will not start, because {why}"
-    ))
+    why.map(|why| format!("{field}: the pod will not start, because {why}"))
 }
 
 fn written(pod: &Value) -> Option<&str> {
@@ -222,5 +241,16 @@ mod tests {
                 .unwrap()
                 .contains("no effect")
         );
+    }
+
+    #[test]
+    fn other_default_network_gets_a_warning() {
+        let warning = |text: &str, is_on_host: bool| {
+            let pod = json!({"metadata": {"annotations": {DEFAULT_NETWORK: text}}, "spec": {"hostNetwork": is_on_host}});
+            warnings(&pod, "metadata").unwrap_or_default()
+        };
+        assert!(warning("lan", false).contains("default-network]: the pod will not start"));
+        assert!(warning("lan", true).contains("default-network] has no effect"));
+        assert_eq!(warning("", false), "");
     }
 }

@@ -13,8 +13,6 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use fairlead_cel::Patterns;
 use serde_json::{Value, json};
 
-pub(super) use gateway_api::warnings;
-
 use super::custom_resource_definition::define_versions;
 use crate::resource::{CustomKind, Lazy, Resource, Version};
 use crate::status::FieldError;
@@ -73,6 +71,15 @@ pub(super) fn checks(name: &str) -> Checks {
         "clusternetworkpolicies.policy.networking.k8s.io" => policy::validate,
         "network-attachment-definitions.k8s.cni.cncf.io" => attachment::validate,
         _ => |_, _| Vec::new(),
+    }
+}
+
+/// Fairlead's own warnings for an object of the definition `name`, even if that definition is stored.
+pub(super) fn warnings(name: &str, object: &Value) -> Vec<String> {
+    match name {
+        "httproutes.gateway.networking.k8s.io" => gateway_api::route_warnings(object),
+        "network-attachment-definitions.k8s.cni.cncf.io" => attachment::warnings(object),
+        _ => Vec::new(),
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use fairlead_api::attachment::{
-    GRANT, KIND, NETWORKS, NetworkGrant, Selection, plugin_list, selections,
+    DEFAULT_NETWORK, GRANT, KIND, NETWORKS, NetworkGrant, Selection, check_default_network,
+    plugin_list, selections,
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
@@ -40,11 +41,13 @@ impl NetworkObjects {
     /// The pod's further interfaces, in the order of its annotation.
     ///
     /// # Errors
-    /// Why the pod cannot have one of them, and so must not start.
+    /// Why the pod cannot have the networks that it names, and so must not start.
     pub fn attachments(&self, pod: &Pod, is_of_tenant: bool) -> Result<Vec<Attachment>, String> {
         let is_on_host = pod.spec.as_ref().and_then(|spec| spec.host_network) == Some(true);
         let annotations = pod.metadata.annotations.as_ref().filter(|_| !is_on_host);
-        let Some(text) = annotations.and_then(|all| all.get(NETWORKS)) else {
+        let written = |key: &str| Some(annotations?.get(key)?.as_str());
+        check_default_network(written(DEFAULT_NETWORK))?;
+        let Some(text) = written(NETWORKS) else {
             return Ok(Vec::new());
         };
         let holder = pod.metadata.namespace.as_deref().unwrap_or_default();

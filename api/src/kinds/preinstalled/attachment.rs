@@ -7,6 +7,9 @@ use crate::attachment::{GROUP, KIND, PLURAL, plugin_list};
 use crate::json::text;
 use crate::status::FieldError;
 
+/// Multus passes a pod's devices of the resource that this annotation names to the network's plugins.
+const RESOURCE_NAME: &str = "k8s.v1.cni.cncf.io/resourceName";
+
 pub(super) const API: Api = Api {
     group: GROUP,
     stored_version: "v1",
@@ -28,4 +31,31 @@ pub(super) fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     }
     let refusal = |why: String| FieldError::invalid_as_a_whole("spec.config", &why);
     Vec::from_iter(plugin_list(new).err().map(refusal))
+}
+
+/// A bridge's definition often has [`RESOURCE_NAME`] only to place pods, and works without it. So its pods may start.
+pub(super) fn warnings(definition: &Value) -> Vec<String> {
+    if definition["metadata"]["annotations"][RESOURCE_NAME].is_null() {
+        return Vec::new();
+    }
+    vec![format!(
+        "metadata.annotations[{RESOURCE_NAME}] has no effect: plugins get no deviceID, so name the node's interface \
+         in spec.config, and give the pods a nodeSelector"
+    )]
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn definition_that_names_a_resource_gets_a_warning() {
+        let warned = crate::kinds::preinstalled::warnings;
+        let name = format!("{PLURAL}.{GROUP}");
+        let named = json!({"metadata": {"annotations": {RESOURCE_NAME: "example.com/vf"}}});
+        assert!(warned(&name, &named)[0].contains("no deviceID"));
+        assert_eq!(warned(&name, &json!({"metadata": {}})).len(), 0);
+    }
 }

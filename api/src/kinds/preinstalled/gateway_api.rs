@@ -116,11 +116,7 @@ const KINDS: [Kind; 10] = [
     },
 ];
 
-/// Fairlead's own warnings for an object of the definition `name`, even if that definition is stored.
-pub(in crate::kinds) fn warnings(name: &str, object: &Value) -> Vec<String> {
-    if name != "httproutes.gateway.networking.k8s.io" {
-        return Vec::new();
-    }
+pub(super) fn route_warnings(object: &Value) -> Vec<String> {
     let rules = list(object, "/spec/rules").iter().enumerate();
     rules
         .filter(|(_, rule)| number(rule, "/retry/attempts") > RETRIES_MAX)

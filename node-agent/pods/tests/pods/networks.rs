@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use fairlead_api::attachment::NETWORKS;
+use fairlead_api::attachment::{DEFAULT_NETWORK, NETWORKS};
 use fairlead_pods::{NetworkObjects, Objects};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
@@ -127,6 +127,24 @@ fn pod_whose_second_network_fails_holds_no_address() {
         node.wait_for_event("FailedCreatePodSandBox", why).await;
         assert_eq!(leases(&node), 0);
         assert!(node.ever_ready.is_empty());
+    });
+}
+
+#[test]
+fn pod_with_another_default_network_starts_only_beside_multus() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let mut pod = pod("apart", "", json!(["sleep"]));
+        pod.metadata.annotations = Some([(DEFAULT_NETWORK.to_owned(), "lan".to_owned())].into());
+        node.assign(&[&pod]).await;
+        let why = "default-network is not supported";
+        node.wait_for_event("FailedCreatePodSandBox", why).await;
+        assert!(node.ever_ready.is_empty());
+
+        node.config.settings.further_networks = false;
+        node.restart_agent().await;
+        node.assign(&[&pod]).await;
+        node.wait_until_ready(&pod).await;
     });
 }
 
