@@ -27,6 +27,14 @@ impl Controller for QuotaController {
     const DELAY: Option<Duration> = Some(Duration::from_millis(100));
 
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
+        if matches!(change.changed, Changed::DeviceClass(_)) {
+            let quotas = cache.resource_quotas.iter().filter(|stored| {
+                let hard = stored.spec.iter().flat_map(|spec| &spec.hard);
+                hard.flatten()
+                    .any(|(name, _)| quota::depends_on_classes(name))
+            });
+            return quotas.map(|stored| stored.object_name()).collect();
+        }
         let quotas = cache.resource_quotas.in_namespace(&change.name.namespace);
         let mut names: Vec<_> = quotas.map(|quota| quota.object_name()).collect();
         if !names.is_empty() && !may_change_usage(change) {
@@ -67,11 +75,15 @@ fn may_change_usage(change: &Change) -> bool {
                 .as_ref()
                 .and_then(|spec| spec.active_deadline_seconds);
             let held = [Side::Requests, Side::Limits].map(|side| footprint::total_held(pod, side));
+            // The binding decides which claim the pod's requests cover.
+            let is_bound_with_devices =
+                pod_state::node(pod).is_some() && held[0].keys().any(|name| name.contains('/'));
             (
                 pod_state::has_ended(pod),
                 pod.is_terminating(),
                 deadline,
                 held,
+                is_bound_with_devices,
             )
         };
         return old.uid() != new.uid() || facts(old) != facts(new);

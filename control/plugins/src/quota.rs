@@ -3,6 +3,7 @@
 //! A write and the quotas that it charges are one transaction, on condition that the quotas are unchanged. Usage is
 //! released later, by a controller that calls [`status`].
 
+mod claimed;
 mod scope;
 mod tally;
 mod usage;
@@ -17,6 +18,7 @@ use fairlead_api::{
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use self::claimed::Claims;
 pub use self::tally::{History, Tallies, Visitor};
 use crate::{
     Write,
@@ -139,6 +141,11 @@ pub fn depends_on_content(group: &str, plural: &str) -> bool {
     usage::depends_on_content((group, plural))
 }
 
+/// Whether a change of a DeviceClass can change the usage of a resource in `spec.hard`.
+pub fn depends_on_classes(resource: &str) -> bool {
+    claimed::is_shared(resource)
+}
+
 /// A tenant's pod must have each limit that its quota counts. A stored pod may go on lacking one.
 fn require_limits(write: &Write<'_>, pod: &Value, hard: &Amounts) -> Result<(), String> {
     let mut escaped = usage::escaped_limits(pod, hard);
@@ -168,8 +175,16 @@ fn charge_one(
         return Ok(None);
     }
     let hard = amounts::read(&quota["spec"]["hard"]);
+    let claims = (kind == usage::DEVICE_CLAIMS && hard.keys().any(|it| claimed::is_shared(it)))
+        .then(|| Claims::read(write.state, write.namespace, write.now));
+    let usage_by = |object: &Value| {
+        let mut used = usage::of(kind, object, write.now);
+        used.retain(|resource, _| usage::kind_of(resource) == Some(kind));
+        used.extend(claims.iter().flat_map(|claims| claims.usage(object)));
+        used
+    };
     let before = match write.old.filter(|old| scope::matches(quota, kind, old)) {
-        Some(old) => usage::of(kind, old, write.now),
+        Some(old) => usage_by(old),
         None => {
             usage::require_stated(kind, object, &hard)
                 .map_err(|why| format!("failed quota: {name}: {why}"))?;
@@ -180,12 +195,10 @@ fn charge_one(
         require_limits(write, object, &hard)
             .map_err(|why| format!("failed quota: {name}: {why}"))?;
     }
-    let mut requested = usage::of(kind, object, write.now);
+    let mut requested = usage_by(object);
     requested.retain(|resource, amount| {
         *amount = *amount - amounts::of(&before, resource);
-        *amount > Quantity::ZERO
-            && hard.contains_key(resource)
-            && usage::kind_of(resource) == Some(kind)
+        *amount > Quantity::ZERO && hard.contains_key(resource)
     });
     if requested.is_empty() {
         return Ok(None);
@@ -205,8 +218,13 @@ fn charge_one(
     match (is_current, exact_total) {
         (false, None) => return Err(format!("status unknown for quota: {name}")),
         (false, Some(_)) => used = count(write.state, quota, write.now),
+        (true, Some(_)) if !is_additive && claims.is_some() => {
+            used = count(write.state, quota, write.now);
+        }
         (true, Some(total)) if !is_additive => {
-            used.extend(limited(&hard, kind, &total()));
+            let mut exact = limited(&hard, kind, &total());
+            add_claimed(&mut exact, write.state, quota, write.now);
+            used.extend(exact);
         }
         (true, _) => {}
     }
@@ -239,7 +257,19 @@ fn count(state: &dyn State, quota: &Value, now: Timestamp) -> Amounts {
     for kind in kinds {
         used.extend(limited(&hard, kind, &total(state, quota, kind, now)));
     }
+    add_claimed(&mut used, state, quota, now);
     used
+}
+
+/// Adds the claims' part to those resources in `used` that pods share with them.
+fn add_claimed(used: &mut Amounts, state: &dyn State, quota: &Value, now: Timestamp) {
+    if used.keys().any(|resource| claimed::is_shared(resource))
+        && scope::matches(quota, usage::DEVICE_CLAIMS, &Value::Null)
+    {
+        let mut more = Claims::read(state, metadata::text(quota, "namespace"), now).total();
+        more.retain(|resource, _| used.contains_key(resource));
+        amounts::add(used, &more);
+    }
 }
 
 /// The part of a kind's total usage that a quota limits.

@@ -182,6 +182,35 @@ async fn quota_counts_the_claims_of_templates_and_of_extended_resources() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn quota_on_an_extended_resource_counts_each_device_once() {
+    let cluster = with_devices(4).await;
+    let hard = json!({"hard": {"requests.a.io/gpu": "2"}});
+    cluster.create::<ResourceQuota>(named("gpus", hard)).await;
+    let uses = |count: &str| {
+        let quota = cluster.writer.get::<ResourceQuota>(&key("gpus")).unwrap();
+        (json!(quota)["status"]["used"] == json!({"requests.a.io/gpu": count})).then_some(())
+    };
+    cluster
+        .create::<ResourceClaim>(named("own", one_device()))
+        .await;
+    // The pod fills the quota, and the scheduler must still be able to make its claim.
+    let resources = json!({"limits": {"a.io/gpu": "1"}, "requests": {"a.io/gpu": "1"}});
+    let spec = json!({"containers": [{"name": "c", "image": "i", "resources": resources}]});
+    cluster.create::<Pod>(named("plain", spec)).await;
+    cluster.bound("plain").await;
+    cluster.until("both count", || uses("2")).await;
+    let templated = named("templated", claiming(json!([from_template("a")])));
+    cluster.create::<Pod>(templated).await;
+    cluster.event_with("exceeded quota: gpus").await;
+
+    let unnamed = json!({"spec": {"extendedResourceName": null}});
+    cluster
+        .patch::<DeviceClass>(&ObjectName::cluster("gpu"), unnamed)
+        .await;
+    cluster.until("only the pod counts", || uses("1")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pod_leaves_a_tainted_device_and_slices_leave_with_their_node() {
     let cluster = with_devices(1).await;
     let pod = named("a", claiming(json!([from_template("a")])));

@@ -1,5 +1,6 @@
 use fairlead_api::{
-    kinds::{CONFIG_MAP, EVENT, POD, SERVICE},
+    device_claims::EXTENDED_ANNOTATION,
+    kinds::{CONFIG_MAP, EVENT, POD, RESOURCE_CLAIM, SERVICE},
     resource::Resource,
 };
 
@@ -454,5 +455,94 @@ fn tenants_pod_needs_a_positive_limit_for_all_that_the_quota_counts() {
         let refusal = charged(&world, &POD, old, new).err();
         let named = refusal.as_deref().and_then(|why| why.rsplit(' ').next());
         assert_eq!(named, lacks, "{new}");
+    }
+}
+
+const GPUS: &str = "requests.a.io/gpu";
+const OF_CLASS: &str = "requests.deviceclass.resource.kubernetes.io/gpu";
+
+/// The classes `gpu` and `old` both stand for `a.io/gpu`.
+fn with_classes(world: World) -> World {
+    let class = json!({"spec": {"extendedResourceName": "a.io/gpu"}});
+    (world.with("deviceclasses", "gpu", class.clone())).with("deviceclasses", "old", class)
+}
+
+fn claim_for(classes: &[(&str, u8)]) -> Value {
+    let requests = classes
+        .iter()
+        .map(|(class, count)| json!({"exactly": {"deviceClassName": class, "count": count}}));
+    json!({"metadata": {"name": "x"}, "spec": {"devices": {"requests": Vec::from_iter(requests)}}})
+}
+
+fn pod_with_gpus(count: &str) -> Value {
+    let mut pod = pod(needing(json!({"limits": {"a.io/gpu": count}})));
+    pod["metadata"]["uid"] = "u".into();
+    pod
+}
+
+#[test]
+fn pods_and_claims_share_the_limit_on_an_extended_resource() {
+    let hard = json!({GPUS: "5", OF_CLASS: "9"});
+    let full = json!({"spec": {"hard": hard}, "status": {"hard": hard, "used": hard}});
+    for stored in [json!({"spec": {"hard": hard}}), full] {
+        let world = with_classes(World::default())
+            .with("resourcequotas", "q", stored)
+            .with("pods", "p", pod_with_gpus("1"))
+            .with(
+                "resourceclaims",
+                "c",
+                claim_for(&[("gpu", 2), ("old", 1), ("nic", 7)]),
+            );
+        let claim = |count| charged(&world, &RESOURCE_CLAIM, None, &claim_for(&[("gpu", count)]));
+        let pod = |count| charged(&world, &POD, None, &pod_with_gpus(count));
+        assert_eq!(claim(1), Ok(json!({GPUS: "5", OF_CLASS: "3"})));
+        assert_eq!(pod("1"), Ok(json!({GPUS: "5", OF_CLASS: "2"})));
+        let refusal =
+            format!("exceeded quota: q, requested: {GPUS}=2, used: {GPUS}=4, limited: {GPUS}=5");
+        assert_eq!([claim(2), pod("2")], [Err(refusal.clone()), Err(refusal)]);
+    }
+}
+
+#[test]
+fn quota_with_a_scope_counts_no_claims() {
+    let world =
+        with_classes(World::default()).with("resourceclaims", "c", claim_for(&[("gpu", 2)]));
+    let quota = json!({"spec": {"hard": {GPUS: "5"}, "scopes": ["NotTerminating"]}});
+    let counted = status(&world, &quota, NOW.parse().unwrap());
+    assert_eq!(counted["used"], json!({GPUS: "0"}));
+}
+
+#[test]
+fn only_one_claim_of_a_pod_is_covered_by_its_requests() {
+    let owned = |uid: &str| {
+        let mut claim = claim_for(&[("gpu", 3)]);
+        claim["metadata"]["annotations"] = json!({EXTENDED_ANNOTATION: "true"});
+        claim["metadata"]["ownerReferences"] = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true}]);
+        claim
+    };
+    // The pod requests 2 devices, and each claim 3.
+    for (uid, node, named, has_earlier, expected) in [
+        ("u", "", "", false, "3"),
+        ("u", "", "deleted", false, "3"),
+        ("u", "n", "x", false, "3"),
+        ("u", "", "", true, "6"),
+        ("u", "n", "earlier", true, "6"),
+        ("u", "n", "", false, "5"),
+        ("namesake", "", "", false, "5"),
+    ] {
+        let mut pod = pod_with_gpus("2");
+        pod["spec"]["nodeName"] = node.into();
+        pod["status"] = json!({"extendedResourceClaimStatus": {"resourceClaimName": named}});
+        let mut world = with_classes(quota(json!({GPUS: "9"}))).with("pods", "p", pod);
+        if has_earlier {
+            world = world.with("resourceclaims", "earlier", owned("u"));
+        }
+        let (claim, case) = (owned(uid), format!("{uid} {node} {named} {has_earlier}"));
+        let used = charged(&world, &RESOURCE_CLAIM, None, &claim).unwrap();
+        assert_eq!(used[GPUS], expected, "{case}");
+        let world = world.with("resourceclaims", "x", claim);
+        let quota = json!({"spec": {"hard": {GPUS: "9"}}});
+        let counted = status(&world, &quota, NOW.parse().unwrap());
+        assert_eq!(counted["used"], used, "{case}");
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 pub(super) const PODS: Kind<'_> = ("", "pods");
 pub(super) const CLAIMS: Kind<'_> = ("", "persistentvolumeclaims");
 const SERVICES: Kind<'_> = ("", "services");
-const DEVICE_CLAIMS: Kind<'_> = ("resource.k8s.io", "resourceclaims");
+pub(super) const DEVICE_CLAIMS: Kind<'_> = ("resource.k8s.io", "resourceclaims");
 const POLICIES: Kind<'_> = ("networking.k8s.io", "networkpolicies");
 
 /// Core resources whose plural also names their count.
@@ -40,13 +40,14 @@ const COUNTED_BY_PLURAL: [&str; 6] = [
 const COMPUTE: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 const STORAGE: &str = "requests.storage";
 const OF_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
-const OF_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
+pub(super) const OF_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
 /// The entries of a policy that a lookup among the pods of all namespaces counts for.
 const LOOKUP_ENTRIES: usize = 100;
 /// Rules in an annotation count as at least one entry for this many bytes, because each reading parses them.
 const ENTRY_BYTES: usize = 16;
 
 /// The kind of the objects that use a resource; `None` if no object does. Events are never counted.
+/// ResourceClaims [add to](super::claimed) some resources of pods.
 pub(super) fn kind_of(resource: &str) -> Option<Kind<'_>> {
     if let Some(counted) = resource.strip_prefix("count/") {
         let (plural, group) = counted.split_once('.').unwrap_or((counted, ""));
