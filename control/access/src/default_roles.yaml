@@ -439,6 +439,9 @@
     - verbs: [get, list, watch, update, patch]
       apiGroups: [resource.k8s.io]
       resources: [resourceclaims, resourceclaims/status]
+    - verbs: [update, patch]
+      apiGroups: [resource.k8s.io]
+      resources: [resourceclaims/binding]
 
 - metadata:
     name: system:certificates.k8s.io:certificatesigningrequests:nodeclient

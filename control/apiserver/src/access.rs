@@ -2,6 +2,7 @@
 
 mod action;
 mod attachments;
+mod claim_status;
 mod external_ips;
 mod hosts;
 mod impersonation;
@@ -17,7 +18,7 @@ use fairlead_access::{Action, Authorizer, Objects, User, check_grant, node, toke
 use fairlead_api::{
     kinds::{
         BGP_PEER, CERTIFICATE_SIGNING_REQUEST, CLUSTER_LOG_PIPELINE, INGRESS, LOG_PIPELINE,
-        NAMESPACE, NOTIFIER, SERVICE, TRIGGER, UPGRADE, VOLUME_BACKUP,
+        NAMESPACE, NOTIFIER, RESOURCE_CLAIM, SERVICE, TRIGGER, UPGRADE, VOLUME_BACKUP,
     },
     resource::Resource,
     status::Status,
@@ -249,6 +250,8 @@ pub(crate) fn check_write(
         senders::check_trigger(may, context.subject, &old()?, &decision.object)?;
     } else if *resource == *VOLUME_BACKUP {
         senders::check_backup(may, context.subject, &old()?, &decision.object)?;
+    } else if *resource == *RESOURCE_CLAIM && context.manager.subresource == "status" {
+        claim_status::check_write(&policy, user, context.subject, &old()?, &decision.object)?;
     } else if *resource == *UPGRADE {
         check_upgrade(may, context.subject)?;
     } else if attachments::is_definition(resource) {

@@ -6,6 +6,7 @@ mod apply;
 mod audit;
 mod backend;
 mod certificates;
+mod claim_status;
 mod connect;
 mod connections;
 mod console;
