@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fairlead_files::{Survives, write_atomically};
 use fairlead_volumes::DeviceDriver;
 use futures::future::join_all;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::drivers::is_reachable;
 use crate::Report;
@@ -88,6 +89,26 @@ pub(crate) async fn report_absences(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn drivers_in_an_earlier_agents_file_are_gone_after_30_s() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("device-drivers");
+        fs::write(&path, "a.io\nb.io").unwrap();
+        let (_registrar, drivers) = watch::channel(Vec::new());
+        let (sender, mut reports) = mpsc::channel(1);
+        let start = Instant::now();
+        tokio::spawn(report_absences(
+            directory.path().to_owned(),
+            drivers,
+            sender,
+        ));
+        let report = tokio::time::timeout(2 * ABSENCE_MAX, reports.recv()).await;
+        let gone = BTreeSet::from(["a.io", "b.io"].map(str::to_owned));
+        assert_eq!(report.unwrap(), Some(Report::DeviceDriversGone(gone)));
+        assert!(start.elapsed() >= ABSENCE_MAX);
+        assert_eq!(fs::read_to_string(path).unwrap(), "a.io\nb.io");
+    }
 
     #[test]
     fn driver_is_gone_after_30_s_of_unbroken_absence() {
