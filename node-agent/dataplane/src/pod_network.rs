@@ -669,7 +669,8 @@ async fn configure_inside(
                 mtu: None,
             };
             netlink.replace_route(&route).await?;
-            netlink.replace_route(&default).await?;
+            // A running pod may have another, from a further network or its VPN client.
+            netlink.add_missing_route(&default).await?;
         }
         Ok(())
     })

@@ -127,6 +127,28 @@ fn pod_of_both_families_has_what_it_was_given_and_nothing_of_its_own_making() {
 }
 
 #[test]
+fn pod_keeps_another_default_route_when_it_is_connected_again() {
+    if skip_without_root() {
+        return;
+    }
+    let host = Host::new();
+    host.agent(async |pods| {
+        // CNI plugins put theirs in front, and VPN clients replace ours.
+        for verb in ["prepend", "replace"] {
+            let namespace = host.namespace(verb);
+            connect(&pods, verb, &namespace).await;
+            let inside = NetNsHandle::open(&namespace).unwrap();
+            inside.ip(&format!("route {verb} default dev lo")).unwrap();
+            let before = inside.ip("route").unwrap();
+            connect(&pods, verb, &namespace).await;
+            assert_eq!(inside.ip("route").unwrap(), before);
+            drop(inside);
+            pods.remove(verb, &namespace).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn host_that_begins_to_forward_still_believes_its_router() {
     if skip_without_root() {
         return;

@@ -57,6 +57,15 @@ impl Netlink {
     pub async fn add_fallback_route(&self, route: &Route) -> Result<(), Error> {
         let mut message = route.message();
         message.attributes.push(RouteAttribute::Priority(1 << 30));
+        self.add_unless_taken(route, message).await
+    }
+
+    /// Adds a route of ours, unless the prefix has one with the default metric already.
+    pub async fn add_missing_route(&self, route: &Route) -> Result<(), Error> {
+        self.add_unless_taken(route, route.message()).await
+    }
+
+    async fn add_unless_taken(&self, route: &Route, message: RouteMessage) -> Result<(), Error> {
         match self.handle.route().add(message).execute().await {
             Err(error) if is(&error, libc::EEXIST) => Ok(()),
             done => done.map_err(Error::of(format!("add route to {}", route.destination))),
