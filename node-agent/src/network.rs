@@ -54,6 +54,15 @@ impl PodNetwork for DataplaneNetwork {
         kept.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))
     }
 
+    async fn remove_default_route(
+        &self,
+        netns: &Path,
+        interface: &str,
+    ) -> Result<(), NetworkError> {
+        let removed = Dataplane::remove_default_route(netns, interface).await;
+        removed.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))
+    }
+
     fn join_host(&self, uid: &str) -> Result<(), NetworkError> {
         let joined = self.dataplane.join_host(uid);
         joined.map_err(|error| NetworkError(fairlead_api::error_chain(&error)))

@@ -300,6 +300,16 @@ impl PodNetwork {
         .await?
     }
 
+    /// Removes the default route of IPv4 by a further interface, so that the pod's own one counts again.
+    pub async fn remove_default_route(namespace: &Path, interface: String) -> Result<(), Error> {
+        netns::enter(namespace, move || async move {
+            let netlink = open_inside()?;
+            let link = find_inside(&netlink, &interface).await?;
+            Ok::<_, Error>(netlink.remove_default_route(link.index).await?)
+        })
+        .await?
+    }
+
     /// Brings the host's end up and routes the pod's addresses to it: from here on packets flow.
     pub async fn raise(&self, pod: &PodLink) -> Result<(), Error> {
         sctp::send_whole_through(&pod.host.name);

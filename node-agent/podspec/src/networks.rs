@@ -35,6 +35,12 @@ impl Attachment {
         let mut plugins = self.list["plugins"].as_array().into_iter().flatten();
         plugins.any(|plugin| plugin["capabilities"][capability] == true)
     }
+
+    /// Whether a DHCP server chooses its routes, and not its definition.
+    pub fn uses_dhcp(&self) -> bool {
+        let mut plugins = self.list["plugins"].as_array().into_iter().flatten();
+        plugins.any(|plugin| plugin["ipam"]["type"] == "dhcp")
+    }
 }
 
 impl NetworkObjects {

@@ -33,6 +33,16 @@ pub trait PodNetwork: Send + Sync {
         Ok(())
     }
 
+    /// Takes the default route of IPv4 from one of those interfaces, if it has one.
+    async fn remove_default_route(
+        &self,
+        netns: &Path,
+        interface: &str,
+    ) -> Result<(), NetworkError> {
+        let _ = (netns, interface);
+        Ok(())
+    }
+
     /// Says that the pod runs in the machine's own network. Refused if a port that it uses there is another pod's.
     fn join_host(&self, uid: &str) -> Result<(), NetworkError> {
         let _ = uid;

@@ -1,5 +1,7 @@
 //! A pod joins the nodes' own segment by macvlan, once an administrator has defined and granted that network.
 
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
@@ -22,8 +24,21 @@ fn leases(cluster: &Cluster) -> PathBuf {
     cluster.layout().host_folder(NODE).join("leases")
 }
 
+/// Installs the plugins. `host-local` stands in for `dhcp` and its server: it gives a lease and a router too.
+fn install_plugins(cluster: &Cluster) -> Result<PathBuf> {
+    let programs = Containerd::root(cluster.workspace()).join("usr/lib/cni");
+    let folder = cluster.layout().host_folder(NODE).join("further-plugins");
+    fs::create_dir_all(&folder)?;
+    for (program, name) in [("macvlan", "macvlan"), ("host-local", "dhcp")] {
+        symlink(programs.join(program), folder.join(name))?;
+    }
+    Ok(folder)
+}
+
 fn definition(cluster: &Cluster, namespace: &str) -> String {
-    let ipam = json!({"type": "host-local", "subnet": "198.18.0.0/24", "dataDir": leases(cluster)});
+    let ipam = json!({
+        "type": "dhcp", "subnet": "198.18.0.0/24", "routes": [{"dst": "0.0.0.0/0"}], "dataDir": leases(cluster),
+    });
     let config = json!({"cniVersion": "0.3.1", "type": "macvlan", "master": "eth0", "ipam": ipam});
     let definition = json!({
         "apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
@@ -45,7 +60,7 @@ fn check_reached(cluster: &Cluster) -> Result<()> {
 }
 
 fn start(cluster: &mut Cluster) -> Result<()> {
-    let plugins = Containerd::root(cluster.workspace()).join("usr/lib/cni");
+    let plugins = install_plugins(cluster)?;
     cluster.reconfigure(NODE, &format!("[pods]\ncni_bin_dir = {plugins:?}\n"))?;
     let kubectl = cluster.kubectl()?;
     kubectl.ok("create namespace home")?;
@@ -79,9 +94,16 @@ fn start(cluster: &mut Cluster) -> Result<()> {
     ]);
     ensure!(status == expected, "{status:#}");
     let inside = cluster.process_of("home", "hub")?;
-    for (node, interface) in [("198.18.0.102", "dev eth0"), ("198.18.0.101", "dev lan0")] {
+    for (address, interface) in [
+        ("198.18.0.102", "dev eth0"),
+        ("198.18.0.101", "dev lan0"),
+        ("203.0.113.1", "dev eth0"),
+    ] {
         let ip = cluster.launch_in_pod(&inside, "ip")?;
-        let route = ip.arguments(["route", "get", node]).command()?.output()?;
+        let route = ip
+            .arguments(["route", "get", address])
+            .command()?
+            .output()?;
         check_contains(&String::from_utf8(route.stdout)?, &[interface])?;
     }
     check_reached(cluster)

@@ -13,6 +13,7 @@ use tokio::sync::{broadcast, watch};
 
 use super::Dataplane;
 use crate::Error;
+use crate::pod_network::PodNetwork;
 use crate::pod_network::ipam::Subnet;
 use crate::state::bandwidth::{NotLimited, follow_limits};
 use crate::state::pods::connect;
@@ -159,6 +160,12 @@ impl Dataplane {
     /// Keeps a connected pod's probes and Services on its own interface, although it gets further ones.
     pub async fn keep_own_paths(&self, netns: &Path, addresses: Vec<IpAddr>) -> Result<(), Error> {
         Ok(self.pods.keep_own_paths(netns, addresses).await?)
+    }
+
+    /// Takes the default route from one of a pod's further interfaces.
+    pub async fn remove_default_route(netns: &Path, interface: &str) -> Result<(), Error> {
+        let removed = PodNetwork::remove_default_route(netns, interface.to_owned());
+        Ok(removed.await?)
     }
 
     /// Disconnects a pod, and removes its network namespace and all its other state. Also succeeds

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use fairlead_files::{Survives, write_atomically};
 use fairlead_podspec::{Attachment, PodContext};
 use fairlead_runtime::{NetworkError, cni};
+use fairlead_shim::protocol::Sandbox;
 
 use super::{Context, Desired};
 
@@ -85,6 +86,31 @@ impl Network {
             .attachments(&desired.pod, desired.is_of_tenant());
         self.lacks_network = found.is_err();
         found
+    }
+
+    /// Gives the connected pod those interfaces.
+    pub(super) async fn attach_further(
+        &self,
+        cx: &Context,
+        sandbox: &Sandbox,
+        further: Vec<Attachment>,
+    ) -> Result<(), NetworkError> {
+        let (config, network) = (&cx.shared.config, &cx.shared.network);
+        let netns = sandbox.netns.as_ref().filter(|_| !further.is_empty());
+        if let Some(netns) = netns {
+            network.keep_own_paths(netns, &self.pod_ips).await?;
+        }
+        let added = cni::attachments::add(config, sandbox, &self.pod_ips, &further).await;
+        added.map_err(NetworkError)?;
+        let Some(netns) = netns else {
+            return Ok(());
+        };
+        // Nearly every server names a router. Its route would cut the pod off from Services.
+        for leased in further.iter().filter(|one| one.uses_dhcp()) {
+            let interface = &leased.selection.interface;
+            network.remove_default_route(netns, interface).await?;
+        }
+        Ok(())
     }
 
     /// Disconnects the pod. Its status keeps the addresses. A pod that was never connected is no error.

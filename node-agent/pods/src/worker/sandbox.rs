@@ -6,7 +6,6 @@ use std::io::Write as _;
 
 use fairlead_api::{BackOff, bandwidth};
 use fairlead_files::{Tmpfs, nonblocking};
-use fairlead_runtime::cni::attachments;
 use fairlead_shim::protocol::{STEPS, Sandbox};
 use jiff::{SignedDuration, Timestamp};
 
@@ -186,11 +185,7 @@ async fn start(
     if let Some(message) = bandwidth::unmet(pod) {
         cx.events.warning("BandwidthNotLimited", message).await;
     }
-    if let Some(netns) = sandbox.netns.as_ref().filter(|_| !further.is_empty()) {
-        let kept = cx.shared.network.keep_own_paths(netns, &network.pod_ips);
-        kept.await.map_err(failed)?;
-    }
-    let attached = attachments::add(&cx.shared.config, &sandbox, &network.pod_ips, further).await;
+    let attached = network.attach_further(cx, &sandbox, further).await;
     attached.map_err(failed)?;
     let ran = cx
         .runtime

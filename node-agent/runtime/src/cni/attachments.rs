@@ -36,7 +36,7 @@ pub async fn add(
     config: &Config,
     sandbox: &Sandbox,
     addresses: &[IpAddr],
-    attachments: Vec<Attachment>,
+    attachments: &[Attachment],
 ) -> Result<(), String> {
     delete(config, &sandbox.uid).await;
     let Some(netns) = sandbox.netns.as_ref().filter(|_| !attachments.is_empty()) else {
@@ -46,7 +46,7 @@ pub async fn add(
     let own = json!({"name": PLUGIN, "interface": INTERFACE, "ips": addresses, "default": true, "dns": {}});
     let added = async {
         let (mut record, mut entries) = (Record::default(), vec![own]);
-        for attachment in &attachments {
+        for attachment in attachments {
             let Selection {
                 namespace, name, ..
             } = &attachment.selection;

@@ -79,6 +79,16 @@ impl Netlink {
         absent_is_fine(done, libc::ESRCH).map_err(Error::of(operation))
     }
 
+    /// Removes the main table's default route of IPv4 by an interface, whoever has made it.
+    pub async fn remove_default_route(&self, interface: u32) -> Result<(), Error> {
+        let any = RouteMessageBuilder::<Ipv4Addr>::new()
+            .output_interface(interface)
+            .protocol(RouteProtocol::Unspec)
+            .scope(RouteScope::NoWhere);
+        let done = self.handle.route().del(any.build()).execute().await;
+        absent_is_fine(done, libc::ESRCH).map_err(Error::of("remove a default route"))
+    }
+
     /// The routes of both families that this crate has made.
     pub async fn own_routes(&self) -> Result<Vec<Route>, Error> {
         self.routes_of(ROUTE_PROTOCOL).await
