@@ -294,6 +294,18 @@ mod tests {
         assert_eq!(left, ["0", "1Gi", "6631Mi"]);
     }
 
+    /// That netctl reads all behind the first `+fairlead-` as three numbers. If it could not, `node upgrade --to` would
+    /// drain a node that has the version already, and leave it cordoned.
+    #[test]
+    fn version_has_the_form_that_netctl_0_2_0_reads() {
+        let version = node_info().kubelet_version;
+        let (kubernetes, own) = version.split_once("+fairlead-").unwrap();
+        assert!(kubernetes.starts_with("v1."), "{version}");
+        assert_eq!(own, env!("CARGO_PKG_VERSION"));
+        let numbers: Result<Vec<u32>, _> = own.split('.').map(str::parse).collect();
+        assert_eq!(numbers.unwrap().len(), 3);
+    }
+
     #[test]
     fn this_machine_has_something_to_give() {
         let resources = node_resources(Path::new("/"), 110);
