@@ -26,6 +26,7 @@ impl Image {
     }
 
     /// Adds a file or a folder at the absolute path `to`. Links within a folder are left out.
+    /// A module `NAME.so` comes with its libraries.
     ///
     /// # Errors
     /// It cannot be copied.
@@ -39,10 +40,11 @@ impl Image {
             }
             return Ok(());
         }
-        let to = self.root().join(to.strip_prefix("/")?);
-        fs::create_dir_all(to.parent().context("a file is in a folder")?)?;
-        let copied = fs::copy(from, to).map(drop);
-        copied.with_context(|| format!("copy {}; `cargo xtask setup` installs it", from.display()))
+        self.copy(from, to)?;
+        if from.extension().is_some_and(|it| it == "so") {
+            self.add_libraries(from, to)?;
+        }
+        Ok(())
     }
 
     /// Adds a program as `/usr/bin/NAME`, with its libraries.
@@ -50,11 +52,9 @@ impl Image {
     /// # Errors
     /// It cannot be copied.
     pub fn add_program(&self, program: &Path, name: &str) -> Result<()> {
-        self.add(program, &Path::new("/usr/bin").join(name))?;
-        let needed = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
-        let words = needed.split_whitespace().map(Path::new);
-        let mut libraries = words.filter(|word| word.is_absolute());
-        libraries.try_for_each(|library| self.add(library, library))
+        let to = Path::new("/usr/bin").join(name);
+        self.copy(program, &to)?;
+        self.add_libraries(program, &to)
     }
 
     /// Packs the image, and imports it on `nodes`.
@@ -77,6 +77,28 @@ impl Image {
             let socket = cluster.layout().data(node).join("agent.sock");
             let import = format!("--socket {} image import {archive}", socket.display());
             netctl(cluster, &import)?;
+        }
+        Ok(())
+    }
+
+    fn copy(&self, from: &Path, to: &Path) -> Result<()> {
+        let to = self.root().join(to.strip_prefix("/")?);
+        fs::create_dir_all(to.parent().context("a file is in a folder")?)?;
+        let copied = fs::copy(from, to).map(drop);
+        copied.with_context(|| format!("copy {}; `cargo xtask setup` installs it", from.display()))
+    }
+
+    /// A library that the file finds by a path from its own folder moves with it.
+    fn add_libraries(&self, from: &Path, to: &Path) -> Result<()> {
+        let from = from.canonicalize()?;
+        let folder = from.parent().context("a file is in a folder")?;
+        let needed = String::from_utf8(Command::new("ldd").arg(&from).output()?.stdout)?;
+        let words = needed.split_whitespace().map(Path::new);
+        for library in words.filter(|word| word.is_absolute()) {
+            match library.strip_prefix(folder) {
+                Ok(relative) => self.copy(library, &to.with_file_name(relative))?,
+                Err(_) => self.copy(library, library)?,
+            }
         }
         Ok(())
     }
