@@ -24,6 +24,7 @@ mod mdbook;
 mod needs;
 mod oauth2_proxy;
 mod packages;
+mod pip;
 mod prometheus;
 mod proxies;
 mod receivers;
@@ -31,6 +32,7 @@ mod registry;
 mod routers;
 mod seaweedfs;
 pub(crate) mod server;
+mod software;
 mod sshd;
 mod tools;
 
@@ -46,7 +48,7 @@ pub(crate) use self::needs::comparisons::{
 };
 pub(crate) use self::needs::long_suite::{
     ensure_backups, ensure_client_go, ensure_newer_containerd, ensure_pipeline, ensure_postgres,
-    ensure_receivers, ensure_sign_in,
+    ensure_receivers, ensure_sign_in, ensure_software,
 };
 pub(crate) use self::needs::machines::{
     ensure_arm64_machines, ensure_busybox, ensure_kernels, ensure_server, ensure_upgrades,

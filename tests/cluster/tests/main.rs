@@ -45,6 +45,7 @@ mod serving;
 mod shared;
 mod shop;
 mod sleep;
+mod software;
 mod streams;
 mod survival;
 mod tenants;

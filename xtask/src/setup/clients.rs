@@ -1,14 +1,13 @@
 //! The clients that only the tests use: helm, and Kubernetes' library for Python.
 
 use std::fs;
-use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use testbed::Workspace;
 
 use super::conda::Program;
-use super::packages;
-use crate::cargo::{probe, run_to_end};
+use super::pip;
+use crate::cargo::probe;
 
 const HELM: Program = Program {
     name: "helm",
@@ -48,21 +47,12 @@ pub(super) fn find_python_client(workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// The Python package index is out of reach, or a file has another checksum.
 pub(super) fn install_python_client(workspace: &Workspace) -> Result<()> {
-    if probe("python3", &["-m", "pip", "--version"]).is_none() {
-        packages::install(&["python3-pip"])?;
-    }
-    let folder = super::fresh_folder(workspace, "python")?;
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "--quiet", "install", "--no-compile"])
-        .args(["--require-hashes", "--only-binary=:all:", "--requirement"])
-        .arg(workspace.root().join(REQUIREMENTS))
-        .arg("--target")
-        .arg(&folder);
-    run_to_end(
-        &mut pip,
-        &format!("pip install --requirement {REQUIREMENTS}"),
-    )?;
     let place = workspace.python_packages();
-    let _ = fs::remove_dir_all(&place);
-    fs::rename(&folder, &place).with_context(|| format!("place {}", place.display()))
+    pip::install(
+        workspace,
+        "python3",
+        REQUIREMENTS,
+        &["--no-compile"],
+        &place,
+    )
 }

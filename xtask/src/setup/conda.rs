@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use testbed::Workspace;
 
 use crate::cargo::{probe, run_to_end};
@@ -57,6 +58,62 @@ impl Program {
             .and_then(|_| fs::remove_dir_all(&folder))
             .with_context(|| format!("copy {}", program.display()))?;
         Ok(true)
+    }
+
+    /// Installs a program that has no other source.
+    ///
+    /// # Errors
+    /// As [`Self::install`], or the PATH has neither the program nor micromamba.
+    pub(super) fn require(&self, workspace: &Workspace) -> Result<()> {
+        let (name, package) = (self.name, self.package);
+        ensure!(
+            self.install(workspace)?,
+            "put micromamba on the PATH, or {name} of {package}"
+        );
+        Ok(())
+    }
+}
+
+/// A package that is more than one program, and gets a folder of its own with all that it needs.
+pub(super) struct Package {
+    pub(super) name: &'static str,
+    pub(super) version: &'static str,
+    pub(super) build: &'static str,
+    /// The checksum of the package's archive.
+    pub(super) sha256: &'static str,
+}
+
+impl Package {
+    /// Replaces the folder `prefix` by one with this package and `others`.
+    ///
+    /// # Errors
+    /// micromamba is missing, conda-forge is out of reach, or its package has another checksum.
+    pub(super) fn install(&self, prefix: &Path, others: &[&str]) -> Result<()> {
+        ensure!(
+            probe("micromamba", &["--version"]).is_some(),
+            "put micromamba on the PATH"
+        );
+        if prefix.exists() {
+            fs::remove_dir_all(prefix).with_context(|| format!("remove {}", prefix.display()))?;
+        }
+        let package = [self.name, self.version, self.build].join("=");
+        create(prefix, &[&[package.as_str()][..], others].concat())?;
+        self.check(prefix)
+    }
+
+    /// # Errors
+    /// `prefix` lacks the package, or has one with another checksum.
+    pub(super) fn check(&self, prefix: &Path) -> Result<()> {
+        let package = [self.name, self.version, self.build].join("-");
+        // micromamba has compared the archive with the checksum in this record.
+        let record = fs::read(prefix.join(format!("conda-meta/{package}.json")))?;
+        let record: Value = serde_json::from_slice(&record)?;
+        let (found, expected) = (&record["sha256"], self.sha256);
+        ensure!(
+            found == expected,
+            "{package} has the SHA-256 {found} instead of {expected}, so it was not run"
+        );
+        Ok(())
     }
 }
 

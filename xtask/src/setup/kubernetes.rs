@@ -3,13 +3,20 @@
 
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use testbed::Workspace;
 
 use super::conda::Program;
 use crate::cargo::probe;
 
 const SERVER: &str = "kubernetes-server=1.34.3=h6950dcc_0";
+
+pub(super) const SCHEDULER: Program = Program {
+    name: "kube-scheduler",
+    package: SERVER,
+    sha256: "2a1ceda5d5bb23ff2c63c7a0fbd955bb5d4efa7446a0bf7170fbd07db63d86fa",
+    version: release,
+};
 
 const PROGRAMS: [Program; 5] = [
     Program {
@@ -30,12 +37,7 @@ const PROGRAMS: [Program; 5] = [
         sha256: "ad5d27036dbfc02ba7b512ff7e3b924e38702a2366ca0dc2628de195ef8d77d9",
         version: release,
     },
-    Program {
-        name: "kube-scheduler",
-        package: SERVER,
-        sha256: "2a1ceda5d5bb23ff2c63c7a0fbd955bb5d4efa7446a0bf7170fbd07db63d86fa",
-        version: release,
-    },
+    SCHEDULER,
     Program {
         name: "kubelet",
         package: "kubernetes-node=1.34.3=h6950dcc_0",
@@ -71,15 +73,8 @@ fn find_all(programs: &[Program], workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// micromamba is missing, or conda-forge is out of reach.
 fn install_all(programs: &[Program], workspace: &Workspace) -> Result<()> {
-    for program in programs.iter().filter(|one| one.find(workspace).is_none()) {
-        ensure!(
-            program.install(workspace)?,
-            "put micromamba on the PATH, or {} of {}",
-            program.name,
-            program.package
-        );
-    }
-    Ok(())
+    let mut missing = programs.iter().filter(|one| one.find(workspace).is_none());
+    missing.try_for_each(|program| program.require(workspace))
 }
 
 fn release(program: &Path) -> Option<String> {

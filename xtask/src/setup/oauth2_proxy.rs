@@ -1,6 +1,6 @@
 //! The authentication server of the long tests of sign-in.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use testbed::Workspace;
 
 use super::{conda::Program, tools::version_of};
@@ -19,10 +19,5 @@ pub(super) fn find(workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// micromamba is missing, or conda-forge is out of reach.
 pub(super) fn install(workspace: &Workspace) -> Result<()> {
-    ensure!(
-        OAUTH2_PROXY.install(workspace)?,
-        "put micromamba on the PATH, or {}",
-        OAUTH2_PROXY.package
-    );
-    Ok(())
+    OAUTH2_PROXY.require(workspace)
 }

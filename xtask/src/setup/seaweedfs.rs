@@ -1,6 +1,6 @@
 //! The S3 server that the long suite uploads backups to.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use testbed::Workspace;
 
 use super::conda::Program;
@@ -20,10 +20,5 @@ pub(super) fn find(workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// micromamba is missing, or conda-forge is out of reach.
 pub(super) fn install(workspace: &Workspace) -> Result<()> {
-    ensure!(
-        WEED.install(workspace)?,
-        "put micromamba on the PATH, or weed of {}",
-        WEED.package
-    );
-    Ok(())
+    WEED.require(workspace)
 }

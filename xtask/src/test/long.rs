@@ -143,6 +143,10 @@ fn run_part(part: Part, runner: &mut Runner) -> Result<()> {
             setup::ensure_pipeline(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^pipeline::/)")
         }
+        Part::Software => {
+            setup::ensure_software(workspace, progress)?;
+            at_full_size("package(cluster-tests) & test(/^software::/)")
+        }
         Part::Console => {
             console::install(workspace, progress)?;
             at_full_size("package(cluster-tests) & test(/^console::/)")

@@ -39,6 +39,8 @@ pub(super) enum Part {
     Doctor,
     /// The example pipeline: from a git push through buildah and a registry to a rollout.
     Pipeline,
+    /// Argo CD, Vault and JupyterHub, unchanged and in pods.
+    Software,
     /// Every page of the console in Chromium.
     Console,
     /// The manual's site, with all its links and anchors.
@@ -156,6 +158,10 @@ impl Part {
             }
             Self::Pipeline => {
                 "control/trigger deploy/examples/pipeline lib/images lib/oci tests/cluster/tests/pipeline*"
+            }
+            Self::Software => {
+                "api control/access control/apiserver control/controllers/src/sleep* control/controllers/src/storage* \
+             docs/gitops.md tests/cluster/tests/software* xtask/src/setup/software.rs"
             }
             Self::Console => {
                 "console control/apiserver/src/live* control/console control/live tests/cluster/tests/console.rs"

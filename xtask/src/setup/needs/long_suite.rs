@@ -6,7 +6,8 @@ use testbed::{Progress, Workspace};
 use super::short_suite::NEEDS_OF_TESTS;
 use super::{Need, provide};
 use crate::setup::{
-    buildah, client_go, containerd, oauth2_proxy, receivers, seaweedfs, server, sshd,
+    buildah, client_go, containerd, kubernetes, oauth2_proxy, receivers, seaweedfs, server,
+    software, sshd,
 };
 
 /// The database of the checks that keep data.
@@ -65,6 +66,40 @@ const NEED_OF_PIPELINE: Need = Need {
     install: buildah::install,
 };
 
+/// Other people's programs that the long suite runs in pods.
+const NEEDS_OF_SOFTWARE: [Need; 5] = [
+    Need {
+        name: "Argo CD",
+        purpose: "in target/tools/bin/argocd",
+        find: |workspace| software::ARGO_CD.find(workspace),
+        install: |workspace| software::ARGO_CD.require(workspace),
+    },
+    Need {
+        name: "Vault",
+        purpose: "in target/tools/bin/vault",
+        find: |workspace| software::VAULT.find(workspace),
+        install: |workspace| software::VAULT.require(workspace),
+    },
+    Need {
+        name: "JupyterHub",
+        purpose: "with KubeSpawner and a notebook server, in target/tools/jupyterhub",
+        find: software::find_jupyterhub,
+        install: software::install_jupyterhub,
+    },
+    Need {
+        name: "configurable-http-proxy",
+        purpose: "JupyterHub's proxy, in target/tools/configurable-http-proxy",
+        find: software::find_proxy,
+        install: software::install_proxy,
+    },
+    Need {
+        name: "kube-scheduler",
+        purpose: "places JupyterHub's pods, in target/tools/bin/kube-scheduler",
+        find: |workspace| kubernetes::SCHEDULER.find(workspace),
+        install: |workspace| kubernetes::SCHEDULER.require(workspace),
+    },
+];
+
 /// The client whose build takes minutes.
 const NEED_OF_CLIENT_GO: Need = Need {
     name: "client-go program",
@@ -120,6 +155,15 @@ pub(crate) fn ensure_receivers(workspace: &Workspace, progress: &Progress) -> Re
 /// One could not be installed; the error says what to do.
 pub(crate) fn ensure_pipeline(workspace: &Workspace, progress: &Progress) -> Result<()> {
     let needs = NEEDS_OF_TESTS.iter().chain([&NEED_OF_PIPELINE]);
+    provide(needs, workspace, progress, false)
+}
+
+/// Finds or installs Argo CD, Vault and JupyterHub, and reports only what changed.
+///
+/// # Errors
+/// One could not be installed; the error says what to do.
+pub(crate) fn ensure_software(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    let needs = NEEDS_OF_TESTS.iter().chain(&NEEDS_OF_SOFTWARE);
     provide(needs, workspace, progress, false)
 }
 
