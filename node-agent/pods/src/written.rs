@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use fairlead_files::{nonblocking, remove_tree_if_any};
-use fairlead_volumes::{PodDisk, is_in_memory};
+use fairlead_volumes::{PodDisk, empty_dir_path, is_in_memory};
 use k8s_openapi::api::core::v1::Pod;
 
 /// The writable layers, and the files that are mounted into `/etc`.
@@ -19,7 +19,7 @@ pub(crate) const TERMINATION_MESSAGE_BYTES_MAX: u64 = 4096;
 pub(crate) fn empty_dirs(pod: &Pod, files_dir: &Path) -> Vec<PathBuf> {
     let volumes = fairlead_api::storage::volumes(pod);
     let on_disk = volumes.filter(|volume| volume.empty_dir.is_some() && !is_in_memory(volume));
-    Vec::from_iter(on_disk.map(|volume| files_dir.join("volumes").join(&volume.name)))
+    Vec::from_iter(on_disk.map(|volume| empty_dir_path(files_dir, &volume.name)))
 }
 
 /// All these places, or the one file that holds them.

@@ -1,6 +1,7 @@
 //! Shows a pod's own volumes at kubelet's paths, where backup tools look for them.
 //!
-//! These are links, because the volumes must stay where running containers and earlier agents have them.
+//! Most are links, because the volumes must stay where running containers and earlier agents have them. A new `emptyDir`
+//! on disk is the other way round, because KubeVirt follows no link to the sockets in it.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -10,11 +11,30 @@ use fairlead_api::storage::volumes;
 use fairlead_files::{is_mount_point, remove_file_if_any};
 use k8s_openapi::api::core::v1::{Pod, Volume};
 
-use crate::secret_dir::is_secret;
-use crate::{is_in_memory, volume_path};
+use crate::{is_in_memory, own_path, volume_path};
 
 /// The target for a tmpfs that only the pod's shim has. A backup must fail on it, and not save an empty directory.
 const UNREACHABLE: &str = "visible-only-inside-the-pod";
+const EMPTY_DIR: &str = "empty-dir";
+
+/// The folder of an `emptyDir`, below the pod's directory `dir`. One on disk need not exist yet.
+pub fn empty_dir_path(dir: &Path, volume: &str) -> PathBuf {
+    let earlier = volume_path(dir, volume);
+    if earlier.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+        earlier
+    } else {
+        plugin_path(dir, EMPTY_DIR, volume)
+    }
+}
+
+/// Lets an earlier agent find an `emptyDir` on disk, in case the node goes back to it.
+pub(crate) fn link_for_earlier_agents(dir: &Path, volume: &str) -> io::Result<()> {
+    let target = Path::new(&plugin_folder(EMPTY_DIR)).join(volume);
+    match symlink(target, volume_path(dir, volume)) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        made => made,
+    }
+}
 
 /// Makes or corrects the links in a pod's `data_dir`. The other directories are as in [`Volumes`](crate::Volumes).
 ///
@@ -30,19 +50,17 @@ pub fn link_volumes(
         let Some(plugin) = plugin(volume) else {
             continue;
         };
-        let dir = if is_secret(volume) {
-            secret_dir
-        } else {
-            files_dir
-        };
-        let path = volume_path(dir, &volume.name);
+        let path = own_path(volume, files_dir, secret_dir);
+        let link = plugin_path(data_dir, plugin, &volume.name);
+        if path == link {
+            continue;
+        }
         let target = match path.strip_prefix(data_dir) {
             _ if is_in_memory(volume) && !is_mount_point(&path) => PathBuf::from(UNREACHABLE),
             // A tool's container has the pods' directories at a path of its own.
             Ok(inside) => Path::new("../..").join(inside),
             Err(_) => path.clone(),
         };
-        let link = plugin_path(data_dir, plugin, &volume.name);
         if !fs::read_link(&link).is_ok_and(|found| found == target) {
             link.parent().map_or(Ok(()), fs::create_dir_all)?;
             remove_file_if_any(&link)?;
@@ -54,12 +72,16 @@ pub fn link_volumes(
 
 /// Where one of kubelet's volume plugins has the volume `name`. No volume's own name has a `~`.
 pub(crate) fn plugin_path(pod_dir: &Path, plugin: &str, name: &str) -> PathBuf {
-    volume_path(pod_dir, &format!("kubernetes.io~{plugin}")).join(name)
+    volume_path(pod_dir, &plugin_folder(plugin)).join(name)
+}
+
+fn plugin_folder(plugin: &str) -> String {
+    format!("kubernetes.io~{plugin}")
 }
 
 fn plugin(volume: &Volume) -> Option<&'static str> {
     let plugins = [
-        (volume.empty_dir.is_some(), "empty-dir"),
+        (volume.empty_dir.is_some(), EMPTY_DIR),
         (volume.config_map.is_some(), "configmap"),
         (volume.secret.is_some(), "secret"),
         (volume.projected.is_some(), "projected"),
@@ -92,6 +114,7 @@ mod tests {
             (dir.path().to_owned(), "../../volumes/cache"),
             (dir.path().join("disk"), "../../disk/volumes/cache"),
         ] {
+            fs::create_dir_all(volume_path(&files_dir, "cache")).unwrap();
             link_volumes(&pod, dir.path(), &files_dir, Path::new("/secrets")).unwrap();
             assert_eq!(target("empty-dir", "cache"), Path::new(expected));
             assert_eq!(target("empty-dir", "memory"), Path::new(UNREACHABLE));

@@ -37,8 +37,8 @@ use k8s_openapi::api::core::v1::{
 };
 
 use self::host_path::check_host_path;
-pub use self::kubelet_links::link_volumes;
-use self::kubelet_links::plugin_path;
+pub use self::kubelet_links::{empty_dir_path, link_volumes};
+use self::kubelet_links::{link_for_earlier_agents, plugin_path};
 pub use self::locks::KeyedLocks;
 pub use self::log_volumes::LogVolumes;
 pub use self::privileged::{is_privileged, unmount_privileged};
@@ -188,6 +188,7 @@ impl Volumes<'_> {
         let path = self.path(volume);
         let made = if let Some(empty_dir) = &volume.empty_dir {
             self.make_empty_dir(&path, empty_dir)
+                .and_then(|()| link_for_earlier_agents(&self.dir, &volume.name))
         } else {
             let objects = self
                 .objects
@@ -387,12 +388,7 @@ impl Volumes<'_> {
     }
 
     fn path(&self, volume: &Volume) -> PathBuf {
-        let dir = if is_secret(volume) {
-            &self.secret_dir
-        } else {
-            &self.dir
-        };
-        volume_path(dir, &volume.name)
+        own_path(volume, &self.dir, &self.secret_dir)
     }
 
     fn fs_group(&self) -> Option<u32> {
@@ -414,7 +410,19 @@ impl Volumes<'_> {
     }
 }
 
-/// The folder of a volume that the node makes itself, below the pod's directory `dir`.
+/// The folder of a volume that the node makes itself. The directories are as in [`Volumes`].
+fn own_path(volume: &Volume, files_dir: &Path, secret_dir: &Path) -> PathBuf {
+    if is_secret(volume) {
+        volume_path(secret_dir, &volume.name)
+    } else if volume.empty_dir.is_some() && !is_in_memory(volume) {
+        empty_dir_path(files_dir, &volume.name)
+    } else {
+        volume_path(files_dir, &volume.name)
+    }
+}
+
+/// The folder of a volume that the node makes itself, below the pod's directory `dir`. For an `emptyDir` on disk it can be
+/// a link: use [`empty_dir_path`].
 pub fn volume_path(dir: &Path, volume: &str) -> PathBuf {
     dir.join("volumes").join(volume)
 }

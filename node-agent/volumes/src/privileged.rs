@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::host_path::is_on_shared_mount;
-use crate::{KeyedLocks, VolumeError, Volumes, is_in_memory, is_managed, look_up};
+use crate::{KeyedLocks, VolumeError, Volumes, empty_dir_path, is_in_memory, is_managed, look_up};
 
 const NONE: Option<&str> = None;
 
@@ -91,7 +91,8 @@ pub(crate) async fn check_shared(
 pub fn unmount_privileged(files_dir: &Path) -> Result<(), String> {
     let entries = fs::read_dir(files_dir.join("volumes"));
     for entry in entries.into_iter().flatten().flatten() {
-        let path = entry.path();
+        // This is the entry itself, unless that is the link to an `emptyDir`.
+        let path = empty_dir_path(files_dir, &entry.file_name().to_string_lossy());
         let failed = |error: io::Error| format!("cannot unmount {}: {error}", path.display());
         if detach(&path).map_err(failed)? {
             // This frees the copies of a tmpfs in other pods' shims. A volume on disk goes with the pod.

@@ -11,7 +11,7 @@ use fairlead_usage::{
     ContainerPlace, MachineSample, PodPlace, Recorder, Sample, VolumePlace, tree_size,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
-use fairlead_volumes::{PodDisk, is_in_memory, volume_path};
+use fairlead_volumes::{PodDisk, empty_dir_path, is_in_memory};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -429,7 +429,7 @@ fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
                 .path
                 .clone(),
             None if volume.empty_dir.is_some() && !is_in_memory(volume) => {
-                volume_path(&files_dir, &volume.name)
+                empty_dir_path(&files_dir, &volume.name)
             }
             None => return None,
         };

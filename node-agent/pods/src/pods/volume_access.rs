@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use fairlead_files::is_mount_point;
 use fairlead_shim::{attach_mounts, clone_mounts};
-use fairlead_volumes::{LogVolumes, PodDisk, volume_path};
+use fairlead_volumes::{LogVolumes, PodDisk, empty_dir_path, volume_path};
 use futures::future::BoxFuture;
 use nix::sched::{CloneFlags, setns, unshare};
 
@@ -48,10 +48,11 @@ impl Pods {
         }
         let disk = PodDisk::of_pod(&shared.config.pod_data_dir(uid));
         let has_own_disk = disk.file().is_some();
-        let path = volume_path(&disk.files_dir(), name);
         if !is_in_memory {
+            let path = empty_dir_path(&disk.files_dir(), name);
             return shown.show_folder(uid, name, &path, has_own_disk);
         }
+        let path = volume_path(&disk.files_dir(), name);
         // Only a shim has the volume in a namespace of its own.
         let Ok(Some(namespace)) = shared.runtimes.embedded().mount_namespace(uid) else {
             return shown.show_memory(uid, name, &path);

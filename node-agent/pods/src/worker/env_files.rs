@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fairlead_files::nonblocking;
 use fairlead_podspec::{Budget, EnvFiles};
+use fairlead_volumes::empty_dir_path;
 use k8s_openapi::api::core::v1::Container;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -44,7 +45,7 @@ pub(super) async fn read(
         if files.contains_key(&key) {
             continue;
         }
-        let (volume, path) = (cx.files_dir().join("volumes").join(&key.0), key.1.clone());
+        let (volume, path) = (empty_dir_path(&cx.files_dir(), &key.0), key.1.clone());
         let namespace = cx
             .runtime
             .mount_namespace(&cx.uid)

@@ -9,7 +9,7 @@ use fairlead_api::quantity::Quantity;
 use fairlead_podspec::{is_critical, roles};
 use fairlead_runtime::PodState;
 use fairlead_shim::protocol::{ContainerState, Phase};
-use fairlead_volumes::is_in_memory;
+use fairlead_volumes::{empty_dir_path, is_in_memory};
 use futures::FutureExt as _;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -164,7 +164,7 @@ fn limits(pod: &Pod, files_dir: &Path, containers: &[ContainerState]) -> Vec<Lim
             .ok()
             .filter(|bytes| *bytes > 0)?;
         (!is_in_memory(volume)).then(|| Limit {
-            paths: vec![files_dir.join("volumes").join(&volume.name)],
+            paths: vec![empty_dir_path(files_dir, &volume.name)],
             logs: Vec::new(),
             bytes,
             message: format!(
@@ -249,7 +249,10 @@ mod tests {
         assert_eq!(limits.len(), 1);
         assert_eq!(
             (limits[0].bytes, &*limits[0].paths),
-            (1 << 20, &["/d/volumes/disk".into()][..])
+            (
+                1 << 20,
+                &["/d/volumes/kubernetes.io~empty-dir/disk".into()][..]
+            )
         );
         assert!(
             limits[0]

@@ -90,6 +90,7 @@ fn old_pod_keeps_its_paths_and_a_new_one_gets_kubelets() {
         fs::create_dir(&source).unwrap();
         let none = None::<&str>;
         mount(Some(&source), &old_dir, none, MsFlags::MS_BIND, none).unwrap();
+        fs::create_dir_all(root.join("pods/old-uid/volumes/cache")).unwrap();
         let (old, new) = (writer("old"), writer("new"));
         restart(&mut node).await;
         start(&mut node, &[&old], &all).await;
@@ -106,6 +107,12 @@ fn old_pod_keeps_its_paths_and_a_new_one_gets_kubelets() {
         assert_eq!(search(&kubelet, "old-uid", "cache/mark"), ["old\n"]);
         for file in ["dir/mark", "disk/mount/mark", "cache/mark"] {
             assert_eq!(search(&kubelet, "new-uid", file), ["new\n"], "{file}");
+        }
+        // KubeVirt follows no link, and version 0.2 looks at its own path.
+        let volumes = root.canonicalize().unwrap().join("pods/new-uid/volumes");
+        let cache = volumes.join("kubernetes.io~empty-dir/cache");
+        for path in [&cache, &volumes.join("cache")] {
+            assert_eq!(path.canonicalize().unwrap(), cache);
         }
         let [staging, target] = driver.published.lock().unwrap().pop().unwrap();
         assert!(staging.starts_with(kubelet.join("plugins/kubernetes.io/csi")));

@@ -246,7 +246,10 @@ fn removal_spares_a_file_system_that_is_mounted_in_a_volume() {
             mounting(json!([{"name": "v", "emptyDir": {}}])),
         )
         .await;
-        let point = node.config.data_dir.join("pods/p-uid/volumes/v/mounted");
+        let point = node
+            .config
+            .data_dir
+            .join("pods/p-uid/volumes/kubernetes.io~empty-dir/v/mounted");
         let foreign = node.config.data_dir.with_file_name("foreign");
         fs::create_dir(&point).unwrap();
         fs::create_dir(&foreign).unwrap();
