@@ -74,6 +74,15 @@ fn uid(answer: &Answer, of: &str) -> String {
     answer.header(name).to_owned()
 }
 
+/// Without the header, Flux limits its own rate of requests.
+#[tokio::test]
+async fn flux_learns_that_the_server_queues_requests() {
+    let server = server(json!({})).await;
+    let answer = server.admin().send("HEAD", "/livez/ping", &[], "").await;
+    assert_ne!(uid(&answer, "flowschema"), "");
+    answer.expect(200);
+}
+
 #[tokio::test]
 async fn answer_names_its_schema_and_level() {
     let server = server(json!({})).await;

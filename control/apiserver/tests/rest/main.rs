@@ -36,6 +36,7 @@ mod networks;
 mod nodes;
 mod objects;
 mod oidc;
+mod operators;
 mod outbound;
 mod pairs;
 mod plugins;
