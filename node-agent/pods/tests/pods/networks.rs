@@ -1,6 +1,7 @@
 //! Further interfaces, made by the standard CNI plugins in the test's own network namespace.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
 use fairlead_api::attachment::{DEFAULT_NETWORK, NETWORKS};
@@ -12,7 +13,7 @@ use testbed::{Containerd, Workspace};
 use crate::node::{self, Node, on_node};
 use crate::runtimes::{FOREIGN_IMAGE, use_containerd};
 
-/// Installs the plugins. Returns the granted networks `lan` and `broken`, whose second plugin is missing.
+/// Installs the plugins. Returns the granted networks `lan`, `own`, and `broken`, whose second plugin is missing.
 fn networks(node: &Node) -> Objects {
     let plugins = Containerd::root(&Workspace::locate().unwrap()).join("usr/lib/cni");
     let dir = &node.config.settings.cni_bin_dir;
@@ -26,6 +27,7 @@ fn networks(node: &Node) -> Objects {
     let lists = [
         ("lan", json!([bridge])),
         ("broken", json!([bridge, {"type": "missing"}])),
+        ("own", json!([{"type": "own"}])),
     ];
     let definitions = lists.map(|(name, plugins)| {
         let config = json!({"cniVersion": "1.0.0", "name": "lan", "plugins": plugins});
@@ -127,6 +129,22 @@ fn pod_whose_second_network_fails_holds_no_address() {
         node.wait_for_event("FailedCreatePodSandBox", why).await;
         assert_eq!(leases(&node), 0);
         assert!(node.ever_ready.is_empty());
+    });
+}
+
+#[test]
+fn event_also_says_why_a_failed_network_was_not_removed() {
+    on_node(|mut node| async move {
+        let objects = networks(&node);
+        let plugin = node.config.settings.cni_bin_dir.join("own");
+        let script = r#"printf '{"msg": "no %s"}' "$CNI_COMMAND"; exit 1"#;
+        fs::write(&plugin, format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(plugin, fs::Permissions::from_mode(0o755)).unwrap();
+        let pod = pod("waiting", "own", json!(["sleep"]));
+        node.assign_with(&[&pod], objects).await;
+        for text in ["no ADD; DEL fails too", "no DEL"] {
+            node.wait_for_event("FailedCreatePodSandBox", text).await;
+        }
     });
 }
 

@@ -63,10 +63,14 @@ pub async fn add(
         record.save(&path)
     };
     let added: Result<(), String> = added.await;
-    if added.is_err() {
-        delete(config, &sandbox.uid).await;
+    let Err(why) = added else {
+        return Ok(());
+    };
+    // A plugin whose IPAM fails leaves its interface. Each further ADD then says only that the name is taken.
+    match delete(config, &sandbox.uid).await {
+        Some(cause) if !why.ends_with(&cause) => Err(format!("{why}; DEL fails too: {cause}")),
+        _ => Err(why),
     }
-    added
 }
 
 /// The pod's annotation `network-status`; empty unless it has further interfaces.
@@ -75,18 +79,18 @@ pub fn status(config: &Config, uid: &str) -> String {
     record.map(|record| record.status).unwrap_or_default()
 }
 
-/// Runs DEL for each interface, the last one first.
-pub(super) async fn delete(config: &Config, uid: &str) {
+/// Runs DEL for each interface, the last one first. Returns the first failure.
+pub(super) async fn delete(config: &Config, uid: &str) -> Option<String> {
     let path = record_path(config, uid);
-    let Some(record) = Record::load(&path) else {
-        return;
-    };
+    let record = Record::load(&path)?;
+    let mut failure = None;
     for chain in record.chains.iter().rev() {
-        chain.delete(config).await;
+        failure = failure.or(chain.delete(config).await);
     }
     if let Err(error) = remove_file_if_any(&path) {
         tracing::warn!(uid, %error, "cannot forget the pod's further networks");
     }
+    failure
 }
 
 impl Record {

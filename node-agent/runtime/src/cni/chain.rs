@@ -111,8 +111,10 @@ pub(super) async fn delete(config: &Config, uid: &str) {
 }
 
 impl Chain {
-    /// Runs DEL in reverse order. A plugin that fails must not keep the pod for ever, so it is only logged.
-    pub(super) async fn delete(&self, config: &Config) {
+    /// Runs DEL in reverse order. A plugin that fails must not keep the pod for ever, so the others run too. Returns
+    /// the first failure.
+    pub(super) async fn delete(&self, config: &Config) -> Option<String> {
+        let mut failure = None;
         for plugin in self.plugins().into_iter().rev() {
             if let Err(why) = self.call(config, "DEL", plugin).await {
                 tracing::warn!(
@@ -120,8 +122,10 @@ impl Chain {
                     why,
                     "a CNI plugin may have left something behind"
                 );
+                failure.get_or_insert(why);
             }
         }
+        failure
     }
 
     pub(super) fn plugins(&self) -> Vec<Value> {
