@@ -15,6 +15,7 @@ use fairlead_runtime::{
     ContainerInputs, Hardware, Limits, Namespaces, Processes, SpecError, StartError, stop_signal,
 };
 use fairlead_shim::protocol::{ContainerRecord, PROCESSES, Phase};
+use fairlead_volumes::KeyedLocks;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Container;
 
@@ -142,6 +143,7 @@ impl Creation<'_> {
             ..Hardware::default()
         };
         for allocation in grant.allocations {
+            make_sources(&allocation, lookups).await?;
             add_allocation(allocation, &mut hardware, &mut mounts);
         }
         let claims = cx.shared.claims.of_container(&desired.pod, container);
@@ -293,6 +295,30 @@ fn not_created(error: impl ToString) -> StartFailure {
         reason: WaitReason::NotCreated,
         message: error.to_string(),
     }
+}
+
+/// A device plugin may mount a path that the node lacks. It becomes a directory, as with containerd.
+async fn make_sources(
+    allocation: &Allocation,
+    lookups: &KeyedLocks<PathBuf>,
+) -> Result<(), StartFailure> {
+    for mount in &allocation.mounts {
+        let source = PathBuf::from(&mount.host_path);
+        let key = source.clone();
+        let make = move || {
+            if source.is_absolute() && !source.try_exists()? {
+                fs::create_dir_all(&source)
+            } else {
+                Ok(())
+            }
+        };
+        let made = lookups.attempt(key, nesting::LOOK_UP_MAX, make).await;
+        made.flatten().map_err(|error| {
+            let path = &mount.host_path;
+            unusable(format!("cannot make {path} for a device plugin: {error}"))
+        })?;
+    }
+    Ok(())
 }
 
 /// Adds what a device plugin asks for.

@@ -1,6 +1,8 @@
 //! A device plugin with two devices.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use fairlead_proto_device_plugin::device_plugin_server::{DevicePlugin, DevicePluginServer};
 use fairlead_proto_device_plugin::pod_resources::pod_resources_lister_client::PodResourcesListerClient;
@@ -13,7 +15,7 @@ use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-use crate::node::{DEADLINE, Node, on_node, pod};
+use crate::node::{DEADLINE, Node, deadline, on_node, pod};
 use crate::sockets::{asking, connect};
 
 pub(crate) const RESOURCE: &str = "example.com/loop";
@@ -167,5 +169,33 @@ fn device_belongs_to_one_pod_across_a_restart_of_the_agent() {
         node.assign(&[&first, &second, &third]).await;
         node.wait_for_event("Failed", "Requested: 1, Available: 0")
             .await;
+    });
+}
+
+#[test]
+fn missing_source_of_a_plugins_mount_becomes_a_directory() {
+    static SOURCE: OnceLock<PathBuf> = OnceLock::new();
+    on_node(|mut node| async move {
+        node.add_image();
+        let source = SOURCE.get_or_init(|| node.config.data_dir.join("of-plugin/card"));
+        register(&node, |_| Allocation {
+            mounts: vec![Mount {
+                container_path: "/given".to_owned(),
+                host_path: SOURCE.get().unwrap().display().to_string(),
+                read_only: false,
+            }],
+            ..Allocation::default()
+        })
+        .await;
+        let container = json!({"name": "a", "args": ["touch", "/given/made", "sleep"], "resources": {"limits": {RESOURCE: "1"}}});
+        let user = pod("user", json!({"containers": [container]}));
+        node.assign(&[&user]).await;
+        node.wait_until_ready(&user).await;
+        let written = deadline()
+            .until_async("the pod writes there", async || {
+                source.join("made").exists()
+            })
+            .await;
+        written.unwrap();
     });
 }

@@ -11,7 +11,7 @@ use fairlead_volumes::{KeyedLocks, has_sub_path};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 /// How long a volume may take to say whether it is a directory.
-const LOOK_UP_MAX: Duration = Duration::from_secs(10);
+pub(super) const LOOK_UP_MAX: Duration = Duration::from_secs(10);
 
 /// A mount's path as an absolute one, without `.`, `..` or a slash too many.
 pub(super) fn clean(target: &str) -> String {
