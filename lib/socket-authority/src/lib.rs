@@ -1,7 +1,7 @@
 //! Replaces `:authority` in a client's HTTP/2 frames.
 //!
-//! A Go program that dials a socket by its bare path sends that path as the authority. dcgm-exporter and kubelet do, and Go's
-//! servers accept it, but the crate `h2` resets each such request.
+//! A Go program that dials a socket by its bare path sends that path as the authority. dcgm-exporter and kubelet do. gRPC for
+//! Python and C++ sends it with `%2F` for each slash. Go's servers accept both, but the crate `h2` resets each such request.
 //!
 //! No header is decoded. The new value is no longer than the old one, so the server's table of headers holds at least
 //! the entries of the client's, under the same indexes (RFC 7541, sections 2.3.3 and 4.4).
@@ -23,6 +23,8 @@ const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 /// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
+/// The same name as a string with its length: plain, and in Huffman's code. gRPC for Python and C++ spells it out.
+const AUTHORITY_NAMES: [&[u8]; 2] = [b"\x0a:authority", b"\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f"];
 /// A string of one byte, after its length.
 const REPLACEMENT: [u8; 2] = [1, b'x'];
 
@@ -75,11 +77,13 @@ fn find(block: &[u8], mut at: usize) -> Option<Range<usize>> {
         if !is_literal {
             continue;
         }
-        if index == 0 {
-            string(block, &mut at)?;
-        }
+        let is_authority = if index == 0 {
+            AUTHORITY_NAMES.contains(&&block[string(block, &mut at)?])
+        } else {
+            index == AUTHORITY
+        };
         let value = string(block, &mut at)?;
-        if index == AUTHORITY {
+        if is_authority {
             return Some(value);
         }
     }
@@ -121,7 +125,18 @@ mod tests {
     #[test]
     fn only_a_literal_authority_is_replaced() {
         let long = [&[0x41, 0x7f, 3][..], &[b'/'; 130]].concat();
-        let cases: [(u8, &[u8], &[u8]); 7] = [
+        let cases: [(u8, &[u8], &[u8]); 9] = [
+            // Names that are spelt out.
+            (
+                0,
+                b"\x40\x05:path\x02/a\x40\x0a:authority\x05b%2Fc\x83",
+                b"\x40\x05:path\x02/a\x40\x0a:authority\x01x\x83",
+            ),
+            (
+                0,
+                b"\x00\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x02/b",
+                b"\x00\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x01x",
+            ),
             (
                 0,
                 b"\x83\x44\x02/a\x41\x02/b\x86",
