@@ -32,7 +32,12 @@ pub(super) fn answer(pods: &Pods, call: Call) -> BoxFuture<'_, ()> {
 
 async fn reply(pods: &Pods, call: &Call) -> Reply {
     let offered = pods.plugin_devices();
-    match call.path.strip_prefix("/v1.PodResourcesLister/") {
+    let method = match call.path.as_str() {
+        // The earlier version has only this call, and its fields kept their numbers.
+        "/v1alpha1.PodResourcesLister/List" => Some("List"),
+        path => path.strip_prefix("/v1.PodResourcesLister/"),
+    };
+    match method {
         Some("List") => {
             let active = active(pods).await?;
             let pod_resources = active
