@@ -25,6 +25,7 @@ use tokio::time::timeout;
 pub(crate) use self::absences::report_absences;
 use self::drivers::Drivers;
 use self::held::Held;
+pub(crate) use self::held::unknown_requests;
 pub use self::held::{ClaimedDevice, PreparedClaim};
 
 /// In a pod's data directory: what it has [`Held`].

@@ -53,7 +53,7 @@ impl PreparedClaim {
     }
 }
 
-/// The claims of a pod, all unprepared, or why it may not use one of them yet. The messages are kubelet's.
+/// The claims of a pod, all unprepared, or why it may not use one of them yet. The messages begin as kubelet's do.
 pub(super) fn wanted(pod: &Pod, objects: &LatestObjects, node: &str) -> Result<Held, String> {
     let metadata = &pod.metadata;
     let [namespace, pod_name, uid] = [&metadata.namespace, &metadata.name, &metadata.uid]
@@ -79,8 +79,13 @@ pub(super) fn wanted(pod: &Pod, objects: &LatestObjects, node: &str) -> Result<H
             ));
         }
         if !device_claims::is_reserved_for(claim, uid) {
+            let advice = if device_claims::allocation(claim).is_none() {
+                ": only the scheduler allocates its devices, so replace the pod's nodeName by a nodeSelector"
+            } else {
+                ""
+            };
             return Err(format!(
-                "pod {pod_name} ({uid}) is not allowed to use ResourceClaim {name} ({claim_uid})"
+                "pod {pod_name} ({uid}) is not allowed to use ResourceClaim {name} ({claim_uid}){advice}"
             ));
         }
         let allocation = device_claims::allocation(claim);
@@ -110,6 +115,50 @@ pub(super) fn wanted(pod: &Pod, objects: &LatestObjects, node: &str) -> Result<H
         wanted.insert(entry.name.clone(), one);
     }
     Ok(wanted)
+}
+
+/// Says which containers name a request that their allocated claim lacks. As with kubelet, they start without its devices.
+pub(crate) fn unknown_requests(pod: &Pod, objects: &LatestObjects) -> Vec<String> {
+    let mut messages = Vec::new();
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    for (entry, named) in device_claims::of_pod(pod) {
+        let (Some(spec), Some(name), Ok(objects)) = (&pod.spec, named.name(), objects.get()) else {
+            continue;
+        };
+        let key = (namespace.to_owned(), name.to_owned());
+        let Some(claim) = objects.device_claims.get(&key) else {
+            continue;
+        };
+        let results = device_claims::devices(claim).iter();
+        let known: BTreeSet<&str> = results.map(|it| main_request(&it.request)).collect();
+        for container in spec
+            .init_containers
+            .iter()
+            .flatten()
+            .chain(&spec.containers)
+        {
+            let uses = container
+                .resources
+                .iter()
+                .filter_map(|it| it.claims.as_ref())
+                .flatten();
+            let own = uses.filter(|it| it.name == entry.name);
+            for request in own.filter_map(|it| it.request.as_deref()) {
+                if !request.is_empty() && !known.contains(main_request(request)) {
+                    messages.push(format!(
+                        "container {} gets no device for the request {request:?}: ResourceClaim {name} has only {known:?}; correct its resources.claims",
+                        container.name
+                    ));
+                }
+            }
+        }
+    }
+    messages
+}
+
+/// Without the alternative in `REQUEST/SUBREQUEST`.
+fn main_request(request: &str) -> &str {
+    request.split_once('/').map_or(request, |(main, _)| main)
 }
 
 /// Labels are left to the scheduler.
@@ -192,7 +241,7 @@ pub(super) fn of_container(
 
 /// An empty request stands for all. Either side may name an alternative, as `REQUEST/SUBREQUEST`.
 fn serves(device: &ClaimedDevice, request: &str) -> bool {
-    let is_it = |own: &String| own.split('/').next() == request.split('/').next();
+    let is_it = |own: &String| main_request(own) == main_request(request);
     request.is_empty() || device.requests.is_empty() || device.requests.iter().any(is_it)
 }
 
@@ -241,6 +290,39 @@ mod tests {
             let said = wanted.map_or_else(|why| why, |held| format!("{} claims", held.len()));
             assert!(said.contains(expected), "{said}");
         }
+    }
+
+    /// The claim `c`, of the pod's own.
+    fn with_claim(status: &Value) -> LatestObjects {
+        let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "pod", "controller": true});
+        let claim = json!({"metadata": {"ownerReferences": [owner]}, "spec": {}, "status": status});
+        let mut objects = Objects::default();
+        let key = ("n".to_owned(), "c".to_owned());
+        (objects.device_claims).insert(key, serde_json::from_value(claim).unwrap());
+        LatestObjects::new(Arc::new(objects))
+    }
+
+    #[test]
+    fn pod_that_passed_the_scheduler_by_is_told_so() {
+        let pod = pod(json!([{"name": "gpu", "resourceClaimName": "c"}]));
+        for (status, is_told) in [(json!({}), true), (json!({"allocation": {}}), false)] {
+            let why = wanted(&pod, &with_claim(&status), "here").unwrap_err();
+            assert_eq!(why.contains("nodeSelector"), is_told, "{why}");
+        }
+    }
+
+    #[test]
+    fn request_that_the_claim_lacks_is_named() {
+        let result = json!({"request": "one/large", "driver": "d", "pool": "p", "device": "a"});
+        let objects = with_claim(&json!({"allocation": {"devices": {"results": [result]}}}));
+        let mut pod = pod(json!([{"name": "gpu", "resourceClaimName": "c"}]));
+        let uses =
+            [None, Some("one"), Some("once")].map(|it| json!({"name": "gpu", "request": it}));
+        let container = json!({"name": "a", "resources": {"claims": uses}});
+        pod.spec.as_mut().unwrap().containers = vec![serde_json::from_value(container).unwrap()];
+        let said = unknown_requests(&pod, &objects);
+        assert_eq!(said.len(), 1, "{said:?}");
+        assert!(said[0].contains(r#""once": ResourceClaim c has only {"one"}"#));
     }
 
     #[test]

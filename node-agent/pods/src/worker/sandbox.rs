@@ -151,6 +151,9 @@ async fn start(
         reason: CLAIMS_FAILED,
         message: format!("Failed to prepare dynamic resources: {why}"),
     })?;
+    for message in crate::claims::unknown_requests(pod, &desired.objects) {
+        cx.events.warning("UnknownClaimRequest", message).await;
+    }
     disk::mount(cx, desired).await.map_err(failed_mount)?;
     volumes.mount(cx, desired).await.map_err(failed_mount)?;
     let names = cx.names(desired).map_err(failed)?;
