@@ -101,7 +101,9 @@ impl Network {
             network.keep_own_paths(netns, &self.pod_ips).await?;
         }
         let added = cni::attachments::add(config, sandbox, &self.pod_ips, &further).await;
-        added.map_err(NetworkError)?;
+        for message in added.map_err(NetworkError)? {
+            cx.events.warning("PodRoutesDiverted", message).await;
+        }
         let Some(netns) = netns else {
             return Ok(());
         };

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use fairlead_api::attachment::Selection;
 use fairlead_api::json::{list, text};
+use fairlead_api::network::ranges;
 use fairlead_files::{Survives, remove_file_if_any, write_atomically};
 use fairlead_podspec::Attachment;
 use fairlead_shim::protocol::Sandbox;
@@ -28,7 +29,7 @@ struct Record {
 }
 
 /// Gives a connected pod all of these interfaces, or none. What an earlier sandbox had is deleted first. `addresses`
-/// are those of the pod's own interface.
+/// are those of the pod's own interface. Returns a warning for each network that takes the way to other pods.
 ///
 /// # Errors
 /// Names the network and the plugin that has failed.
@@ -37,13 +38,14 @@ pub async fn add(
     sandbox: &Sandbox,
     addresses: &[IpAddr],
     attachments: &[Attachment],
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     delete(config, &sandbox.uid).await;
     let Some(netns) = sandbox.netns.as_ref().filter(|_| !attachments.is_empty()) else {
-        return Ok(());
+        return Ok(Vec::new());
     };
     let path = record_path(config, &sandbox.uid);
     let own = json!({"name": PLUGIN, "interface": INTERFACE, "ips": addresses, "default": true, "dns": {}});
+    let mut warnings = Vec::new();
     let added = async {
         let (mut record, mut entries) = (Record::default(), vec![own]);
         for attachment in attachments {
@@ -58,13 +60,14 @@ pub async fn add(
                 chain.previous = chain.call(config, "ADD", plugin).await.map_err(failed)?;
             }
             entries.push(entry(&attachment.selection, &chain.previous).map_err(failed)?);
+            warnings.extend(diversion(attachment, &chain.previous, addresses).map(failed));
         }
         record.status = format!("{:#}", Value::from(entries));
         record.save(&path)
     };
     let added: Result<(), String> = added.await;
     let Err(why) = added else {
-        return Ok(());
+        return Ok(warnings);
     };
     // A plugin whose IPAM fails leaves its interface. Each further ADD then says only that the name is taken.
     match delete(config, &sandbox.uid).await {
@@ -187,6 +190,30 @@ fn entry(selection: &Selection, result: &Value) -> Result<Value, String> {
     Ok(entry)
 }
 
+/// Says so if a result's subnet or route holds one of the pod's own `addresses`, and so those of other pods.
+fn diversion(attachment: &Attachment, result: &Value, addresses: &[IpAddr]) -> Option<String> {
+    // These move the interface's routes out of the main table, and still list them.
+    let is_apart = |plugin: &Value| matches!(text(plugin, "/type"), "sbr" | "vrf");
+    if list(&attachment.list, "/plugins").iter().any(is_apart) {
+        return None;
+    }
+    let routes = ["/routes", "/ip4/routes", "/ip6/routes"].into_iter();
+    let routes = routes.flat_map(|pointer| list(result, pointer));
+    let targets = routes
+        .filter(|route| route["table"].is_null())
+        .map(|route| text(route, "/dst"));
+    // The agent removes a lease's default route.
+    let targets = targets.filter(|target| *target != "0.0.0.0/0" || !attachment.uses_dhcp());
+    let subnets = list(result, "/ips").iter().map(|ip| text(ip, "/address"));
+    let all: Vec<String> = targets.chain(subnets).map(str::to_owned).collect();
+    let range = ranges(&all).find(|range| addresses.iter().any(|own| range.contains(*own)))?;
+    Some(format!(
+        "it routes {range} by {}, so the pod cannot connect to other pods and their Services: give the definition \
+         narrower routes, or add the plugin sbr",
+        attachment.selection.interface
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use fairlead_api::attachment::selections;
@@ -214,6 +241,41 @@ mod tests {
         assert!(other.unwrap_err().contains("address 192.0.2.8"));
         let other = outcome(json!({"mac": "02:00:00:00:00:01"}));
         assert!(other.unwrap_err().contains("tuning"));
+    }
+
+    #[test]
+    fn route_that_holds_the_pods_is_reported() {
+        let own: [IpAddr; 2] = ["10.244.1.5", "2001:db8:a::5"].map(|it| it.parse().unwrap());
+        let to = |target: &str| json!({"routes": [{"dst": "224.0.0.0/4"}, {"dst": target}]});
+        let (plain, sbr) = (json!({"type": "macvlan"}), json!({"type": "sbr"}));
+        let leased = json!({"type": "macvlan", "ipam": {"type": "dhcp"}});
+        for (plugin, result, expected) in [
+            (&plain, to("0.0.0.0/0"), Some("0.0.0.0/0")),
+            (&plain, to("::/0"), Some("::/0")),
+            (&plain, to("192.0.0.0/8"), None),
+            (&plain, json!({"ip4": to("10.0.0.0/8")}), Some("10.0.0.0/8")),
+            (
+                &plain,
+                json!({"ips": [{"address": "10.0.0.7/8"}]}),
+                Some("10.0.0.7/8"),
+            ),
+            (
+                &plain,
+                json!({"routes": [{"dst": "::/0", "table": 7}]}),
+                None,
+            ),
+            (&sbr, to("0.0.0.0/0"), None),
+            (&leased, to("0.0.0.0/0"), None),
+            (&leased, to("10.0.0.0/8"), Some("10.0.0.0/8")),
+        ] {
+            let attachment = Attachment {
+                selection: selections("lan", "home").unwrap().remove(0),
+                list: json!({"plugins": [plugin]}),
+            };
+            let said = diversion(&attachment, &result, &own);
+            let range = said.as_deref().and_then(|said| said.split(' ').nth(2));
+            assert_eq!(range, expected, "{result}");
+        }
     }
 
     #[test]
