@@ -35,13 +35,13 @@ impl Catalogue {
                 }
             };
             for path in paths {
-                if !path
-                    .extension()
-                    .is_some_and(|it| it == "json" || it == "yaml")
-                {
-                    continue;
-                }
-                match read_file(&path) {
+                let read = match path.extension().and_then(|it| it.to_str()) {
+                    Some("json" | "yaml") => read_file(&path),
+                    // No other runtime reads it either.
+                    Some("yml") => Err("its name must end with .yaml".to_owned()),
+                    Some(_) | None => continue,
+                };
+                match read {
                     Ok(file) => files.push((rank, path, file)),
                     Err(why) => faults.push(format!("{}: {why}", path.display())),
                 }
@@ -123,6 +123,7 @@ mod tests {
             ("run/three.json", &["c"]),
             ("run/four.json.tmp", &["a"]),
             ("run/five.json", &["d", "e", "e"]),
+            ("run/six.yml", &["f"]),
         ] {
             let devices = names.iter().map(
                 |name| json!({"name": name, "containerEdits": {"env": [format!("{name}={path}")]}}),
@@ -142,6 +143,7 @@ mod tests {
             ("c", "all=run/three.json c=run/three.json."),
             ("a b", "a.com/b=b is in both"),
             ("e", "five.json: devices: \"e\" is listed twice; cannot use"),
+            ("f", "six.yml: its name must end with .yaml"),
         ] {
             let names = Vec::from_iter(names.split(' ').map(|name| format!("a.com/b={name}")));
             let said = match catalogue.edits(&names) {
