@@ -22,6 +22,8 @@ metadata: {name: hub}
 data:
   hub.py: |
     c.JupyterHub.authenticator_class = "dummy"
+    # A start answers at once, so that its progress can be read. A stop answers when the server is gone.
+    c.JupyterHub.tornado_settings = {"slow_spawn_timeout": 0, "slow_stop_timeout": 150}
     c.JupyterHub.hub_bind_url = "http://:8081"
     c.JupyterHub.hub_connect_url = "http://api:8081"
     c.ConfigurableHTTPProxy.should_start = False
