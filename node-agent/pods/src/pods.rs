@@ -52,7 +52,7 @@ use crate::probes::ProbeCounts;
 use crate::report::Report;
 use crate::tenant_shares::Tenants;
 use crate::turns::Turns;
-use crate::worker::{Desired, Shared, Termination, Worker, has_ended};
+use crate::worker::{Desired, Shared, Termination, Worker, has_ended, is_terminal};
 
 /// Why the node's pods could not be taken up or removed.
 #[derive(Debug, thiserror::Error)]
@@ -192,6 +192,12 @@ impl Entry {
         desired
             .is_of_tenant()
             .then(|| shared.namespaces.of(namespace))
+    }
+
+    /// Whether the pod has run to its end. The assigned pod may not say so: a node is not told what it has reported.
+    fn has_ended(&self) -> bool {
+        let is_reported = self.status.borrow().as_ref().is_some_and(is_terminal);
+        is_reported || has_ended(&self.desired.borrow().pod)
     }
 
     /// The pod with its latest status, which the control plane may not have yet.

@@ -52,7 +52,7 @@ use self::sandbox::SandboxSetup;
 pub(crate) use self::shared::Shared;
 use self::start::Starts;
 use self::status::StatusReporter;
-pub(crate) use self::status::has_ended;
+pub(crate) use self::status::{has_ended, is_terminal};
 use self::stop::Stops;
 use self::superseded::Superseded;
 use self::volumes::PodVolumes;

@@ -24,7 +24,7 @@ use crate::eviction::next_victim;
 use crate::namespace_work::step_aside;
 use crate::pod::Failure;
 use crate::pressure::{EvictionSignal, Memory, SHORTAGE, Shortage, shortages};
-use crate::worker::{Shared, Termination, has_ended};
+use crate::worker::{Shared, Termination};
 use crate::{reserve, written};
 
 /// After its grace, a pod needs this long to be killed and reported.
@@ -324,8 +324,8 @@ impl Pods {
     async fn free_ended(&self) {
         let mut ended = Vec::new();
         for (uid, entry) in &self.roster.lock().await.workers {
-            let pod = Arc::clone(&entry.desired.borrow().pod);
-            if has_ended(&pod) && !entry.state.borrow().alive {
+            if entry.has_ended() && !entry.state.borrow().alive {
+                let pod = Arc::clone(&entry.desired.borrow().pod);
                 ended.push((pod, self.shared.config.pod_data_dir(uid)));
             }
         }

@@ -192,7 +192,8 @@ pub(crate) fn has_ended(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(is_terminal)
 }
 
-fn is_terminal(status: &PodStatus) -> bool {
+/// Whether the phase is one that a pod never leaves.
+pub(crate) fn is_terminal(status: &PodStatus) -> bool {
     matches!(status.phase.as_deref(), Some("Succeeded" | "Failed"))
 }
 

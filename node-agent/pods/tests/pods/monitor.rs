@@ -96,16 +96,16 @@ fn full_disk_frees_ended_pods_and_evicts_the_writer_of_a_termination_message_fir
         });
         let writer = pod("writer", json!({"containers": [filling]}));
         let once = json!([{"name": "a", "args": ["fill", "/file"]}]);
-        let mut done = pod(
+        let done = pod(
             "done",
             json!({"restartPolicy": "Never", "containers": once}),
         );
         let neighbour = with_priority("neighbour", 0);
         node.assign(&[&writer, &done, &neighbour]).await;
-        done.status = Some(node.wait_until_ended(&done).await);
+        // The control plane does not send the pod again with the status that its node has reported.
+        node.wait_until_ended(&done).await;
         node.wait_until_ready(&neighbour).await;
         node.wait_for_log(&writer, "full\n").await;
-        node.assign(&[&writer, &done, &neighbour]).await;
         let pods = node.pods.take().unwrap();
         let ended = async {
             [

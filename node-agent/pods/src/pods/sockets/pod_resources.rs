@@ -17,7 +17,6 @@ use tonic::Status;
 
 use super::calls::{Call, Reply};
 use crate::devices::HEALTHY;
-use crate::worker::has_ended;
 use crate::{Pods, PreparedClaim};
 
 /// The devices of the connected plugins, by resource.
@@ -86,11 +85,9 @@ async fn active(pods: &Pods) -> Result<Vec<Arc<Pod>>, Status> {
     let present = roster
         .workers
         .values()
-        .filter(|entry| !entry.task.is_finished());
+        .filter(|entry| !entry.task.is_finished() && !entry.has_ended());
     let all = present.map(|entry| Arc::clone(&entry.desired.borrow().pod));
-    Ok(all
-        .filter(|pod| pod.spec.is_some() && !has_ended(pod))
-        .collect())
+    Ok(all.filter(|pod| pod.spec.is_some()).collect())
 }
 
 /// As kubelet, it leaves out the init containers that run to their end.
