@@ -16,7 +16,7 @@ use fairlead_proto_device_plugin::{Device, DevicePluginOptions, Empty, RegisterR
 use fairlead_runtime::Config;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::{self, AbortHandle};
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status};
 
@@ -47,10 +47,23 @@ pub(super) struct Registry {
     availability: watch::Sender<Availability>,
 }
 
+/// The instances of a resource's plugin, the oldest first. Several run while a DaemonSet is updated with a surge.
 #[derive(Default)]
-struct Slot {
+struct Slot(Vec<Instance>);
+
+struct Instance {
+    /// The name of its socket.
+    endpoint: String,
+    /// `None` until it has listed its devices.
     plugin: Option<Plugin>,
-    follower: Option<AbortHandle>,
+    follower: AbortHandle,
+}
+
+impl Slot {
+    /// The newest instance that has listed its devices.
+    fn plugin(&self) -> Option<&Plugin> {
+        self.0.iter().rev().find_map(|it| it.plugin.as_ref())
+    }
 }
 
 impl Plugin {
@@ -106,9 +119,9 @@ impl Registry {
             slots: Mutex::default(),
             availability,
         };
-        known
-            .lines()
-            .for_each(|resource| registry.set(resource, None));
+        for resource in known.lines() {
+            registry.change(resource, |_| {});
+        }
         Ok((Arc::new(registry), listener))
     }
 
@@ -124,7 +137,7 @@ impl Registry {
 
     /// `None` if the resource has never had a plugin: an operator may advertise it by hand.
     pub(super) fn plugin(&self, resource: &str) -> Option<Result<Plugin, String>> {
-        let plugin = self.slots().get(resource)?.plugin.clone();
+        let plugin = self.slots().get(resource)?.plugin().cloned();
         Some(
             plugin.ok_or_else(|| {
                 format!("the device plugin for {resource} is not running on this node")
@@ -134,19 +147,22 @@ impl Registry {
 
     pub(super) fn devices(&self) -> BTreeMap<String, Vec<Device>> {
         let slots = self.slots();
-        let plugins = slots.values().filter_map(|slot| slot.plugin.as_ref());
+        let plugins = slots.values().filter_map(Slot::plugin);
         plugins
             .map(|it| (it.resource.clone(), it.devices.clone()))
             .collect()
     }
 
-    fn set(&self, resource: &str, plugin: Option<Plugin>) {
-        let devices = plugin.iter().flat_map(|plugin| &plugin.devices);
+    /// Changes the instances of a resource's plugin, and publishes what the node then offers.
+    fn change(&self, resource: &str, change: impl FnOnce(&mut Vec<Instance>)) {
+        let mut slots = self.slots();
+        let slot = slots.entry(resource.to_owned()).or_default();
+        change(&mut slot.0);
+        let devices = slot.plugin().into_iter().flat_map(|plugin| &plugin.devices);
         let counts = (
             devices.clone().count(),
             devices.filter(|device| device.health == HEALTHY).count(),
         );
-        self.slots().entry(resource.to_owned()).or_default().plugin = plugin;
         self.availability.send_if_modified(|availability| {
             availability.devices.insert(resource.to_owned(), counts) != Some(counts)
         });
@@ -167,7 +183,11 @@ impl Registry {
             .into_inner();
         while let Some(list) = lists.message().await.map_err(|status| status.to_string())? {
             plugin.devices = list.devices;
-            self.set(&plugin.resource, Some(plugin.clone()));
+            self.change(&plugin.resource, |all| {
+                if let Some(own) = all.iter_mut().find(|it| it.follower.id() == task::id()) {
+                    own.plugin = Some(plugin.clone());
+                }
+            });
         }
         Ok(())
     }
@@ -214,16 +234,21 @@ impl Registration for Registrar {
             let resource = plugin.resource.clone();
             let why = registry.follow(plugin).await.err();
             tracing::warn!(resource, why, "a device plugin is gone");
-            registry.set(&resource, None);
+            registry.change(&resource, |all| {
+                all.retain(|it| it.follower.id() != task::id());
+            });
         });
-        if let Some(earlier) = slots
-            .entry(resource)
-            .or_default()
-            .follower
-            .replace(follower.abort_handle())
-        {
-            earlier.abort();
+        let instances = &mut slots.entry(resource).or_default().0;
+        let earlier = instances.iter().position(|it| it.endpoint == endpoint);
+        let earlier = earlier.map(|index| instances.remove(index));
+        if let Some(earlier) = &earlier {
+            earlier.follower.abort();
         }
+        instances.push(Instance {
+            endpoint,
+            plugin: earlier.and_then(|earlier| earlier.plugin),
+            follower: follower.abort_handle(),
+        });
         let known = Vec::from_iter(slots.keys().map(String::as_str)).join("\n");
         write_atomically(&self.0.known_file, known.as_bytes(), Survives::ProcessCrash)?;
         Ok(Response::new(Empty {}))

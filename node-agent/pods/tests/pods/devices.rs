@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use fairlead_proto_device_plugin::device_plugin_server::{DevicePlugin, DevicePluginServer};
 use fairlead_proto_device_plugin::pod_resources::pod_resources_lister_client::PodResourcesListerClient;
@@ -11,6 +11,7 @@ use fairlead_proto_device_plugin::*;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use serde_json::json;
 use tokio::net::UnixListener;
+use tokio::sync::Notify;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
@@ -22,8 +23,20 @@ pub(crate) const RESOURCE: &str = "example.com/loop";
 
 type Reply<T> = Result<Response<T>, Status>;
 
-/// Makes the allocation for a list of ids.
-struct Plugin(fn(String) -> Allocation);
+const DEVICES: [(&str, &str); 3] = [
+    ("one", "Healthy"),
+    ("two", "Healthy"),
+    ("broken", "Unhealthy"),
+];
+
+struct Plugin {
+    /// Makes the allocation for a list of ids.
+    allocate: fn(String) -> Allocation,
+    /// Their ids and their health.
+    devices: &'static [(&'static str, &'static str)],
+    /// Ends its list of devices.
+    end: Arc<Notify>,
+}
 
 #[tonic::async_trait]
 impl DevicePlugin for Plugin {
@@ -37,20 +50,17 @@ impl DevicePlugin for Plugin {
     }
 
     async fn list_and_watch(&self, _: Request<Empty>) -> Reply<Self::ListAndWatchStream> {
-        let devices = [
-            ("one", "Healthy"),
-            ("two", "Healthy"),
-            ("broken", "Unhealthy"),
-        ];
-        let devices = devices.map(|(id, health)| Device {
+        let devices = self.devices.iter().map(|&(id, health)| Device {
             id: id.to_owned(),
             health: health.to_owned(),
             topology: None,
         });
         let list = stream::iter([Ok(ListAndWatchResponse {
-            devices: devices.into(),
+            devices: devices.collect(),
         })]);
-        Ok(Response::new(list.chain(stream::pending()).boxed()))
+        let end = Arc::clone(&self.end);
+        let rest = stream::pending().take_until(async move { end.notified().await });
+        Ok(Response::new(list.chain(rest).boxed()))
     }
 
     async fn get_preferred_allocation(
@@ -65,7 +75,7 @@ impl DevicePlugin for Plugin {
     }
 
     async fn allocate(&self, request: Request<AllocateRequest>) -> Reply<AllocateResponse> {
-        let allocation = self.0(request.get_ref().containers[0].ids.join(","));
+        let allocation = (self.allocate)(request.get_ref().containers[0].ids.join(","));
         Ok(Response::new(AllocateResponse {
             containers: vec![allocation],
         }))
@@ -89,24 +99,35 @@ fn loop_control(ids: String) -> Allocation {
 }
 
 pub(crate) async fn register(node: &Node, allocate: fn(String) -> Allocation) {
+    let plugin = Plugin {
+        allocate,
+        devices: &DEVICES,
+        end: Arc::default(),
+    };
+    start(node, "p.sock", plugin).await;
+    wait_for_offer(node, (3, 2)).await;
+}
+
+async fn start(node: &Node, endpoint: &str, plugin: Plugin) {
     let dir = node.config.data_dir.join("device-plugins");
-    let sockets = UnixListenerStream::new(UnixListener::bind(dir.join("p.sock")).unwrap());
-    tokio::spawn(
-        Server::builder().serve_with_incoming(DevicePluginServer::new(Plugin(allocate)), sockets),
-    );
+    let sockets = UnixListenerStream::new(UnixListener::bind(dir.join(endpoint)).unwrap());
+    tokio::spawn(Server::builder().serve_with_incoming(DevicePluginServer::new(plugin), sockets));
     let mut agent = RegistrationClient::connect(format!("unix://{}/kubelet.sock", dir.display()))
         .await
         .unwrap();
     let request = |name: &str| RegisterRequest {
         version: "v1beta1".to_owned(),
-        endpoint: "p.sock".to_owned(),
+        endpoint: endpoint.to_owned(),
         resource_name: name.to_owned(),
     };
     assert!(agent.register(request("cpu")).await.is_err());
     agent.register(request(RESOURCE)).await.unwrap();
+}
+
+async fn wait_for_offer(node: &Node, all_and_healthy: (usize, usize)) {
     let mut availability = node.pods.as_ref().unwrap().availability();
-    let offered =
-        availability.wait_for(|availability| availability.devices.get(RESOURCE) == Some(&(3, 2)));
+    let offered = availability
+        .wait_for(|availability| availability.devices.get(RESOURCE) == Some(&all_and_healthy));
     tokio::time::timeout(DEADLINE, offered)
         .await
         .unwrap()
@@ -179,6 +200,50 @@ fn device_belongs_to_one_pod_across_a_restart_of_the_agent() {
         node.assign(&[&first, &second, &third]).await;
         node.wait_for_event("Failed", "Requested: 1, Available: 0")
             .await;
+    });
+}
+
+#[test]
+fn older_instance_of_a_plugin_serves_again_if_the_newer_ends() {
+    on_node(|mut node| async move {
+        node.add_image();
+        register(&node, loop_control).await;
+        let end = Arc::new(Notify::new());
+        let newer = Plugin {
+            allocate: |_| Allocation::default(),
+            devices: &DEVICES[..1],
+            end: Arc::clone(&end),
+        };
+        start(&node, "newer.sock", newer).await;
+        wait_for_offer(&node, (1, 1)).await;
+        end.notify_one();
+        wait_for_offer(&node, (3, 2)).await;
+        let container = json!({"name": "a", "args": ["env", "GIVEN", "sleep"], "resources": {"limits": {RESOURCE: "1"}}});
+        let user = pod("user", json!({"containers": [container]}));
+        node.assign(&[&user]).await;
+        node.wait_until_ready(&user).await;
+        node.wait_for_log(&user, "GIVEN=two\n").await;
+    });
+}
+
+#[test]
+fn exporters_are_not_told_of_a_pod_that_has_ended() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let containers = json!([{"name": "a", "args": ["print", "done"]}]);
+        let done = pod(
+            "done",
+            json!({"restartPolicy": "Never", "containers": containers}),
+        );
+        node.assign(&[&done]).await;
+        node.wait_until_ended(&done).await;
+        asking(&node, async {
+            let channel = connect(&node.config.pod_resources_socket()).await;
+            let request = pod_resources::ListPodResourcesRequest {};
+            let listed = PodResourcesListerClient::new(channel).list(request).await;
+            assert_eq!(listed.unwrap().into_inner().pod_resources, []);
+        })
+        .await;
     });
 }
 
