@@ -9,7 +9,7 @@ mod proxy;
 mod storage;
 mod uplinks;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use fairlead_access::node::{Way, may_tell_of, restrict_node, restrict_pod_status};
 use fairlead_api::{
@@ -28,7 +28,10 @@ use k8s_openapi::{
         coordination::v1::{Lease, LeaseSpec},
         core::v1::{Node, NodeCondition, NodeStatus, Pod, PodStatus, Service},
     },
-    apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference},
+    apimachinery::pkg::{
+        api::resource::Quantity,
+        apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference},
+    },
 };
 use tracing::{debug, info, warn};
 
@@ -449,6 +452,9 @@ fn set_node_status(node: &mut Node, status: &NodeStatus) {
     new.volumes_in_use = old.volumes_in_use;
     new.volumes_attached = old.volumes_attached;
     new.conditions = node_conditions(old.conditions, new.conditions);
+    if let Some(capacity) = &mut new.capacity {
+        capacity.retain(|name, amount| !is_retired(name, amount, old.capacity.as_ref()));
+    }
     // Operators advertise devices by patching the status. The agent does not know of them.
     let amounts = old.capacity.into_iter().flatten();
     for (name, amount) in amounts.filter(|(name, _)| kinds::is_extended(name)) {
@@ -470,13 +476,27 @@ fn offer_advertised(stored: &mut NodeStatus, reported: &NodeStatus) {
         kinds::is_extended(name) && !own.any(|amounts| amounts.contains_key(name))
     };
     if let Some(allocatable) = &mut stored.allocatable {
-        allocatable.retain(|name, _| !is_advertised(name));
+        let capacity = stored.capacity.as_ref();
+        allocatable
+            .retain(|name, amount| !is_advertised(name) && !is_retired(name, amount, capacity));
     }
     let capacity = stored.capacity.iter().flatten();
     for (name, amount) in capacity.filter(|(name, _)| is_advertised(name)) {
         let allocatable = stored.allocatable.get_or_insert_default();
         allocatable.insert(name.clone(), amount.clone());
     }
+}
+
+/// An agent reports 0 of each resource that has ever had a device plugin. That must not bring back a resource that an
+/// administrator has removed from the `capacity`.
+fn is_retired(
+    name: &str,
+    amount: &Quantity,
+    capacity: Option<&BTreeMap<String, Quantity>>,
+) -> bool {
+    kinds::is_extended(name)
+        && amount.0 == "0"
+        && capacity.is_none_or(|all| !all.contains_key(name))
 }
 
 /// The reported conditions, after those of other writers: some tools take the last condition for `Ready`. A condition
@@ -633,6 +653,27 @@ mod tests {
             json!(node.status),
             status(json!({"cpu": "4", "example.com/gpu": "2"}))
         );
+    }
+
+    #[test]
+    fn removed_resource_of_a_plugin_returns_only_with_devices() {
+        let status = |amounts| json!({"capacity": amounts, "allocatable": amounts});
+        let report = |count: &str| -> NodeStatus {
+            serde_json::from_value(status(json!({"a.io/kept": "0", "a.io/old": count}))).unwrap()
+        };
+        let mut node = Node {
+            status: Some(report("0")),
+            ..Node::default()
+        };
+        let stored = node.status.as_mut().unwrap();
+        stored.capacity.as_mut().unwrap().remove("a.io/old");
+        let without = status(json!({"a.io/kept": "0"}));
+        offer_advertised(stored, &report("0"));
+        assert_eq!(json!(node.status), without);
+        set_node_status(&mut node, &report("0"));
+        assert_eq!(json!(node.status), without);
+        set_node_status(&mut node, &report("2"));
+        assert_eq!(node.status, Some(report("2")));
     }
 
     #[test]
