@@ -48,7 +48,12 @@ impl Drivers {
             let mut answer: Preparations = self.call(&driver, PREPARE, &batch).await?;
             for claim in batch.claims {
                 let result = answer.claims.remove(&claim.uid);
-                check(PREPARE, &claim, result.as_ref().map(|it| it.error.as_str()))?;
+                check(
+                    &driver,
+                    PREPARE,
+                    &claim,
+                    result.as_ref().map(|it| it.error.as_str()),
+                )?;
                 let prepared = result.unwrap_or_default().devices.into_iter();
                 let of_claim = devices.entry(claim.uid).or_default();
                 of_claim.extend(prepared.map(|device| ClaimedDevice {
@@ -68,7 +73,12 @@ impl Drivers {
             let answer: Releases = self.call(&driver, UNPREPARE, &batch).await?;
             for claim in &batch.claims {
                 let result = answer.claims.get(&claim.uid);
-                check(UNPREPARE, claim, result.map(|it| it.error.as_str()))?;
+                check(
+                    &driver,
+                    UNPREPARE,
+                    claim,
+                    result.map(|it| it.error.as_str()),
+                )?;
             }
         }
         Ok(())
@@ -100,7 +110,7 @@ impl Drivers {
                 Err(Failure::Refused(status)) => {
                     let (code, text) = (status.code(), status.message());
                     return Err(format!(
-                        "{method}: rpc error: code = {code:?} desc = {text}"
+                        "{method}: rpc error: code = {code:?} desc = {text} (driver {name})"
                     ));
                 }
                 Err(Failure::Unreachable(cause)) => why = cause,
@@ -163,11 +173,15 @@ fn batches(claims: &[&PreparedClaim]) -> BTreeMap<String, Claims> {
 }
 
 /// `error` is that of the claim's entry in an answer, if there is one.
-fn check(method: &str, claim: &Claim, error: Option<&str>) -> Result<(), String> {
+fn check(driver: &str, method: &str, claim: &Claim, error: Option<&str>) -> Result<(), String> {
     let name = &claim.name;
     match error {
         Some("") => Ok(()),
-        Some(error) => Err(format!("{method} failed for ResourceClaim {name}: {error}")),
-        None => Err(format!("{method} skipped ResourceClaim {name}")),
+        Some(error) => Err(format!(
+            "{method} failed for ResourceClaim {name}: {error} (driver {driver})"
+        )),
+        None => Err(format!(
+            "{method} skipped ResourceClaim {name} (driver {driver})"
+        )),
     }
 }

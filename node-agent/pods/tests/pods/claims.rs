@@ -177,8 +177,9 @@ fn failed_calls_are_repeated_and_hold_back_the_end_and_a_namesake() {
         driver.fail(&["prepare"]);
         let (old, new) = (user("old", &[]), user("new", &["sleep"]));
         assign(&node, "u1", &[&old]).await;
-        node.wait_for_event(FAILED, "failed for ResourceClaim gpus: the card is on fire")
-            .await;
+        let name = ClaimDriver::NAME;
+        let why = format!("failed for ResourceClaim gpus: the card is on fire (driver {name})");
+        node.wait_for_event(FAILED, &why).await;
 
         driver.fail(&["unprepare"]);
         node.wait_for_event(
