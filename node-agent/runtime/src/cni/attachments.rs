@@ -57,7 +57,8 @@ pub async fn add(
             record.save(&path)?;
             let chain = record.chains.last_mut().expect("one was just added");
             for plugin in chain.plugins() {
-                chain.previous = chain.call(config, "ADD", plugin).await.map_err(failed)?;
+                let result = chain.call(config, "ADD", plugin).await;
+                chain.previous = result.map_err(|why| failed(explained(why, attachment, netns)))?;
             }
             entries.push(entry(&attachment.selection, &chain.previous).map_err(failed)?);
             warnings.extend(diversion(attachment, &chain.previous, addresses).map(failed));
@@ -110,6 +111,19 @@ impl Record {
 
 fn record_path(config: &Config, uid: &str) -> PathBuf {
     config.pod_data_dir(uid).join(RECORD_FILE)
+}
+
+/// Adds the remedy if the DHCP daemon cannot open the pod's namespace. Its usual DaemonSets mount only `/var/run/netns`.
+fn explained(why: String, attachment: &Attachment, netns: &Path) -> String {
+    let is_unseen = attachment.uses_dhcp() && why.contains(&*netns.to_string_lossy());
+    match netns.ancestors().nth(2).filter(|_| is_unseen) {
+        Some(pods) => format!(
+            "{why}; if the DHCP daemon runs in a pod, mount the node's {} there, below its -hostprefix and with \
+             mountPropagation: HostToContainer",
+            pods.display()
+        ),
+        None => why,
+    }
 }
 
 /// A chosen address goes to the plugins that declare its capability. If none does, it goes into `CNI_ARGS`.
@@ -275,6 +289,31 @@ mod tests {
             let said = diversion(&attachment, &result, &own);
             let range = said.as_deref().and_then(|said| said.split(' ').nth(2));
             assert_eq!(range, expected, "{result}");
+        }
+    }
+
+    #[test]
+    fn dhcp_daemon_that_misses_the_namespace_is_told_what_to_mount() {
+        let unseen = r#"failed to Statfs "/host/run/f/pods/u/netns""#;
+        for (ipam, why, has_remedy) in [
+            ("dhcp", unseen, true),
+            ("dhcp", "no more tries", false),
+            ("static", unseen, false),
+        ] {
+            let attachment = Attachment {
+                selection: Selection::default(),
+                list: json!({"plugins": [{"type": "macvlan", "ipam": {"type": ipam}}]}),
+            };
+            let said = explained(
+                why.to_owned(),
+                &attachment,
+                Path::new("/run/f/pods/u/netns"),
+            );
+            assert_eq!(
+                said.contains("mount the node's /run/f/pods there"),
+                has_remedy,
+                "{said}"
+            );
         }
     }
 
