@@ -79,13 +79,30 @@ impl Selection {
         if let Some(ip) = ips.iter().find(|ip| ip.parse::<IpNetwork>().is_err()) {
             return Err(format!("{ip:?} is not an address such as 192.0.2.7/24"));
         }
-        let is_octet =
-            |part: &str| part.len() == 2 && part.bytes().all(|it| it.is_ascii_hexdigit());
-        if mac.is_empty() || (mac.len() == 17 && mac.split([':', '-']).all(is_octet)) {
+        if mac.is_empty() {
             return Ok(());
         }
-        Err(format!("{mac:?} is not a MAC such as 02:00:00:00:00:07"))
+        check_mac(mac)
     }
+}
+
+/// Linux gives an interface no multicast or zero address, and says only "cannot assign requested address".
+fn check_mac(mac: &str) -> Result<(), String> {
+    let is_octet = |part: &str| part.len() == 2 && part.bytes().all(|it| it.is_ascii_hexdigit());
+    if mac.len() != 17 || !mac.split([':', '-']).all(is_octet) {
+        return Err(format!("{mac:?} is not a MAC such as 02:00:00:00:00:07"));
+    }
+    let digits = || mac.chars().filter_map(|letter| letter.to_digit(16));
+    let fault = if digits().nth(1).is_some_and(|second| second % 2 == 1) {
+        "is a multicast address, because its second digit is odd"
+    } else if digits().all(|digit| digit == 0) {
+        "has only zeros"
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "the mac {mac} {fault}: choose one that begins with 02"
+    ))
 }
 
 /// Reads the value of [`NETWORKS`] for a pod of `namespace`. It is a JSON list, or entries `NAMESPACE/NAME@INTERFACE`
@@ -222,6 +239,14 @@ mod tests {
             (r#"{"name": "lan"}"#, "JSON list"),
             (r#"[{"name": "lan", "ips": ["1.2.3"]}]"#, "not an address"),
             (r#"[{"name": "lan", "mac": "02:00"}]"#, "not a MAC"),
+            (
+                r#"[{"name": "lan", "mac": "0B-00-00-00-00-02"}]"#,
+                "multicast",
+            ),
+            (
+                r#"[{"name": "lan", "mac": "00:00:00:00:00:00"}]"#,
+                "only zeros",
+            ),
         ] {
             let refusal = errors(&pod(text), None, "metadata").unwrap().to_string();
             assert!(refusal.contains(why), "{refusal}");

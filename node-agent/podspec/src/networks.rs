@@ -90,7 +90,6 @@ impl NetworkObjects {
         if let Some(why) = selection.unsupported() {
             return Err(why);
         }
-        check_mac(&selection.mac)?;
         let definition = self.definitions.get(&key);
         let definition = definition.ok_or_else(|| format!("its {KIND} does not exist"))?;
         let list = plugin_list(definition).map_err(|why| format!("its spec.config {why}"))?;
@@ -108,21 +107,6 @@ impl NetworkObjects {
         }
         Ok(attachment)
     }
-}
-
-/// Linux gives an interface no multicast or zero address, and says only "cannot assign requested address".
-fn check_mac(mac: &str) -> Result<(), String> {
-    let digits = || mac.chars().filter_map(|letter| letter.to_digit(16));
-    let fault = match digits().nth(1) {
-        Some(second) if second % 2 == 1 => {
-            "is a multicast address, because its second digit is odd"
-        }
-        Some(_) if digits().all(|digit| digit == 0) => "has only zeros",
-        _ => return Ok(()),
-    };
-    Err(format!(
-        "the mac {mac} {fault}: choose one that begins with 02"
-    ))
 }
 
 #[cfg(test)]
@@ -168,14 +152,6 @@ mod tests {
             ("empty", "its spec.config must hold"),
             ("lan@eth0", "two interfaces"),
             (r#"[{"name": "lan", "cni-args": {}}]"#, "not supported"),
-            (
-                r#"[{"name": "lan", "mac": "0B-00-00-00-00-02"}]"#,
-                "multicast",
-            ),
-            (
-                r#"[{"name": "lan", "mac": "00:00:00:00:00:00"}]"#,
-                "only zeros",
-            ),
             (
                 r#"[{"name": "lan", "mac": "10:00:00:00:00:01"}]"#,
                 "1 interfaces",
