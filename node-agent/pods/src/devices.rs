@@ -117,7 +117,7 @@ impl Devices {
     }
 
     /// The devices of all connected plugins, by resource.
-    pub(crate) fn all(&self) -> BTreeMap<String, Vec<Device>> {
+    pub(crate) fn all(&self) -> BTreeMap<String, Arc<[Device]>> {
         self.registry.devices()
     }
 

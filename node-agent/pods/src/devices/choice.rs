@@ -103,16 +103,18 @@ pub(super) fn numa_node(
 
 /// The required devices, then those that the plugin prefers, then any.
 pub(super) fn pick(choice: DeviceChoice, preferred: Vec<String>) -> Vec<String> {
-    let mut picked = choice.required;
-    for id in preferred.iter().chain(&choice.available) {
-        if picked.len() < choice.count.unsigned_abs() as usize
-            && choice.available.contains(id)
-            && !picked.contains(id)
-        {
-            picked.push(id.clone());
-        }
+    let mut free = BTreeSet::from_iter(&choice.available);
+    for id in &choice.required {
+        free.remove(id);
     }
-    picked
+    let others = preferred
+        .iter()
+        .chain(&choice.available)
+        .filter(|id| free.remove(*id));
+    let all = choice.required.iter().chain(others);
+    all.take(choice.count.unsigned_abs() as usize)
+        .cloned()
+        .collect()
 }
 
 fn nodes(device: &Device) -> impl Iterator<Item = i64> {

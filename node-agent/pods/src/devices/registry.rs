@@ -29,13 +29,15 @@ const SOCKET: &str = "kubelet.sock";
 /// waits for the plugin, and does not start without its devices.
 const KNOWN_FILE: &str = "device-resources";
 const CALL_MAX: Duration = Duration::from_secs(30);
+/// Plugins that share a card list a device for each MiB of its memory. Eight cards of 80 GiB then need about 43 MB.
+const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// A plugin that is connected.
 #[derive(Clone)]
 pub(super) struct Plugin {
     pub(super) resource: String,
     pub(super) options: DevicePluginOptions,
-    pub(super) devices: Vec<Device>,
+    pub(super) devices: Arc<[Device]>,
     channel: Channel,
 }
 
@@ -68,7 +70,7 @@ impl Slot {
 
 impl Plugin {
     pub(super) fn client(&self) -> DevicePluginClient<Channel> {
-        DevicePluginClient::new(self.channel.clone())
+        DevicePluginClient::new(self.channel.clone()).max_decoding_message_size(REPLY_BYTES_MAX)
     }
 
     /// Awaits a call, and names it in its failure.
@@ -145,11 +147,11 @@ impl Registry {
         )
     }
 
-    pub(super) fn devices(&self) -> BTreeMap<String, Vec<Device>> {
+    pub(super) fn devices(&self) -> BTreeMap<String, Arc<[Device]>> {
         let slots = self.slots();
         let plugins = slots.values().filter_map(Slot::plugin);
         plugins
-            .map(|it| (it.resource.clone(), it.devices.clone()))
+            .map(|it| (it.resource.clone(), Arc::clone(&it.devices)))
             .collect()
     }
 
@@ -158,7 +160,10 @@ impl Registry {
         let mut slots = self.slots();
         let slot = slots.entry(resource.to_owned()).or_default();
         change(&mut slot.0);
-        let devices = slot.plugin().into_iter().flat_map(|plugin| &plugin.devices);
+        let devices = slot
+            .plugin()
+            .into_iter()
+            .flat_map(|plugin| plugin.devices.iter());
         let counts = (
             devices.clone().count(),
             devices.filter(|device| device.health == HEALTHY).count(),
@@ -182,7 +187,7 @@ impl Registry {
             .map_err(|status| status.to_string())?
             .into_inner();
         while let Some(list) = lists.message().await.map_err(|status| status.to_string())? {
-            plugin.devices = list.devices;
+            plugin.devices = list.devices.into();
             self.change(&plugin.resource, |all| {
                 if let Some(own) = all.iter_mut().find(|it| it.follower.id() == task::id()) {
                     own.plugin = Some(plugin.clone());
@@ -226,14 +231,14 @@ impl Registration for Registrar {
         let plugin = Plugin {
             resource: resource.clone(),
             options: DevicePluginOptions::default(),
-            devices: Vec::new(),
+            devices: Arc::default(),
             channel: address.connect_lazy(),
         };
         let (registry, mut slots) = (Arc::clone(&self.0), self.0.slots());
         let follower = tokio::spawn(async move {
             let resource = plugin.resource.clone();
             let why = registry.follow(plugin).await.err();
-            tracing::warn!(resource, why, "a device plugin is gone");
+            tracing::warn!(resource, why, "a device plugin has ended or failed");
             registry.change(&resource, |all| {
                 all.retain(|it| it.follower.id() != task::id());
             });

@@ -1,6 +1,7 @@
 //! Tells monitoring agents which devices the node has, and which containers hold them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use fairlead_proto_device_plugin::Device;
 use k8s_openapi::api::core::v1::{Container, Pod};
@@ -29,7 +30,7 @@ impl Pods {
     }
 
     /// All devices of the device plugins that are connected, by resource.
-    pub fn plugin_devices(&self) -> BTreeMap<String, Vec<Device>> {
+    pub fn plugin_devices(&self) -> BTreeMap<String, Arc<[Device]>> {
         self.shared.devices.all()
     }
 }

@@ -32,8 +32,7 @@ const DEVICES: [(&str, &str); 3] = [
 struct Plugin {
     /// Makes the allocation for a list of ids.
     allocate: fn(String) -> Allocation,
-    /// Their ids and their health.
-    devices: &'static [(&'static str, &'static str)],
+    devices: Vec<Device>,
     /// Ends its list of devices.
     end: Arc<Notify>,
 }
@@ -50,13 +49,8 @@ impl DevicePlugin for Plugin {
     }
 
     async fn list_and_watch(&self, _: Request<Empty>) -> Reply<Self::ListAndWatchStream> {
-        let devices = self.devices.iter().map(|&(id, health)| Device {
-            id: id.to_owned(),
-            health: health.to_owned(),
-            topology: None,
-        });
         let list = stream::iter([Ok(ListAndWatchResponse {
-            devices: devices.collect(),
+            devices: self.devices.clone(),
         })]);
         let end = Arc::clone(&self.end);
         let rest = stream::pending().take_until(async move { end.notified().await });
@@ -86,6 +80,14 @@ impl DevicePlugin for Plugin {
     }
 }
 
+fn device((id, health): (&str, &str)) -> Device {
+    Device {
+        id: id.to_owned(),
+        health: health.to_owned(),
+        topology: None,
+    }
+}
+
 fn loop_control(ids: String) -> Allocation {
     Allocation {
         envs: HashMap::from([("GIVEN".to_owned(), ids)]),
@@ -101,7 +103,7 @@ fn loop_control(ids: String) -> Allocation {
 pub(crate) async fn register(node: &Node, allocate: fn(String) -> Allocation) {
     let plugin = Plugin {
         allocate,
-        devices: &DEVICES,
+        devices: DEVICES.map(device).into(),
         end: Arc::default(),
     };
     start(node, "p.sock", plugin).await;
@@ -111,7 +113,8 @@ pub(crate) async fn register(node: &Node, allocate: fn(String) -> Allocation) {
 async fn start(node: &Node, endpoint: &str, plugin: Plugin) {
     let dir = node.config.data_dir.join("device-plugins");
     let sockets = UnixListenerStream::new(UnixListener::bind(dir.join(endpoint)).unwrap());
-    tokio::spawn(Server::builder().serve_with_incoming(DevicePluginServer::new(plugin), sockets));
+    let service = DevicePluginServer::new(plugin).max_decoding_message_size(usize::MAX);
+    tokio::spawn(Server::builder().serve_with_incoming(service, sockets));
     let mut agent = RegistrationClient::connect(format!("unix://{}/kubelet.sock", dir.display()))
         .await
         .unwrap();
@@ -211,7 +214,7 @@ fn older_instance_of_a_plugin_serves_again_if_the_newer_ends() {
         let end = Arc::new(Notify::new());
         let newer = Plugin {
             allocate: |_| Allocation::default(),
-            devices: &DEVICES[..1],
+            devices: vec![device(DEVICES[0])],
             end: Arc::clone(&end),
         };
         start(&node, "newer.sock", newer).await;
@@ -223,6 +226,28 @@ fn older_instance_of_a_plugin_serves_again_if_the_newer_ends() {
         node.assign(&[&user]).await;
         node.wait_until_ready(&user).await;
         node.wait_for_log(&user, "GIVEN=two\n").await;
+    });
+}
+
+#[test]
+fn plugin_may_list_a_device_for_each_mib_of_a_card() {
+    const COUNT: usize = 80 << 10;
+    on_node(|mut node| async move {
+        node.add_image();
+        // Together they exceed gRPC's usual 4 MiB.
+        let ids = (0..COUNT).map(|index| format!("{index:060}"));
+        let plugin = Plugin {
+            allocate: |ids| loop_control(ids.split(',').count().to_string()),
+            devices: ids.map(|id| device((&id, "Healthy"))).collect(),
+            end: Arc::default(),
+        };
+        start(&node, "p.sock", plugin).await;
+        wait_for_offer(&node, (COUNT, COUNT)).await;
+        let container = json!({"name": "a", "args": ["env", "GIVEN", "sleep"], "resources": {"limits": {RESOURCE: "40000"}}});
+        let user = pod("user", json!({"containers": [container]}));
+        node.assign(&[&user]).await;
+        node.wait_until_ready(&user).await;
+        node.wait_for_log(&user, "GIVEN=40000\n").await;
     });
 }
 

@@ -1,6 +1,6 @@
 //! Answers kubelet's pod resources API: which container holds which device.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use fairlead_podspec::{Role, roles};
@@ -20,7 +20,7 @@ use crate::devices::HEALTHY;
 use crate::{Pods, PreparedClaim};
 
 /// The devices of the connected plugins, by resource.
-type Offered = BTreeMap<String, Vec<Device>>;
+type Offered = BTreeMap<String, Arc<[Device]>>;
 
 pub(super) fn answer(pods: &Pods, call: Call) -> BoxFuture<'_, ()> {
     Box::pin(async move {
@@ -67,7 +67,7 @@ async fn reply(pods: &Pods, call: &Call) -> Reply {
             let mut devices = Vec::new();
             for (resource, all) in &offered {
                 let healthy = all.iter().filter(|device| device.health == HEALTHY);
-                devices.extend(healthy.map(|device| of_plugin(resource, &device.id, &offered)));
+                devices.extend(healthy.map(|device| of_plugin(resource, &device.id, Some(device))));
             }
             Ok(AllocatableResourcesResponse { devices }.encode_to_vec())
         }
@@ -97,7 +97,12 @@ fn describe(pods: &Pods, pod: &Pod, offered: &Offered) -> PodResources {
         let held = pods.devices_of(pod, container);
         let mut devices = Vec::new();
         for (resource, ids) in &held.of_plugins {
-            devices.extend(ids.iter().map(|id| of_plugin(resource, id, offered)));
+            let all = offered.get(resource).into_iter().flat_map(|all| all.iter());
+            let by_id: HashMap<_, _> = all.map(|device| (&device.id, device)).collect();
+            devices.extend(
+                ids.iter()
+                    .map(|id| of_plugin(resource, id, by_id.get(id).copied())),
+            );
         }
         ContainerResources {
             name: container.name.clone(),
@@ -113,10 +118,7 @@ fn describe(pods: &Pods, pod: &Pod, offered: &Offered) -> PodResources {
 }
 
 /// Each device has an entry of its own, because each has its own NUMA nodes.
-fn of_plugin(resource: &str, id: &str, offered: &Offered) -> ContainerDevices {
-    let device = offered
-        .get(resource)
-        .and_then(|all| all.iter().find(|device| device.id == id));
+fn of_plugin(resource: &str, id: &str, device: Option<&Device>) -> ContainerDevices {
     let topology = device.and_then(|device| device.topology.as_ref());
     ContainerDevices {
         resource_name: resource.to_owned(),
