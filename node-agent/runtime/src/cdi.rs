@@ -42,12 +42,12 @@ pub(crate) async fn inject(
     if let Some(visible) = visible {
         // A stale file must not stop a container that can do without its cards.
         let (mut trial, mut trials_user) = (spec.clone(), user.clone());
-        let works = |it: &&Edits| {
+        let works = |it: &Edits| {
             it.has_its_files() && it.apply(&mut trial, &mut trials_user, first_id).is_ok()
         };
         match catalogue.edits(&visible.names) {
             Ok(all) => {
-                if visible.is_required || all.iter().all(works) {
+                if visible.is_required || all.into_iter().map(|(_, it)| it).all(works) {
                     names.extend(visible.names);
                 }
             }
@@ -55,8 +55,11 @@ pub(crate) async fn inject(
             Err(_) => {}
         }
     }
-    for edits in catalogue.edits(&names)? {
-        edits.apply(spec, user, first_id)?;
+    for (path, edits) in catalogue.edits(&names)? {
+        let applied = edits
+            .check_sources()
+            .and_then(|()| edits.apply(spec, user, first_id));
+        applied.map_err(|why| format!("CDI file {}: {why}", path.display()))?;
     }
     if steps < STEPS_HOOKS && !spec["hooks"].is_null() {
         return Err("an older agent without CDI's hooks started this pod: recreate the pod".into());

@@ -268,6 +268,44 @@ fn failed_hook_is_quoted_and_a_missing_device_is_named() {
 }
 
 #[test]
+fn container_waits_while_its_cdi_file_is_stale() {
+    on_node(|mut node| async move {
+        node.add_image();
+        register(&node, by_name).await;
+        let pod = user("p", &json!({"args": ["env", "CARD", "sleep"]}), &json!({}));
+        let stale = [
+            (
+                "/old.so",
+                json!({"mounts": [{"hostPath": "/old.so", "containerPath": "/a"}]}),
+            ),
+            (
+                "/old-hook",
+                json!({"hooks": [{"hookName": "createContainer", "path": "/old-hook"}]}),
+            ),
+            (
+                "device /dev/old",
+                json!({"deviceNodes": [{"path": "/dev/old"}]}),
+            ),
+        ];
+        for (missing, edits) in stale {
+            describe(&node, "example.com/card", &[("two", edits)]);
+            retry(&node, &pod, missing).await;
+            let why =
+                format!("devices.json: the node has no {missing}: install the driver, or generate");
+            node.wait_for_event("Failed", &why).await;
+        }
+        describe(
+            &node,
+            "example.com/card",
+            &[("two", json!({"env": ["CARD=given"]}))],
+        );
+        retry(&node, &pod, "mended").await;
+        node.wait_until_ready(&pod).await;
+        node.wait_for_log(&pod, "CARD=given\n").await;
+    });
+}
+
+#[test]
 fn nvidias_plugin_and_its_variable_work_without_its_runtime() {
     on_node(|mut node| async move {
         node.add_image();

@@ -54,16 +54,16 @@ impl Catalogue {
         }
     }
 
-    /// The edits for some devices, in order. Those of a whole file come once, before its first device's.
-    pub(super) fn edits(&self, names: &[String]) -> Result<Vec<&Edits>, String> {
+    /// The edits for some devices, in order, each with its file's path. Those of a whole file come once, before its first device's.
+    pub(super) fn edits(&self, names: &[String]) -> Result<Vec<(&Path, &Edits)>, String> {
         let (mut all, mut seen_names, mut seen_files) =
             (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for name in names.iter().filter(|name| seen_names.insert(*name)) {
             let (path, file, edits) = self.find(name)?;
             if seen_files.insert(path) {
-                all.push(&file.container_edits);
+                all.push((path, &file.container_edits));
             }
-            all.push(edits);
+            all.push((path, edits));
         }
         Ok(all)
     }
@@ -147,7 +147,9 @@ mod tests {
         ] {
             let names = Vec::from_iter(names.split(' ').map(|name| format!("a.com/b={name}")));
             let said = match catalogue.edits(&names) {
-                Ok(all) => Vec::from_iter(all.iter().map(|it| it.env[0].as_str())).join(" ") + ".",
+                Ok(all) => {
+                    Vec::from_iter(all.iter().map(|(_, it)| it.env[0].as_str())).join(" ") + "."
+                }
                 Err(why) => why,
             };
             assert!(said.contains(expected), "{names:?}: {said}");

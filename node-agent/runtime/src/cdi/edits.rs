@@ -30,6 +30,9 @@ const BIND_OPTIONS: [&str; 15] = [
     "rslave",
 ];
 
+/// The remedy for a file that names what the node lacks, as after an upgrade of the driver.
+const STALE_ADVICE: &str = "install the driver, or generate that CDI file again";
+
 /// A file's or a device's `containerEdits`.
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
@@ -114,16 +117,26 @@ impl Edits {
 
     /// Whether the node has each device, mount source and program that these edits name.
     pub(super) fn has_its_files(&self) -> bool {
-        let devices = self.device_nodes.iter().map(DeviceNode::source);
+        let mut devices = self.device_nodes.iter().map(DeviceNode::source);
+        devices.all(Path::exists) && self.check_sources().is_ok()
+    }
+
+    /// Checks that the node has the mount sources and the programs that a container needs for its start.
+    pub(super) fn check_sources(&self) -> Result<(), String> {
         let binds = self.mounts.iter().filter(|it| it.is_bind());
-        let hooks = self
-            .hooks
-            .iter()
-            .filter(|it| it.moment != Moment::StartContainer);
-        devices
-            .chain(binds.map(|it| Path::new(&it.host_path)))
+        let hooks = self.hooks.iter();
+        let hooks =
+            hooks.filter(|it| ![Moment::StartContainer, Moment::Poststop].contains(&it.moment));
+        let missing = binds
+            .map(|it| Path::new(&it.host_path))
             .chain(hooks.map(|it| it.path.as_path()))
-            .all(Path::exists)
+            .find(|path| !path.exists());
+        missing.map_or(Ok(()), |path| {
+            Err(format!(
+                "the node has no {}: {STALE_ADVICE}",
+                path.display()
+            ))
+        })
     }
 
     /// A variable, a node or a mount replaces the spec's own. `first_id` is the node's id for root in the pod's user namespace.
@@ -193,7 +206,7 @@ impl DeviceNode {
             _ if is_complete => (own_kind, self.major, self.minor),
             None => {
                 return Err(format!(
-                    "the node has no device {}, which a CDI file names",
+                    "the node has no device {}: {STALE_ADVICE}",
                     source.display()
                 ));
             }
