@@ -226,7 +226,7 @@ impl State {
             } else {
                 Extent::of(&before, &desired, &self.observed.policies)
             };
-            actions += self.enter_policies(&desired, &extent)?;
+            actions += self.enter_policies(&desired, &extent)?.len();
             has_other_rules = extent == Extent::Everything && actions > 0;
         }
         self.follow_cookies(&desired, &scope);
@@ -265,7 +265,7 @@ impl State {
             self.settle()?;
             let mut actions = 0;
             if with_policies {
-                actions += self.enter_policies(&desired, &Extent::Everything)?;
+                actions += self.enter_policies(&desired, &Extent::Everything)?.len();
             }
             if !self.left_out.is_empty() {
                 actions += self.enter(&desired, Scope::Everything, self.observed.generation)?;
@@ -298,7 +298,7 @@ impl State {
         Seconds::try_from(self.started.elapsed().as_secs()).unwrap_or(Seconds::MAX)
     }
 
-    /// Rereads the maps and repairs any difference. Returns the number of repairs.
+    /// Rereads the maps, and repairs and logs any difference. Returns the number of repairs.
     pub(crate) fn resync(&mut self) -> Result<usize, Error> {
         let Some(desired) = self.desired.clone() else {
             return Ok(0);
@@ -312,9 +312,25 @@ impl State {
         self.follow_cookies(&desired, &Scope::Everything);
         self.follow_sleepers(&desired, &Scope::Everything)?;
         self.follow_sctp(&desired, &Scope::Everything);
-        let actions = self.enter_policies(&desired, &Extent::Everything)?;
+        let mut repairs = self.enter_policies(&desired, &Extent::Everything)?;
         let generation = self.observed.generation;
-        Ok(actions + self.enter_at(now, &desired, Scope::Everything, generation, None)?)
+        let plan = self.plan(now, &desired, Scope::Everything, generation, None)?;
+        repairs.extend(counted(&plan).map(Action::kind));
+        self.loaded.reserve(TableSizes::needed_by(&plan.enter))?;
+        self.carry_out(plan)?;
+        let actions = repairs.len();
+        if actions > 0 {
+            let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
+            for kind in repairs {
+                *kinds.entry(kind).or_default() += 1;
+            }
+            tracing::warn!(
+                actions,
+                ?kinds,
+                "the maps did not hold what was written to them"
+            );
+        }
+        Ok(actions)
     }
 
     /// Waits until no program reads the previous state, then removes its entries.
@@ -398,17 +414,7 @@ impl State {
         self.is_unsure = false;
         self.changed
             .extend(changed_tables(&plan.enter, &self.observed));
-        let is_bookkeeping = |action: &&Action| {
-            matches!(
-                action,
-                Action::KeepTable { .. }
-                    | Action::FreeTable { .. }
-                    | Action::FreeGuards
-                    | Action::SetGeneration { .. }
-            )
-        };
-        let actions = plan.enter.iter().chain(&plan.leave);
-        let count = actions.clone().count() - actions.filter(is_bookkeeping).count();
+        let count = counted(&plan).count();
         // A retry may reuse the next hops of a replaced route, so it must wait for the programs too.
         let frees_space = count > 0 && !plan.left_out.is_empty();
         self.left_out = plan.left_out;
@@ -498,6 +504,19 @@ impl State {
         self.is_unsure |= executed.is_err();
         Ok(executed?)
     }
+}
+
+/// The actions of `plan`, without those that are only bookkeeping.
+fn counted(plan: &Plan) -> impl Iterator<Item = &Action> {
+    plan.enter.iter().chain(&plan.leave).filter(|action| {
+        !matches!(
+            action,
+            Action::KeepTable { .. }
+                | Action::FreeTable { .. }
+                | Action::FreeGuards
+                | Action::SetGeneration { .. }
+        )
+    })
 }
 
 /// The services for which `actions` write a new table that keeps history of the previous one.

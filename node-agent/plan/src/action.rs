@@ -235,6 +235,48 @@ pub enum Action {
 }
 
 impl Action {
+    /// The action's name, for the log.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::WriteNode { .. } => "write node",
+            Self::SetNodeAddress { .. } => "set node address",
+            Self::RemoveNodeAddress { .. } => "remove node address",
+            Self::SetNodeId { .. } => "set node id",
+            Self::RemoveNodeId { .. } => "remove node id",
+            Self::WriteBackend { .. } => "write backend",
+            Self::SetBackendId { .. } => "set backend id",
+            Self::RemoveBackendId { .. } => "remove backend id",
+            Self::WriteTable { .. } => "write table",
+            Self::KeepTable { .. } => "keep table",
+            Self::FreeTable { .. } => "free table",
+            Self::ResetStats { .. } => "reset stats",
+            Self::ForgetDrops { .. } => "forget drops",
+            Self::FoldStats { .. } => "fold stats",
+            Self::WriteLoad { .. } => "write load",
+            Self::AddSourceRange { .. } => "add source range",
+            Self::RemoveSourceRange { .. } => "remove source range",
+            Self::WriteGuards { .. } => "write guards",
+            Self::FreeGuards => "free guards",
+            Self::WriteService { .. } => "write service",
+            Self::WriteBucket { .. } => "write bucket",
+            Self::SetRoute { .. } => "set route",
+            Self::RemoveRoute { .. } => "remove route",
+            Self::AddVipPrefix { .. } => "add vip prefix",
+            Self::RemoveVipPrefix { .. } => "remove vip prefix",
+            Self::WriteNextHops { .. } => "write next hops",
+            Self::AddRouter { .. } => "add router",
+            Self::RemoveRouter { .. } => "remove router",
+            Self::SetFloating { .. } => "set floating",
+            Self::RemoveFloating { .. } => "remove floating",
+            Self::SetVpc { .. } => "set vpc",
+            Self::RemoveVpc { .. } => "remove vpc",
+            Self::Policy(action) => action.kind(),
+            Self::WriteConfig { .. } => "write config",
+            Self::SetGeneration { .. } => "set generation",
+        }
+    }
+
     /// Whether `next` writes the element directly after this action's, so that one system call can
     /// write both. Batching matters because the first state may have 100,000 backends.
     pub fn may_be_one(&self, next: &Self) -> bool {

@@ -133,6 +133,28 @@ pub enum Action {
     },
 }
 
+impl Action {
+    /// The action's name, for the log.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::SetIdentity { .. } => "set identity",
+            Self::RemoveIdentity { .. } => "remove identity",
+            Self::SetBlock { .. } => "set block",
+            Self::RemoveBlock { .. } => "remove block",
+            Self::Allow { .. } => "allow",
+            Self::Forbid { .. } => "forbid",
+            Self::SetMatch { .. } => "set match",
+            Self::RemoveMatch { .. } => "remove match",
+            Self::AwaitPrograms => "await programs",
+            Self::Settle { .. } => "settle",
+            Self::SetSubject { .. } => "set subject",
+            Self::RemoveSubject { .. } => "remove subject",
+            Self::WritePod { .. } => "write pod",
+        }
+    }
+}
+
 /// The actions that bring the policy maps to a new state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {

@@ -158,12 +158,12 @@ impl State {
     }
 
     /// Writes the policies to the maps, which must differ from `desired` only within `extent`.
-    /// Returns the number of actions.
+    /// Returns the kind of each action.
     pub(super) fn enter_policies(
         &mut self,
         desired: &Desired,
         extent: &Extent,
-    ) -> Result<usize, Error> {
+    ) -> Result<Vec<&'static str>, Error> {
         let held = &self.observed.policies;
         let plan = policies::plan(desired, held, extent, self.revision);
         self.revision = self.revision.wrapping_add(REVISIONS);
@@ -174,11 +174,8 @@ impl State {
         let cut_off: BTreeMap<_, _> = named.collect();
         let is_bookkeeping =
             |action: &policies::Action| matches!(action, policies::Action::Settle { .. });
-        let count = plan
-            .actions
-            .iter()
-            .filter(|one| !is_bookkeeping(one))
-            .count();
+        let counted = plan.actions.iter().filter(|one| !is_bookkeeping(one));
+        let kinds: Vec<_> = counted.map(policies::Action::kind).collect();
         // A narrower plan says nothing about the rest.
         if *extent == Extent::Everything || self.policies_left_out.is_empty() {
             self.policies_left_out = plan.left_out;
@@ -210,6 +207,6 @@ impl State {
             *told = cut_off;
             is_other
         });
-        Ok(count)
+        Ok(kinds)
     }
 }

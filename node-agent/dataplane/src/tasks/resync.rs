@@ -18,18 +18,12 @@ pub(crate) async fn keep_in_sync(state: Arc<Mutex<State>>) {
     turn.reset();
     loop {
         turn.tick().await;
-        match with_state(Arc::clone(&state), State::resync).await {
-            Ok(0) => {}
-            Ok(actions) => {
-                tracing::warn!(actions, "the maps did not hold what was written to them");
-            }
-            Err(error) => {
-                let error = &error as &dyn std::error::Error;
-                tracing::error!(
-                    error,
-                    "the maps could not be compared with the state in force"
-                );
-            }
+        if let Err(error) = with_state(Arc::clone(&state), State::resync).await {
+            let error = &error as &dyn std::error::Error;
+            tracing::error!(
+                error,
+                "the maps could not be compared with the state in force"
+            );
         }
     }
 }
