@@ -268,6 +268,8 @@ impl Observed {
                 && table.content.packet_table(entry, 0) == *moving
             {
                 table.content = known.content.clone();
+                // `adopt_table` sees only slot states, but former owners wait for their time too.
+                self.moving.insert(table.service);
             }
         }
     }

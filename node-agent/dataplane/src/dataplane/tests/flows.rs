@@ -405,3 +405,28 @@ fn window_that_ends_between_two_sweeps_is_no_repair() {
         assert_eq!(hello(&dataplane).base_length, 0);
     });
 }
+
+#[test]
+fn former_owners_expire_on_time_after_a_resync() {
+    let Some(fixture) = Fixture::new() else {
+        return;
+    };
+    fixture.open(async |dataplane| {
+        // Stop the periodic sweep, so that only the explicit one runs.
+        dataplane.sweep.abort();
+        let (mut first, all) = (state(), state());
+        first.services[0].backends.truncate(1);
+        for (generation, state) in (1..).zip([first, all]) {
+            let applied = dataplane.apply(whole(&state), Generation(generation));
+            applied.await.unwrap();
+            dataplane.settle().await.unwrap();
+        }
+        assert_eq!(dataplane.resync().await.unwrap(), 0);
+        assert_eq!(restless(&dataplane), 0, "no packet has used the service");
+        assert!(hello(&dataplane).former_length > 0);
+        dataplane.state().started -= std::time::Duration::from_secs(1_000);
+        dataplane.sweep().await.unwrap();
+        assert_eq!(hello(&dataplane).former_length, 0);
+        assert_eq!(dataplane.resync().await.unwrap(), 0);
+    });
+}
