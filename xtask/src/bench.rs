@@ -43,6 +43,12 @@ pub(crate) enum Subject {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// The memory and CPU time of an idle node with 100 pods, and of a whole idle machine, beside Kubernetes.
+    Idle {
+        /// `--part node`, `--seconds 60`, `--programs FOLDER`, `--json`, `--markdown`; `-- --help` lists them.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
     /// Pods to pods on one node and across two, natively and in VXLAN, and to ClusterIPs, against the same
     /// hosts with the kernel's own routing, VXLAN and kube-proxy's nftables rules; what policies cost; how soon
     /// one pod's change is in the maps of fifty nodes, and a changed route in all proxies.
@@ -157,6 +163,7 @@ pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress)
             with_control("bench-console", arguments)
         }
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
+        Subject::Idle { arguments } => idle(workspace, progress, arguments),
         Subject::Pods(options) => pods::run(options, workspace, progress),
         Subject::Volumes(options) => volumes::run(options, workspace, progress),
         Subject::Proxy { arguments } => proxy(workspace, progress, arguments),
@@ -216,6 +223,25 @@ fn proxy(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> 
         progress,
         &arguments,
     )
+}
+
+fn idle(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> Result<()> {
+    let has = |text: &str| mention(arguments, text);
+    let mut arguments = arguments.to_vec();
+    if !has("--help") {
+        setup::ensure_tests(workspace, progress)?;
+        setup::ensure_whole_kubernetes(workspace, progress)?;
+        image::build(workspace, progress)?;
+    }
+    if !has("--help") && !has("--programs") {
+        dist::build(&dist::PROGRAMS, workspace, progress)?;
+        let packaged = workspace.target().join(dist::PROFILE);
+        arguments.extend(["--programs".into(), packaged.into()]);
+    }
+    // No figure depends on the speed of the benchmark's own code.
+    cargo::run(workspace, "build --workspace --bin bench-idle")?;
+    progress.step(format!("measure: {}", machine::describe(workspace)));
+    run_built("bench-idle", "debug", workspace, progress, &arguments)
 }
 
 /// Builds only the programs that the chosen parts need, and that the arguments do not name.

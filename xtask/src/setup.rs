@@ -44,7 +44,7 @@ use testbed::Workspace;
 
 pub(crate) use self::needs::build::{ensure, ensure_arm64, ensure_mdbook, ensure_node};
 pub(crate) use self::needs::comparisons::{
-    ensure_kube_apiserver, ensure_kubernetes, ensure_peers, ensure_proxies,
+    ensure_kube_apiserver, ensure_kubernetes, ensure_peers, ensure_proxies, ensure_whole_kubernetes,
 };
 pub(crate) use self::needs::long_suite::{
     ensure_backups, ensure_client_go, ensure_newer_containerd, ensure_pipeline, ensure_postgres,

@@ -122,7 +122,12 @@ kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address 198.18.0
     --authorization-mode RBAC --allow-privileged --kubelet-preferred-address-types InternalIP >apiserver.log 2>&1 &
 curl --silent --fail --retry 150 --retry-delay 1 --retry-all-errors --cacert certificate.pem \
     https://127.0.0.1:6443/readyz
-ctr --namespace k8s.io images pull --plain-http --user user:secret 127.0.0.1:5000/reporter:pause >/dev/null
+# `bench idle` brings archives, and runs no registry.
+if [ -d images ]; then
+    for archive in images/*.tar; do ctr --namespace k8s.io images import "$archive" >/dev/null; done
+else
+    ctr --namespace k8s.io images pull --plain-http --user user:secret 127.0.0.1:5000/reporter:pause >/dev/null
+fi
 common="--kubeconfig kubeconfig --feature-gates $gates"
 kube-controller-manager $common --leader-elect=false --secure-port 0 --root-ca-file certificate.pem >controllers.log 2>&1 &
 kube-scheduler $common --leader-elect=false --secure-port 0 >scheduler.log 2>&1 &

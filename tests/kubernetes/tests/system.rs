@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use nix::pty::openpty;
 use nix::sys::termios::{SetArg, cfmakeraw, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ impl System {
                 ("kubernetes.sh", arguments, host.join("kubeconfig"))
             }
         };
-        let (first, namespaces) = start_node(&cluster, script, arguments)?;
+        let (first, namespaces) = start_node(&cluster, script, &arguments)?;
         let api = Api(host.join("api.sock"));
         cluster
             .launch(NODE, cluster.workspace().tools().join(KUBECTL))?
@@ -193,27 +193,11 @@ fn joined_cluster(name: &str) -> Result<TestCluster> {
 fn start_node(
     cluster: &Cluster,
     script: &str,
-    arguments: [OsString; 2],
+    arguments: &[OsString],
 ) -> Result<(ProcessId, String)> {
-    let (host, log) = (
-        cluster.layout().host_folder(NODE),
-        cluster.layout().log(NODE),
-    );
-    let scripts = cases::path("tests");
-    let parent = cluster
-        .launch(NODE, "unshare")?
-        .arguments(["--pid", "--fork", "--kill-child", "--mount-proc"])
-        .arguments(["--propagation=slave", "sh"])
-        .arguments([scripts.join("node.sh"), scripts.join(script), host.clone()])
-        .arguments(arguments)
-        .start(&log)?;
-    let started = host.join("namespaces");
-    Deadline::seconds(180).until("the node's start", || {
-        started.exists() || !parent.is_running()
-    })?;
-    ensure!(parent.is_running(), "{}", fs::read_to_string(log)?);
-    let first = parent.child().context("the node has no process 1")?;
-    Ok((first, fs::read_to_string(started)?))
+    let (scripts, host) = (cases::path("tests"), cluster.layout().host_folder(NODE));
+    let paths = [scripts.join("node.sh"), scripts.join(script), host];
+    cluster.start_init(NODE, &[&paths.map(OsString::from)[..], arguments].concat())
 }
 
 /// Replaces a text in all keys and strings.

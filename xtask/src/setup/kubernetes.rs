@@ -6,10 +6,11 @@ use std::path::Path;
 use anyhow::Result;
 use testbed::Workspace;
 
-use super::conda::Program;
+use super::{conda::Program, tools::version_of};
 use crate::cargo::probe;
 
 const SERVER: &str = "kubernetes-server=1.34.3=h6950dcc_0";
+const NODE: &str = "kubernetes-node=1.34.3=h6950dcc_0";
 
 pub(super) const SCHEDULER: Program = Program {
     name: "kube-scheduler",
@@ -40,8 +41,24 @@ const PROGRAMS: [Program; 5] = [
     SCHEDULER,
     Program {
         name: "kubelet",
-        package: "kubernetes-node=1.34.3=h6950dcc_0",
+        package: NODE,
         sha256: "2ad870ad8534b0060053fae12b24bd7983ca093ab445e1f8effb52b5cf0690d7",
+        version: release,
+    },
+];
+
+/// They serve Services and their names.
+const NETWORK: [Program; 2] = [
+    Program {
+        name: "coredns",
+        package: "coredns=1.8.4=ha8f183a_0",
+        sha256: "c14c6f4a6aeabacd6fd5e4c29fd0047b008a87aa81bab68f952d202e0ba04ea7",
+        version: |program| version_of(program, &["-version"]),
+    },
+    Program {
+        name: "kube-proxy",
+        package: NODE,
+        sha256: "0ce1b5dd2ecfbd9f83086f74545a3d4289d636254c23969f3ca88b5b7fe48558",
         version: release,
     },
 ];
@@ -63,6 +80,14 @@ pub(super) fn find_api_server(workspace: &Workspace) -> Option<String> {
 
 pub(super) fn install_api_server(workspace: &Workspace) -> Result<()> {
     install_all(&PROGRAMS[..API_PROGRAMS], workspace)
+}
+
+pub(super) fn find_network(workspace: &Workspace) -> Option<String> {
+    find_all(&NETWORK, workspace)
+}
+
+pub(super) fn install_network(workspace: &Workspace) -> Result<()> {
+    install_all(&NETWORK, workspace)
 }
 
 fn find_all(programs: &[Program], workspace: &Workspace) -> Option<String> {

@@ -43,7 +43,15 @@ impl TestCluster {
     /// # Errors
     /// As [`Self::up`].
     pub fn stopped(spec: Spec) -> Result<Self> {
-        Self::make(&Workspace::locate()?, spec, Cluster::stopped)
+        Self::stopped_in(&Workspace::locate()?, spec)
+    }
+
+    /// As [`Self::stopped`], for the binaries of this workspace.
+    ///
+    /// # Errors
+    /// As [`Self::up`].
+    pub fn stopped_in(workspace: &Workspace, spec: Spec) -> Result<Self> {
+        Self::make(workspace, spec, Cluster::stopped)
     }
 
     fn make(

@@ -1,12 +1,13 @@
 //! A node's settings, its containerd, and what its pods leave.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 
 use super::{Cluster, Host};
-use crate::Containerd;
+use crate::{Containerd, Deadline, ProcessId};
 
 impl Cluster {
     /// The example's image, as containerd has it. Its sandboxes run it too, so port 8080 is taken in its pods.
@@ -52,6 +53,28 @@ impl Cluster {
         let containerd = Containerd::start(command, &self.workspace, &folder, Self::FOREIGN_HELLO)?;
         containerd.import(&self.workspace.hello_image(), Self::FOREIGN_HELLO)?;
         Ok(containerd)
+    }
+
+    /// Runs `sh` with `arguments` as the process 1 of a node, in new process and mount namespaces. Waits until the
+    /// script has written the file `namespaces` in the host's folder. Returns the process, and that file's text.
+    ///
+    /// # Errors
+    /// The script ends, or takes too long.
+    pub fn start_init(&self, node: Host, arguments: &[OsString]) -> Result<(ProcessId, String)> {
+        let log = self.layout.log(node);
+        let parent = self
+            .launch(node, "unshare")?
+            .arguments(["--pid", "--fork", "--kill-child", "--mount-proc"])
+            .arguments(["--propagation=slave", "sh"])
+            .arguments(arguments)
+            .start(&log)?;
+        let started = self.layout.host_folder(node).join("namespaces");
+        Deadline::seconds(180).until("the node's start", || {
+            started.exists() || !parent.is_running()
+        })?;
+        ensure!(parent.is_running(), "{}", fs::read_to_string(log)?);
+        let first = parent.child().context("the node has no process 1")?;
+        Ok((first, fs::read_to_string(started)?))
     }
 
     /// The directories, mounts, cgroups and veths of pods on a node.

@@ -74,7 +74,7 @@ impl Cluster {
             nix::unistd::geteuid().is_root(),
             "namespaces, cgroups and BPF need root"
         );
-        for program in ["fairlead-control", "fairlead-agent", "netctl", "traffic"] {
+        for program in ["fairlead-control", "fairlead-agent", "netctl"] {
             workspace.binary(program)?;
         }
         let layout = Self::layout_of(workspace, &spec.name)?;

@@ -32,6 +32,14 @@ const NEED_OF_BENCH_API: Need = Need {
     install: kubernetes::install_api_server,
 };
 
+/// What only `bench idle` adds to them, beside Traefik.
+const NEED_OF_BENCH_IDLE: Need = Need {
+    name: "kube-proxy and CoreDNS",
+    purpose: "the rest of a machine with Kubernetes, in target/tools/bin",
+    find: kubernetes::find_network,
+    install: kubernetes::install_network,
+};
+
 /// The peers that only `bench proxy` needs.
 const NEEDS_OF_BENCH_PROXY: [Need; 3] = [
     Need {
@@ -76,6 +84,16 @@ pub(crate) fn ensure_kubernetes(workspace: &Workspace, progress: &Progress) -> R
 /// It could not be installed; the error says what to do.
 pub(crate) fn ensure_kube_apiserver(workspace: &Workspace, progress: &Progress) -> Result<()> {
     provide([&NEED_OF_BENCH_API], workspace, progress, false)
+}
+
+/// Finds or installs the peer of `bench idle`, and reports only what changed.
+///
+/// # Errors
+/// Something could not be installed; the error says what to do.
+pub(crate) fn ensure_whole_kubernetes(workspace: &Workspace, progress: &Progress) -> Result<()> {
+    ensure_kubernetes(workspace, progress)?;
+    ensure_proxies(workspace, progress, |name| name == "traefik")?;
+    provide([&NEED_OF_BENCH_IDLE], workspace, progress, false)
 }
 
 /// Finds or installs those peers of `bench proxy` whose names are wanted, and reports only what changed.
