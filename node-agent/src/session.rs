@@ -289,13 +289,16 @@ impl Session {
         received: &mut Received,
     ) -> anyhow::Result<()> {
         shared.extend_from_slice(&message.shared);
-        if let Some(state @ (Message::Snapshot(_) | Message::Delta(_))) = &mut message.message {
+        let mut content = message.message.take();
+        if let Some(state @ (Message::Snapshot(_) | Message::Delta(_))) = &mut content {
             state.detach().context("a delta cannot be copied")?;
-            let merged = state.merge_shared(&std::mem::take(shared));
+            let encoded = message.inflate(std::mem::take(shared));
+            let encoded = encoded.context("the pieces of a state cannot be inflated")?;
+            let merged = state.merge_shared(&encoded);
             merged.context("the pieces of a state cannot be read")?;
         }
         let (digest, withdrawals) = (message.digest, self.node.dataplane.withdrawals());
-        match message.message {
+        match content {
             Some(Message::Snapshot(snapshot)) => {
                 let generation = Generation(snapshot.generation);
                 self.updates.send(Update::Snapshot(snapshot)).await?;
@@ -367,6 +370,7 @@ impl Session {
             mounts_tokens: true,
             confines_pods: true,
             reads_shared: true,
+            inflates_shared: true,
             follows_members: true,
             runs_proxy: true,
             follows_logs: true,

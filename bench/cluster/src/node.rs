@@ -191,6 +191,7 @@ impl Node {
             mounts_tokens: true,
             confines_pods: true,
             reads_shared: true,
+            inflates_shared: true,
             received_generation: self.received.0,
             received_digest: self.received.1,
             follows_members: false,

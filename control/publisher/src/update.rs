@@ -58,6 +58,7 @@ impl Update {
             message: Some(self.own),
             shared: last.shared,
             digest,
+            ..ControlMessage::default()
         });
         messages
     }

@@ -8,6 +8,9 @@ mod generated {
 }
 
 use prost::{DecodeError, Message as _};
+use zlib_rs::{
+    DeflateConfig, InflateConfig, ReturnCode, compress_bound, compress_slice, decompress_slice,
+};
 
 pub use fairlead_proto::{join::*, tunnel::*};
 
@@ -30,6 +33,31 @@ pub fn uid_hash(uid: &str) -> u64 {
     })
 }
 
+/// Compresses an encoded message, for [`ControlMessage::deflated_bytes`].
+pub fn deflate(encoded: &[u8]) -> Vec<u8> {
+    let mut buffer = vec![0; compress_bound(encoded.len())];
+    // Level 1 has only fixed Huffman codes, and higher ones gain little for their time.
+    let (written, code) = compress_slice(&mut buffer, encoded, DeflateConfig::new(2));
+    assert_eq!(code, ReturnCode::Ok, "the buffer has room for any input");
+    written.to_vec()
+}
+
+impl ControlMessage {
+    /// The encoded message that the `joined` pieces up to this message stand for. `None` if they are damaged.
+    pub fn inflate(&self, joined: Vec<u8>) -> Option<Vec<u8>> {
+        if self.deflated_bytes == 0 {
+            return Some(joined);
+        }
+        let (deflated, plain) = joined.split_at_checked(self.deflated_bytes.try_into().ok()?)?;
+        let length = u32::try_from(self.inflated_bytes).ok()? as usize;
+        let mut encoded = vec![0; length + plain.len()];
+        let (first, rest) = encoded.split_at_mut(length);
+        rest.copy_from_slice(plain);
+        let (written, code) = decompress_slice(first, deflated, InflateConfig::default());
+        (code == ReturnCode::Ok && written.len() == length).then_some(encoded)
+    }
+}
+
 impl control_message::Message {
     /// Gives each field of a Delta its own memory. A received field is a slice of the whole message's buffer, so one
     /// small object that stays would keep all that came with it.
@@ -44,7 +72,7 @@ impl control_message::Message {
         Ok(())
     }
 
-    /// Completes a Snapshot or a Delta with the joined pieces of [`ControlMessage::shared`].
+    /// Completes a Snapshot or a Delta with the joined and [inflated](ControlMessage::inflate) pieces of [`ControlMessage::shared`].
     ///
     /// # Errors
     /// They are not an encoded message of the same type.

@@ -145,6 +145,9 @@ pub struct Hello {
     /// Whether the agent prepares the devices of ResourceClaims. If not, it gets no claim, and no pod that has one.
     #[prost(bool, tag = "90")]
     pub prepares_claims: bool,
+    /// Whether the agent reads `ControlMessage.deflated_bytes`. If not, nothing that it gets is compressed.
+    #[prost(bool, tag = "100")]
+    pub inflates_shared: bool,
 }
 /// Says that the node lives: several times a second, so that the addresses it announces find another
 /// node soon after its death. The control plane renews the node's Lease by every so many of them.
@@ -426,6 +429,12 @@ pub struct ControlMessage {
     /// With a Snapshot or Delta: a hash of the state that it leads to. Only the control plane interprets it.
     #[prost(fixed64, tag = "6")]
     pub digest: u64,
+    /// With a Snapshot or Delta: the joined pieces begin with a zlib stream (RFC 1950) of this length. It stands for
+    /// `inflated_bytes` of the encoded message. With 0, nothing is compressed.
+    #[prost(uint64, tag = "8")]
+    pub deflated_bytes: u64,
+    #[prost(uint64, tag = "9")]
+    pub inflated_bytes: u64,
     #[prost(oneof = "control_message::Message", tags = "1, 2, 3, 4, 7, 12")]
     pub message: ::core::option::Option<control_message::Message>,
 }
@@ -512,7 +521,7 @@ pub struct Delta {
     pub base_generation: u64,
     #[prost(uint64, tag = "2")]
     pub generation: u64,
-    /// Upserts whole services, nodes, endpoints by their id; then removals.
+    /// Upserts whole services, nodes, endpoints by their id. An upsert wins over a removal of the same id.
     #[prost(message, repeated, tag = "3")]
     pub services: ::prost::alloc::vec::Vec<Service>,
     #[prost(uint32, repeated, tag = "4")]
@@ -837,7 +846,7 @@ pub struct Endpoint {
     pub key: ::core::option::Option<EndpointKey>,
     #[prost(uint32, tag = "2")]
     pub vpc: u32,
-    /// 4 or 16 bytes each, one a family. None until its node has told them.
+    /// 4 or 16 bytes each, one a family. None until its node has told them; only that node gets such an endpoint.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(string, tag = "4")]
