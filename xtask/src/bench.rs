@@ -126,6 +126,8 @@ enum Part {
     Packets,
     /// Requests and datagrams through clusters.
     Network,
+    /// Nanoseconds a packet, beside Katran. It runs only if named, and needs `-- --katran FILE`.
+    Katran,
 }
 
 impl Part {
@@ -135,6 +137,7 @@ impl Part {
             Self::Tables => Some("tables"),
             Self::Rates => Some("rates"),
             Self::Packets => Some("packets"),
+            Self::Katran => Some("katran"),
             Self::Network => None,
         }
     }
@@ -381,9 +384,9 @@ fn measure(
 }
 
 fn dataplane(workspace: &Workspace, progress: &Progress, options: &DataplaneOptions) -> Result<()> {
-    let parts = match (options.part.as_slice(), options.json) {
+    let parts: &[Part] = match (options.part.as_slice(), options.json) {
         ([], true) => &[Part::Rates, Part::Packets],
-        ([], false) => Part::value_variants(),
+        ([], false) => &[Part::Tables, Part::Rates, Part::Packets, Part::Network],
         (chosen, _) => chosen,
     };
     let has_network = parts.contains(&Part::Network);

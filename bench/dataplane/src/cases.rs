@@ -145,7 +145,7 @@ pub(crate) const V6: &str = "ipv6";
 pub(crate) const DATA: [u8; 10] = [0x5a; 10];
 
 /// Data of a datagram, which makes its frame as long as a segment's.
-const DATAGRAM: [u8; 22] = [0x5a; 22];
+pub(crate) const DATAGRAM: [u8; 22] = [0x5a; 22];
 
 /// All cases, for a node with this many services. The packets are for the last of them.
 pub(crate) fn all(services: u32) -> Vec<Case> {

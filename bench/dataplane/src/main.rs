@@ -12,8 +12,10 @@ mod features;
 mod flatness;
 mod flood;
 mod guards;
+mod katran;
 mod maglev_quality;
 mod measure;
+mod node;
 mod packets;
 mod pods;
 mod rate;
@@ -40,20 +42,20 @@ struct Arguments {
     /// Measure these parts only.
     #[arg(long, value_enum, value_delimiter = ',')]
     part: Vec<Part>,
-    /// packets: measure these cases only.
+    /// packets, katran: measure these cases only.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     case: Vec<String>,
     /// packets: with so many services in the maps; features are measured with the first number.
     #[arg(long, value_name = "COUNT", value_delimiter = ',', default_value = "1,10,10000",
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     services: Vec<u32>,
-    /// Print the rows of packets and rates as one JSON array, and no tables.
+    /// Print the rows of packets, rates and katran as one JSON array, and no tables.
     #[arg(long, conflicts_with = "markdown")]
     json: bool,
     /// Print tables as bench/results.md has them.
     #[arg(long)]
     markdown: bool,
-    /// Also write packets.json (the rows of packets and rates), tables.json and flood.json to this folder.
+    /// Also write packets.json (the rows of packets, rates and katran), tables.json and flood.json to this folder.
     #[arg(long, value_name = "FOLDER")]
     output: Option<PathBuf>,
     /// The CPU to run on.
@@ -69,9 +71,15 @@ struct Arguments {
     #[arg(long, default_value_t = 1, value_parser = positive)]
     loads: usize,
     /// packets: also measure the `measured.o` and `fairlead.o` in this folder, such as another commit's `target/bpf`.
-    /// Its maps must have the same layout.
+    /// katran needs only `fairlead.o`. The maps must have the same layout. May be given more than once.
     #[arg(long, value_name = "FOLDER", conflicts_with = "json")]
-    beside: Option<PathBuf>,
+    beside: Vec<PathBuf>,
+    /// katran: Katran's compiled balancer. bench/results.md says how to make it.
+    #[arg(long, value_name = "FILE", required_if_eq("part", "katran"))]
+    katran: Option<PathBuf>,
+    /// katran: run only these of `floor`, `katran`, `ours` and the folders of --beside, such as for `perf record`.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    side: Vec<String>,
     /// Rounds in which the paths through a node carry packets in turn.
     #[arg(long, default_value_t = 7, value_parser = positive)]
     rounds: usize,
@@ -93,6 +101,8 @@ enum Part {
     Tables,
     /// A client's connections during a flood of SYNs.
     Flood,
+    /// Nanoseconds a packet, beside Katran.
+    Katran,
 }
 
 fn positive(text: &str) -> Result<usize, String> {
@@ -150,8 +160,22 @@ fn main() -> Result<()> {
         }
     }
     print(&flatness::table(&rows, &rates));
+    let mut compared = Vec::new();
+    if is_wanted(Part::Katran)
+        && let Some(object) = &arguments.katran
+    {
+        let selection = katran::Selection {
+            katran: object,
+            beside: &arguments.beside,
+            sides: &arguments.side,
+            cases: &arguments.case,
+        };
+        compared = katran::measure(&selection, arguments.cpu, arguments.effort(), &progress)?;
+        print(&katran::table(&compared));
+    }
     let packets = rows.iter().map(Figure::Packet);
-    let figures: Vec<Figure<'_>> = packets.chain(rates.iter().map(Figure::Rate)).collect();
+    let mut figures: Vec<Figure<'_>> = packets.chain(rates.iter().map(Figure::Rate)).collect();
+    figures.extend(compared.iter().map(Figure::Katran));
     if arguments.json {
         let text = serde_json::to_string_pretty(&figures).context("write the figures as JSON")?;
         println!("{text}");
@@ -169,7 +193,7 @@ impl Arguments {
             measured: read_object(&self.object)?,
             node: fairlead_dataplane::object::embedded()?.to_vec(),
         }];
-        if let Some(folder) = &self.beside {
+        for folder in &self.beside {
             builds.push(Objects {
                 measured: read_object(&folder.join("measured.o"))?,
                 node: read_object(&folder.join("fairlead.o"))?,
@@ -204,12 +228,13 @@ impl Arguments {
     }
 }
 
-/// A row of either kind.
+/// A row of any kind.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Figure<'a> {
     Packet(&'a Row),
     Rate(&'a Rate),
+    Katran(&'a katran::Row),
 }
 
 fn read_object(path: &Path) -> Result<Vec<u8>> {
