@@ -38,7 +38,8 @@ pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat: Duration,
     /// A follower stands for election after a silence of three to four times this, at random, so that two rarely
-    /// stand at once. If the leader's port refuses connections, two heartbeats are enough.
+    /// stand at once. If the leader's port refuses connections, two heartbeats are enough. If its machine answers no
+    /// connection, this time and three heartbeats are enough.
     pub election: Duration,
     /// How long a commit or a linearizable read waits for a leader and a quorum.
     pub request: Duration,

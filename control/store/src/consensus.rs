@@ -69,6 +69,8 @@ struct Shared {
     published: Arc<Published>,
     leadership: watch::Receiver<Leadership>,
     heard: Arc<vacancy::Heard>,
+    /// The silence in which this member has given its leader up. It may be over.
+    given_up: watch::Sender<Option<vacancy::Silence>>,
     /// Whether this member accepts its peers' messages. It is false while the disk is empty and no cluster has been
     /// asked.
     takes_part: AtomicBool,
@@ -133,6 +135,7 @@ impl Consensus {
             published,
             leadership,
             heard,
+            given_up: watch::Sender::new(None),
             takes_part: AtomicBool::new(takes_part),
             changing: Mutex::new(()),
             cut_off: watch::Sender::new(false),

@@ -133,13 +133,13 @@ impl raft_server::Raft for Service {
 
     async fn vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let vote = self.open(request)?;
-        let answer = self.consensus.raft().vote(vote).await;
+        let answer = self.consensus.vote(vote).await;
         Ok(self.answer(&answer.map_err(stopped)?))
     }
 
     async fn pre_vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let vote = self.open(request)?;
-        let answer = self.consensus.raft().pre_vote(vote).await;
+        let answer = self.consensus.pre_vote(vote).await;
         Ok(self.answer(&answer.map_err(stopped)?))
     }
 

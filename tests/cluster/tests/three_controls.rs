@@ -28,6 +28,10 @@ const STEPS: &[Step] = &[
         leader_changes,
     ),
     Step::new(
+        "bad_links_and_stalls_of_single_members_cause_no_election",
+        needless_elections,
+    ),
+    Step::new(
         "leader_that_dies_after_a_healed_partition_is_replaced_in_time",
         leader_dies_after_partition,
     ),
@@ -108,10 +112,10 @@ fn any_member_killed(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The longest time without an accepted write after a leader's process ends, as docs/deploy.md promises.
+/// The longest time without an accepted write after a leader's process ends, as docs/operations.md promises.
 const FAILOVER_MAX: Duration = Duration::from_secs(1);
 /// The same after its machine falls silent.
-const SILENT_FAILOVER_MAX: Duration = Duration::from_secs(3);
+const SILENT_FAILOVER_MAX: Duration = Duration::from_millis(1_300);
 /// By then, a new leader has judged the nodes. A node's mark of silence stays for longer.
 const JUDGED: Duration = Duration::from_secs(4);
 
@@ -165,6 +169,54 @@ fn leader_changes(cluster: &mut Cluster) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// Longer than a follower's longest wait for a leader.
+const FOLLOWER_AWAY: Duration = Duration::from_millis(2_500);
+/// Longer than the wait for a leader whose machine is silent, and shorter than that for a busy one.
+const LEADER_STALL: Duration = Duration::from_millis(1_100);
+
+/// Only the long suite runs it, because a leader is rightly replaced if it gets no CPU for long.
+fn needless_elections(cluster: &mut Cluster) -> Result<()> {
+    if testbed::by_suite(true, false) {
+        return Ok(());
+    }
+    let members: Vec<_> = cluster.spec().control_hosts().collect();
+    // Waits until all members serve.
+    let terms = || {
+        let term = |member: &Host| {
+            let kubectl = cluster.kubectl_of(KUBECTL, *member)?;
+            kubectl.ok("get namespace default --request-timeout=10s")?;
+            let metrics = kubectl.ok("get --raw /metrics")?;
+            let mut lines = metrics.lines();
+            let term = lines.find(|line| line.starts_with("fairlead_store_term "));
+            term.map(str::to_owned).context("the metrics have no term")
+        };
+        members.iter().map(term).collect::<Result<Vec<_>>>()
+    };
+    let (before, leader) = (terms()?, leader(cluster, &members)?);
+    let check = |fault: String| {
+        let after = terms()?;
+        ensure!(after == before, "{fault}: {before:?} became {after:?}");
+        Ok(())
+    };
+    // These sleeps wait for nothing: the time is the fault.
+    let stall = |member: Host, time: Duration| {
+        let process = cluster.process(member).context("the member runs")?;
+        process.signal(Signal::SIGSTOP)?;
+        std::thread::sleep(time);
+        process.signal(Signal::SIGCONT)?;
+        check(format!("{member} stalled"))
+    };
+    // The first follower's wrong verdict must not count for the second's.
+    for follower in members.iter().copied().filter(|member| *member != leader) {
+        lose_packets(cluster, follower, leader)?;
+        std::thread::sleep(FOLLOWER_AWAY);
+        cluster.exec(follower, "nft", &["delete table ip partition"])?;
+        check(format!("{follower} did not hear {leader}"))?;
+        stall(follower, FOLLOWER_AWAY)?;
+    }
+    stall(leader, LEADER_STALL)
 }
 
 /// How long a member is cut off. TCP retransmits after 12.6 s, and again after 25.4 s.

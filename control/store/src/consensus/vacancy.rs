@@ -1,34 +1,38 @@
-//! Starts an election as soon as the leader's process is gone.
+//! Starts an election as soon as the leader's process or its machine is gone.
 //!
 //! Silence proves little, because a busy machine or a slow disk causes it too. That is why the election timeout is
-//! long. But the kernel accepts connections for a process however busy it is, and refuses them once it has ended. So a
-//! follower that misses heartbeats dials the leader. If it is refused, it stops protecting that leader from
-//! candidates, and stands for election.
+//! long. But a kernel accepts connections for a process however busy that is. So a follower that misses heartbeats
+//! [dials](dials) the leader. If it is refused, or gets no answer to many dials, it gives the leader up: it
+//! [stands for election](candidacy), and no longer protects that leader from other candidates. The leader's next
+//! message undoes this, so a link that was bad leaves no trace.
 //!
-//! It is an ordinary election with a pre-vote. A follower refuses its vote until it has seen the refusal itself, or
-//! until its timeout. No read or write relies on that protection, so a wrong verdict can only cost an election.
+//! An election needs a quorum that has given the leader up, or whose leases have ended. No read or write relies on a
+//! lease, so a wrong verdict can only cost an election.
+
+mod candidacy;
+mod dials;
 
 use std::{
     convert::Infallible,
-    io::ErrorKind,
+    future::pending,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use openraft::{
-    Instant as _, RaftState, async_runtime::WatchReceiver, errors::Fatal,
-    raft::TransferLeaderRequest,
+    Instant as _, RaftState,
+    alias::InstantOf,
+    errors::Fatal,
+    raft::{VoteRequest, VoteResponse},
 };
-use tokio::{
-    net::TcpStream,
-    time::{Instant, sleep, timeout},
-};
-use tonic::transport::Uri;
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
+use self::dials::Dials;
 use super::Consensus;
 use crate::{
-    Member, MemberId, Timing,
+    Member, Timing,
     raft_types::{TypeConfig, Vote},
 };
 
@@ -36,8 +40,6 @@ use crate::{
 const SUSPECT_HEARTBEATS: u32 = 2;
 /// The election timeouts of silence after which openraft's own timer takes over.
 const TIMER_ELECTIONS: u32 = 3;
-/// A heartbeat interval has this many turns to stand for election.
-const TURNS_PER_HEARTBEAT: u32 = 4;
 
 /// When this member last heard from the leader that it follows. The observer takes it when the leader changes.
 #[derive(Debug, Default)]
@@ -48,6 +50,13 @@ impl Heard {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut heard, time)
     }
+}
+
+/// One silence of one leader. That leader's next message ends it, and so does a vote for another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Silence {
+    vote: Vote,
+    since: InstantOf<TypeConfig>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +90,7 @@ impl Consensus {
                     Some(leader) if leader.id != self.shared.member => self.follow(&leader).await,
                     Some(_) | None => {
                         self.shared.heard.replace(None);
-                        std::future::pending().await
+                        pending().await
                     }
                 }
             };
@@ -93,70 +102,82 @@ impl Consensus {
         }
     }
 
-    async fn follow(&self, leader: &Member) -> Result<Infallible, Fatal<TypeConfig>> {
-        let (raft, timing) = (&self.shared.raft, &self.shared.timing);
-        let turn = timing.heartbeat / TURNS_PER_HEARTBEAT;
-        let mut is_gone = false;
-        loop {
-            let Some((vote, silence)) = self.silence_of(leader.id).await? else {
-                return std::future::pending().await;
-            };
-            self.shared
-                .heard
-                .replace(Instant::now().checked_sub(silence));
-            match Step::after(silence, timing) {
-                Step::Wait(time) => {
-                    is_gone = false;
-                    sleep(time).await;
-                }
-                Step::Dial if is_gone => {
-                    raft.trigger().elect(true).await?;
-                    sleep(timing.heartbeat).await;
-                }
-                Step::Dial if is_refused(&leader.endpoint, timing.election).await => {
-                    is_gone = true;
-                    info!(leader = %self.name(leader.id), "the leader's process has ended");
-                    // openraft's only way to end a lease early: a transfer, here to a member that will not take it.
-                    let nowhere = TransferLeaderRequest::new(vote, leader.id.0, None);
-                    let _not_the_target = raft.handle_transfer_leader(nowhere).await?;
-                    // In the first turn, the others see the refusal too.
-                    sleep(turn * (1 + self.candidates_before(leader.id))).await;
-                }
-                Step::Dial => sleep(turn * 2).await,
-            }
-        }
+    /// Tells a candidate whether it would get this member's vote.
+    pub(crate) async fn pre_vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, String> {
+        let answer = self.shared.raft.pre_vote(request.clone()).await;
+        let mut answer = answer.map_err(|e| e.to_string())?;
+        answer.vote_granted |= candidacy::is_fit(&request, &answer) && self.has_given_up().await;
+        Ok(answer)
     }
 
-    /// The leader's vote, and the time since its last message. `None` if this member follows it no longer.
-    async fn silence_of(
+    /// Answers a candidate's request for this member's vote.
+    pub(crate) async fn vote(
         &self,
-        leader: MemberId,
-    ) -> Result<Option<(Vote, Duration)>, Fatal<TypeConfig>> {
-        let read = move |state: &RaftState<TypeConfig>| {
-            let (vote, heard) = (*state.vote_ref(), state.vote_last_modified()?);
-            let follows = vote.is_committed() && vote.leader_id().node_id == leader.0;
-            follows.then(|| (vote, heard.elapsed()))
+        mut request: VoteRequest<TypeConfig>,
+    ) -> Result<VoteResponse<TypeConfig>, String> {
+        // This makes openraft skip its check of the lease, and no other check.
+        request.leadership_transfer |= self.has_given_up().await;
+        let answer = self.shared.raft.vote(request).await;
+        answer.map_err(|e| e.to_string())
+    }
+
+    async fn has_given_up(&self) -> bool {
+        let given_up = *self.shared.given_up.borrow();
+        given_up.is_some() && self.silence().await.is_ok_and(|now| now == given_up)
+    }
+
+    async fn follow(&self, leader: &Member) -> Result<Infallible, Fatal<TypeConfig>> {
+        let is_leaders = |silence: &Silence| silence.vote.leader_id.node_id == leader.id.0;
+        while let Some(silence) = self.silence().await?.filter(is_leaders) {
+            let length = silence.since.elapsed();
+            let heard = Instant::now().checked_sub(length);
+            self.shared.heard.replace(heard);
+            match Step::after(length, &self.shared.timing) {
+                Step::Wait(time) => sleep(time).await,
+                Step::Dial => self.examine(leader, silence).await?,
+            }
+        }
+        pending().await
+    }
+
+    /// Dials the leader while `silence` lasts, and stands for election while the leader seems gone.
+    async fn examine(&self, leader: &Member, silence: Silence) -> Result<(), Fatal<TypeConfig>> {
+        let timing = &self.shared.timing;
+        let mut dials = Dials::new(&leader.endpoint, timing);
+        let mut candidacy = None;
+        while self.silence().await? == Some(silence)
+            && Step::after(silence.since.elapsed(), timing) == Step::Dial
+        {
+            let loss = dials.loss();
+            self.shared.given_up.send_replace(loss.map(|_| silence));
+            match loss {
+                Some(loss) if candidacy.is_none() => {
+                    info!(leader = %self.name(leader.id), "{loss}");
+                    candidacy = Some(Box::pin(self.stand(silence)));
+                }
+                Some(_) => {}
+                None => candidacy = None,
+            }
+            tokio::select! {
+                biased;
+                () = dials.advance() => {}
+                Some(stood) = OptionFuture::from(candidacy.as_mut()) => return stood,
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` during an election.
+    async fn silence(&self) -> Result<Option<Silence>, Fatal<TypeConfig>> {
+        let read = |state: &RaftState<TypeConfig>| {
+            let (vote, since) = (*state.vote_ref(), state.vote_last_modified()?);
+            vote.is_committed().then_some(Silence { vote, since })
         };
         self.shared.raft.with_raft_state(read).await
     }
-
-    /// The highest id stands first. Within a term its vote outranks the others, so no later candidate undoes it.
-    fn candidates_before(&self, leader: MemberId) -> u32 {
-        let metrics = self.shared.raft.server_metrics();
-        let membership = metrics.borrow_watched().membership_config.clone();
-        let before = |id: &u64| *id > self.shared.member.0 && *id != leader.0;
-        membership.voter_ids().filter(before).map(|_| 1).sum()
-    }
-}
-
-/// Whether a machine answers at `endpoint` that nothing listens there.
-async fn is_refused(endpoint: &str, patience: Duration) -> bool {
-    let uri = endpoint.parse::<Uri>().ok();
-    let Some(address) = uri.as_ref().and_then(Uri::authority) else {
-        return false;
-    };
-    let dialled = timeout(patience, TcpStream::connect(address.as_str())).await;
-    matches!(dialled, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
 #[cfg(test)]

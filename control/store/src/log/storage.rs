@@ -94,9 +94,14 @@ impl Log {
         self.contents().newest_beyond(range, bytes)
     }
 
-    /// The index of the last entry, which may still be on its way to the disk.
+    /// The last entry, which may still be on its way to the disk.
+    pub(crate) fn last_id(&self) -> Option<LogId> {
+        self.contents().last()
+    }
+
+    /// That entry's index.
     pub(crate) fn last_index(&self) -> Option<u64> {
-        self.contents().last().map(|last| last.index)
+        self.last_id().map(|last| last.index)
     }
 
     /// The latest vote, which may still be on its way to the disk.
