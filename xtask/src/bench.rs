@@ -36,8 +36,8 @@ pub(crate) enum Subject {
     /// take to program; requests and datagrams a second through the test network, against nftables
     /// DNAT in the same topology.
     Dataplane(DataplaneOptions),
-    /// How long writes wait when the leader dies or restarts, beside kube-apiserver with etcd, and during a backup
-    /// of 1 GB.
+    /// How long writes wait when the leader dies or restarts, and the elections on full CPUs, beside kube-apiserver
+    /// with etcd; writes during a backup of 1 GB.
     Failover {
         /// `--part faults`, `--rounds 3`, `--store-mb 200`, `--json`, `--markdown`; `-- --help` lists them.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

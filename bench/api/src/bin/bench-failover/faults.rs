@@ -4,20 +4,19 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use bench_api::load::{Clients, SMALL_BYTES, Write, create, percentile_ms};
-use bench_api::{Control, Kubernetes, Programs};
+use bench_api::load::{Clients, SMALL_BYTES, Write, percentile_ms};
+use bench_api::{Kubernetes, Programs};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
 use testbed::table::{Table, grouped};
 use testbed::{Deadline, NetNs};
 
-use crate::members::{MEMBERS, Members, Peer};
+use crate::members::{self, MEMBERS, Members, Peer, RECOVERY_MAX_S, healthy};
 
 const WRITE_PERIOD: Duration = Duration::from_millis(10);
 /// How long the writes go on before a fault, and after the cluster has got over it.
 const MARGIN: Duration = Duration::from_millis(300);
-const RECOVERY_MAX_S: u64 = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -68,10 +67,7 @@ impl Fault {
 }
 
 pub(crate) fn measure(programs: Option<&Programs>, rounds: u8) -> Result<Faults> {
-    let mut control = Control::start(&[])?;
-    for _ in 1..MEMBERS {
-        control.grow()?;
-    }
+    let mut control = members::start()?;
     let host = NetNs::open(control.host().name())?;
     let clients = Clients::new(&host)?;
     let mut rows = Vec::new();
@@ -159,16 +155,6 @@ fn round(
     }
     members.revive(leader)?;
     Ok((next - struck, writes))
-}
-
-/// Waits until every member takes writes. Returns the leader.
-fn healthy(members: &dyn Members, clients: &Clients) -> Result<usize> {
-    Deadline::seconds(RECOVERY_MAX_S).wait_for("a healthy cluster", || {
-        for member in 0..MEMBERS {
-            clients.text(&members.login(member), create(0))?;
-        }
-        members.leader(clients).map(Some)
-    })
 }
 
 /// Drops whatever arrives at the host of the URL `server`.

@@ -1,10 +1,12 @@
 //! What the faults need of both clusters. For Kubernetes they hit only etcd's leader, not the API server beside it.
 
 use anyhow::{Context, Result, ensure};
-use bench_api::load::Clients;
+use bench_api::load::{Clients, create};
 use bench_api::{Call, Control, Kubernetes, Login};
+use testbed::Deadline;
 
 pub(crate) const MEMBERS: usize = 3;
+pub(crate) const RECOVERY_MAX_S: u64 = 60;
 
 pub(crate) trait Members {
     fn login(&self, member: usize) -> Login;
@@ -15,8 +17,30 @@ pub(crate) trait Members {
     /// Fails unless all members answer, and one leads.
     fn leader(&self, clients: &Clients) -> Result<usize>;
 
+    /// Raft's term at this member. Every election raises it.
+    fn term(&self, member: usize, clients: &Clients) -> Result<u64>;
+
     /// Waits for that process's end, and starts it again.
     fn revive(&mut self, member: usize) -> Result<()>;
+}
+
+/// Starts Fairlead's members.
+pub(crate) fn start() -> Result<Control> {
+    let mut control = Control::start(&[])?;
+    for _ in 1..MEMBERS {
+        control.grow()?;
+    }
+    Ok(control)
+}
+
+/// Waits until every member takes writes. Returns the leader.
+pub(crate) fn healthy(members: &dyn Members, clients: &Clients) -> Result<usize> {
+    Deadline::seconds(RECOVERY_MAX_S).wait_for("a healthy cluster", || {
+        for member in 0..MEMBERS {
+            clients.text(&members.login(member), create(0))?;
+        }
+        members.leader(clients).map(Some)
+    })
 }
 
 impl Members for Control {
@@ -37,6 +61,13 @@ impl Members for Control {
         leader.context("nobody leads")
     }
 
+    fn term(&self, member: usize, clients: &Clients) -> Result<u64> {
+        let metrics = clients.text(&self.login(member), Call::get("/metrics"))?;
+        let mut lines = metrics.lines();
+        let term = lines.find_map(|line| line.strip_prefix("fairlead_store_term "));
+        Ok(term.context("the metrics have no term")?.parse()?)
+    }
+
     fn revive(&mut self, member: usize) -> Result<()> {
         self.run_again(member, &[])
     }
@@ -44,6 +75,14 @@ impl Members for Control {
 
 /// Kubernetes, and the cluster whose network namespace it shares.
 pub(crate) struct Peer<'a>(pub(crate) Kubernetes, pub(crate) &'a Control);
+
+impl Peer<'_> {
+    fn etcd(&self, member: usize) -> Login {
+        let mut etcd = self.login(member);
+        etcd.kubeconfig.server = etcd.kubeconfig.server.replace(":6443", ":2379");
+        etcd
+    }
+}
 
 impl Members for Peer<'_> {
     fn login(&self, member: usize) -> Login {
@@ -57,14 +96,18 @@ impl Members for Peer<'_> {
     fn leader(&self, clients: &Clients) -> Result<usize> {
         let mut leader = None;
         for member in 0..MEMBERS {
-            let mut etcd = self.login(member);
-            etcd.kubeconfig.server = etcd.kubeconfig.server.replace(":6443", ":2379");
-            let metrics = clients.text(&etcd, Call::get("/metrics"))?;
+            let metrics = clients.text(&self.etcd(member), Call::get("/metrics"))?;
             if metrics.contains("\netcd_server_is_leader 1\n") {
                 leader = Some(member);
             }
         }
         leader.context("nobody leads")
+    }
+
+    fn term(&self, member: usize, clients: &Clients) -> Result<u64> {
+        let variables = clients.json(&self.etcd(member), Call::get("/debug/vars"))?;
+        let term = variables["raft.status"]["term"].as_u64();
+        term.context("etcd's variables have no term")
     }
 
     fn revive(&mut self, member: usize) -> Result<()> {
