@@ -23,6 +23,7 @@ use std::{
     time::Duration,
 };
 
+use fairlead_types::BackOff;
 use openraft::{
     BasicNode,
     errors::{ForwardToLeader, InitializeError, RaftError},
@@ -50,6 +51,8 @@ use crate::{
 
 /// The pause after a failed attempt. A new leader ends it early.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// The pauses between attempts at one leader. A new leader refuses writes for a moment, until a quorum has answered it.
+const RETRIES: BackOff = BackOff::new(Duration::from_millis(2), RETRY_AFTER).with_factor(3);
 
 /// One member's part in the consensus. Clones share it.
 #[derive(Clone, Debug)]
@@ -289,6 +292,7 @@ impl Consensus {
     {
         let mut leadership = self.leadership();
         let mut reason = "no leader is known".to_owned();
+        let mut pause = Duration::ZERO;
         while Instant::now() < deadline {
             let leader = leadership.borrow_and_update().leader.clone();
             if let Some(leader) = leader {
@@ -302,6 +306,7 @@ impl Consensus {
                     },
                     _ = superseded => {
                         reason = format!("member {} no longer leads", self.name(leader.id));
+                        pause = Duration::ZERO;
                         continue;
                     }
                     () = sleep(remaining(deadline)) => {
@@ -310,11 +315,15 @@ impl Consensus {
                     }
                 }
             }
-            let pause = deadline.min(Instant::now() + RETRY_AFTER);
-            if let Ok(Err(_)) = timeout_at(pause, leadership.changed()).await {
-                return Err(CommitError::Unavailable(
-                    "this member has stopped".to_owned(),
-                ));
+            pause = RETRIES.next(pause);
+            match timeout_at(deadline.min(Instant::now() + pause), leadership.changed()).await {
+                Ok(Ok(())) => pause = Duration::ZERO,
+                Ok(Err(_)) => {
+                    return Err(CommitError::Unavailable(
+                        "this member has stopped".to_owned(),
+                    ));
+                }
+                Err(_elapsed) => {}
             }
         }
         Err(CommitError::Unavailable(reason))
