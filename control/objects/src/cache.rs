@@ -111,10 +111,21 @@ impl Index {
     }
 }
 
+/// A table's object. `Arc` compares by pointer only if its content is `Eq`, and Kubernetes' types are not. Each change
+/// would then compare all fields of the objects beside it in the tree.
+#[derive(Clone, Debug)]
+struct Entry<K>(Arc<K>);
+
+impl<K: PartialEq> PartialEq for Entry<K> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
 /// One resource's objects, sorted by name and indexed by their controller.
 #[derive(Clone, Debug)]
 pub struct Table<K> {
-    objects: OrdMap<ObjectName, Arc<K>>,
+    objects: OrdMap<ObjectName, Entry<K>>,
     by_controller: Index,
     /// The namespaced objects without a controller.
     orphans: OrdSet<ObjectName>,
@@ -133,12 +144,12 @@ impl<K> Default for Table<K> {
 impl<K: Object> Table<K> {
     /// The object of that name.
     pub fn get(&self, name: &ObjectName) -> Option<&Arc<K>> {
-        self.objects.get(name)
+        self.objects.get(name).map(|entry| &entry.0)
     }
 
     /// All objects.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<K>> {
-        self.objects.values()
+        self.objects.values().map(|entry| &entry.0)
     }
 
     /// The objects of a namespace.
@@ -146,7 +157,7 @@ impl<K: Object> Table<K> {
         self.objects
             .range(ObjectName::new(namespace, "")..)
             .take_while(move |(name, _)| name.namespace == namespace)
-            .map(|(_, object)| object)
+            .map(|(_, entry)| &entry.0)
     }
 
     /// The objects whose controlling owner has this namespace and uid. A user of any namespace can write the uid.
@@ -158,7 +169,7 @@ impl<K: Object> Table<K> {
         self.by_controller
             .names(uid)
             .filter(move |name| name.namespace == namespace)
-            .filter_map(|name| self.objects.get(name))
+            .filter_map(|name| self.get(name))
     }
 
     /// The objects of a namespace that have no controlling owner.
@@ -170,7 +181,7 @@ impl<K: Object> Table<K> {
         self.orphans
             .range(first..)
             .take_while(move |name| name.namespace == namespace)
-            .filter_map(|name| self.objects.get(name))
+            .filter_map(|name| self.get(name))
     }
 
     /// How many there are.
@@ -197,18 +208,19 @@ impl<K: Object> Table<K> {
             .objects
             .diff(&self.objects)
             .map(|difference| match difference {
-                DiffItem::Add(name, now) => (name, None, Some(now)),
-                DiffItem::Update { old, new } => (new.0, Some(old.1), Some(new.1)),
-                DiffItem::Remove(name, then) => (name, Some(then), None),
+                DiffItem::Add(name, now) => (name, None, Some(&now.0)),
+                DiffItem::Update { old, new } => (new.0, Some(&old.1.0), Some(&new.1.0)),
+                DiffItem::Remove(name, then) => (name, Some(&then.0), None),
             })
     }
 
     /// Inserts or removes an object, and returns the previous one.
     pub fn set(&mut self, name: ObjectName, object: Option<Arc<K>>) -> Option<Arc<K>> {
         let previous = match &object {
-            Some(object) => self.objects.insert(name.clone(), object.clone()),
+            Some(object) => self.objects.insert(name.clone(), Entry(object.clone())),
             None => self.objects.remove(&name),
         };
+        let previous = previous.map(|entry| entry.0);
         let owner = |object: &Option<Arc<K>>| {
             let uid = controller_uid(object.as_ref()?.metadata())?;
             Some(uid.to_owned())
@@ -297,7 +309,7 @@ macro_rules! cache {
             /// Every object, as a change that creates it.
             pub(crate) fn creations(&self, catalog: &Catalog) -> Vec<Change> {
                 let mut changes = Vec::new();
-                $(changes.extend(self.$table.objects.iter().map(|(name, object)| Change {
+                $(changes.extend(self.$table.objects.iter().map(|(name, Entry(object))| Change {
                     resource: served_as::<$kind>(catalog).clone(),
                     name: name.clone(),
                     changed: Changed::$kind(Delta::creation(object)),
@@ -509,7 +521,7 @@ impl Cache {
         let pods = self.pods.objects.range(ObjectName::new(&namespace, "")..);
         let pods = pods
             .take_while(move |(own, _)| own.namespace == namespace)
-            .map(|(_, pod)| pod);
+            .map(|(_, pod)| &pod.0);
         pods.filter(move |pod| storage::claim_names(pod).any(|own| own == name))
     }
 
