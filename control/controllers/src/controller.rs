@@ -3,7 +3,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 use fairlead_admission::Chain;
 use fairlead_api::Revision;
 use fairlead_objects::{
-    Cache, Change, Informer, ObjectName, Recorder, WriteError, Writer,
+    Cache, Change, Changed, Informer, ObjectName, Recorder, WriteError, Writer,
     panic::{contain, contain_async},
 };
 use fairlead_outbound::Outbound;
@@ -16,6 +16,11 @@ use crate::{Config, queue::WorkQueue};
 
 /// No object that another can refer to has a longer name.
 const KEY_BYTES_MAX: usize = 1024;
+
+/// How long changes wait for each object that their pass reads. That is many times as long as the reading takes.
+const DELAY_PER_OBJECT: Duration = Duration::from_micros(20);
+/// A pass over fewer objects costs too little to wait for.
+const DELAYED_OBJECTS_MIN: usize = 500;
 
 /// The result of a reconcile, and when to run it again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,6 +96,12 @@ pub(crate) trait Controller: Send + Sync + 'static {
         format!("{}-controller", Self::NAME)
     }
 
+    /// How many objects a pass reads, if that grows with the cluster. Changes of pods and nodes then share a pass.
+    /// Otherwise, a pass for each would take quadratic time.
+    fn objects_read(_cache: &Cache) -> usize {
+        0
+    }
+
     /// The objects to look at after a change.
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName>;
 
@@ -133,12 +144,21 @@ pub(crate) fn start<C: Controller>(
         let may_exist =
             |name: &ObjectName| *name == change.name || name.name.len() <= KEY_BYTES_MAX;
         for name in affected.into_iter().flatten().filter(may_exist) {
-            match C::DELAY {
+            match delay::<C>(change, cache) {
                 Some(delay) => queue.add_after(name, delay),
                 None => queue.add(name),
             }
         }
     })
+}
+
+/// How long a change waits for further ones.
+fn delay<C: Controller>(change: &Change, cache: &Cache) -> Option<Duration> {
+    let is_frequent = matches!(change.changed, Changed::Pod(_) | Changed::Node(_));
+    let objects =
+        Some(C::objects_read(cache)).filter(|count| is_frequent && *count >= DELAYED_OBJECTS_MIN);
+    let for_size = objects.map(|count| DELAY_PER_OBJECT * u32::try_from(count).unwrap_or(u32::MAX));
+    C::DELAY.max(for_size)
 }
 
 async fn work<C: Controller>(

@@ -30,6 +30,10 @@ pub(crate) struct DaemonSetController {
 impl Controller for DaemonSetController {
     const NAME: &'static str = "daemon-set";
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.nodes.count()
+    }
+
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         match &change.changed {
             Changed::DaemonSet(_) => vec![change.name.clone()],

@@ -27,6 +27,10 @@ impl Controller for MemberNodes {
         "node-controller".to_owned()
     }
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.nodes.count()
+    }
+
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
         let Changed::Node(delta) = &change.changed else {
             return Vec::new();

@@ -34,6 +34,10 @@ impl Controller for PodCidrController {
         "node-controller".to_owned()
     }
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.nodes.count()
+    }
+
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
         match &change.changed {
             Changed::Node(delta) => {

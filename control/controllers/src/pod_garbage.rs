@@ -39,6 +39,10 @@ impl Controller for PodGarbageCollector {
         "pod-garbage-collector".to_owned()
     }
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.pods.count()
+    }
+
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         let matters = match &change.changed {
             Changed::Node(delta) => {

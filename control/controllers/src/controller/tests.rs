@@ -1,7 +1,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use fairlead_objects::Observer;
-use k8s_openapi::api::core::v1::Namespace;
+use fairlead_objects::{Delta, Object, Observer};
+use k8s_openapi::api::core::v1::{Namespace, Node};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -82,4 +82,57 @@ async fn panic_costs_one_object_a_retry() {
     names.sort();
     assert_eq!(names, ["plain", "third-time"]);
     assert!(tasks.try_join_next().is_none(), "a task has ended");
+}
+
+/// Counts its passes, each of which reads all nodes.
+struct Census(Arc<AtomicU32>);
+
+impl Controller for Census {
+    const NAME: &'static str = "census";
+
+    fn objects_read(cache: &Cache) -> usize {
+        cache.nodes.count()
+    }
+
+    fn affected(&self, _: &Change, _: &Cache) -> Vec<ObjectName> {
+        everything()
+    }
+
+    async fn reconcile(&self, _: &Context, _: &ObjectName) -> Result<Outcome, WriteError> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Ok(Outcome::default())
+    }
+}
+
+#[tokio::test]
+async fn changes_of_a_large_cluster_share_their_passes() {
+    let directory = tempfile::tempdir().unwrap();
+    let context = context(directory.path()).await;
+    let (mut tasks, informer) = (JoinSet::new(), context.informer.clone());
+    tasks.spawn(async move { informer.run().await });
+    context.informer.listed().await;
+    tokio::time::pause();
+    let node = |number: usize| {
+        let mut node = Node::default();
+        node.metadata.name = Some(format!("n{number}"));
+        node
+    };
+    let change = Change {
+        resource: Node::resource().clone(),
+        name: ObjectName::cluster("n0"),
+        changed: Changed::Node(Delta {
+            previous: None,
+            current: Some(Arc::new(node(0))),
+        }),
+    };
+    for (nodes, expected) in [(499, 100..=100), (5_000, 9..=20)] {
+        let (cache, passes) = (Cache::with((0..nodes).map(node), []), Arc::default());
+        let route = start(Census(Arc::clone(&passes)), &context, &mut tasks);
+        for _ in 0..100 {
+            route(&change, &cache);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let passes = passes.load(Ordering::Relaxed);
+        assert!(expected.contains(&passes), "{nodes} nodes: {passes}");
+    }
 }

@@ -15,6 +15,10 @@ impl Controller for GatewayController {
     const NAME: &'static str = "nat-gateway";
     const WORKERS: usize = 1;
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.nodes.count()
+    }
+
     fn affected(&self, change: &Change, _: &Cache) -> Vec<ObjectName> {
         let is_concerned = match &change.changed {
             Changed::NatGateway(_) => true,

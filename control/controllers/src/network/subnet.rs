@@ -31,6 +31,10 @@ pub(crate) struct SubnetController {
 impl Controller for SubnetController {
     const NAME: &'static str = "subnet";
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.nodes.count()
+    }
+
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         match &change.changed {
             Changed::Subnet(_) => vec![change.name.clone()],

@@ -18,6 +18,10 @@ impl Controller for VpcController {
     const NAME: &'static str = "vpc";
     const WORKERS: usize = 1;
 
+    fn objects_read(cache: &Cache) -> usize {
+        cache.pods.count()
+    }
+
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
         let vpc = match &change.changed {
             Changed::Vpc(_) => change.name.name.as_str(),
