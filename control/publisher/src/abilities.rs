@@ -21,6 +21,7 @@ pub(crate) struct Abilities {
     drops_log_lines: bool,
     attaches_networks: bool,
     pub(crate) reads_shared: bool,
+    pub(crate) inflates_shared: bool,
     pub(crate) follows_members: bool,
     pub(crate) runs_proxy: bool,
 }
@@ -35,6 +36,7 @@ impl Abilities {
             drops_log_lines: hello.drops_log_lines,
             attaches_networks: hello.attaches_networks,
             reads_shared: hello.reads_shared,
+            inflates_shared: hello.inflates_shared,
             follows_members: hello.follows_members,
             runs_proxy: hello.runs_proxy,
         }
@@ -169,6 +171,7 @@ mod tests {
             let mut message = snapshot(&pods);
             Abilities {
                 reads_shared: true,
+                inflates_shared: true,
                 follows_members: true,
                 mounts_tokens: true,
                 confines_pods,

@@ -17,6 +17,7 @@ mod storage;
 mod workload;
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
     sync::Arc,
@@ -33,7 +34,7 @@ use self::{
     ports::{is_forwarded, port_keys},
     referrers::Referrers,
     services::{ServiceChanges, Services, changed_services},
-    workload::{KnownNode, compile_node, nodes_with_changes},
+    workload::{Holdings, KnownNode, compile_node, nodes_with_changes},
 };
 pub(crate) use self::{input::Input, ports::allocated_vips};
 use crate::{
@@ -48,6 +49,7 @@ use crate::{
     nodes::{self, internal_addresses, pod_cidrs},
     policies, proxies,
     set_aside::SetAside,
+    starting::Starting,
     state::{Compiled, Dataplane, Workload},
 };
 
@@ -67,6 +69,7 @@ pub(crate) struct Memory {
     nodes: HashMap<String, KnownNode>,
     referrers: Referrers,
     policies: policies::Memory,
+    starting: Starting,
     manual_slices: ManualSlices,
     proxies: proxies::Memory,
     legs: Legs,
@@ -216,6 +219,13 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
     let mut referrers = before.referrers;
     let mut busy = nodes_with_changes(&before.cache, input.cache);
     busy.extend(referrers.of_changes(&before.cache.others, &input.cache.others));
+    memory.starting = before.starting;
+    busy.extend(
+        memory
+            .starting
+            .update(&told.endpoints, &dataplane.endpoints),
+    );
+    let holdings = LazyCell::new(|| Holdings::of(input.cache));
     for node in input.cache.nodes.iter() {
         let name = node.object_name().name;
         let policies = policies.of_node(&name);
@@ -242,9 +252,11 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Compiled {
                 let now = compile_node(
                     input,
                     &networks,
+                    &holdings,
                     node,
                     &then,
                     Workload {
+                        starting: memory.starting.of_node(&name),
                         policies,
                         log_pipelines: Arc::clone(logs),
                         bgp: Arc::clone(bgp),

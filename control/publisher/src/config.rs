@@ -43,7 +43,7 @@ pub struct Config {
     /// How long changes are gathered before they are compiled.
     pub gather: Duration,
     /// The least time between two states, for each node. A state costs a message to every node and one back, so
-    /// this bounds the leader's load at any size of the cluster.
+    /// this bounds the leader's load at any size of the cluster. A leader that falls behind waits longer.
     pub pause_per_node: Duration,
 }
 

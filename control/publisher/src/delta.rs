@@ -13,17 +13,22 @@ use crate::{
     keys::{ObjectKey, PodKey},
     proxies::ProxyState,
     published_pod::PublishedPod,
+    starting::{self, is_for_all},
     state::{Dataplane, NodeState},
-    update::{Encodings, Update},
+    update::{Encodings, Part, Update},
 };
 
 /// The whole state.
 pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
     let workload = &state.workload;
     let policies = workload.policies.iter();
+    let starting = workload.starting.values();
     let own = node::Snapshot {
         generation: state.generation.0,
-        dataplane: None,
+        dataplane: Some(node::DataplaneState {
+            endpoints: starting.map(|one| node::Endpoint::clone(one)).collect(),
+            ..node::DataplaneState::default()
+        }),
         pods: workload.pods.values().map(pod).collect(),
         objects: workload.objects.iter().map(object).collect(),
         pod_cidrs: workload.pod_cidrs.clone(),
@@ -49,7 +54,7 @@ pub(crate) fn snapshot(state: &NodeState, encodings: &Encodings) -> Update {
         };
         // An empty state would displace the large one that other nodes need.
         if new.items.is_empty() {
-            Bytes::from(encode())
+            Arc::new(Part::new(encode()))
         } else {
             encodings.proxy.between(None, new.digest, encode)
         }
@@ -74,10 +79,10 @@ fn proxy_update(old: &ProxyState, new: &ProxyState) -> proxy::Update {
 }
 
 /// A Delta with the proxy's changes, or nothing.
-fn proxy_delta(previous: &NodeState, next: &NodeState, encodings: &Encodings) -> Bytes {
+fn proxy_delta(previous: &NodeState, next: &NodeState, encodings: &Encodings) -> Arc<Part> {
     let states = previous.proxy.as_ref().zip(next.proxy.as_ref());
     let Some((old, new)) = states.filter(|(old, new)| old.digest != new.digest) else {
-        return Bytes::new();
+        return Arc::default();
     };
     let encode = || {
         let delta = node::Delta {
@@ -126,7 +131,8 @@ fn dataplane_snapshot(dataplane: &Dataplane) -> node::Snapshot {
 /// A snapshot's endpoints. Only the first of a workload's pods has its description.
 fn endpoints(dataplane: &Dataplane) -> Vec<node::Endpoint> {
     let mut previous = Bytes::new();
-    let endpoints = dataplane.endpoints.values().map(|one| {
+    let for_all = dataplane.endpoints.values().filter(|one| is_for_all(one));
+    let endpoints = for_all.map(|one| {
         let mut endpoint = node::Endpoint::clone(one);
         if endpoint.workload == previous {
             endpoint.workload = Bytes::new();
@@ -157,9 +163,13 @@ fn dataplane_delta(old: &Dataplane, new: &Dataplane) -> node::Delta {
     (delta.dns_names, delta.removed_dns_names) =
         differences(&old.dns_names, &new.dns_names, owned, dns_key);
     (delta.vpcs, delta.removed_vpcs) = differences(&old.vpcs, &new.vpcs, Clone::clone, |id| *id);
-    let owned = |endpoint: &Arc<node::Endpoint>| node::Endpoint::clone(endpoint);
-    (delta.endpoints, delta.removed_endpoints) =
-        differences(&old.endpoints, &new.endpoints, owned, endpoint_key);
+    for (key, before, now) in starting::changes(&old.endpoints, &new.endpoints) {
+        if let Some(now) = now.filter(|now| is_for_all(now)) {
+            delta.endpoints.push(node::Endpoint::clone(now));
+        } else if before.is_some_and(|before| is_for_all(before)) {
+            delta.removed_endpoints.push(endpoint_key(key));
+        }
+    }
     let owned = |part: &Arc<node::PrefixList>| node::PrefixList::clone(part);
     (delta.prefix_lists, delta.removed_prefix_lists) =
         differences(&old.prefix_lists, &new.prefix_lists, owned, Clone::clone);
@@ -205,6 +215,14 @@ pub(crate) fn diff(
             .map(|(_, one)| pod(one))
             .collect();
         delta.removed_pods = removed(&old.pods, &new.pods).map(pod_key).collect();
+        for (key, _, now) in starting::changes(&old.starting, &new.starting) {
+            let anywhere = next.dataplane.endpoints.get(key);
+            if let Some(now) = now {
+                delta.endpoints.push(node::Endpoint::clone(now));
+            } else if !anywhere.is_some_and(|one| is_for_all(one)) {
+                delta.removed_endpoints.push(endpoint_key(key));
+            }
+        }
         delta.objects = changed(&old.objects, &new.objects).map(object).collect();
         delta.removed_objects = removed(&old.objects, &new.objects)
             .map(object_key)

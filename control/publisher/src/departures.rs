@@ -219,10 +219,12 @@ impl Departures {
     /// The workload to send to a node now. Pods that are held back appear as if they had not been deleted.
     pub(crate) fn hold_back(&self, workload: &Arc<Workload>) -> Arc<Workload> {
         let held = self.held();
-        let concerned: Vec<&PodKey> = held
-            .keys()
-            .filter(|pod| workload.pods.contains_key(*pod))
-            .collect();
+        // Every session asks, so none may read all the pods of a large deletion.
+        let concerned = if held.len() < workload.pods.len() {
+            Vec::from_iter(held.keys().filter(|pod| workload.pods.contains_key(*pod)))
+        } else {
+            Vec::from_iter(workload.pods.keys().filter(|pod| held.contains_key(*pod)))
+        };
         if concerned.is_empty() {
             return Arc::clone(workload);
         }

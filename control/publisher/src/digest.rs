@@ -6,6 +6,7 @@ use prost::Message;
 
 use crate::{
     hashing::{growth, hash},
+    starting::is_for_all,
     state::{Dataplane, Workload},
 };
 
@@ -36,7 +37,11 @@ pub(crate) fn of_dataplane(before: &Dataplane, now: &Dataplane) -> u64 {
         }),
         growth("vpcs", &before.vpcs, &now.vpcs, Message::encode_to_vec),
         growth("endpoints", &before.endpoints, &now.endpoints, |one| {
-            one.encode_to_vec()
+            if is_for_all(one) {
+                one.encode_to_vec()
+            } else {
+                Vec::new()
+            }
         }),
         growth(
             "gateways",
@@ -65,6 +70,7 @@ pub(crate) fn of_workload(workload: &Workload) -> u64 {
         .map(|(identity, rules)| (identity, rules.digest));
     hash(&(
         &workload.pods,
+        Vec::from_iter(workload.starting.values().map(|one| one.encode_to_vec())),
         &workload.objects,
         &workload.pod_cidrs,
         &workload.pod_blocks,

@@ -272,6 +272,10 @@ impl Identities {
             }
             next.services.insert(name.clone(), Arc::new(record));
         }
+        if self.nodes.keys().eq(&wanted.nodes) {
+            next.nodes = self.nodes.clone();
+            return next;
+        }
         let mut nodes: HashSet<u32> = self.nodes.values().map(|record| record.id).collect();
         for name in &wanted.nodes {
             let known = self.nodes.get(name).map(|record| record.id);

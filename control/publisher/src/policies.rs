@@ -172,9 +172,18 @@ pub(crate) fn compile(input: &Input<'_>, memory: &mut Memory) -> Policies {
         memory.replace_legs(input, &mut churn);
     }
     let (came, went) = churn.of_groups(&memory.groups);
-    let is_same = match_policies((&before, now), memory, &came, &went);
+    let mut is_same = match_policies((&before, now), memory, &came, &went);
     if !is_same {
+        let subjects = std::mem::take(&mut memory.subjects);
         put_together(memory);
+        // The nodes of the groups that came or went are in `churn`. Most new groups change no other group's rules.
+        let rules =
+            |of: &BTreeMap<u64, Arc<Rules>>, identity: &u64| of.get(identity).map(Arc::as_ptr);
+        let mut stayed = memory
+            .groups
+            .keys()
+            .filter(|one| came.binary_search(one).is_err());
+        is_same = stayed.all(|one| rules(&subjects, one) == rules(&memory.subjects, one));
     }
     let nodes: Vec<String> = if is_same {
         churn.nodes.into_iter().collect()
@@ -208,7 +217,7 @@ struct Churn {
 }
 
 impl Churn {
-    /// The groups that are new, and those that are gone.
+    /// The groups that are new, and those that are gone, in ascending order.
     fn of_groups(&self, now: &BTreeMap<u64, Arc<Group>>) -> (Vec<u64>, Vec<u64>) {
         let changed = self.groups.iter();
         let changed = changed.filter(|(identity, was)| now.contains_key(identity) != **was);
@@ -559,7 +568,7 @@ fn match_policies(
     is_same && known.is_empty()
 }
 
-/// Combines the rules of each group's policies.
+/// Combines the rules of each group's policies into `subjects`, which must be empty.
 fn put_together(memory: &mut Memory) {
     let groups = &memory.groups;
     // A guard isolates a leg even if no policy selects it.
@@ -580,7 +589,6 @@ fn put_together(memory: &mut Memory) {
         }
     }
     let mut before = std::mem::take(&mut memory.recipes);
-    memory.subjects.clear();
     let mut of_tenants: HashMap<&str, usize> = HashMap::new();
     for (identity, policies) in of_subjects {
         let group = &*groups[&identity];

@@ -27,6 +27,7 @@ use crate::{
     liveness::{Contact, Limits, Liveness},
     loads::Loads,
     log_pipelines::LogReports,
+    pace::Pace,
     progress::Progress,
     renewals,
     state::Compiled,
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     /// The newest state; `None` while this member does not lead or has not compiled yet.
     pub(crate) states: watch::Sender<Option<Arc<Compiled>>>,
     sessions: Mutex<HashMap<String, SessionHandle>>,
+    pub(crate) pace: Pace,
     pub(crate) progress: Progress,
     pub(crate) stragglers: Stragglers,
     pub(crate) departures: Departures,
@@ -91,6 +93,7 @@ impl Shared {
             steady_min: config.steady_min,
         };
         Self {
+            pace: Pace::new(config.pause_per_node),
             stragglers: Stragglers::new(config.acknowledgement_max),
             departures: Departures::new(config.departure_max, config.acknowledgement_max),
             encodings: Encodings::default(),

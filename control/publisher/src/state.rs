@@ -17,6 +17,7 @@ use crate::{
     proxies::{Proxies, ProxyState},
     published_pod::PublishedPod,
     set_aside::SetAside,
+    starting::Endpoints,
 };
 
 /// The forwarding state. Every node gets the same one, so all nodes pick the same backends.
@@ -40,8 +41,9 @@ pub(crate) struct Dataplane {
     pub(crate) dns_names: OrdMap<(u32, String, String), Arc<node::DnsName>>,
     /// By id.
     pub(crate) vpcs: OrdMap<u32, node::Vpc>,
-    /// By namespace and name. One that did not change is the same as in the state before.
-    pub(crate) endpoints: OrdMap<(String, String), Arc<node::Endpoint>>,
+    /// One that did not change is the same as in the state before. Those [without an address](crate::starting) are
+    /// sent with their nodes' workloads, and do not count in the digest.
+    pub(crate) endpoints: Endpoints,
     /// By name.
     pub(crate) nat_gateways: OrdMap<String, node::NatGateway>,
     /// By address, as octets.
@@ -57,6 +59,8 @@ pub(crate) struct Dataplane {
 pub(crate) struct Workload {
     /// The pods bound to it.
     pub(crate) pods: BTreeMap<PodKey, PublishedPod>,
+    /// The endpoints of those that have no address yet.
+    pub(crate) starting: Endpoints,
     /// The ConfigMaps and Secrets they refer to, as JSON.
     pub(crate) objects: BTreeMap<ObjectKey, Bytes>,
     /// The ranges it gives addresses from, one a family; empty until allocated.

@@ -69,17 +69,14 @@ impl Term<'_> {
             // An empty cache would empty every node.
             informer.reached(base).await;
             let mut memory = Memory::default();
-            let mut earliest = Instant::now();
             loop {
                 pending.changed.notified().await;
-                sleep_until(earliest.max(Instant::now() + config.gather)).await;
-                let nodes = u32::try_from(informer.cache().nodes.count()).unwrap_or(u32::MAX);
+                tokio::join!(tokio::time::sleep(config.gather), self.shared.pace.wait());
                 if !pending.must_compile.swap(false, Ordering::Relaxed)
                     && memory.absorb_unused_objects(&informer.cache())
                 {
                     continue;
                 }
-                earliest = Instant::now() + config.pause_per_node * nodes;
                 if let Err(cause) = self.compile(informer, &mut identities, &mut memory).await {
                     warn!(
                         error = &cause as &dyn std::error::Error,
@@ -254,6 +251,10 @@ impl Term<'_> {
         );
         self.shared.compilations.observe(begun.elapsed());
         self.shared.departures.record(&compiled, &cache);
+        let (nodes, sessions) = (cache.nodes.count(), self.shared.sessions().len());
+        self.shared
+            .pace
+            .begin(compiled.generation, begun, nodes, sessions);
         self.shared.states.send_replace(Some(Arc::new(compiled)));
         Ok(())
     }

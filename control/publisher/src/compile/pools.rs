@@ -48,10 +48,13 @@ pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String
     nodes
 }
 
-/// One object for each begun record that names the node.
-pub(super) fn assignments(cache: &Cache, node: &str) -> BTreeMap<ObjectKey, Bytes> {
-    let all = cache.pool_volumes.iter();
-    let held = Vec::from_iter(all.filter(|it| it.status.epoch > 0 && it.concerns(node)));
+/// One object for each of the node's `records` that has begun.
+pub(super) fn assignments(
+    cache: &Cache,
+    node: &str,
+    records: &[&PoolVolume],
+) -> BTreeMap<ObjectKey, Bytes> {
+    let held = Vec::from_iter(records.iter().copied().filter(|it| it.status.epoch > 0));
     if held.is_empty() {
         return BTreeMap::new();
     }
@@ -166,9 +169,11 @@ mod tests {
         cache.pool_volumes.set(record.object_name(), Some(record));
         let concerned = Vec::from_iter(nodes_with_changes(&before, &cache));
         assert_eq!(concerned, ["a", "b", "c"]);
-        let counts = ["a", "b", "c", "d"].map(|node| assignments(&cache, node).len());
+        let holdings = crate::compile::workload::Holdings::of(&cache);
+        let of = |node| assignments(&cache, node, holdings.records(node));
+        let counts = ["a", "b", "c", "d"].map(|node| of(node).len());
         assert_eq!(counts, [1, 1, 1, 0]);
-        let (_, json) = assignments(&cache, "a").pop_first().unwrap();
+        let (_, json) = of("a").pop_first().unwrap();
         let sent: Assignment = serde_json::from_slice(&json).unwrap();
         assert_eq!(
             json!(sent.addresses),

@@ -48,8 +48,12 @@ pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String
     nodes
 }
 
-/// The objects behind the volumes of a node's pods, and the local volumes that the node holds.
-pub(super) fn objects(cache: &Cache, node: &Node) -> BTreeMap<ObjectKey, Bytes> {
+/// The objects behind the volumes of a node's pods, and the local volumes that are `held` on the node.
+pub(super) fn objects(
+    cache: &Cache,
+    node: &Node,
+    held: &[&PersistentVolume],
+) -> BTreeMap<ObjectKey, Bytes> {
     let name = node.object_name().name;
     let mut objects = BTreeMap::new();
     for pod in cache.pods_on(&name) {
@@ -85,11 +89,7 @@ pub(super) fn objects(cache: &Cache, node: &Node) -> BTreeMap<ObjectKey, Bytes> 
             .filter_map(|driver| cache.csi_drivers.get(&ObjectName::cluster(driver)));
         objects.extend(drivers.map(|driver| entry(driver.as_ref())));
     }
-    let held = cache
-        .persistent_volumes
-        .iter()
-        .filter(|volume| local::node(volume) == Some(name.as_str()));
-    objects.extend(held.map(|volume| entry(volume.as_ref())));
+    objects.extend(held.iter().map(|volume| entry(*volume)));
     objects
 }
 
@@ -184,7 +184,7 @@ mod tests {
                 ["n1".to_owned()].into()
             );
             assert_eq!(
-                Vec::from_iter(objects(&cache, &node).into_keys().map(|key| key.0)),
+                Vec::from_iter(objects(&cache, &node, &[]).into_keys().map(|key| key.0)),
                 kinds
             );
             assert_eq!(secrets(&cache, &pod).len(), secret_count);

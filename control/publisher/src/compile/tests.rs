@@ -4,6 +4,7 @@ mod manual_slices;
 mod proxies;
 mod set_aside;
 mod shares;
+mod starting;
 
 use fairlead_objects::Serialized;
 use fairlead_proto::octets;
@@ -111,6 +112,7 @@ fn compiled_with(cache: &Cache, memory: &mut Memory) -> Compiled {
         cache,
         identities: &identities,
         parameters: &node::Parameters {
+            hash_seed: vec![7; 16].into(),
             vxlan_port: 4789,
             ..Default::default()
         },
@@ -209,10 +211,13 @@ fn node_gets_its_own_pods_and_what_they_refer_to() {
 
 #[test]
 fn status_report_of_a_pod_changes_nothing_for_its_node() {
-    let before = compiled(&cluster());
     let mut cache = cluster();
     let name = ObjectName::new("shop", "a");
     let mut pod = Pod::clone(cache.pods.get(&name).unwrap());
+    let running = json!({"phase": "Running", "podIPs": [{"ip": "10.244.0.2"}]});
+    pod.status = serde_json::from_value(running).unwrap();
+    cache.pods.set(name.clone(), Some(Arc::new(pod.clone())));
+    let before = compiled(&cache);
     pod.metadata.resource_version = Some("8".to_owned());
     pod.status.as_mut().unwrap().phase = Some("Succeeded".to_owned());
     cache.pods.set(name, Some(Arc::new(pod)));

@@ -1,15 +1,18 @@
 //! Compiles the workload of one node: its pods and the objects that they refer to.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
-use fairlead_api::tenancy;
+use fairlead_api::{
+    storage::{copies::PoolVolume, local},
+    tenancy,
+};
 use fairlead_objects::{Cache, Object, ObjectName, has_own_address};
 use fairlead_proto::octets;
 use fairlead_store::Key;
-use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
+use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolume, Pod};
 
 use super::{attachments, devices, fitting, input::Input, pools, storage};
 use crate::{
@@ -29,6 +32,38 @@ pub(super) struct KnownNode {
     pub(super) references: BTreeSet<Key>,
     /// The pods that are bound to it, but that its state has no room for.
     pub(super) left_out: Vec<PodKey>,
+}
+
+/// The volumes on each node's disks. A search of all volumes for each changed node would take quadratic time.
+#[derive(Default)]
+pub(super) struct Holdings<'a> {
+    volumes: HashMap<&'a str, Vec<&'a PersistentVolume>>,
+    records: HashMap<&'a str, Vec<&'a PoolVolume>>,
+}
+
+impl<'a> Holdings<'a> {
+    pub(super) fn of(cache: &'a Cache) -> Self {
+        let mut all = Self::default();
+        for volume in cache.persistent_volumes.iter().map(|volume| &**volume) {
+            if let Some(node) = local::node(volume) {
+                all.volumes.entry(node).or_default().push(volume);
+            }
+        }
+        for record in cache.pool_volumes.iter().map(|record| &**record) {
+            for node in record.spec.nodes.iter().chain(&record.status.retired) {
+                all.records.entry(node.as_str()).or_default().push(record);
+            }
+        }
+        all
+    }
+
+    fn volumes(&self, node: &str) -> &[&'a PersistentVolume] {
+        self.volumes.get(node).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn records(&self, node: &str) -> &[&'a PoolVolume] {
+        self.records.get(node).map_or(&[], Vec::as_slice)
+    }
 }
 
 /// The nodes whose pods or volumes were added, removed or changed.
@@ -57,6 +92,7 @@ pub(super) fn nodes_with_changes(before: &Cache, now: &Cache) -> BTreeSet<String
 pub(super) fn compile_node(
     input: &Input<'_>,
     networks: &Networks,
+    holdings: &Holdings<'_>,
     node: &Node,
     before: &Workload,
     compiled: Workload,
@@ -66,7 +102,7 @@ pub(super) fn compile_node(
     let mut workload = Workload {
         pod_cidrs: pod_cidrs(node),
         pod_blocks: networks.blocks(&name),
-        objects: storage::objects(input.cache, node),
+        objects: storage::objects(input.cache, node, holdings.volumes(&name)),
         ..compiled
     };
     let (mut pods, mut referenced) = (Vec::new(), BTreeSet::new());
@@ -108,7 +144,7 @@ pub(super) fn compile_node(
         .objects
         .extend(devices::objects(input.cache, &name));
     let mut references = BTreeSet::new();
-    let assignments = pools::assignments(input.cache, &name);
+    let assignments = pools::assignments(input.cache, &name, holdings.records(&name));
     if !assignments.is_empty() {
         // The node gets only what is derived from the key.
         references.insert(pools::key_place());

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fairlead_api::Generation;
 use fairlead_proto_node::{Delta, Hello, OpenTunnel, control_message::Message};
 use tokio::sync::mpsc;
@@ -10,8 +9,12 @@ use tracing::debug;
 
 use super::{End, Outgoing, alone};
 use crate::{
-    abilities::Abilities, compile::attachments, delta, digest, shared::Shared, state::NodeState,
-    update::Update,
+    abilities::Abilities,
+    compile::attachments,
+    delta, digest,
+    shared::Shared,
+    state::NodeState,
+    update::{Form, Update},
 };
 
 pub(super) struct Sender<'a> {
@@ -45,7 +48,10 @@ impl<'a> Sender<'a> {
         mut refusals: mpsc::Receiver<()>,
     ) -> End {
         let Shared {
-            states, departures, ..
+            states,
+            departures,
+            pace,
+            ..
         } = self.shared;
         let (mut states, mut departed) = (states.subscribe(), departures.subscribe());
         states.mark_changed();
@@ -72,20 +78,22 @@ impl<'a> Sender<'a> {
             }
             // Read the state only now that the queue has room, so that it includes all changes so far.
             departed.mark_unchanged();
-            let next = match &*states.borrow_and_update() {
-                Some(compiled) => compiled.of_node(self.node),
+            let (generation, next) = match &*states.borrow_and_update() {
+                Some(compiled) => (compiled.generation, compiled.of_node(self.node)),
                 None if has_seen_state => return End::NotLeading,
                 // Before the first state, the loss of the lead ends the session from the registry.
                 None => continue,
             };
             has_seen_state = true;
             // The agent would refuse a state without its own node. Such a node appears once it has registered.
-            let Some(mut next) = next else { continue };
-            next.proxy = next.proxy.filter(|_| self.abilities.runs_proxy);
-            next.workload = departures.hold_back(&next.workload);
-            if let Err(end) = self.send(next).await {
-                return end;
+            if let Some(mut next) = next {
+                next.proxy = next.proxy.filter(|_| self.abilities.runs_proxy);
+                next.workload = departures.hold_back(&next.workload);
+                if let Err(end) = self.send(next).await {
+                    return end;
+                }
             }
+            pace.served(generation);
         }
     }
 
@@ -123,8 +131,10 @@ impl<'a> Sender<'a> {
         let has_grant = |namespace: &str| attachments::has_grant(&next.workload.objects, namespace);
         self.abilities.adapt(&mut update.own, has_grant);
         progress.sent(self.node, next.generation);
+        let form = Form::of(self.abilities, next.dataplane.nodes.len());
         self.sent = Some((next, of_workload));
-        for message in update.messages(digest, self.abilities.reads_shared) {
+        // An idle session must not hold room for this future.
+        for message in Box::pin(update.messages(digest, form)).await {
             self.outgoing
                 .send(Ok(message))
                 .await
@@ -142,8 +152,8 @@ fn confirmation(base: Generation, generation: Generation) -> Update {
         ..Delta::default()
     };
     Update {
-        shared: Bytes::new(),
-        proxy: Bytes::new(),
+        shared: Arc::default(),
+        proxy: Arc::default(),
         own: Message::Delta(delta),
     }
 }

@@ -110,6 +110,12 @@ impl Agent {
         }
     }
 
+    /// How many addresses a pod has, if the agent knows it.
+    pub(super) fn addresses_of(&self, namespace: &str, name: &str) -> Option<usize> {
+        let key = (namespace.to_owned(), name.to_owned());
+        Some(self.desired.endpoints.get(&key)?.addresses.len())
+    }
+
     /// Whether the maps have backends for TCP port 80 of an address.
     pub(super) fn serves(&self, address: &str) -> bool {
         let address: IpAddr = address.parse().unwrap();
