@@ -73,10 +73,10 @@ pub(crate) enum Subject {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// A control plane with 1,000 simulated nodes: memory, CPU, the time for a change to reach all nodes, and the
-    /// leader's death.
+    /// A control plane with up to 5,000 simulated nodes: the time, CPU and memory of each size, the delay of a change, and
+    /// the leader's death.
     Scale {
-        /// `--nodes 250,1000`, `--json`, `--markdown`; `-- --help` lists them.
+        /// `--nodes 100,1000`, `--one-member`, `--json`, `--markdown`; `-- --help` lists them.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },

@@ -1,7 +1,8 @@
-//! Fills a control plane: five groups of six pods for each node, a Service for each group, and 100 groups in each
+//! Fills a control plane: groups of six pods, a Service for each group, and 100 groups in each
 //! namespace. Beyond 10,000 groups, the further ones have no Service.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -13,7 +14,8 @@ use tokio::time::sleep;
 
 use crate::node::{self, Handle, Node};
 
-const SERVICES_PER_NODE: u32 = 5;
+/// With it, 5,000 nodes have the 150,000 pods of Kubernetes' limits.
+pub const PODS_PER_NODE: u32 = 30;
 const PODS_PER_SERVICE: u32 = 6;
 /// Kubernetes' limit, like 5,000 nodes and 150,000 pods (sig-scalability's "thresholds").
 const SERVICES_MAX: u32 = 10_000;
@@ -22,7 +24,8 @@ const CONNECTIONS: usize = 128;
 /// Each new state goes to all nodes, so nodes that connect together cost the least.
 const CONNECTING_MAX: usize = 256;
 const TIMEOUT: Duration = Duration::from_secs(1_800);
-const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
+/// How often a long run prints its progress.
+pub const PROGRESS_PERIOD: Duration = Duration::from_secs(10);
 
 /// The flags of `init` that give the nodes and the Services their addresses.
 pub const RANGES: [&str; 4] = [
@@ -37,14 +40,50 @@ pub const SLICES: &str = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector
 
 const PENDING_POD: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending&limit=1";
 
-/// The number of pods in a cluster of this size.
-pub fn pods(nodes: u32) -> u32 {
-    nodes * SERVICES_PER_NODE * PODS_PER_SERVICE
+/// The nodes' handles, once they have certificates.
+pub type Joined = OnceLock<Vec<Handle>>;
+
+/// The size of a cluster.
+#[derive(Clone, Copy)]
+pub struct Size {
+    /// The number of nodes.
+    pub nodes: u32,
+    /// The last group is filled up, so a few nodes may have one more.
+    pub pods_per_node: u32,
 }
 
-/// The number of Services in a cluster of this size.
-pub fn services(nodes: u32) -> u32 {
-    SERVICES_MAX.min(nodes * SERVICES_PER_NODE)
+impl Size {
+    /// With [`PODS_PER_NODE`].
+    pub fn usual(nodes: u32) -> Self {
+        Self {
+            nodes,
+            pods_per_node: PODS_PER_NODE,
+        }
+    }
+
+    /// The number of pods.
+    pub fn pods(self) -> u32 {
+        self.groups() * PODS_PER_SERVICE
+    }
+
+    /// The number of Services.
+    pub fn services(self) -> u32 {
+        SERVICES_MAX.min(self.groups())
+    }
+
+    fn groups(self) -> u32 {
+        (self.nodes * self.pods_per_node).div_ceil(PODS_PER_SERVICE)
+    }
+
+    /// The time between two lists. Each takes CPU from the members, in proportion to the cluster's size.
+    fn look_period(self) -> Duration {
+        Duration::from_millis(2) * self.nodes
+    }
+}
+
+/// The number of pods in a cluster of the [usual](Size::usual) size.
+pub fn pods(nodes: u32) -> u32 {
+    Size::usual(nodes).pods()
 }
 
 /// The name of the Service with this number.
@@ -72,33 +111,37 @@ pub fn allow_connections(nodes: u32) -> Result<()> {
         .with_context(|| format!("allow {files} open files"))
 }
 
-/// Returns when all nodes hold a state in which all pods are ready.
+/// Fills a cluster of the [usual](Size::usual) size. Returns when all nodes hold a state in which all pods are ready.
 pub async fn fill(control: &Control, nodes: u32) -> Result<Vec<Handle>> {
-    eprintln!("prepare: {nodes} nodes");
-    let (token, began) = (control.token()?.parse()?, Instant::now());
-    let join = |number| Node::join(number, nodes as usize, control.node_endpoints(), &token);
-    let joining = stream::iter(0..nodes).map(join).buffered(CONNECTIONS);
-    let joined: Vec<(Node, Handle)> = joining.try_collect().await?;
-    let (waiting, handles): (Vec<Node>, Vec<Handle>) = joined.into_iter().unzip();
-    eprintln!(
-        "prepare: all have certificates after {:.0?}",
-        began.elapsed()
-    );
+    let (size, began, joined) = (Size::usual(nodes), Instant::now(), OnceLock::new());
     let filled = async {
-        connect(waiting, &handles).await?;
-        eprintln!("prepare: all have ranges after {:.0?}", began.elapsed());
-        create_objects(&control.login, nodes, &handles).await
+        let handles = join(control, nodes, &joined).await?;
+        start_pods(&control.login, size, handles).await?;
+        add_services(&control.login, size, handles).await
     };
     let progress = async {
         loop {
             sleep(PROGRESS_PERIOD).await;
-            print_progress(control, &handles, began);
+            print_progress(control, &joined, began);
         }
     };
     tokio::select! {
         filled = filled => filled?,
         () = progress => {}
     }
+    Ok(joined.into_inner().unwrap_or_default())
+}
+
+/// Returns when all nodes have their ranges. Their handles are in `joined` as soon as they have certificates.
+pub async fn join<'a>(control: &Control, nodes: u32, joined: &'a Joined) -> Result<&'a [Handle]> {
+    eprintln!("prepare: {nodes} nodes");
+    let token = control.token()?.parse()?;
+    let join = |number| Node::join(number, nodes as usize, control.node_endpoints(), &token);
+    let joining = stream::iter(0..nodes).map(join).buffered(CONNECTIONS);
+    let certified: Vec<(Node, Handle)> = joining.try_collect().await?;
+    let (waiting, handles): (Vec<Node>, Vec<Handle>) = certified.into_iter().unzip();
+    let handles = joined.get_or_init(|| handles);
+    connect(waiting, handles).await?;
     Ok(handles)
 }
 
@@ -118,10 +161,10 @@ async fn connect(nodes: Vec<Node>, handles: &[Handle]) -> Result<()> {
 }
 
 /// More sessions than nodes show that the machine is overloaded.
-fn print_progress(control: &Control, nodes: &[Handle], began: Instant) {
+pub fn print_progress(control: &Control, joined: &Joined, began: Instant) {
     let (mut sessions, mut ranges, mut pods) = (0, 0, 0);
     let (mut shared_bytes, mut ends) = (0, BTreeMap::<String, usize>::new());
-    for record in nodes.iter().map(Handle::record) {
+    for record in joined.get().into_iter().flatten().map(Handle::record) {
         sessions += record.sessions.len();
         ranges += usize::from(record.has_pod_range);
         pods += record.pods;
@@ -132,20 +175,21 @@ fn print_progress(control: &Control, nodes: &[Handle], began: Instant) {
     }
     let megabytes = control.resident_bytes().unwrap_or(0) / 1_000_000;
     eprintln!(
-        "prepare: after {:.0?}: {sessions} sessions, {ranges} ranges, {pods} pods, {} MB received; the first member has \
-         {megabytes} MB and has used {:.0?} of CPU",
+        "progress: after {:.0?}: {sessions} sessions, {ranges} ranges, {pods} pods, {} MB received; the first member has \
+         {megabytes} MB and has used {:.0?} of CPU, the benchmark {:.0?}",
         began.elapsed(),
         shared_bytes / 1_000_000,
-        control.cpu_time().unwrap_or_default()
+        control.cpu_time().unwrap_or_default(),
+        bench_api::cpu_time(std::process::id()).unwrap_or_default()
     );
     for (end, count) in ends {
         eprintln!("note: {count} nodes have lost a session: {end}");
     }
 }
 
-async fn create_objects(login: &Login, nodes: u32, handles: &[Handle]) -> Result<()> {
-    let (groups, services) = (nodes * SERVICES_PER_NODE, services(nodes));
-    let namespaces = (0..groups)
+/// Returns when the status of every pod says that it runs.
+pub async fn start_pods(login: &Login, size: Size, handles: &[Handle]) -> Result<()> {
+    let namespaces = (0..size.groups())
         .step_by(SERVICES_PER_NAMESPACE as usize)
         .map(|service| {
             vec![Call::post(
@@ -154,15 +198,26 @@ async fn create_objects(login: &Login, nodes: u32, handles: &[Handle]) -> Result
             )]
         });
     send_all(login, "namespaces", namespaces.collect(), CONNECTIONS).await?;
-    // Pods without a Service concern one node each, so this order is the quickest.
-    let pods = (0..groups).map(|service| create_pods(service, nodes));
+    let pods = (0..size.groups()).map(|service| create_pods(service, size.nodes));
     send_all(login, "groups of pods", pods.collect(), CONNECTIONS).await?;
+    until("all pods are on their nodes", || {
+        handles.iter().map(|node| node.record().pods).sum::<usize>() == size.pods() as usize
+    })
+    .await?;
+    let (mut api, began) = (Connection::open(login).await?, Instant::now());
+    while !api.json(Call::get(PENDING_POD)).await?["items"][0].is_null() {
+        ensure!(began.elapsed() < TIMEOUT, "not all pods run");
+        sleep(size.look_period()).await;
+    }
+    Ok(())
+}
+
+/// Returns when all nodes hold a state in which each Service has all its pods.
+pub async fn add_services(login: &Login, size: Size, handles: &[Handle]) -> Result<()> {
+    let services = size.services();
     let creations = (0..services).map(|service| vec![create_service(service)]);
     send_all(login, "Services", creations.collect(), CONNECTIONS).await?;
-
     let (mut api, began) = (Connection::open(login).await?, Instant::now());
-    // A list of all slices takes CPU from the members.
-    let pause = Duration::from_millis(4) * nodes.max(500);
     let newest = loop {
         let slices = api.json(Call::get(SLICES)).await?;
         let slices = slices["items"].as_array().map_or(&[][..], Vec::as_slice);
@@ -177,14 +232,8 @@ async fn create_objects(login: &Login, nodes: u32, handles: &[Handle]) -> Result
             break slices.iter().map(revision).max().unwrap_or(0);
         }
         ensure!(began.elapsed() < TIMEOUT, "only {ready} pods are ready");
-        eprintln!("prepare: {ready} pods are ready");
-        sleep(pause).await;
+        sleep(size.look_period()).await;
     };
-    // No slice shows the pods without a Service.
-    while !api.json(Call::get(PENDING_POD)).await?["items"][0].is_null() {
-        ensure!(began.elapsed() < TIMEOUT, "not all pods run");
-        sleep(Duration::from_secs(2)).await;
-    }
     until("all nodes are current", || {
         handles.iter().all(|node| node.reached(newest).is_some())
     })

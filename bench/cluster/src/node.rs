@@ -46,11 +46,11 @@ pub struct Record {
     pub snapshots: usize,
     pub(crate) has_pod_range: bool,
     /// How many pods it has started.
-    pub(crate) pods: usize,
+    pub pods: usize,
     /// Why the node's last session ended.
     pub(crate) end: Option<String>,
     /// The size of the shared parts that it has received.
-    pub(crate) shared_bytes: usize,
+    pub shared_bytes: usize,
 }
 
 pub(crate) struct Node {

@@ -1,11 +1,12 @@
 //! The member that leads, and what it takes of the machine.
 
-use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bench_api::Control;
 use bench_cluster::node::Handle;
+
+use crate::memory;
 
 pub(crate) struct Leader {
     pub(crate) member: usize,
@@ -29,19 +30,10 @@ impl Leader {
     }
 
     pub(crate) fn resident_bytes(&self) -> Result<u64> {
-        self.bytes("VmRSS:")
+        memory::resident_bytes(self.process_id)
     }
 
     pub(crate) fn peak_resident_bytes(&self) -> Result<u64> {
-        self.bytes("VmHWM:")
-    }
-
-    /// A line of proc_pid_status(5).
-    fn bytes(&self, title: &str) -> Result<u64> {
-        let path = format!("/proc/{}/status", self.process_id);
-        let status = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(title));
-        let kib = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-        Ok(kib.with_context(|| format!("{path} has no {title}"))? * 1024)
+        memory::peak_resident_bytes(self.process_id)
     }
 }

@@ -1,12 +1,13 @@
-//! The three measurements, in their order.
+//! The measurements, in their order.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bench_api::{Call, Connection, Control, Login};
-use bench_cluster::cluster::{self, SLICES, revision, until};
+use bench_cluster::cluster::{self, SLICES, Size, revision, until};
 use bench_cluster::node::Handle;
+use futures::FutureExt;
 use http_body_util::BodyExt;
 use serde::Serialize;
 use serde_json::Value;
@@ -16,15 +17,43 @@ use crate::leader::Leader;
 
 /// One period of the nodes' Leases.
 const REST: Duration = Duration::from_secs(10);
-const CHANGES: u32 = 1_000;
+const CHANGES_MAX: u32 = 1_000;
 const CHANGE_PERIOD: Duration = Duration::from_millis(20);
 /// A new leader has moved all VIPs that it is going to by then.
 const AFTERMATH: Duration = Duration::from_secs(12);
 
+/// What a phase has taken.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Cost {
+    pub(crate) time_s: f64,
+    pub(crate) leader_cpu_s: f64,
+    /// Of the simulated nodes and the API's clients.
+    pub(crate) own_cpu_s: f64,
+}
+
+impl Cost {
+    /// `leader` tells its CPU time so far.
+    pub(crate) async fn of<T>(
+        leader: impl Fn() -> Result<Duration>,
+        phase: impl Future<Output = Result<T>>,
+    ) -> Result<(Self, T)> {
+        let own = || bench_api::cpu_time(std::process::id());
+        let before = (Instant::now(), leader()?, own()?);
+        let result = phase.await?;
+        let cost = Self {
+            time_s: before.0.elapsed().as_secs_f64(),
+            leader_cpu_s: (leader()? - before.1).as_secs_f64(),
+            own_cpu_s: (own()? - before.2).as_secs_f64(),
+        };
+        Ok((cost, result))
+    }
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Churn {
-    pub(crate) cpu_percent: f64,
+    pub(crate) cost: Cost,
     pub(crate) p50_ms: u64,
     pub(crate) p99_ms: u64,
 }
@@ -55,28 +84,36 @@ pub(crate) async fn settle(control: &Control, nodes: &[Handle]) -> Result<Leader
     Ok(leader)
 }
 
-/// The leader's share of a core while nothing changes.
-pub(crate) async fn rest(leader: &Leader) -> Result<f64> {
-    let before = leader.cpu_time()?;
-    sleep(REST).await;
-    Ok((leader.cpu_time()? - before).div_duration_f64(REST) * 100.0)
+/// A time in which nothing changes.
+pub(crate) async fn rest(leader: &Leader) -> Result<Cost> {
+    let (cost, ()) = Cost::of(|| leader.cpu_time(), sleep(REST).map(Ok)).await?;
+    Ok(cost)
 }
 
 /// Each change is a node's report that a pod is not ready any more. No two concern the same Service.
-pub(crate) async fn churn(control: &Control, leader: &Leader, nodes: &[Handle]) -> Result<Churn> {
-    eprintln!("measure: {CHANGES} changes");
+pub(crate) async fn churn(
+    control: &Control,
+    leader: &Leader,
+    nodes: &[Handle],
+    size: Size,
+) -> Result<Churn> {
+    let changes = CHANGES_MAX.min(size.services());
+    eprintln!("measure: {changes} changes");
     let mut api = Connection::open(&control.login_at(leader.member)).await?;
     let now = revision(&api.json(Call::get(format!("{SLICES}&limit=1"))).await?);
-    let slices = tokio::spawn(changed_slices(api, now));
-    let (began, before) = (Instant::now(), leader.cpu_time()?);
-    let (mut turn, mut reported) = (interval(CHANGE_PERIOD), Vec::new());
-    for service in 0..CHANGES {
-        turn.tick().await;
-        let (pod, node) = cluster::pod(service, 0, u32::try_from(nodes.len())?);
-        reported.push((cluster::service_name(service), Instant::now()));
-        nodes[node as usize].fail(pod)?;
-    }
-    let cpu_percent = (leader.cpu_time()? - before).div_duration_f64(began.elapsed()) * 100.0;
+    let slices = tokio::spawn(changed_slices(api, now, changes));
+    let began = Instant::now();
+    let reporting = async {
+        let (mut turn, mut reported) = (interval(CHANGE_PERIOD), Vec::new());
+        for service in 0..changes {
+            turn.tick().await;
+            let (pod, node) = cluster::pod(service, 0, size.nodes);
+            reported.push((cluster::service_name(service), Instant::now()));
+            nodes[node as usize].fail(pod)?;
+        }
+        anyhow::Ok(reported)
+    };
+    let (cost, reported) = Cost::of(|| leader.cpu_time(), reporting).await?;
     let slices = timeout(REST * 6, slices)
         .await
         .context("not all slices have changed")???;
@@ -96,21 +133,25 @@ pub(crate) async fn churn(control: &Control, leader: &Leader, nodes: &[Handle]) 
     delays.sort();
     let percentile = |percent: usize| milliseconds(delays[delays.len() * percent / 100]);
     Ok(Churn {
-        cpu_percent,
+        cost,
         p50_ms: percentile(50),
         p99_ms: percentile(99),
     })
 }
 
 /// The revision of each Service's first change after `since`, which is the generation that must reach the nodes.
-async fn changed_slices(mut api: Connection, since: u64) -> Result<HashMap<String, u64>> {
+async fn changed_slices(
+    mut api: Connection,
+    since: u64,
+    count: u32,
+) -> Result<HashMap<String, u64>> {
     let mut events = api
         .begin(Call::get(format!(
             "{SLICES}&watch=true&resourceVersion={since}"
         )))
         .await?;
     let (mut revisions, mut text) = (HashMap::new(), Vec::new());
-    while revisions.len() < CHANGES as usize {
+    while revisions.len() < count as usize {
         let frame = events.frame().await.context("the watch has ended")??;
         text.extend(frame.data_ref().into_iter().flatten());
         while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
