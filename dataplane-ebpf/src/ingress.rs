@@ -10,6 +10,7 @@ use fairlead_dataplane_common::{
 };
 
 use crate::announce::{self, ADVERTISE};
+use crate::found::Found;
 use crate::frame::{is_out_of_reach, read};
 use crate::header::{
     ETHERTYPE_ARP_BE, ETHERTYPE_IPV4_BE, ETHERTYPE_IPV6_BE, ETHERTYPE_PROBE_BE, Ethernet,
@@ -20,8 +21,8 @@ use crate::pick::{self, Choice, Decision};
 use crate::stage::{FORWARDED, XdpStage, xdp_action};
 use crate::vlan::{self, Tags};
 use crate::{
-    config, cookie, decap, echo, forward, fragment, guard, lookup, nat, probe, reset, scratch,
-    stats, verdict,
+    config, cookie, decap, echo, forward, fragment, guard, lookup, nat, probe, quic, reset,
+    scratch, stats, track, verdict,
 };
 
 /// The facts of an Ethernet header. They are read together, because each access checks the frame's bounds again.
@@ -162,6 +163,10 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
         found
     } else if let Decision::Policies = decision {
         return Ok(XDP_PASS);
+    } else if let Decision::Quic = decision {
+        pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;
+        quic::mark_query(ctx, table.service, packet)?;
+        pick::accept(frontend, Found::of(track::quic::resolve()))?
     } else {
         // The first node has let a dr frame pass, and its source MAC does not lead to the client.
         if table.has_cookies()

@@ -8,7 +8,7 @@
 //! | programs | entry points, by hook | `ingress` (XDP), `uplink`, `side` and `pod` (TC), `socket` (cgroup); `tail` continues in another program |
 //! | stages | floods | `guard`, `cookie` |
 //! | | sleeping services | `hold` |
-//! | | choosing a backend | `pick`, `track`, `schedule`, `offer` |
+//! | | choosing a backend | `pick`, `track`, `schedule`, `offer`, `quic` |
 //! | | reaching it | `forward`, `encap`, `wireguard`, `replication`, `server`, `nat`, `reply`, `host`, `sctp` |
 //! | | pod traffic | `inter_node`, `shortcut`, `pod_service`, `source_ranges`, `policy`, `border`, `hop`, `snat`; `history` counts it |
 //! | | the end | `verdict` is the one exit and counts drops; `observe` reports flows |
@@ -82,6 +82,7 @@ mod pod_service;
 pub mod policy;
 mod prefix;
 mod probe;
+mod quic;
 pub mod receiver;
 mod recent;
 mod replication;

@@ -12,9 +12,10 @@ use fairlead_dataplane_common::maps::{
     FLOATING_MAX, FLOW_CAPACITY_DEFAULT, FLOW_COUNTS_MAX, FLOW_EVENTS_SIZE, FLOWS_MAX,
     FRAGMENTS_MAX, FRONTEND_BUCKETS, HELD_MAX, IDENTITIES_MAX, LUT_SLOTS, NAT_MAX, NEWCOMERS_MAX,
     NEXT_HOPS_MAX, NODES_MAX, PODS_MAX, POLICIES_MAX, POLICY_BLOCKS_MAX, POLICY_COUNTS_MAX,
-    POLICY_FLOWS_MAX, POLICY_NAMES_MAX, POLICY_TIERS_MAX, PORT_TURNS_MAX, PORTS_MAX, REPLIES_MAX,
-    ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SLEEPERS_MAX, SNAT_MAX, SOCKETS_MAX,
-    SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX, VPCS_MAX, WAKES_SIZE,
+    POLICY_FLOWS_MAX, POLICY_NAMES_MAX, POLICY_TIERS_MAX, PORT_TURNS_MAX, PORTS_MAX,
+    QUIC_SERVERS_MAX, REPLIES_MAX, ROUTES_MAX, SERVICE_DROPS_MAX, SERVICES_MAX, SLEEPERS_MAX,
+    SNAT_MAX, SOCKETS_MAX, SOURCE_PORTS_MAX, SOURCE_RANGES_MAX, UPLINKS_MAX, VIP_PREFIXES_MAX,
+    VPCS_MAX, WAKES_SIZE,
 };
 use fairlead_dataplane_common::recent::{self, RecentCount};
 use fairlead_dataplane_common::{
@@ -25,7 +26,7 @@ use fairlead_dataplane_common::{
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, TrackEntry, UplinkEntry, VipPrefix,
 };
-use fairlead_dataplane_common::{history, named, tiers};
+use fairlead_dataplane_common::{history, named, quic, tiers};
 
 /// The node's parameters.
 #[map(name = "config")]
@@ -200,6 +201,11 @@ pub static VIP_PREFIXES: LpmTrie<RouteKey, VipPrefix> =
 #[map(name = "source_ranges")]
 pub static SOURCE_RANGES: LpmTrie<SourceRangeKey, u32> =
     LpmTrie::with_max_entries(SOURCE_RANGES_MAX, 0);
+
+/// A service and a QUIC server id to the backend that has it.
+#[map(name = "quic_servers")]
+pub static QUIC_SERVERS: HashMap<quic::ServerKey, quic::ServerEntry> =
+    HashMap::with_max_entries(QUIC_SERVERS_MAX, BPF_F_NO_PREALLOC);
 
 /// The lists of sources and the rate limits. The loader sets the capacity.
 #[map(name = "guards")]

@@ -117,7 +117,11 @@ extern "C" fn find_slot() -> u32 {
         return 0;
     }
     query.key = hash::wide(&config.seed, flow);
-    query.client = service.affinity_client(&flow.source);
+    query.client = if service.flags & SERVICE_AFFINITY == 0 {
+        flow.source
+    } else {
+        service.affinity_client(&flow.source)
+    };
     let (client, of_flow) = (&query.client, hash::narrow(query.key));
     query.hash = track::table_hash(
         config,

@@ -8,9 +8,9 @@ use fairlead_dataplane_common::{
     Address, BACKEND_EMPTY, BackendEntry, Config, DropReason, FRONTEND_EVERY_NODE,
     FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FlowKey, LUT_EMPTY, LUT_SLOT_MASK, LUT_STATE_MASK,
     NODE_LOCAL, SERVICE_ALL_TRACKED, SERVICE_COOKIES, SERVICE_DATAGRAMS, SERVICE_DESTINATION_HASH,
-    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_SERVERS,
-    SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
-    ServiceEntry, hash,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_QUIC,
+    SERVICE_SERVERS, SERVICE_SLOW, SERVICE_SLOW_FOR_SOCKETS, SERVICE_SOURCE_HASH,
+    SERVICE_SOURCE_RANGES, ServiceEntry, hash,
 };
 
 use crate::found::Found;
@@ -20,12 +20,12 @@ use crate::maps::{BACKENDS, SERVICES};
 use crate::packed::Refusal;
 use crate::parse::{Packet, Shape};
 use crate::scratch::query::{
-    QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_SIDE, QUERY_VIP, QUERY_XDP,
+    QUERY_DR, QUERY_ERROR, QUERY_EXTERNAL, QUERY_POD, QUERY_QUIC, QUERY_SIDE, QUERY_VIP, QUERY_XDP,
 };
 use crate::stage::{Next, Stage};
 use crate::track::{self, SocketQuery};
 use crate::wire::{opaque, opaque32};
-use crate::{guard, lookup, recent, reset, scratch};
+use crate::{guard, lookup, quic, recent, reset, scratch};
 
 /// The backend that was picked for a packet.
 #[derive(Clone, Copy)]
@@ -54,6 +54,8 @@ pub enum Decision {
     Found(Found),
     /// The packet needs [`prepare_query`] and [`resolve`].
     Query,
+    /// The packet needs [`prepare_query`], [`quic::mark_query`] and [`track::quic::resolve`].
+    Quic,
     /// The packet is for a node port, and the node's policies must allow it first. Only TC has their maps.
     Policies,
 }
@@ -112,7 +114,7 @@ impl TableRead {
         hint::cold_path();
         // It would also keep the operands of `obstacles` on the stack.
         let obstacles = opaque32(obstacles);
-        if obstacles & (SERVICE_GUARDED | SERVICE_NODE_POLICY) != 0 {
+        if obstacles & (SERVICE_GUARDED | SERVICE_NODE_POLICY | SERVICE_QUIC) != 0 {
             if obstacles & SERVICE_GUARDED != 0 {
                 guard::check_service::<F>(config, frontend.service(), packet, &flow.source)?;
                 if obstacles == SERVICE_GUARDED {
@@ -121,6 +123,10 @@ impl TableRead {
             }
             if obstacles & SERVICE_NODE_POLICY != 0 && frontend.flags() & FRONTEND_EVERY_NODE != 0 {
                 return Ok(Decision::Policies);
+            }
+            if obstacles & SERVICE_QUIC != 0 {
+                let found = quic::decide(frame, self.service, obstacles, packet);
+                return Ok(found.map_or(Decision::Quic, Decision::Found));
             }
         }
         // Only a SYN in XDP can get a cookie.
@@ -202,7 +208,12 @@ pub fn prepare_query<F: Frame>(
 /// Resolves the query that [`prepare_query`] has filled in.
 #[inline(always)]
 pub fn resolve(frontend: Frontend) -> Result<Found, Refusal> {
-    let found = Found::of(track::resolve());
+    accept(frontend, Found::of(track::resolve()))
+}
+
+/// Fails if the result of a query is a refusal.
+#[inline(always)]
+pub fn accept(frontend: Frontend, found: Found) -> Result<Found, Refusal> {
     found
         .refusal()
         .map_err(|reason| Refusal::of_service(reason, frontend.service()))?;
@@ -253,8 +264,12 @@ pub fn prepare_pod_query<F: Frame>(
 /// Runs [`Stage::Resolve`]: resolves the query, and saves the pick like [`save`].
 #[inline(always)]
 pub fn resolve_saved() -> Result<Next, Refusal> {
-    let found = Found::of(track::resolve());
     let query = scratch::current_query()?;
+    let found = Found::of(if query.has(QUERY_QUIC) {
+        track::quic::resolve()
+    } else {
+        track::resolve()
+    });
     let service_slot = ServiceEntry::slot(query.service_index);
     found
         .refusal()

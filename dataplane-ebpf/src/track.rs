@@ -8,6 +8,7 @@
 pub mod candidates;
 mod entry;
 mod query;
+pub mod quic;
 mod socket;
 mod table;
 
@@ -18,7 +19,7 @@ use fairlead_dataplane_common::{
 };
 
 use self::entry::{EntryLookup, follow, insert, is_left_to_tc};
-pub use self::entry::{follow_established, record_packet, sure_backend};
+pub use self::entry::{follow_established, is_sent_by_xdp, record_packet, sure_backend};
 pub use self::socket::{SocketQuery, resolve_socket};
 use self::table::{TableSlot, is_here};
 pub use self::table::{former, presumed, table_hash, table_slot};

@@ -1,6 +1,6 @@
 //! The current packet's flow, and the other inputs of its pick.
 
-use fairlead_dataplane_common::{Address, FlowKey, TrackEntry, hash};
+use fairlead_dataplane_common::{Address, FlowKey, LUT_SLOT_MASK, TrackEntry, hash};
 
 use super::delivery::Delivery;
 use crate::found::Found;
@@ -33,8 +33,15 @@ pub const QUERY_HANDED_ON: u32 = 1 << 10;
 pub const QUERY_COOKIE: u32 = 1 << 11;
 /// The pick is an [`offer`](crate::offer) to a past owner of the client's slot.
 pub const QUERY_OFFERED: u32 = 1 << 12;
+/// The service routes by QUIC's connection ids, and [`Query::quic_server`] is set.
+pub const QUERY_QUIC: u32 = 1 << 13;
 /// The packet [came by a side interface](crate::frame::Frame::is_from_side), so it reaches a remote backend by nat.
 pub const QUERY_SIDE: u32 = 1 << 15;
+
+/// As [`Query::quic_server`]: no backend has the packet's server id.
+pub const QUIC_UNKNOWN: u32 = LUT_SLOT_MASK + 1;
+/// As [`Query::quic_server`]: the packet has no connection id of the service's format.
+pub const QUIC_UNROUTABLE: u32 = 2 * QUIC_UNKNOWN;
 
 /// The current packet's flow and, later, its backend. It is too large for the stack.
 #[repr(C)]
@@ -70,6 +77,9 @@ pub struct Query {
     pub delivery: Delivery,
     /// The id of the pending delivery's backend, if it has no slot on this node.
     pub named: u32,
+    /// The slot of the backend that a [QUIC](crate::quic) packet names, [`QUIC_UNKNOWN`] or
+    /// [`QUIC_UNROUTABLE`]. 0 for a kind of packet that names none.
+    pub quic_server: u32,
 }
 
 impl Query {

@@ -238,7 +238,7 @@ pub(super) fn is_left_to_tc(query: &Query, backend: &BackendEntry) -> bool {
 
 /// Whether XDP itself can send a packet that came in by `ifindex` to `backend`.
 #[inline(always)]
-fn is_sent_by_xdp(backend: &BackendEntry, ifindex: impl FnOnce() -> u32) -> bool {
+pub fn is_sent_by_xdp(backend: &BackendEntry, ifindex: impl FnOnce() -> u32) -> bool {
     backend.node != NODE_LOCAL
         && lookup::node(backend.node).is_some_and(|node| node.takes_from(ifindex))
 }

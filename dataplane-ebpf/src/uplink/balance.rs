@@ -8,7 +8,7 @@ use crate::packed::{Pack, Packed, Refusal};
 use crate::parse::{self, Packet};
 use crate::pick::{self, Choice, Decision};
 use crate::stage::{Next, Stage};
-use crate::{config, cookie, forward, guard, lookup, reset, scratch};
+use crate::{config, cookie, forward, guard, lookup, quic, reset, scratch};
 
 /// Picks a backend for the saved flow of an unencapsulated packet, and saves the pick. If the table
 /// does not decide, leaves a query for [`Stage::Resolve`].
@@ -43,9 +43,12 @@ fn try_pick_backend(ctx: &TcContext, packet: &Packet) -> Result<Next, Refusal> {
         if table.has_cookies() {
             cookie::mark_query(ctx);
         }
+        if !matches!(decision, Decision::Query) {
+            quic::mark_query(ctx, table.service, packet)?;
+        }
         return Ok(match decision {
             Decision::Policies => Stage::AdmitNodePort.into(),
-            Decision::Query | Decision::Found(_) => Stage::Resolve.into(),
+            Decision::Query | Decision::Quic | Decision::Found(_) => Stage::Resolve.into(),
         });
     };
     match pick::choose(frontend, &table, found) {

@@ -24,6 +24,9 @@ counted! {
     18 Held "packets that were held for a sleeping service",
     19 HeldAlready "retransmitted segments whose first copy was held already",
     20 HeldDelivered "held packets that were handed back to the programs",
+    21 QuicRouted "QUIC packets that went to the backend that their connection id names",
+    22 QuicUnknownServer "QUIC packets with a server id that no backend has; the scheduler picked their backend",
+    23 QuicUnroutable "datagrams for a QUIC service with no connection id of its format; the scheduler picked their backend",
 }
 
 #[cfg(test)]

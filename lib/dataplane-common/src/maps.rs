@@ -114,6 +114,8 @@ names! {
     FRAGMENTS "fragments",
     /// LPM trie: [`SourceRangeKey`](crate::SourceRangeKey) → 0 (`u32`).
     SOURCE_RANGES "source_ranges",
+    /// Hash: [`quic::ServerKey`](crate::quic::ServerKey) → [`quic::ServerEntry`](crate::quic::ServerEntry).
+    QUIC_SERVERS "quic_servers",
     /// Memory-mappable array of `u64`: [lists of sources and rate limits](crate::guard).
     GUARDS "guards",
     /// Memory-mappable array of pairs of `u64`: the sources' [debts](crate::guard::rate).
@@ -240,6 +242,8 @@ pub const AFFINITY_MAX: u32 = 1 << 17;
 pub const FRAGMENTS_MAX: u32 = 1 << 14;
 /// Prefixes of all services' source ranges.
 pub const SOURCE_RANGES_MAX: u32 = 1 << 16;
+/// Backends with a QUIC server id, of all services. 256 KiB while it is empty.
+pub const QUIC_SERVERS_MAX: u32 = 1 << 14;
 /// Words of `guards`, 96 MiB at most. The map has one word until a guard exists.
 pub const GUARD_WORDS_MAX: u32 = crate::guard::IMAGES + 3 * GUARD_IMAGE_MAX;
 /// Words of one image: about 2.5 million IPv4 prefixes, or 900,000 single IPv6 addresses. A third of the map leaves space for

@@ -1,5 +1,5 @@
 use crate::maps::{BACKENDS_MAX, SERVICES_MAX};
-use crate::{Address, hash};
+use crate::{Address, hash, quic};
 
 /// The bits of a `lut` element that are the backend slot. The others are the state of the table
 /// slot: [`LUT_STABLE`], [`LUT_MOVING`] or [`LUT_SETTLING`].
@@ -67,6 +67,8 @@ pub const SERVICE_DATAGRAMS: u32 = 1 << 14;
 /// With [`SERVICE_EXTERNAL_LOCAL`]: all local backends drain, and another node has a ready one. New
 /// connections to a VIP then pick from the whole table, and are tracked.
 pub const SERVICE_LEAVING: u32 = 1 << 15;
+/// Datagrams go to the backend that their QUIC connection id names, see [`ServiceEntry::quic_layout`].
+pub const SERVICE_QUIC: u32 = 1 << 16;
 /// The service sleeps, and no backend takes new connections. Its SYNs and datagrams are [held](crate::hold).
 pub const SERVICE_HOLDS: u32 = 1 << 20;
 /// Sockets get no backend when they connect. Their packets go to the ClusterIP in `sleepers`, so they can be held.
@@ -99,6 +101,7 @@ pub const SERVICE_SLOW: u32 = SERVICE_TRACK
     | SERVICE_AFFINITY
     | SERVICE_SOURCE_RANGES
     | SERVICE_EXTERNAL_LOCAL
+    | SERVICE_QUIC
     | SERVICE_IN_TURN
     | SERVICE_LEAST_LOAD;
 
@@ -159,6 +162,7 @@ pub struct ServiceEntry {
     /// [`FORMERS_PER_SLOT`] elements, padded with [`LUT_EMPTY`].
     pub former_length: u32,
     /// With [`SERVICE_AFFINITY`]: the duration and the netmasks, see [`Self::pack_affinity`].
+    /// With [`SERVICE_QUIC`], which excludes that flag: the [`Self::quic_layout`].
     pub affinity: u32,
 }
 map_struct!(ServiceEntry, 32);
@@ -197,6 +201,12 @@ impl ServiceEntry {
         source.masked(&Address {
             words: [mask(96), mask(64), mask(32), mask(0)],
         })
+    }
+
+    /// The formats of its connection ids, if it has [`SERVICE_QUIC`].
+    #[inline(always)]
+    pub const fn quic_layout(&self) -> quic::Layout {
+        quic::Layout(self.affinity)
     }
 
     /// The index in `services` of service slot `slot` in `bank`.

@@ -14,6 +14,7 @@ pub mod floods;
 pub mod health_check;
 mod identity;
 mod index;
+pub mod quic;
 pub mod shares;
 mod splice;
 mod stamp;

@@ -212,6 +212,8 @@ views! {
         vlan,
         /// The size of the IP packet in bytes; only the headers by default.
         size,
+        /// A QUIC connection id in hexadecimal. The datagram then is a packet with a short header.
+        quic,
         /// The uplink that receives the packet; the first one by default.
         interface,
         /// The VNI of the packet's VPC; 0 by default.

@@ -50,6 +50,9 @@ pub struct ServiceSpec {
     /// Whether it sleeps or wakes, so that its new connections are held.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub asleep: bool,
+    /// The format of the QUIC connection ids that it routes by, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quic: Option<String>,
     /// Its own protection against floods, without that of the nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guard: Option<Guard>,
@@ -171,6 +174,9 @@ pub struct Backend {
     /// During its slow start, the percentage of its weight that counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slow_start_percent: Option<u32>,
+    /// The server id in its QUIC connection ids, if the service routes by them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quic_server_id: Option<u64>,
     /// The number of table slots that point to the backend.
     pub slots: u32,
     /// `slots` as a fraction of the table, from 0 to 1.

@@ -170,6 +170,13 @@ fn describe(service: MergedService, is_wide: bool) -> String {
     };
     let forwarding = spec.forwarding.as_deref().unwrap_or("unknown");
     line("forwarding", format!("{forwarding}{local}"));
+    if let Some(format) = &spec.quic {
+        line("quic", format!("routed by connection id: {format}"));
+        for backend in &service.backends {
+            let (id, name) = (cell(&backend.quic_server_id), cell(&backend.name));
+            line("server id", format!("{id}: {name}"));
+        }
+    }
     if spec.asleep {
         let said = "new connections wake it, and wait for a pod";
         line("asleep", said.to_owned());

@@ -57,6 +57,9 @@ struct Packet {
     /// Set RST, which aborts a connection.
     #[arg(long)]
     rst: bool,
+    /// Send a QUIC packet with this connection id, in hexadecimal digits. It implies --proto udp.
+    #[arg(long, value_name = "ID")]
+    quic: Option<String>,
     /// Tag the frame with this VLAN id.
     #[arg(long, value_name = "ID")]
     vlan: Option<u16>,
@@ -79,6 +82,7 @@ enum Protocol {
 impl Packet {
     fn query(&self) -> query::Trace {
         let protocol = match self.proto {
+            Protocol::Tcp if self.quic.is_some() => "udp",
             Protocol::Tcp => "tcp",
             Protocol::Udp => "udp",
             Protocol::Sctp => "sctp",
@@ -101,6 +105,7 @@ impl Packet {
             flags: (!flags.is_empty()).then(|| flags.join(",")),
             vlan: self.vlan.map(|vlan| vlan.to_string()),
             size: self.size.map(|size| size.to_string()),
+            quic: self.quic.clone(),
             interface: self.interface.clone(),
             ..query::Trace::default()
         }

@@ -32,7 +32,7 @@ use fairlead_dataplane_common::{
     ProbeEntry, RouteEntry, RouteKey, RuleKey, ServiceDropKey, ServiceEntry, ServiceStats,
     SocketKey, SocketOrigin, SourceRangeKey, SubjectEntry, UplinkEntry, VipPrefix,
 };
-use fairlead_dataplane_common::{named, tiers};
+use fairlead_dataplane_common::{named, quic, tiers};
 
 use self::entries::Entries;
 pub use error::Error;
@@ -89,6 +89,7 @@ pub struct Tables {
     pub policy_counts: HashMap<MapData, RuleKey, u64>,
     pub epochs: Array<MapData, u32>,
     pub source_ranges: LpmTrie<MapData, SourceRangeKey, u32>,
+    pub quic_servers: HashMap<MapData, quic::ServerKey, quic::ServerEntry>,
     pub guards: Guards,
     pub debts: Array<MapData, [u64; 2]>,
     pub turns: Array<MapData, u32>,

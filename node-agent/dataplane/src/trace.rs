@@ -63,7 +63,8 @@ pub fn trace(
     let mut known_nat = Vec::new();
     for _ in 0..ATTEMPTS {
         let before = version(live)?;
-        let facts = Facts::read(live, packet.key())?;
+        let mut facts = Facts::read(live, packet.key())?;
+        facts.add_quic(live, &packet.payload())?;
         let mut dry_run = DryRun::load(object, pins, live, uplink.hook)?;
         let programs = uplink.hook.programs().iter();
         let tags: Result<Vec<_>, _> = programs.map(|name| dry_run.tag(name)).collect();

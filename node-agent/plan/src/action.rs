@@ -1,5 +1,6 @@
 //! The output of a plan: actions that each change one map.
 
+use fairlead_dataplane_common::quic::{ServerEntry, ServerKey};
 use fairlead_dataplane_common::{
     Address, BackendEntry, Config, NextHop, NodeEntry, RouteEntry, ServiceEntry,
 };
@@ -130,6 +131,18 @@ pub enum Action {
         /// The service and the clients' prefix.
         range: SourceRange,
     },
+    /// Maps a QUIC server id to its backend.
+    SetQuicServer {
+        /// The service and the server id.
+        key: ServerKey,
+        /// The backend.
+        entry: ServerEntry,
+    },
+    /// Removes a server id from `quic_servers`.
+    RemoveQuicServer {
+        /// The service and the server id.
+        key: ServerKey,
+    },
     /// Writes the lists of sources and the rate limits beside those in force, and then switches to them.
     WriteGuards {
         /// The new content, with its place.
@@ -256,6 +269,8 @@ impl Action {
             Self::WriteLoad { .. } => "write load",
             Self::AddSourceRange { .. } => "add source range",
             Self::RemoveSourceRange { .. } => "remove source range",
+            Self::SetQuicServer { .. } => "set quic server",
+            Self::RemoveQuicServer { .. } => "remove quic server",
             Self::WriteGuards { .. } => "write guards",
             Self::FreeGuards => "free guards",
             Self::WriteService { .. } => "write service",

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use fairlead_dataplane_common::quic::{ServerEntry, ServerKey};
 use fairlead_dataplane_common::{
     Address, BackendEntry, Config, LUT_EMPTY, LUT_STABLE, NODE_SERVER, NextHop, NodeEntry,
     RouteEntry, SERVICE_EXTERNAL_LOCAL, ServiceEntry, maps,
@@ -55,6 +56,8 @@ pub struct Observed {
     pub policies: policies::Held,
     /// `source_ranges`.
     pub source_ranges: BTreeSet<SourceRange>,
+    /// `quic_servers`.
+    pub quic_servers: BTreeMap<ServerKey, ServerEntry>,
     /// The image in force in `guards`.
     pub guards: Image,
     /// `loads` by backend slot, for services that count or search connections.
@@ -97,6 +100,7 @@ impl Default for Observed {
             vpcs: BTreeMap::new(),
             policies: policies::Held::default(),
             source_ranges: BTreeSet::new(),
+            quic_servers: BTreeMap::new(),
             guards: Image::default(),
             loads: HashMap::new(),
             backend_owners: HashMap::new(),
@@ -364,6 +368,12 @@ impl Observed {
             }
             Action::RemoveSourceRange { range } => {
                 self.source_ranges.remove(range);
+            }
+            Action::SetQuicServer { key, entry } => {
+                self.quic_servers.insert(*key, *entry);
+            }
+            Action::RemoveQuicServer { key } => {
+                self.quic_servers.remove(key);
             }
             Action::WriteService { bank, slot, entry } => self.set_service(*bank, *slot, *entry),
             Action::WriteBucket { bank, write } => {

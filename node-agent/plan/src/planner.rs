@@ -18,6 +18,7 @@ mod close;
 mod frontends;
 mod guards;
 mod nodes;
+mod quic;
 mod quorum;
 mod routes;
 mod services;
@@ -124,6 +125,7 @@ pub fn plan(
     planner.plan_servers(&touched.servers)?;
     planner.plan_quorums(&touched.services);
     planner.plan_backends(&touched.backends)?;
+    planner.plan_quic_servers(&touched.services)?;
     planner.plan_services(&touched.services)?;
     let frontends = planner.plan_frontends(touched)?;
     planner.plan_vip_prefixes(touched);
@@ -231,6 +233,12 @@ impl Planner<'_> {
             services: services
                 .map(|entry| ServiceId(entry.id))
                 .chain(desired.services.keys().copied())
+                .chain(
+                    observed
+                        .quic_servers
+                        .keys()
+                        .map(|key| ServiceId(key.service)),
+                )
                 .collect(),
             backends: backends
                 .map(|id| BackendId(*id))

@@ -30,7 +30,7 @@ pub struct Service<'a> {
     pub formers: &'a [u32],
     /// `SERVICE_*`.
     pub flags: u32,
-    /// With `SERVICE_AFFINITY`.
+    /// With `SERVICE_AFFINITY`. With `SERVICE_QUIC`, the layout of its connection ids.
     pub affinity_seconds: u32,
     /// `FRONTEND_*` beside [`FRONTEND_EXTERNAL`].
     pub frontend_flags: u32,

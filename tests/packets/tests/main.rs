@@ -34,6 +34,7 @@ mod policy;
 mod prefix_forwarding;
 mod prefixes;
 mod probe;
+mod quic;
 mod random;
 mod refused;
 mod replication;

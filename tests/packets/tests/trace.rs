@@ -14,10 +14,11 @@ use fairlead_dataplane::maps::Tables;
 use fairlead_dataplane::trace::explain::{self, Names};
 use fairlead_dataplane::trace::{self, Hook, Packet, Trace, Uplink};
 use fairlead_dataplane::{object, trace as traces};
+use fairlead_dataplane_common::quic::{Layout, ServerEntry, ServerKey};
 use fairlead_dataplane_common::{
     Counter, DropReason, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, LUT_MOVING,
     SERVICE_AFFINITY, SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUE,
-    SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_NAT, ServiceEntry, maps, protocol,
+    SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_NAT, SERVICE_QUIC, ServiceEntry, maps, protocol,
 };
 use fairlead_views::{Query, query};
 use packet_tests::frame::OWN_MAC;
@@ -674,5 +675,48 @@ fn trace_at_a_moving_slot_tells_new_connections_from_old_ones() {
         let told = sentences(&world, &trace);
         let is_told = told.iter().any(|(_, said)| said.contains(reason));
         assert!(is_told, "{flags}: {told:#?}");
+    }
+}
+
+#[test]
+fn trace_of_a_quic_packet_names_its_server() {
+    let Some((mut world, pins)) = world() else {
+        return;
+    };
+    world.add_backend(20, 1);
+    let slot = world.add(&Service {
+        protocol: protocol::UDP,
+        port: 443,
+        table: &[2],
+        flags: SERVICE_QUIC | SERVICE_DATAGRAMS,
+        affinity_seconds: Layout::KATRAN.0,
+        ..Service::default()
+    });
+    let (key, entry) = (
+        ServerKey::new(slot + 1, 7),
+        ServerEntry {
+            backend: 120,
+            slot: 20,
+        },
+    );
+    world.tables.quic_servers.insert(key, entry, 0).unwrap();
+    for (id, texts) in [
+        (
+            "8000000711223344",
+            ["7 belongs to backend 120", "the connection id names it"],
+        ),
+        (
+            "8000000811223344",
+            ["has the server id 8", "the slot says so"],
+        ),
+    ] {
+        let params = json!({"from": "198.18.1.10:42000", "to": "198.18.100.1:443", "protocol": "udp", "quic": id});
+        let told = sentences(&world, &trace(&world, &pins, &params));
+        for text in texts {
+            assert!(
+                told.iter().any(|(_, said)| said.contains(text)),
+                "{text}: {told:#?}"
+            );
+        }
     }
 }

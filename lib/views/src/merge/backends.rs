@@ -30,6 +30,8 @@ pub struct MergedBackend {
     pub weight: Option<u32>,
     /// During its slow start, the percentage of its weight that counts.
     pub slow_start_percent: Option<u32>,
+    /// The server id in its QUIC connection ids, if the service routes by them.
+    pub quic_server_id: Option<u64>,
     /// The number of table slots that point to the backend.
     pub slots: u32,
     /// `slots` as a fraction of the table, from 0 to 1.
@@ -126,6 +128,7 @@ impl MergedBackend {
             state: backend.state,
             weight: backend.weight,
             slow_start_percent: backend.slow_start_percent,
+            quic_server_id: backend.quic_server_id,
             slots: backend.slots,
             share: backend.share,
             totals: report.totals,
@@ -190,6 +193,9 @@ impl Serialize for MergedBackend {
         map.serialize_entry("weight", &self.weight)?;
         if let Some(percent) = &self.slow_start_percent {
             map.serialize_entry("slowStartPercent", percent)?;
+        }
+        if let Some(id) = &self.quic_server_id {
+            map.serialize_entry("quicServerId", id)?;
         }
         map.serialize_entry("slots", &self.slots)?;
         map.serialize_entry("share", &self.share)?;

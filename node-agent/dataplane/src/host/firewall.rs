@@ -72,6 +72,7 @@ fn round(
             flags: SYN,
             vlan: None,
             size: None,
+            quic_id: None,
             vpc: 0,
             frame: None,
         };

@@ -142,6 +142,7 @@ impl Tables {
             policy_counts: open(ebpf, maps::POLICY_COUNTS, maps::POLICY_COUNTS_MAX)?,
             epochs: open(ebpf, maps::EPOCHS, 1)?,
             source_ranges: open(ebpf, maps::SOURCE_RANGES, maps::SOURCE_RANGES_MAX)?,
+            quic_servers: open(ebpf, maps::QUIC_SERVERS, maps::QUIC_SERVERS_MAX)?,
             guards: Guards(array(ebpf, maps::GUARDS, ANY_SIZE)?),
             debts: open(ebpf, maps::DEBTS, ANY_SIZE)?,
             turns: open(ebpf, maps::TURNS, ANY_SIZE)?,

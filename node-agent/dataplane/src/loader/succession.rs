@@ -214,7 +214,7 @@ const SHARED: [(&str, Needs); 48] = [
 
 /// The maps that the first applied state fills. In general they cannot carry over: a frontend's
 /// position depends on a hash function, which a layout check cannot compare.
-const DERIVED: [&str; 12] = [
+const DERIVED: [&str; 13] = [
     maps::FRONTENDS,
     maps::VIP_PREFIXES,
     maps::NODE_IDS,
@@ -224,6 +224,7 @@ const DERIVED: [&str; 12] = [
     maps::VPCS,
     maps::FLOATING,
     maps::SOURCE_RANGES,
+    maps::QUIC_SERVERS,
     maps::GUARDS,
     maps::PORT_PLAN,
     maps::SOURCE_PORTS,

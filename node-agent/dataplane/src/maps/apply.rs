@@ -92,6 +92,12 @@ impl Tables {
                 self.source_ranges.remove(&source_key(range)),
                 names::SOURCE_RANGES,
             ),
+            Action::SetQuicServer { key, entry } => {
+                insert(&mut self.quic_servers, names::QUIC_SERVERS, *key, *entry)
+            }
+            Action::RemoveQuicServer { key } => {
+                remove(&mut self.quic_servers, names::QUIC_SERVERS, key)
+            }
             Action::WriteService { bank, slot, entry } => {
                 let index = ServiceEntry::index(*bank as u32, *slot);
                 write(&mut self.services, names::SERVICES, index, &[*entry])

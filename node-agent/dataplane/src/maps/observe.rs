@@ -34,6 +34,7 @@ impl Tables {
         observed.node_addresses = collect(self.node_addresses.iter(), names::NODE_ADDRESSES)?;
         observed.node_ids = collect(self.node_ids.iter(), names::NODE_IDS)?;
         observed.vpcs = collect(self.vpcs.iter(), names::VPCS)?;
+        observed.quic_servers = collect(self.quic_servers.iter(), names::QUIC_SERVERS)?;
         observed.next_hops = used(
             &self.next_hops,
             names::NEXT_HOPS,

@@ -54,6 +54,7 @@ const SHARED: &[&str] = &[
     maps::POLICY_NAMES,
     maps::EPOCHS,
     maps::SOURCE_RANGES,
+    maps::QUIC_SERVERS,
     maps::GUARDS,
     maps::PORT_PLAN,
     maps::SOURCE_PORTS,

@@ -4,6 +4,7 @@ mod path;
 
 use std::net::{IpAddr, SocketAddr};
 
+use fairlead_dataplane_common::quic::Destination;
 use fairlead_dataplane_common::{
     Address, BACKEND_OFFERED, BACKEND_SERVER, BackendEntry, FLOW_CLOSING, FLOW_DATAGRAMS,
     FLOW_ESTABLISHED, FLOW_GUESSED, FLOW_OPENING, FRONTEND_HERE, FRONTEND_TRANSLATED, NODE_LOCAL,
@@ -51,6 +52,7 @@ pub fn explain(
     let mut lines = Lines(Vec::new());
     let frontend = explanation.frontend(&mut lines);
     let service = explanation.service(&mut lines);
+    explanation.quic(&mut lines)?;
     let slot = explanation.slot(&mut lines)?;
     let flow = explanation.flow(&mut lines);
     let pick = explanation.pick(&mut lines, picked.as_ref())?;
@@ -226,6 +228,28 @@ impl Explanation<'_> {
         })
     }
 
+    fn quic(&self, lines: &mut Lines) -> Result<(), Error> {
+        let facts = self.facts();
+        let text = match (facts.quic, facts.quic_slot) {
+            (None, _) => return Ok(()),
+            (Some(_), _) if self.trace.hook == Hook::Pod => {
+                "connection ids count only for packets from outside".to_owned()
+            }
+            (Some(Destination::Server(id)), Some(slot)) => {
+                format!("the server id {id} belongs to {}", self.backend(slot)?.1)
+            }
+            (Some(Destination::Server(id)), None) => {
+                format!("no single backend has the server id {id}, so the scheduler picks")
+            }
+            (Some(Destination::Undecided | Destination::Unroutable), _) => {
+                "the datagram has no connection id of the service's format, so the scheduler picks"
+                    .to_owned()
+            }
+        };
+        lines.add("quic", text);
+        Ok(())
+    }
+
     fn slot(&self, lines: &mut Lines) -> Result<Option<Slot>, Error> {
         let facts = self.facts();
         let Some(service) = facts.service else {
@@ -341,6 +365,9 @@ impl Explanation<'_> {
 
     fn why(&self, slot: u32, entry: &BackendEntry) -> &'static str {
         let facts = self.facts();
+        if facts.quic_slot == Some(slot) && self.trace.hook != Hook::Pod {
+            return "the connection id names it";
+        }
         let (Some(service), Some(table_slot)) = (facts.service, facts.table_slot) else {
             return "what the frame names";
         };

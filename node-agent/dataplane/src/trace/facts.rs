@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use aya::maps::lpm_trie::Key;
+use fairlead_dataplane_common::quic::{Destination, ServerKey};
 use fairlead_dataplane_common::{
     AffinityEntry, AffinityKey, BACKEND_DRAINING, BACKEND_SILENT, BackendEntry,
     CONFIG_VIP_PREFIXES, Config, FRONTEND_ANNOUNCED, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT,
     FlowKey, FrontendEntry, FrontendKey, LUT_MOVING, LUT_SETTLING, LUT_SLOT_MASK, LUT_STATE_MASK,
     LoadEntry, NodeEntry, RouteKey, SERVICE_AFFINITY, SERVICE_DESTINATION_HASH,
-    SERVICE_EXTERNAL_LOCAL, SERVICE_IN_TURN, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
-    ServiceEntry, SourceRangeKey, TrackEntry, hash, maps,
+    SERVICE_EXTERNAL_LOCAL, SERVICE_IN_TURN, SERVICE_QUIC, SERVICE_SOURCE_HASH,
+    SERVICE_SOURCE_RANGES, ServiceEntry, SourceRangeKey, TrackEntry, hash, maps,
 };
 use fairlead_plan::entries::range_of;
 use fairlead_views::services::{BackendState, Scope};
@@ -44,6 +45,10 @@ pub struct Facts {
     pub affinity: Option<AffinityEntry>,
     /// Whether the client is in the service's source ranges, if it has any.
     pub is_source_allowed: Option<bool>,
+    /// What the datagram says about its server, if the service routes QUIC by connection id.
+    pub quic: Option<Destination>,
+    /// The slot of the backend that has this server id.
+    pub quic_slot: Option<u32>,
 }
 
 /// An element of a service's table.
@@ -94,6 +99,8 @@ impl Facts {
                 .filter(|entry| entry.flow == key),
             affinity: None,
             is_source_allowed: None,
+            quic: None,
+            quic_slot: None,
         };
         if let Some(frontend) = facts.frontend {
             let index = ServiceEntry::index(config.bank, frontend.service);
@@ -104,6 +111,19 @@ impl Facts {
             facts.add_service(live, frontend.service, service)?;
         }
         Ok(facts)
+    }
+
+    /// Adds the server that a datagram's `payload` names.
+    pub(super) fn add_quic(&mut self, live: &Tables, payload: &[u8]) -> Result<(), Error> {
+        let Some(service) = self.service.filter(|it| it.flags & SERVICE_QUIC != 0) else {
+            return Ok(());
+        };
+        self.quic = Some(service.quic_layout().read_datagram(payload));
+        if let Some(Destination::Server(id)) = self.quic {
+            let entry = live.quic_servers.get(&ServerKey::new(service.id, id), 0);
+            self.quic_slot = absent(entry, maps::QUIC_SERVERS)?.map(|entry| entry.slot);
+        }
+        Ok(())
     }
 
     /// Whether this node announces the destination on its segment, so that packets arrive here.
@@ -125,10 +145,10 @@ impl Facts {
     ) -> Result<(), Error> {
         let has = |flags| service.flags & flags != 0;
         self.service = Some(service);
-        let client = FlowKey {
-            source: service.affinity_client(&self.key.source),
-            ..self.key
-        };
+        let mut client = self.key;
+        if has(SERVICE_AFFINITY) {
+            client.source = service.affinity_client(&client.source);
+        }
         self.hash = pick_hash(&self.config.seed, &client, service.flags);
         let (table, index) = if has(SERVICE_EXTERNAL_LOCAL) {
             let first = service.lut_offset + service.lut_length;
@@ -203,6 +223,7 @@ impl Facts {
         let mut slots: BTreeSet<u32> = slots.collect();
         slots.extend(self.flow.map(|flow| flow.backend_slot));
         slots.extend(self.affinity.map(|affinity| affinity.backend_slot));
+        slots.extend(self.quic_slot);
         Ok(slots)
     }
 }

@@ -17,6 +17,12 @@ const SENDER: [u8; 6] = [0x02, 0, 0, 0, 0, 0x01];
 const SIZE_MAX: u16 = 3_400;
 /// The MSS option of a SYN, for an MTU of 1,500 bytes.
 const MSS: u16 = 1_460;
+/// The longest connection id (RFC 9000 §17.2).
+const QUIC_ID_MAX: usize = 20;
+/// The first byte of a QUIC packet with a short header.
+const QUIC_SHORT: u8 = 0x40;
+/// The fewest bytes behind the connection id (RFC 9001 §5.4.2).
+const QUIC_REST: usize = 20;
 /// The default identifier of an echo request.
 const ECHO_IDENTIFIER: u16 = 1;
 
@@ -37,6 +43,18 @@ fn bytes(text: &str) -> Result<Vec<u8>, Invalid> {
         .ok_or_else(|| invalid("frame", "is no frame in hexadecimal digits"))
 }
 
+/// Decodes a QUIC connection id from hexadecimal.
+fn quic_id(text: &str) -> Result<Vec<u8>, Invalid> {
+    from_hex(text)
+        .filter(|id| id.len() <= QUIC_ID_MAX)
+        .ok_or_else(|| {
+            invalid(
+                "quic",
+                "is no connection id: give up to 20 bytes in hexadecimal digits",
+            )
+        })
+}
+
 /// The packet to trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
@@ -52,6 +70,8 @@ pub struct Packet {
     pub vlan: Option<u16>,
     /// The size of the IP packet in bytes. `None` means only the headers.
     pub size: Option<u16>,
+    /// The connection id, if the datagram is a QUIC packet.
+    pub quic_id: Option<Vec<u8>>,
     /// The VNI of the packet's VPC.
     pub vpc: u32,
     /// The frame that another node sent for this packet. It replaces the generated frame.
@@ -120,6 +140,9 @@ impl Packet {
         if flags != 0 && !protocol::has_connections(protocol) {
             return Err(invalid("flags", "only TCP and SCTP have any"));
         }
+        if query.quic.is_some() && protocol != protocol::UDP {
+            return Err(invalid("quic", "needs the protocol udp"));
+        }
         if flags == 0 {
             flags = ACK;
         }
@@ -130,6 +153,7 @@ impl Packet {
             flags,
             vlan: number(query.vlan.as_deref(), "vlan", 1..=4094)?,
             size: None,
+            quic_id: query.quic.as_deref().map(quic_id).transpose()?,
             vpc: match query.vpc.as_deref() {
                 Some(text) => text
                     .parse()
@@ -204,6 +228,14 @@ impl Packet {
         frame
     }
 
+    /// The start of a datagram's payload. Zeros fill the rest.
+    pub fn payload(&self) -> Vec<u8> {
+        match &self.quic_id {
+            Some(id) => [&[QUIC_SHORT], id.as_slice(), &[0; QUIC_REST]].concat(),
+            None => Vec::new(),
+        }
+    }
+
     fn is_icmp(&self) -> bool {
         matches!(self.protocol, protocol::ICMP | protocol::ICMPV6)
     }
@@ -217,7 +249,7 @@ impl Packet {
             protocol::TCP if self.opens() => 24,
             protocol::TCP => 20,
             protocol::SCTP => 16,
-            _ => 8,
+            _ => 8 + self.payload().len() as u16,
         };
         self.ip_length() as u16 + transport
     }
@@ -244,6 +276,7 @@ impl Packet {
                 bytes.extend(self.to.port().to_be_bytes());
                 bytes.extend((length as u16).to_be_bytes());
                 bytes.extend([0, 0]);
+                bytes.extend(self.payload());
                 6
             }
             _ => {

@@ -65,6 +65,7 @@ pub(crate) fn services(
                     .then_some(entry.affinity_seconds()),
                 local_only: entry.flags & SERVICE_EXTERNAL_LOCAL != 0,
                 asleep: entry.flags & SERVICE_HOLDS != 0,
+                quic: described.and_then(|service| Some(service.quic?.to_string())),
                 guard: described.and_then(guard),
             },
             frontends: frontends.remove(&slot).unwrap_or_default(),
@@ -302,6 +303,7 @@ fn backends_of(
             state: backend_state(entry),
             weight: named.map(|backend| backend.weight),
             slow_start_percent: named.and_then(|backend| backend.slow_start),
+            quic_server_id: named.and_then(|backend| backend.quic_server_id),
             slots: *elements,
             share: f64::from(*elements) / f64::from(service.lut_length.max(1)),
             stats: Some(BackendStats {
@@ -340,6 +342,7 @@ fn backends_of(
                 },
                 weight: Some(named.weight),
                 slow_start_percent: named.slow_start,
+                quic_server_id: named.quic_server_id,
                 slots: 0,
                 share: 0.0,
                 stats: None,

@@ -8,6 +8,7 @@ use fairlead_dataplane_common::{FrontendKey, protocol};
 use fairlead_proto_node::{self as proto, BackendState, FrontendScope, Protocol};
 use fairlead_types::balancing::{Forwarding, Scheduler, Tracking, Tunnel};
 use fairlead_types::floods::Guard;
+use fairlead_types::quic;
 use fairlead_types::{BackendId, NodeName, VpcId};
 use ipnetwork::IpNetwork;
 
@@ -46,6 +47,8 @@ pub struct Service {
     pub tunnel: Tunnel,
     /// Whether every flow is tracked, even if the table alone would determine its backend.
     pub is_always_tracked: bool,
+    /// The format of the QUIC connection ids that its datagrams are routed by. It excludes `affinity`.
+    pub quic: Option<quic::Format>,
     /// The idle timeouts of tracked flows.
     pub timeouts: Timeouts,
     /// How long session affinity keeps a client on its backend. With `None`, each connection gets a
@@ -143,6 +146,8 @@ pub struct Backend {
     pub is_sorry: bool,
     /// Its limit of connections.
     pub limit: Option<Limit>,
+    /// The server id in its QUIC connection ids.
+    pub quic_server_id: Option<u64>,
     /// The name shown to users.
     pub name: String,
     /// Topology hints: the zones that should prefer this backend.
@@ -286,6 +291,7 @@ impl Service {
                 Tracking::Auto => false,
                 Tracking::Always => true,
             },
+            quic: check_quic(at, service)?,
             timeouts: check_timeouts(service.timeouts.as_ref()),
             affinity: seconds(service.affinity_seconds),
             affinity_prefixes: (
@@ -429,6 +435,18 @@ fn check_protocol(at: &str, number: i32) -> Result<u8, Invalid> {
     }
 }
 
+fn check_quic(at: &str, service: &proto::Service) -> Result<Option<quic::Format>, Invalid> {
+    if service.quic.is_empty() {
+        return Ok(None);
+    }
+    let field = format!("{at}.quic");
+    if service.protocol() != Protocol::Udp || service.affinity_seconds > 0 {
+        return Err(invalid(&field, "needs UDP without affinity"));
+    }
+    let format = service.quic.parse::<quic::Format>();
+    format.map(Some).map_err(|rule| invalid(&field, rule))
+}
+
 fn check_timeouts(timeouts: Option<&proto::Timeouts>) -> Timeouts {
     let defaults = Timeouts::default();
     let timeouts = timeouts.copied().unwrap_or_default();
@@ -504,6 +522,7 @@ fn check_backend(at: &str, backend: &proto::Backend) -> Result<Backend, Invalid>
         draining,
         is_sorry: backend.sorry,
         limit: Limit::of(backend),
+        quic_server_id: Some(backend.quic_server_id).filter(|id| *id != 0),
         name: backend.name.clone(),
         for_zones: backend.for_zones.clone(),
         for_nodes: backend.for_nodes.iter().map(NodeName::new).collect(),

@@ -8,15 +8,15 @@ use fairlead_dataplane_common::{
     SERVICE_BY_PACKETS, SERVICE_CLOSE, SERVICE_COOKIES, SERVICE_DATAGRAMS,
     SERVICE_DESTINATION_HASH, SERVICE_DR, SERVICE_EXTERNAL_LOCAL, SERVICE_GUARDED, SERVICE_GUE,
     SERVICE_HOLDS, SERVICE_IN_TURN, SERVICE_INTERNAL_LOCAL, SERVICE_LEAST_LOAD, SERVICE_LEAVING,
-    SERVICE_LIMITED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_SERVERS, SERVICE_SOCKETS_HASH,
-    SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry, SourceRangeKey, hash,
-    maps, protocol, recent,
+    SERVICE_LIMITED, SERVICE_NAT, SERVICE_NODE_POLICY, SERVICE_QUIC, SERVICE_SERVERS,
+    SERVICE_SOCKETS_HASH, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, ServiceEntry,
+    SourceRangeKey, hash, maps, protocol, recent,
 };
 use fairlead_types::balancing::{Forwarding, Scheduler, SynCookies, Tunnel};
 use fairlead_types::{BackendId, ServiceId};
 
-use super::Planner;
 use super::close::PreferredBackends;
+use super::{Planner, quic};
 use crate::action::Action;
 use crate::desired::{Backend, Place, Service};
 use crate::entries::{SourceRange, range_of};
@@ -88,6 +88,7 @@ impl Placed {
     }
 
     fn entry(self, id: ServiceId, flags: u32, service: &Service) -> ServiceEntry {
+        let layout = service.quic.map_or(0, |format| quic::layout(format).0);
         ServiceEntry {
             lut_offset: self.offset,
             lut_length: self.all_length,
@@ -96,7 +97,7 @@ impl Placed {
             flags,
             base_length: self.base_length,
             former_length: self.former_length,
-            affinity: service.affinity.map_or(0, |time| {
+            affinity: service.affinity.map_or(layout, |time| {
                 let (ipv4, ipv6) = service.affinity_prefixes;
                 ServiceEntry::pack_affinity(time.as_secs(), ipv4, ipv6)
             }),
@@ -554,6 +555,7 @@ fn flags(service: &Service) -> u32 {
             SERVICE_SERVERS,
         ),
         (service.tunnel == Tunnel::Gue, SERVICE_GUE),
+        (service.quic.is_some(), SERVICE_QUIC),
         (
             service.affinity.is_some(),
             SERVICE_AFFINITY | SERVICE_SOURCE_HASH,

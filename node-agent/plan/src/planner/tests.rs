@@ -10,6 +10,7 @@ mod guards;
 mod histories;
 mod local_policy;
 mod nodes;
+mod quic;
 mod real_servers;
 mod services;
 mod slow_start;
@@ -282,6 +283,8 @@ fn kinds(actions: &[Action]) -> Vec<&'static str> {
             Action::WriteLoad { .. } => "write load",
             Action::AddSourceRange { .. } => "add source range",
             Action::RemoveSourceRange { .. } => "remove source range",
+            Action::SetQuicServer { .. } => "set QUIC server",
+            Action::RemoveQuicServer { .. } => "remove QUIC server",
             Action::WriteService { entry, .. } if entry.id == 0 => "clear service",
             Action::WriteService { .. } => "write service",
             Action::WriteBucket { .. } => "write bucket",

@@ -1133,6 +1133,10 @@ pub struct Service {
     /// otherwise takes the packets as any such server does.
     #[prost(bool, tag = "35")]
     pub is_own_server: bool,
+    /// The format of the QUIC connection ids that its datagrams are routed by: "katran", or such as
+    /// "quic-lb config0=3". Empty: none. An agent that does not know it routes by the flow alone.
+    #[prost(string, tag = "36")]
+    pub quic: ::prost::alloc::string::String,
     /// For packets from outside. Absent: only the node's guard applies.
     #[prost(message, optional, tag = "60")]
     pub guard: ::core::option::Option<Guard>,
@@ -1315,6 +1319,9 @@ pub struct Backend {
     /// During its slow start, the part of `weight` that counts: 1 to 99. 0: all of it.
     #[prost(uint32, tag = "13")]
     pub slow_start_percent: u32,
+    /// The server id in its QUIC connection ids. 0: none. An id that two backends of a service have counts for neither.
+    #[prost(uint64, tag = "14")]
+    pub quic_server_id: u64,
 }
 /// Where a node is reached by the other nodes.
 #[allow(clippy::all)]

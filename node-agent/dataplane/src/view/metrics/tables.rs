@@ -44,6 +44,7 @@ pub(crate) fn planned(state: &State) -> Result<Vec<Fill>, Error> {
         (names::LUT, growing.lut as usize, names::LUT_SLOTS),
         (names::VIP_PREFIXES, observed.vip_prefixes.len(), names::VIP_PREFIXES_MAX),
         (names::SOURCE_RANGES, observed.source_ranges.len(), names::SOURCE_RANGES_MAX),
+        (names::QUIC_SERVERS, observed.quic_servers.len(), names::QUIC_SERVERS_MAX),
         (names::GUARDS, observed.guards.len() as usize, names::GUARD_IMAGE_MAX),
         (names::NODES, observed.nodes.count(), names::NODES_MAX - 1),
         (names::ROUTES, observed.routes.len(), names::ROUTES_MAX),
