@@ -3,6 +3,7 @@
 
 mod guard;
 mod health_check;
+pub mod quic;
 pub mod sleep;
 mod slow_start;
 mod text;

@@ -11,7 +11,7 @@ use super::defaults::{items, set};
 use super::definition::{Builtin, builtin};
 use super::located::Located;
 use super::validation::{immutable, ip, label_map, metadata, one_of, port, special_ip};
-use crate::balancing::{percents_of_slice, weights_of_slice};
+use crate::balancing::{percents_of_slice, quic, weights_of_slice};
 use crate::generation;
 use crate::names;
 use crate::resource::{Column, Definition, Resource};
@@ -117,6 +117,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(weights_of_slice(Some(&annotations)).1);
     errors.extend(percents_of_slice(Some(&annotations)).1);
+    errors.extend(quic::server_ids(Some(&annotations)).1);
     if let Some(old) = old {
         errors.extend(immutable(new, old, "/addressType", "addressType"));
     }

@@ -33,6 +33,7 @@ mod pod_affinity;
 mod pod_security;
 mod prefix_lists;
 mod priority;
+mod quic_server_id;
 pub mod quota;
 mod readiness_gate;
 mod runtime_class;
@@ -75,6 +76,7 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
                 .and_then(|()| priority::mutate(write, object))
                 .map(|()| default_tolerations::mutate(object))
                 .and_then(|()| runtime_class::mutate(write, object))
+                .and_then(|()| quic_server_id::mutate(write, object))
                 .map_err(|why| write.forbidden(object, &why))?;
         }
         (("", "pods"), Some(old)) => match write.section {
@@ -82,6 +84,8 @@ pub fn mutate(write: &Write<'_>, object: &mut Value) -> Result<(), Status> {
                 priority::inherit(old, object);
                 default_tolerations::mutate(object);
                 runtime_class::inherit(old, object);
+                quic_server_id::mutate(write, object)
+                    .map_err(|why| write.forbidden(object, &why))?;
             }
             Some(section) if section == RESIZE => limit_ranger::mutate(write, object),
             Some(_) => {}

@@ -10,6 +10,7 @@ mod input;
 mod manual_slices;
 mod pools;
 mod ports;
+mod quic;
 mod referrers;
 mod sctp;
 mod services;

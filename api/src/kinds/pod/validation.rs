@@ -7,7 +7,7 @@ use super::{
     claims, containers, gates, network, os, resize, resources, security, status, support, tokens,
     volumes,
 };
-use crate::balancing::weight_of_pod;
+use crate::balancing::{quic, weight_of_pod};
 use crate::kinds::columns::list;
 use crate::kinds::located::Located;
 use crate::kinds::status_rules;
@@ -44,6 +44,7 @@ pub(super) fn content(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     errors.extend(deadline(&new["spec"], old_spec));
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(weight_of_pod(Some(&annotations)).1);
+    errors.extend(quic::pod_errors(Some(&annotations)));
     errors.extend(crate::bandwidth::errors(new, old, "metadata"));
     errors.extend(crate::attachment::errors(new, old, "metadata"));
     if let Some(cost) = annotations.get(DELETION_COST)

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use serde_json::{Value, json};
 
 use super::addresses;
-use crate::balancing::{Balancing, FORWARDING, Forwarding};
+use crate::balancing::{Balancing, FORWARDING, Forwarding, quic};
 use crate::kinds::columns::{list, number, text};
 use crate::kinds::located::Located;
 use crate::kinds::status_rules;
@@ -75,6 +75,7 @@ pub(super) fn service(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     ));
     errors.extend(crate::balancing::wish_errors(Some(&annotations)));
     errors.extend(crate::balancing::guard(Some(&annotations)).1);
+    errors.extend(quic::service_errors(Some(&annotations), spec));
     let has_cluster_ip = !headless && kind != "ExternalName";
     errors.extend(crate::balancing::sleep::errors(
         Some(&annotations),

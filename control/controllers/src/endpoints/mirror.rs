@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use fairlead_api::balancing::{WEIGHTS, quic};
 use fairlead_objects::{Object, ObjectName};
 use k8s_openapi::{
     api::{
@@ -53,7 +54,7 @@ pub(super) fn plan(
     for slice in &mut wanted {
         slice.metadata.annotations = annotations.clone().map(|all| {
             all.into_iter()
-                .filter(|(key, _)| key == fairlead_api::balancing::WEIGHTS)
+                .filter(|(key, _)| key == WEIGHTS || key == quic::SERVER_IDS)
                 .collect()
         });
     }

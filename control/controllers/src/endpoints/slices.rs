@@ -4,7 +4,8 @@ use std::{
 };
 
 use fairlead_api::balancing::{
-    Percents, SLOW_START_PERCENTS, WEIGHTS, Weights, percents_text, weight_of_pod, weights_text,
+    Percents, SLOW_START_PERCENTS, WEIGHTS, Weights, percents_text, quic, weight_of_pod,
+    weights_text,
 };
 use fairlead_objects::{Object, ObjectName, pod_state};
 use k8s_openapi::{
@@ -90,6 +91,7 @@ pub(super) fn plan(
     }
     let labels = labels(service);
     let weights = weights(pods);
+    let server_ids = server_ids(service, pods);
     let mut actions = Vec::new();
     let mut kept: BTreeMap<Kind, Vec<(&EndpointSlice, EndpointSlice)>> = BTreeMap::new();
     let mut placed = HashSet::new();
@@ -129,7 +131,7 @@ pub(super) fn plan(
         let is_first = slices.is_empty();
         let mut full = 0;
         for (slice, mut next) in slices {
-            annotate(&mut next, &weights, percents);
+            annotate(&mut next, &weights, percents, &server_ids);
             // Keep one slice, even an empty one, to show that the Service was reconciled.
             if count(&next) == 0 && (full > 0 || !left.is_empty()) {
                 actions.push(delete(slice));
@@ -150,7 +152,7 @@ pub(super) fn plan(
             let endpoints = std::mem::replace(&mut left, rest);
             full += 1;
             let mut slice = slice(service, &kind.0, &ports, endpoints, &labels);
-            annotate(&mut slice, &weights, percents);
+            annotate(&mut slice, &weights, percents, &server_ids);
             actions.push(Action::Create(Box::new(slice)));
         }
     }
@@ -172,21 +174,44 @@ fn weights(pods: &[&Pod]) -> Weights {
     weights
 }
 
-/// Writes the endpoints' weights into a slice, and the progress of their slow starts.
-fn annotate(slice: &mut EndpointSlice, weights: &Weights, percents: &Percents) {
-    let own = |all: &BTreeMap<IpAddr, u32>| -> BTreeMap<IpAddr, u32> {
-        let endpoints = slice.endpoints.iter().flatten();
-        let addresses = endpoints.flat_map(|endpoint| &endpoint.addresses);
-        addresses
-            .filter_map(|address| {
-                let address: IpAddr = address.parse().ok()?;
-                Some((address, *all.get(&address)?))
-            })
-            .collect()
-    };
+/// The QUIC server ids of pods, by their addresses.
+fn server_ids(service: &Service, pods: &[&Pod]) -> quic::ServerIds {
+    let mut ids = quic::ServerIds::new();
+    for pod in pods {
+        if let Some(id) = quic::server_id_of_pod(pod.metadata.annotations.as_ref()) {
+            let addresses = target::addresses(service, pod);
+            ids.extend(addresses.into_iter().map(|address| (address, id)));
+        }
+    }
+    ids
+}
+
+/// The values of a slice's own endpoints.
+fn own<T: Copy>(slice: &EndpointSlice, all: &BTreeMap<IpAddr, T>) -> BTreeMap<IpAddr, T> {
+    let endpoints = slice.endpoints.iter().flatten();
+    let addresses = endpoints.flat_map(|endpoint| &endpoint.addresses);
+    addresses
+        .filter_map(|address| {
+            let address: IpAddr = address.parse().ok()?;
+            Some((address, *all.get(&address)?))
+        })
+        .collect()
+}
+
+/// Writes the endpoints' weights into a slice, the progress of their slow starts, and their server ids.
+fn annotate(
+    slice: &mut EndpointSlice,
+    weights: &Weights,
+    percents: &Percents,
+    server_ids: &quic::ServerIds,
+) {
     let texts = [
-        (WEIGHTS, weights_text(&own(weights))),
-        (SLOW_START_PERCENTS, percents_text(&own(percents))),
+        (WEIGHTS, weights_text(&own(slice, weights))),
+        (SLOW_START_PERCENTS, percents_text(&own(slice, percents))),
+        (
+            quic::SERVER_IDS,
+            quic::server_ids_text(&own(slice, server_ids)),
+        ),
     ];
     let annotations = slice.metadata.annotations.get_or_insert_default();
     for (key, text) in texts {

@@ -22,14 +22,16 @@ pub(super) enum Table {
     SourceRanges,
     Slots,
     Servers,
+    QuicServers,
 }
 
 impl Table {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 5] = [
         Self::Frontends,
         Self::SourceRanges,
         Self::Slots,
         Self::Servers,
+        Self::QuicServers,
     ];
 
     pub(super) fn capacity(self) -> usize {
@@ -38,7 +40,7 @@ impl Table {
             Self::SourceRanges => 1 << 16,
             // The rest of the LUT is for new tables, which a node writes before it frees the old ones.
             Self::Slots => (1 << 24) / 8 * 7,
-            Self::Servers => 1 << 14,
+            Self::Servers | Self::QuicServers => 1 << 14,
         }
     }
 
@@ -49,6 +51,7 @@ impl Table {
             Self::SourceRanges => ("source ranges", "fewer ports or source ranges"),
             Self::Slots => ("table slots", "fewer ports, or weights that differ less"),
             Self::Servers => ("machines outside the cluster", "fewer endpoints"),
+            Self::QuicServers => ("QUIC server ids", "fewer UDP ports or endpoints"),
         };
         let capacity = self.capacity();
         Problem {
@@ -67,6 +70,7 @@ pub(super) struct Demand {
     frontends: usize,
     source_ranges: usize,
     slots: usize,
+    quic_servers: usize,
     /// Services may share them.
     servers: BTreeSet<Bytes>,
 }
@@ -84,6 +88,8 @@ impl Demand {
             demand.source_ranges += port.source_ranges.len();
             demand.slots += slots(port);
             let backends = port.backends.iter();
+            demand.quic_servers += backends.filter(|one| one.quic_server_id != 0).count();
+            let backends = port.backends.iter();
             let servers = backends.filter(|backend| port.vpc == 0 && backend.node.is_empty());
             demand
                 .servers
@@ -99,6 +105,7 @@ impl Demand {
             Table::SourceRanges => self.source_ranges,
             Table::Slots => self.slots,
             Table::Servers => self.servers.len(),
+            Table::QuicServers => self.quic_servers,
         }
     }
 }

@@ -87,9 +87,11 @@ pub(super) fn compile_ports(
     }
     let own = slices.get(&name).map_or(&[][..], Vec::as_slice);
     let weights = (balancing::weights(service, own), balancing::percents(own));
+    let quic = super::quic::of(service, own);
     let ports = port_keys(service).into_iter().filter_map(|(key, port)| {
         let protocol = protocol(Some(&key.protocol))?;
         let number = u32::try_from(port.port).ok()?;
+        let quic = quic.as_ref().filter(|_| protocol == node::Protocol::Udp);
         // The ports of a Gateway may give the same pod different weights.
         let of_port = place
             .is_entrance
@@ -111,6 +113,9 @@ pub(super) fn compile_ports(
                     0
                 },
                 slow_start_percent: percents.get(&address).copied().unwrap_or(0),
+                quic_server_id: quic
+                    .and_then(|(_, ids)| ids.get(&address))
+                    .map_or(0, |id| *id),
                 state: backend_state(endpoint)?.into(),
                 name: target.unwrap_or_else(|| address.to_string()),
                 for_zones: hinted(endpoint, |hints| {
@@ -156,6 +161,9 @@ pub(super) fn compile_ports(
             backends,
             only_terminating,
             sleep,
+            quic: quic
+                .map(|(format, _)| format.to_string())
+                .unwrap_or_default(),
             node_port: balancing::node_port(service, port),
             ..settings.clone()
         })

@@ -16,7 +16,7 @@ use super::{
     endpoints::{Slices, service_of, slices_of},
     input::Input,
     ports::{Place, compile_ports, unusable_address},
-    sctp,
+    quic, sctp,
 };
 use crate::{
     announcements::{self, Vip},
@@ -225,6 +225,7 @@ fn compile_service(
         };
         let bad_name = names::unusable(service);
         let untranslated = sctp::untranslated(&ports);
+        let unrouted = quic::unrouted(&ports);
         CompiledService {
             service: Arc::clone(service),
             slices: own.iter().copied().cloned().collect(),
@@ -238,7 +239,8 @@ fn compile_service(
             problem: too_large
                 .or(bad_name)
                 .or_else(|| unusable_address(service, own))
-                .or(untranslated),
+                .or(untranslated)
+                .or(unrouted),
             place,
         }
     })

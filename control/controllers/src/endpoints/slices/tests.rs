@@ -189,6 +189,26 @@ fn slice_says_what_its_pods_weigh() {
 }
 
 #[test]
+fn slice_lists_the_server_ids_of_pods_that_have_not_ended() {
+    let with_id = |mut pod: Pod, id: &str| {
+        pod.metadata.annotations = Some([(quic::SERVER_ID.to_owned(), id.to_owned())].into());
+        pod
+    };
+    // The last pod has ended, and the one before it has its address now.
+    let mut ended = with_id(pod(3, 8080, false, false), "9");
+    ended.status.as_mut().unwrap().phase = Some("Failed".to_owned());
+    let pods = [
+        with_id(pod(1, 8080, true, false), "0x10"),
+        with_id(pod(2, 8080, false, true), "5"),
+        pod(3, 8080, true, false),
+        ended,
+    ];
+    let slices = created(&check(&service(json!({})), &pods, &[]));
+    let annotations = slices[0].metadata.annotations.as_ref().unwrap();
+    assert_eq!(annotations[quic::SERVER_IDS], "10.244.0.2=16,10.244.0.3=5");
+}
+
+#[test]
 fn service_without_pods_has_one_empty_slice_that_gives_way_to_the_first_pod() {
     let service = service(json!({}));
     let slices = created(&check(&service, &[], &[]));

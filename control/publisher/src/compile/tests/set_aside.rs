@@ -218,6 +218,7 @@ fn capacities_and_table_sizes_are_the_agents() {
         (Table::SourceRanges, maps::SOURCE_RANGES_MAX),
         (Table::Slots, maps::LUT_SLOTS / 8 * 7),
         (Table::Servers, maps::NODES_MAX),
+        (Table::QuicServers, maps::QUIC_SERVERS_MAX),
     ] {
         assert_eq!(table.capacity(), capacity as usize, "{table:?}");
     }
