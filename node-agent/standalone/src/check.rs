@@ -3,6 +3,7 @@
 
 mod failover;
 mod health;
+mod quic;
 mod thresholds;
 mod track;
 
@@ -91,6 +92,7 @@ impl<'a> Checker<'a> {
             self.check_affinity(&at, service)?;
             self.check_quorum(&at, service)?;
             self.check_limits(&at, service)?;
+            self.check_quic(&at, service)?;
         }
         self.check_failover()
     }

@@ -213,6 +213,11 @@ impl<'a> Port<'a> {
             is_own_server: self.is_own_server(),
             tunnel: service.tunnel.to_string(),
             tracking: service.tracking.to_string(),
+            quic: service
+                .quic
+                .as_ref()
+                .map(|format| format.value.clone())
+                .unwrap_or_default(),
             timeouts: Some(proto::Timeouts {
                 established_seconds: seconds(service.timeouts.established),
                 fin_seconds: seconds(service.timeouts.fin),
@@ -248,6 +253,7 @@ impl<'a> Port<'a> {
             state: state.into(),
             max_connections: number(backend.max_connections.as_ref()),
             resume_below: number(backend.resume_below.as_ref()),
+            quic_server_id: backend.quic_server_id.as_ref().map_or(0, |id| id.value),
             ..self.server(ids, &backend.address, backend.port.as_ref())
         }
     }

@@ -161,6 +161,10 @@ pub(crate) struct Service {
     /// `always` tracks every flow, even if the table alone would do.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tracking: Tracking,
+    /// Routes QUIC by connection ids of this format: `katran`, or such as `quic-lb config0=3`
+    /// [default: by the flow alone].
+    #[serde(default)]
+    pub(crate) quic: Option<Spanned<String>>,
     /// How long a client keeps its server [default: no affinity].
     #[serde(default)]
     pub(crate) affinity: Option<Seconds>,
@@ -300,6 +304,9 @@ pub(crate) struct Backend {
     /// A full server gets connections again below this count [default: three quarters of the limit].
     #[serde(default)]
     pub(crate) resume_below: Option<Spanned<u32>>,
+    /// The server id in its connection ids. Each server of a service with `quic` needs its own.
+    #[serde(default)]
+    pub(crate) quic_server_id: Option<Spanned<u64>>,
 }
 
 impl File {

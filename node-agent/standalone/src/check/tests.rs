@@ -40,7 +40,7 @@ fn every_mistake_is_told_with_its_line_and_field() {
             "  backend: []\n",
             "9: services[0].backend: unknown field `backend`, expected one of name, vips, \
                  ports, group_ports, protocol, scheduler, forwarding, keep_client_address, tunnel, \
-                 tracking, affinity, affinity_prefix, timeouts, drain, source_ranges, floods, \
+                 tracking, quic, affinity, affinity_prefix, timeouts, drain, source_ranges, floods, \
                  announce, health, quorum, hysteresis, sorry, backends",
         ),
         (
@@ -309,4 +309,49 @@ fn ranges_thresholds_and_checks_are_refused_by_their_field() {
         told(&format!("{NODE}{limit}")),
         "9: services[0].backends[0].resume_below: must be from 1 to `max_connections`"
     );
+}
+
+#[test]
+fn quic_needs_udp_and_an_id_of_its_own_for_each_server() {
+    let quic = "protocol: udp\n  quic: quic-lb config0=1";
+    let first = "9: services[0].quic: ";
+    let second = "13: services[0].backends[1].quic_server_id: ";
+    for (settings, id, start, rest) in [
+        (quic, ", quic_server_id: 0xff", "fine", ""),
+        (quic, "", second, "is missing"),
+        (quic, ", quic_server_id: 0", second, "must be from 1 to 255"),
+        (
+            quic,
+            ", quic_server_id: 256",
+            second,
+            "must be from 1 to 255",
+        ),
+        (quic, ", quic_server_id: 1", second, "192.0.2.21 has 1 too"),
+        ("quic: katran", "", first, "needs `protocol: udp`"),
+        (
+            "quic: plain\n  protocol: udp",
+            "",
+            first,
+            "must be `katran`",
+        ),
+        (
+            "quic: katran\n  protocol: udp\n  affinity: 1m",
+            "",
+            first,
+            "cannot be combined",
+        ),
+        (
+            "protocol: udp",
+            "",
+            "11: services[0].backends[0].",
+            "quic_server_id: needs `quic`",
+        ),
+    ] {
+        let text = format!(
+            "{NODE}  {settings}\n  backends:\n  - {{address: 192.0.2.21, quic_server_id: 1}}\n  \
+             - {{address: 192.0.2.22{id}}}\n"
+        );
+        let told = told(&text);
+        assert!(told.starts_with(&format!("{start}{rest}")), "{told}");
+    }
 }
