@@ -11,6 +11,7 @@ mod lvs;
 mod metrics;
 mod modes;
 mod prefixes;
+mod quic;
 mod server;
 mod site;
 mod tunnel;

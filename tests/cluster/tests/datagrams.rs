@@ -1,6 +1,8 @@
 //! One Service with TCP and UDP at the same port, in both families: from everywhere, at every kind of
 //! address, while pods come and go and agents are killed.
 
+mod quic;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -41,6 +43,10 @@ const STEPS: &[Step] = &[
     Step::new(
         "netctl_names_the_client_of_each_flow_and_how_many_packets_it_sends",
         netctl_shows_flows,
+    ),
+    Step::new(
+        "quic_packet_reaches_the_pod_that_its_connection_id_names_and_a_clash_is_reported",
+        quic::connection_id_names_the_pod,
     ),
     Step::new(
         "flows_keep_their_pods_while_others_are_added_and_go_on_when_they_are_removed",

@@ -1,4 +1,4 @@
-//! The clients that only the tests use: helm, and Kubernetes' library for Python.
+//! The clients that only the tests use: helm, Kubernetes' library for Python, and aioquic.
 
 use std::fs;
 
@@ -33,10 +33,10 @@ pub(super) fn install_helm(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// The library's version, if it is the required one and this Python can load it.
+/// The version of Kubernetes' library, if it is the required one and this Python can load both libraries.
 pub(super) fn find_python_client(workspace: &Workspace) -> Option<String> {
     let folder = workspace.python_packages();
-    let script = "import sys; sys.path.insert(0, sys.argv[1]); import kubernetes; print(kubernetes.__version__)";
+    let script = "import sys; sys.path.insert(0, sys.argv[1]); import aioquic, kubernetes; print(kubernetes.__version__)";
     let version = probe("python3", &["-c", script, folder.to_str()?])?;
     let required = fs::read_to_string(workspace.root().join(REQUIREMENTS)).ok()?;
     required

@@ -86,7 +86,7 @@ pub(super) const NEEDS_OF_TESTS: [Need; 20] = [
     },
     Need {
         name: "Python client",
-        purpose: "Kubernetes' library for Python, in target/tools/python",
+        purpose: "Kubernetes' library for Python and aioquic, in target/tools/python",
         find: clients::find_python_client,
         install: clients::install_python_client,
     },
