@@ -28,3 +28,23 @@ static FLOW_CAPACITY: Global<u32> = Global::new(FLOW_CAPACITY_DEFAULT);
 pub fn flow_capacity() -> u32 {
     FLOW_CAPACITY.load()
 }
+
+/// The loader sets it, see [`maps::FORMER_CAPACITY`](fairlead_dataplane_common::maps::FORMER_CAPACITY).
+#[unsafe(no_mangle)]
+static FORMER_CAPACITY: Global<u32> = Global::new(0);
+
+/// The number of cells in the former flow table, or 0 if there is none.
+#[inline(always)]
+pub fn former_capacity() -> u32 {
+    FORMER_CAPACITY.load()
+}
+
+/// The loader sets it, see [`maps::NAT_CAPACITY`](fairlead_dataplane_common::maps::NAT_CAPACITY).
+#[unsafe(no_mangle)]
+static NAT_CAPACITY: Global<u32> = Global::new(u32::MAX);
+
+/// The number of entries of which a nat service may take its share.
+#[inline(always)]
+pub fn nat_capacity() -> u32 {
+    NAT_CAPACITY.load()
+}

@@ -2,9 +2,9 @@
 
 use fairlead_dataplane_common::flow_limits::{has_room, window};
 use fairlead_dataplane_common::maps::SERVICES_MAX;
-use fairlead_dataplane_common::{Counter, FlowCount};
+use fairlead_dataplane_common::{Counter, FlowCount, SERVICE_NAT};
 
-use crate::maps::FLOW_COUNTS;
+use crate::maps::{FLOW_COUNTS, SERVICES};
 use crate::{atomic, config, kernel, stats};
 
 /// The entry counters of all services together, and of the service at `index` in `services`.
@@ -31,6 +31,13 @@ fn limit(index: u32) -> Option<Counter> {
     // SAFETY: both are live map elements. Other CPUs update them, and a momentary value suffices.
     let (all_flows, own_flows) = unsafe { ((*all).flows, (*own).flows) };
     if share != 0 && !has_room(config::flow_capacity(), all_flows, own_flows, share) {
+        return Some(Counter::FlowShareFull);
+    }
+    // A table that has grown no longer keeps one service from filling `nat`.
+    if share != 0
+        && !has_room(config::nat_capacity(), own_flows, own_flows, share)
+        && SERVICES.get(index)?.flags & SERVICE_NAT != 0
+    {
         return Some(Counter::FlowShareFull);
     }
     if config.entries_per_window == 0 {

@@ -7,16 +7,20 @@
 use aya_ebpf::bindings::BPF_ANY;
 use fairlead_dataplane_common::TrackEntry;
 use fairlead_dataplane_common::flow_table::spill::Spill;
-use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, is_compact, tag_mask};
+use fairlead_dataplane_common::flow_table::{FlowCell, FlowHead, Home, WAYS, is_compact, tag_mask};
 
-use crate::config::flow_capacity;
-use crate::maps::{FLOW_CELLS, FLOW_HEADS, FLOW_SPILLS, FLOW_TAGS, FLOWS};
+use crate::config::{flow_capacity, former_capacity};
+use crate::maps::{FLOW_CELLS, FLOW_HEADS, FLOW_SPILLS, FLOW_TAGS, FLOWS, FORMER_CELLS};
 use crate::{atomic, flow_limits};
 
 /// The entry of `key`, without what its head has counted. It may be that of another flow with the
 /// same key.
 #[inline(always)]
 pub fn get(key: &u64) -> Option<*mut TrackEntry> {
+    if let Some(cell) = former_cell_of(*key) {
+        // SAFETY: a live map element.
+        return Some(unsafe { &raw mut (*cell).entry });
+    }
     let home = Home::of(*key, flow_capacity());
     if let Some(cell) = cell_of(home, *key) {
         // SAFETY: a live map element.
@@ -38,6 +42,26 @@ fn cell_of(home: Home, key: u64) -> Option<*mut FlowCell> {
     }
     // The home cell's place is known without the tags, so the CPU waits for both at once.
     holding(home.cell, key).or_else(|| holding(tagged, key))
+}
+
+/// The cell of the former table that holds `key`, while the table grows. It scans the bucket,
+/// because the tags would be one more map.
+#[inline(always)]
+fn former_cell_of(key: u64) -> Option<*mut FlowCell> {
+    let capacity = former_capacity();
+    if capacity == 0 {
+        return None;
+    }
+    core::hint::cold_path();
+    let first = Home::of(key, capacity).bucket() * WAYS;
+    for way in 0..WAYS {
+        let cell = FORMER_CELLS.get_ptr_mut(first + way)?;
+        // SAFETY: a live map element.
+        if unsafe { (*cell).key } == key {
+            return Some(cell);
+        }
+    }
+    None
 }
 
 /// The only head that may be that of `key`.
@@ -121,6 +145,10 @@ pub extern "C" fn remove(key: u64) -> bool {
 /// [`remove`] for a caller whose chain has no room for another frame.
 #[inline(always)]
 pub fn remove_inline(key: u64) -> bool {
+    if let Some(cell) = former_cell_of(key) {
+        // SAFETY: a live map element. The agent may have copied the entry, so the search goes on.
+        unsafe { atomic::replace(&raw mut (*cell).key, key, 0) };
+    }
     let home = Home::of(key, flow_capacity());
     if let Some((place, tags)) = tags_of(home)
         && let Some(index) = home.find(tags)

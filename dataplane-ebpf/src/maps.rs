@@ -165,6 +165,10 @@ pub static FLOW_HEADS: Array<FlowHead> =
 pub static FLOW_SPILLS: Array<u64> =
     Array::with_max_entries(spill::words(FLOW_CAPACITY_DEFAULT), BPF_F_MMAPABLE);
 
+/// `flow_cells` of the smaller table, while the flow table grows. The loader sets the capacity.
+#[map(name = "former_cells")]
+pub static FORMER_CELLS: Array<FlowCell> = Array::with_max_entries(1, BPF_F_MMAPABLE);
+
 /// The flow entries that found no cell.
 #[map(name = "flows")]
 pub static FLOWS: HashMap<u64, TrackEntry> =

@@ -17,6 +17,12 @@
 //! If a bucket is full or already has the tag, the entry [spills](spill) into the hash map `flows`.
 //!
 //! Most packets read no cell at all, but its much smaller [`FlowHead`].
+//!
+//! # Growth
+//!
+//! The programs of a table that has just grown also know the smaller, *former* table. They look
+//! there first, and add nothing to it. The agent copies each of its entries before it clears the key,
+//! so a lookup always finds one of the two. Both tables share `flows`.
 
 mod head;
 pub mod spill;

@@ -294,6 +294,12 @@ pub const DROP_REASONS_MAX: u32 = 64;
 pub const HOST_NETNS: &str = "HOST_NETNS";
 /// The name of the programs' constant that holds the number of cells (`u32`) of the flow table.
 pub const FLOW_CAPACITY: &str = "FLOW_CAPACITY";
+/// The name of the programs' constant that holds the number of cells (`u32`) of the
+/// [former table](crate::flow_table#growth). If it is 0, the verifier removes the code for that table.
+pub const FORMER_CAPACITY: &str = "FORMER_CAPACITY";
+/// The name of the programs' constant (`u32`) that holds the capacity of `nat` if the flow table may
+/// outgrow that map, or else `u32::MAX`.
+pub const NAT_CAPACITY: &str = "NAT_CAPACITY";
 /// The name of the programs' constant that holds
 /// [`periods_per_jiffy`](crate::recent::periods_per_jiffy) (`u32`).
 pub const PERIODS_PER_JIFFY: &str = "PERIODS_PER_JIFFY";
@@ -306,6 +312,10 @@ pub const OBSERVING: &str = "observing";
 pub const FLOW_EVENTS: &str = "flow_events";
 /// Bytes of `flow_events`: 14,000 events.
 pub const FLOW_EVENTS_SIZE: u32 = 1 << 20;
+
+/// The programs' name for [`FLOW_CELLS`] of the [former table](crate::flow_table#growth). Without such
+/// a table it has one element, and no pin.
+pub const FORMER_CELLS: &str = "former_cells";
 
 /// Per-CPU array of [`history::Cell`](crate::history::Cell). It outlives the agent, but no other schema
 /// version adopts it. Without flow history it has one element.
