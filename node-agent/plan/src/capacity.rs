@@ -10,6 +10,8 @@ use crate::observed::Observed;
 pub struct Capacities {
     /// The cells of the flow table.
     pub flows: u32,
+    /// The cells that the flow table may [grow](crate::flow_demand) to. `None` if its size is fixed.
+    pub flows_max: Option<u32>,
     /// The connections from clients to local pods. The other maps of connections get a half or a
     /// quarter of this.
     pub connections: u32,
@@ -25,6 +27,7 @@ impl Capacities {
     /// The default on a small machine.
     pub const SMALL: Self = Self {
         flows: 1 << 16,
+        flows_max: None,
         connections: 1 << 16,
         tables: TableSizes::INITIAL,
         has_history: true,
@@ -32,6 +35,7 @@ impl Capacities {
     /// The default on a large machine, after the arrays of services have grown to their limits, and `guards` for a few long lists.
     pub const LARGE: Self = Self {
         flows: maps::FLOW_CAPACITY_DEFAULT,
+        flows_max: None,
         connections: maps::REPLIES_MAX,
         tables: TableSizes {
             guards: 1 << 20,
@@ -41,15 +45,18 @@ impl Capacities {
     };
 
     /// The default on a machine with `cpus` online CPUs. Flows and connections take at most 1.5 %
-    /// of its memory, unless it has less than 3 GiB.
+    /// of its memory, unless it has less than 3 GiB. The flow table may grow to 3.6 %.
     pub fn of_machine(cpus: usize, memory_bytes: u64) -> Self {
         const ENTRIES_PER_CPU: u64 = 1 << 15;
         const MEMORY_BYTES_PER_ENTRY: u64 = 48 << 10;
+        const MEMORY_BYTES_PER_GROWN_CELL: u64 = 4 << 10;
+        let cells = (memory_bytes / MEMORY_BYTES_PER_GROWN_CELL).min(Self::FLOWS_MAX.into());
         let entries = (cpus as u64 * ENTRIES_PER_CPU).min(memory_bytes / MEMORY_BYTES_PER_ENTRY);
         let entries = entries.clamp(Self::SMALL.flows.into(), Self::LARGE.flows.into());
         let entries = 1 << entries.ilog2();
         Self {
             flows: entries,
+            flows_max: Some(cells as u32),
             connections: entries,
             ..Self::SMALL
         }
@@ -146,6 +153,14 @@ mod tests {
             let found = Capacities::of_machine(cpus, gibibytes << 30);
             let found = (found.flows, found.connections);
             assert_eq!(found, (entries, entries), "{cpus} CPUs, {gibibytes} GiB");
+        }
+    }
+
+    #[test]
+    fn memory_alone_bounds_the_growth_of_the_flow_table() {
+        for (gibibytes, cells) in [(0, 0), (1, 262_144), (4, 1_048_576), (512, 4_194_304)] {
+            let found = Capacities::of_machine(2, gibibytes << 30);
+            assert_eq!(found.flows_max, Some(cells), "{gibibytes} GiB");
         }
     }
 

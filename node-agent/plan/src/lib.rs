@@ -24,6 +24,7 @@ pub mod encryption;
 pub mod entries;
 #[cfg(any(test, feature = "examples"))]
 pub mod examples;
+pub mod flow_demand;
 pub mod left_out;
 pub mod local;
 pub mod observed;

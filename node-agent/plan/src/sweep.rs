@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use fairlead_dataplane_common::{
-    AffinityEntry, AffinityKey, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_OPENING, FlowKey,
+    AffinityEntry, AffinityKey, FLOW_CLOSING, FLOW_DATAGRAMS, FLOW_GUESSED, FLOW_OPENING, FlowKey,
     SERVICE_AFFINITY, SERVICE_DESTINATION_HASH, SERVICE_SOURCE_HASH, ServiceEntry, TrackEntry,
     hash,
 };
@@ -95,6 +95,9 @@ pub struct Swept {
     pub began: Seconds,
     /// The number of remaining flow entries.
     pub flows: usize,
+    /// Those of them that a flood of single TCP segments could have left: SYNs that nothing
+    /// followed, and lone segments from the middle of a connection.
+    pub unconfirmed: usize,
     /// The number of removed flow entries.
     pub removed: usize,
     /// The number of entries that the sweep found in `nat`.
@@ -143,6 +146,8 @@ impl Swept {
     /// Counts a flow entry that the sweep keeps.
     pub fn count(&mut self, rules: &Rules, entry: &TrackEntry) {
         self.flows += 1;
+        let is_lone = entry.flags & FLOW_GUESSED != 0 && entry.packets <= 1;
+        self.unconfirmed += usize::from(entry.state == FLOW_OPENING || is_lone);
         if entry.state != FLOW_CLOSING && rules.counts_connections(entry.service) {
             *self
                 .connections
