@@ -34,7 +34,7 @@ use fairlead_plan::capacity::Capacities;
 use tokio::sync::watch;
 
 use self::error::files;
-use self::growth::Switch;
+use self::growth::{Switch, flows};
 use self::open_maps::open_sized;
 use self::pins::pins_in;
 use self::sizes::Sizes;
@@ -42,7 +42,7 @@ use self::succession::{Folder, Inherited, remove_directory};
 use crate::hooks::links::{self, Attachment, Hook, Links, Tc};
 use crate::hooks::xdp::Xdp;
 use crate::kernel::sys;
-use crate::maps::{EventMaps, HistoryMaps, Tables};
+use crate::maps::{EventMaps, Flows, HistoryMaps, Tables};
 use crate::object;
 pub use bpffs::mount;
 pub(crate) use constants::Constants;
@@ -107,6 +107,8 @@ pub struct Loaded {
     /// See [`Self::bytes`].
     bytes: watch::Sender<u64>,
     switch: Option<Switch>,
+    /// The former flow table, while attached programs may still add to it.
+    former: Option<Flows>,
     /// See [`Self::readers`].
     readers: Option<Arc<Tables>>,
 }
@@ -154,7 +156,12 @@ impl Loaded {
             .map(|before| Inherited::share(object, before, &own, place.capacities))
             .transpose()?;
         let sizes = Sizes::pinned(&own.maps(), place.capacities)?;
-        let pins = pins_in(&own.maps(), maps::ALL).chain(own.own_pins(&sizes));
+        let cells = sizes.get(maps::FLOW_CELLS);
+        let former = flows::open_former(&own, cells)?;
+        let sizes = sizes.with_flows(cells, former.as_ref().map_or(0, Flows::capacity));
+        let pins = pins_in(&own.maps(), maps::ALL)
+            .chain(own.own_pins(&sizes))
+            .chain(flows::former_pin(&own.former(), &sizes));
         let ebpf = open_sized(object, &sizes, pins)?;
         let bytes = footprint::of_object(&ebpf, possible_cpus()?)?;
         let (mut programs, mut tables) = Programs::of(ebpf)?;
@@ -163,10 +170,11 @@ impl Loaded {
         for map in [maps::FLOW_CELLS, maps::REPLIES] {
             let (capacity, configured) = (sizes.get(map), configured.get(map));
             let text = "a map keeps its capacity until the node reboots";
+            let has_grown = map == maps::FLOW_CELLS && place.capacities.flows_max.is_some();
             // A map with room to spare needs nobody's attention.
             if capacity < configured {
                 tracing::warn!(map, capacity, configured, "{text}");
-            } else if capacity > configured {
+            } else if capacity > configured && !has_grown {
                 tracing::info!(map, capacity, configured, "{text}");
             }
         }
@@ -187,6 +195,7 @@ impl Loaded {
             sizes,
             bytes: watch::Sender::new(bytes),
             switch: None,
+            former,
             readers: None,
         };
         if loaded.predecessor.is_none() {
@@ -227,6 +236,7 @@ impl Loaded {
         self.attach(&uplinks, &uplinks)?;
         self.leave_former_uplinks()?;
         self.programs.pin(&own.programs())?;
+        self.release_former()?;
         for other in &others {
             other.remove()?;
         }

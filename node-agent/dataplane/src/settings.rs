@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "GivenFlows")]
 pub struct Flows {
-    /// The size of the flow table, from 1024 to 4194304 entries.
-    /// [default: 65536 to 262144, by the machine's CPUs and memory]
+    /// A fixed size for the flow table, from 1024 to 4194304 entries.
+    /// [default: it grows with the flows]
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<Capacity<1_024>>,
     /// The most connections from clients to local pods, from 16384 to 4194304. It also sizes the
@@ -69,6 +69,7 @@ impl Flows {
     pub fn capacities(self, default: Capacities) -> Capacities {
         Capacities {
             flows: self.capacity.map_or(default.flows, |given| given.0),
+            flows_max: default.flows_max.filter(|_| self.capacity.is_none()),
             connections: self
                 .connections
                 .map_or(default.connections, |given| given.0),
@@ -156,6 +157,11 @@ mod tests {
         ] {
             let found = flows(text).unwrap().capacities(Capacities::SMALL);
             assert_eq!((found.flows, found.connections), expected, "{text}");
+        }
+        for (text, grows) in [("connections: 16384", true), ("capacity: 65536", false)] {
+            let default = Capacities::of_machine(2, 4 << 30);
+            let found = flows(text).unwrap().capacities(default);
+            assert_eq!(found.flows_max.is_some(), grows, "{text}");
         }
         let text = flows("connections: 16383").unwrap_err().to_string();
         assert!(text.contains("no capacity from 16384 to 4194304"), "{text}");

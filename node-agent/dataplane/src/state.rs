@@ -4,6 +4,7 @@
 pub(crate) mod bandwidth;
 mod cookies;
 mod encryption;
+pub(crate) mod flow_growth;
 pub(crate) mod history;
 mod host_ports;
 mod local;
@@ -19,7 +20,7 @@ pub(crate) mod traits;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use fairlead_dataplane_common::source_probe::Tally;
@@ -43,6 +44,7 @@ use tokio::sync::{Notify, watch};
 
 use self::bandwidth::Limits;
 use self::cookies::Acceptors;
+use self::flow_growth::FlowGrowth;
 use self::history::Departed;
 use self::traits::PodTraits;
 use crate::Error;
@@ -75,6 +77,9 @@ pub(crate) struct State {
     drains: Drains,
     /// The counts of the last sweep.
     pub(crate) swept: Swept,
+    /// The sweeps' memory of the demand for flow entries. A sweep holds this lock throughout, and takes it
+    /// before the state's, so the flow table is never replaced under a sweep.
+    pub(crate) flow_growth: Arc<Mutex<FlowGrowth>>,
     /// The policy revision, which advances with each policy plan. It starts at a random value,
     /// because flow entries outlive the agent.
     revision: u32,
@@ -150,6 +155,7 @@ impl State {
             started: Instant::now(),
             drains: Drains::default(),
             swept: Swept::default(),
+            flow_growth: Arc::default(),
             revision: RandomState::new().hash_one(()) as u32,
             pod_names: HashMap::new(),
             pod_traits: HashMap::new(),

@@ -187,7 +187,8 @@ fn tables(subject: &Subject, tables: &[Table]) -> Option<Symptom> {
 
 fn untracked(subject: &Subject, rates: &[Rate]) -> Option<Symptom> {
     let message = format!("It cannot track all flows: {}.", listed(rates.iter())?);
-    let remedy = "Unless this is a flood, raise the limits under `[flows]` in its `agent.toml`.";
+    let remedy = "Unless this is a flood, raise the limits under `[flows]` in its `agent.toml`. \
+        Without `capacity` the flow table grows by itself, as far as the node's memory allows.";
     Some(Symptom::new(
         Check::FlowsUntracked,
         subject.clone(),

@@ -6,12 +6,15 @@ use aya::EbpfLoader;
 use fairlead_dataplane_common::{maps, recent};
 
 use super::error::{Error, files};
+use super::sizes::Sizes;
 use crate::kernel::{jiffies, sys};
 
 /// The programs' constants. [`maps`] documents them by name.
 pub(crate) struct Constants {
     host_netns: u64,
     flow_capacity: u32,
+    former_capacity: u32,
+    nat_capacity: u32,
     periods_per_jiffy: u32,
     has_history: u32,
 }
@@ -24,8 +27,19 @@ impl Constants {
         Ok(Self {
             host_netns: sys::own_netns_cookie().map_err(Error::Namespace)?,
             flow_capacity,
+            former_capacity: 0,
+            nat_capacity: u32::MAX,
             periods_per_jiffy: recent::periods_per_jiffy(hz),
             has_history: has_history.into(),
+        })
+    }
+
+    /// [`Self::new`] for maps of these `sizes`.
+    pub(super) fn of(sizes: &Sizes) -> Result<Self, Error> {
+        Ok(Self {
+            former_capacity: sizes.former_cells().unwrap_or(0),
+            nat_capacity: sizes.nat_limit().unwrap_or(u32::MAX),
+            ..Self::new(sizes.get(maps::FLOW_CELLS), sizes.has_history())?
         })
     }
 
@@ -36,6 +50,8 @@ impl Constants {
         loader
             .override_global(maps::HOST_NETNS, &self.host_netns, false)
             .override_global(maps::FLOW_CAPACITY, &self.flow_capacity, false)
+            .override_global(maps::FORMER_CAPACITY, &self.former_capacity, false)
+            .override_global(maps::NAT_CAPACITY, &self.nat_capacity, false)
             .override_global(maps::HAS_HISTORY, &self.has_history, false)
             .override_global(maps::PERIODS_PER_JIFFY, &self.periods_per_jiffy, false);
         loader

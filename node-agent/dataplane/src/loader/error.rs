@@ -56,6 +56,15 @@ pub enum Error {
     /// Larger maps could not be created. The node keeps the ones it has.
     #[error("enlarge the maps for more services; check that the node has free memory")]
     Growth(#[source] Box<Error>),
+    /// A larger flow table could not be created. The node keeps the one it has.
+    #[error("enlarge the flow table to {cells} entries; check that the node has free memory")]
+    FlowGrowth {
+        /// The size that was wanted.
+        cells: u32,
+        /// Why it failed.
+        #[source]
+        source: Box<Error>,
+    },
     /// A directory of the bpffs could not be made or read.
     #[error("{operation} {}", path.display())]
     Files {

@@ -6,7 +6,10 @@
 //!
 //! The pins change before the links. If the agent exits between the two, the next one adopts the
 //! larger maps and replaces the programs, as after any restart.
+//!
+//! Programs write the flow table, so it needs the further steps of [`flows`].
 
+pub(super) mod flows;
 mod replacement;
 
 use std::sync::Arc;
@@ -27,6 +30,7 @@ use crate::maps::Tables;
 use crate::object;
 
 /// A decision to enlarge some maps.
+#[derive(Clone)]
 pub(crate) struct Growth {
     folder: Folder,
     from: Sizes,
@@ -53,17 +57,34 @@ impl Growth {
     /// Creates the larger maps and loads the programs. This is the slow part, and it changes nothing
     /// on the node. The calling thread must be in the node's network namespace.
     pub(crate) fn load(self) -> Result<Enlarged, Error> {
+        let cells = self.new_cells();
         self.try_load()
-            .map_err(|error| Error::Growth(Box::new(error)))
+            .map_err(Box::new)
+            .map_err(|source| match cells {
+                Some(cells) => Error::FlowGrowth { cells, source },
+                None => Error::Growth(source),
+            })
+    }
+
+    /// The size of the new flow table, if there is one.
+    fn new_cells(&self) -> Option<u32> {
+        Some(self.to.get(maps::FLOW_CELLS)).filter(|cells| *cells > self.from.get(maps::FLOW_CELLS))
     }
 
     fn try_load(self) -> Result<Enlarged, Error> {
         let larger = self.to.iter();
-        let larger = larger.filter(|(name, size)| *size > self.from.get(name));
+        let larger =
+            larger.filter(|(name, size)| maps::ALL.contains(name) && *size > self.from.get(name));
         let larger: Vec<&'static str> = larger.map(|(name, _)| name).collect();
         let directory = self.folder.maps();
         let kept = pins_in(&directory, maps::ALL).filter(|(name, _)| !larger.contains(name));
-        let pins = kept.chain(self.folder.own_pins(&self.to));
+        let former = match self.new_cells() {
+            Some(_) => self.folder.maps(),
+            None => self.folder.former(),
+        };
+        let pins = kept
+            .chain(self.folder.own_pins(&self.to))
+            .chain(flows::former_pin(&former, &self.to));
         let mut ebpf = open_sized(object::embedded()?, &self.to, pins)?;
         let bytes = footprint::of_object(&ebpf, possible_cpus()?)?;
         let replacements = larger
@@ -109,18 +130,30 @@ impl Loaded {
         })
     }
 
+    /// Whether the maps have changed since `growth` was planned.
+    pub(crate) fn has_overtaken(&self, growth: &Growth) -> bool {
+        growth.from != self.sizes
+    }
+
     /// Fills the larger maps and puts them into service. Does nothing if the maps have grown since
     /// `enlarged` was planned.
     pub(crate) fn switch_to(&mut self, mut enlarged: Enlarged) -> Result<(), Error> {
-        if self.switch.is_some() || enlarged.growth.from != self.sizes {
+        if self.switch.is_some() || self.has_overtaken(&enlarged.growth) {
             return self.finish_switch();
         }
         for replacement in &mut enlarged.replacements {
             replacement.fill()?;
         }
-        // These handles share a lock with any sweep that is running.
-        enlarged.tables.flows = self.tables.flows.clone();
-        enlarged.tables.swept = self.tables.swept.clone();
+        if enlarged.growth.new_cells().is_some() {
+            enlarged.tables.flows.stand_by(&self.tables.flows);
+            let replacements = std::mem::take(&mut enlarged.replacements);
+            flows::exchange_pins(&self.place.folder(), &replacements)?;
+            self.former = Some(self.tables.flows.clone());
+        } else {
+            // These handles share their locks with any sweep that is running.
+            enlarged.tables.flows = self.tables.flows.clone();
+            enlarged.tables.swept = self.tables.swept.clone();
+        }
         self.tables = enlarged.tables;
         self.sizes = enlarged.growth.to;
         self.bytes.send_replace(enlarged.bytes);
@@ -153,14 +186,17 @@ impl Loaded {
             self.attach(&uplinks, &with_xdp)?;
             sys::wait_for_programs();
             self.programs.pin(&folder.programs())?;
+            self.release_former()?;
         }
         if let Some(mut switch) = self.switch.take() {
             for replacement in &mut switch.replacements {
                 replacement.add_counts()?;
             }
         }
-        let bytes = *self.bytes.borrow();
-        tracing::info!(bytes, "the maps were enlarged for more services");
+        let (bytes, flow_capacity) = (*self.bytes.borrow(), self.tables.flows.capacity());
+        if self.sizes.former_cells().is_none() {
+            tracing::info!(bytes, flow_capacity, "the maps were enlarged");
+        }
         Ok(())
     }
 
@@ -170,7 +206,9 @@ impl Loaded {
         if let Some(readers) = &self.readers {
             return Ok(Arc::clone(readers));
         }
-        let opened = Tables::open(object::embedded()?, &self.place.folder().maps())?;
+        let mut opened = Tables::open(object::embedded()?, &self.place.folder().maps())?;
+        // Only this handle knows of entries that are still in a former table.
+        opened.flows = self.tables.flows.clone();
         Ok(Arc::clone(self.readers.insert(Arc::new(opened))))
     }
 }

@@ -84,6 +84,7 @@ impl Loaded {
             }),
             bytes: watch::Sender::default(),
             switch: None,
+            former: None,
             readers: None,
         })
     }

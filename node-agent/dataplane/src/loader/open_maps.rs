@@ -42,7 +42,7 @@ pub(super) fn open_sized(
     sizes: &Sizes,
     pins: impl IntoIterator<Item = (&'static str, PathBuf)>,
 ) -> Result<Ebpf, Error> {
-    let constants = Constants::new(sizes.get(maps::FLOW_CELLS), sizes.has_history())?;
+    let constants = Constants::of(sizes)?;
     let mut loader = constants.loader();
     for (name, size) in sizes.iter() {
         loader.map_max_entries(name, size);

@@ -9,6 +9,7 @@ use std::{
 use aya::maps::MapData;
 
 use super::error::{Error, files, of};
+use super::succession::names;
 use crate::kernel::sys;
 
 /// Each of `names` with its path in `directory`.
@@ -35,6 +36,16 @@ pub(super) fn replace_pin(
     }
     sys::pin(object, &new).map_err(files("pin", &new))?;
     fs::rename(&new, &path).map_err(files("rename to", &path))
+}
+
+/// Creates the directory `to`, and pins there all that is pinned in `from`.
+pub(super) fn copy_pins(from: &Path, to: &Path) -> Result<(), Error> {
+    fs::create_dir(to).map_err(files("create", to))?;
+    for name in names(from)? {
+        let path = to.join(&name);
+        fs::hard_link(from.join(&name), &path).map_err(files("pin", &path))?;
+    }
+    Ok(())
 }
 
 /// The map `name` in the directory `pins`, if it exists.

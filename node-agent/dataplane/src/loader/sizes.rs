@@ -17,9 +17,18 @@ pub fn default_capacities() -> Capacities {
     Capacities::of_machine(cpus, memory_bytes)
 }
 
-/// Numbers of elements, by the map's name. All other maps are as large as the object declares them.
+/// The most cells for each entry of `flows`, which does not grow. At three quarters of the cells, the
+/// entries that find no cell still fit.
+const CELLS_PER_SPILL: u32 = maps::FLOW_CAPACITY_MAX / maps::FLOWS_MAX;
+
+/// The sizes that the loader chooses. All other maps are as large as the object declares them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Sizes(BTreeMap<&'static str, u32>);
+pub(super) struct Sizes {
+    /// Numbers of elements, by the map's name.
+    elements: BTreeMap<&'static str, u32>,
+    /// See [`Capacities::flows_max`].
+    flows_max: Option<u32>,
+}
 
 impl Sizes {
     /// The sizes of new maps.
@@ -30,12 +39,8 @@ impl Sizes {
         let fixed = [
             (maps::HISTORY, if_history(history::ELEMENTS)),
             (maps::HISTORY_NOTES, if_history(history::NOTE_ELEMENTS)),
-            (maps::FLOW_TAGS, flows / WAYS),
-            (maps::FLOW_CELLS, flows),
-            (maps::FLOW_HEADS, flows),
-            (maps::FLOW_SPILLS, spill::words(flows)),
+            (maps::FORMER_CELLS, 1),
             (maps::FLOWS, flows.min(maps::FLOWS_MAX)),
-            (maps::RECENT, recent::words(flows)),
             // An entry of `nat` may outlast its flow entry.
             (maps::NAT, (2 * flows).min(maps::NAT_MAX)),
             (maps::REPLIES, connections),
@@ -47,7 +52,10 @@ impl Sizes {
             (maps::POLICY_FLOWS, connections / 2),
         ];
         let all = fixed.into_iter().chain(growing(capacities.tables));
-        Self(all.collect())
+        Self {
+            elements: all.chain(of_flows(flows)).collect(),
+            flows_max: capacities.flows_max,
+        }
     }
 
     /// The sizes of the maps in the directory `pins`. `capacities` applies to those that are missing.
@@ -70,12 +78,12 @@ impl Sizes {
             },
             ..capacities
         });
-        for (name, size) in &mut sizes.0 {
+        for (name, size) in &mut sizes.elements {
             *size = pinned(name)?.unwrap_or(*size);
         }
         // The LUT of schema version 8 has twice as many elements, each with one slot.
         let lut = sizes.get(maps::LUT).min(maps::LUT_SLOTS / 2);
-        sizes.0.insert(maps::LUT, lut);
+        sizes.elements.insert(maps::LUT, lut);
         Ok(sizes)
     }
 
@@ -83,14 +91,42 @@ impl Sizes {
     pub(super) fn raised_to(&self, tables: TableSizes) -> Option<Self> {
         let mut raised = self.clone();
         for (name, size) in growing(tables) {
-            raised.0.insert(name, size.max(self.get(name)));
+            raised.elements.insert(name, size.max(self.get(name)));
         }
         (raised != *self).then_some(raised)
     }
 
+    /// These sizes with a flow table of `cells`, and a former one of `former_cells`, which may be 0.
+    pub(super) fn with_flows(&self, cells: u32, former_cells: u32) -> Self {
+        let mut sizes = self.clone();
+        sizes.elements.extend(of_flows(cells));
+        // A map cannot be empty.
+        sizes
+            .elements
+            .insert(maps::FORMER_CELLS, former_cells.max(1));
+        sizes
+    }
+
+    /// The cells that the flow table can reach by doubling.
+    pub(super) fn cells_max(&self) -> u32 {
+        let (cells, max) = (self.get(maps::FLOW_CELLS), self.flows_max.unwrap_or(0));
+        let max = max.min(CELLS_PER_SPILL * self.get(maps::FLOWS));
+        cells << (max / cells).max(1).ilog2()
+    }
+
+    /// The cells of the former flow table, if there is one.
+    pub(super) fn former_cells(&self) -> Option<u32> {
+        Some(self.get(maps::FORMER_CELLS)).filter(|cells| *cells > 1)
+    }
+
+    /// The size of `nat`, if the flow table may outgrow it.
+    pub(super) fn nat_limit(&self) -> Option<u32> {
+        self.flows_max.map(|_| self.get(maps::NAT))
+    }
+
     /// The size of a map that the loader chooses.
     pub(super) fn get(&self, name: &str) -> u32 {
-        self.0[name]
+        self.elements[name]
     }
 
     pub(super) fn has_history(&self) -> bool {
@@ -98,8 +134,19 @@ impl Sizes {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, u32)> {
-        self.0.iter().map(|(name, size)| (*name, *size))
+        self.elements.iter().map(|(name, size)| (*name, *size))
     }
+}
+
+/// The arrays that belong to a flow table of `cells`, and their elements.
+fn of_flows(cells: u32) -> [(&'static str, u32); 5] {
+    [
+        (maps::FLOW_TAGS, cells / WAYS),
+        (maps::FLOW_CELLS, cells),
+        (maps::FLOW_HEADS, cells),
+        (maps::FLOW_SPILLS, spill::words(cells)),
+        (maps::RECENT, recent::words(cells)),
+    ]
 }
 
 /// The maps that [grow](super::growth), and the elements that each needs for `tables`.

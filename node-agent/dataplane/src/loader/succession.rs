@@ -27,7 +27,7 @@ use fairlead_plan::entries::range_of;
 
 use super::error::{Error, files, of};
 use super::open_maps::open_sized;
-use super::pins::{open_pinned, pins_in};
+use super::pins::{copy_pins, open_pinned, pins_in};
 use super::sizes::Sizes;
 use crate::kernel::sys;
 use crate::maps::{Lut, Slots, Tables};
@@ -87,6 +87,11 @@ impl Folder {
 
     pub(crate) fn maps(&self) -> PathBuf {
         self.root().join("maps")
+    }
+
+    /// The directory of the maps as they were before the flow table grew, until that growth has ended.
+    pub(super) fn former(&self) -> PathBuf {
+        self.root().join("former")
     }
 
     pub(crate) fn programs(&self) -> PathBuf {
@@ -291,6 +296,9 @@ impl Inherited {
             } else if before.maps().join(name).exists() {
                 left_out.push(name);
             }
+        }
+        if !left_out.contains(&maps::FLOW_CELLS) {
+            copy_pins(&before.former(), &own.former())?;
         }
         // Without links, this version's programs must serve before the first state arrives.
         if keeps_service_slots && !before.has_links()? {

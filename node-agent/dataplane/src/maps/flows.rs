@@ -1,6 +1,8 @@
 //! Reads and changes the flow table while the programs use it.
 //! [`fairlead_dataplane_common::flow_table`] describes the layout.
 
+mod former;
+
 use std::io;
 use std::mem::offset_of;
 use std::os::fd::AsFd;
@@ -27,6 +29,8 @@ pub struct Flows {
     overflow: Entries<u64, TrackEntry>,
     capacity: u32,
     sweeping: Arc<Mutex<()>>,
+    /// The smaller table whose entries have yet to [move in](Self::move_in).
+    former: Arc<Mutex<Option<Self>>>,
 }
 
 impl Flows {
@@ -47,6 +51,7 @@ impl Flows {
             overflow,
             capacity,
             sweeping: Arc::default(),
+            former: Arc::default(),
         })
     }
 
@@ -57,6 +62,7 @@ impl Flows {
 
     /// The entry of `key`, if there is one.
     pub fn get(&self, key: u64) -> io::Result<Option<TrackEntry>> {
+        self.move_in()?;
         match self.occupied(key)? {
             Some((_, entry)) => Ok(Some(entry)),
             None => self.overflow.get(&key),
@@ -66,14 +72,16 @@ impl Flows {
     /// Calls `visit` with each key and entry. Entries added or removed concurrently may or may not
     /// appear.
     pub fn for_each(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
-        self.for_each_cell(&mut visit)?;
+        self.move_in()?;
+        self.for_each_cell(|_, key, entry| visit(key, entry))?;
         self.for_each_spilled(visit)
     }
 
     /// [`Self::for_each`], which also ages the [`spill`] marks. Waits for any other sweep.
     pub fn sweep(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
         let _alone = self.sweeping.lock().unwrap_or_else(PoisonError::into_inner);
-        self.for_each_cell(&mut visit)?;
+        self.move_in()?;
+        self.for_each_cell(|_, key, entry| visit(key, entry))?;
         self.for_each_spilled(|key, entry| {
             self.mark_spilled(key);
             visit(key, entry);
@@ -88,9 +96,7 @@ impl Flows {
     /// Prepares a table that earlier programs have filled, and may still use.
     pub(crate) fn adopt(&self) -> io::Result<()> {
         // They may add entries to `flows` without marks, which the next sweep will find.
-        for word in self.spills.u64s() {
-            word.store(u64::MAX, Ordering::Release);
-        }
+        self.mark_all_spilled();
         self.dissolve_misplaced_heads()
     }
 
@@ -128,7 +134,14 @@ impl Flows {
         self.spills.u64s()[spill.index as usize].fetch_or(spill.bits, Ordering::AcqRel);
     }
 
-    fn for_each_cell(&self, mut visit: impl FnMut(u64, &TrackEntry)) -> io::Result<()> {
+    fn mark_all_spilled(&self) {
+        for word in self.spills.u64s() {
+            word.store(u64::MAX, Ordering::Release);
+        }
+    }
+
+    /// Calls `visit` with the index, the key and the entry of each cell in use.
+    fn for_each_cell(&self, mut visit: impl FnMut(u32, u64, &TrackEntry)) -> io::Result<()> {
         let cells = whole::<FlowCell>(&self.cells, self.capacity)?;
         let heads = whole::<FlowHead>(&self.heads, self.capacity)?;
         for (bucket, tags) in (0..).zip(self.tags.u64s()) {
@@ -143,7 +156,7 @@ impl Flows {
                 if cell.key != 0 {
                     let head: FlowHead = heads.read(self.head_of(index) as usize);
                     head.add_to(&mut cell.entry);
-                    visit(cell.key, &cell.entry);
+                    visit(index, cell.key, &cell.entry);
                 }
             }
         }
@@ -241,8 +254,7 @@ impl Flows {
         key: u64,
         is_over: impl Fn(&TrackEntry) -> bool,
     ) -> io::Result<bool> {
-        let offset = position as usize * size_of::<FlowCell>() + offset_of!(FlowCell, key);
-        let held = &cells.u64s()[offset / size_of::<u64>()];
+        let held = key_in(cells, position);
         if (held.compare_exchange(key, 0, Ordering::AcqRel, Ordering::Acquire)).is_err() {
             return Ok(false);
         }
@@ -298,6 +310,12 @@ impl Flows {
     fn tags_of(&self, home: Home) -> &AtomicU64 {
         &self.tags.u64s()[home.bucket() as usize]
     }
+}
+
+/// The key of the cell at `position` in `cells`.
+fn key_in(cells: &Window, position: u32) -> &AtomicU64 {
+    let offset = position as usize * size_of::<FlowCell>() + offset_of!(FlowCell, key);
+    &cells.u64s()[offset / size_of::<u64>()]
 }
 
 /// Maps all `length` elements of an array of `V`.

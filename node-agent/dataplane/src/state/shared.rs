@@ -66,11 +66,16 @@ pub(crate) async fn apply(
         lock(&state).note_removals(&changes);
         loop {
             let attempt = lock(&state).apply(&changes, &own, generation)?;
-            let enlarged = match attempt {
+            let growth = match attempt {
                 Attempt::Applied { actions } => return Ok(actions),
-                Attempt::TooSmall(growth) => growth.load()?,
+                Attempt::TooSmall(growth) => growth,
             };
-            lock(&state).loaded.switch_to(enlarged)?;
+            let enlarged = growth.clone().load();
+            let loaded = &mut lock(&state).loaded;
+            // A growth of the flow table may have moved the pins under that load.
+            if enlarged.is_ok() || !loaded.has_overtaken(&growth) {
+                loaded.switch_to(enlarged?)?;
+            }
         }
     });
     applying.await.map_err(|_| Error::Panicked)?

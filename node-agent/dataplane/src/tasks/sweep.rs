@@ -1,7 +1,7 @@
 //! Sweeps the flow maps periodically, passes the result to the state, and enlarges
 //! maps that are nearly full.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fairlead_plan::sweep::Swept;
@@ -40,10 +40,14 @@ pub(crate) async fn sweep_once(
     jiffies: Arc<Jiffies>,
 ) -> Result<Swept, Error> {
     let sweeping = tokio::task::spawn_blocking(move || {
+        let growth = Arc::clone(&lock(&state).flow_growth);
+        let mut growth = growth.lock().unwrap_or_else(PoisonError::into_inner);
         let (maps, rules) = {
             let mut state = lock(&state);
             state.follow_source_ports()?;
-            (state.loaded.tables.swept.clone(), state.rules())
+            let is_whole = state.loaded.has_all_flows()?;
+            let rules = state.rules().filter(|_| is_whole);
+            (state.loaded.tables.swept.clone(), rules)
         };
         let Some(rules) = rules else {
             return Ok(Swept::default());
@@ -57,9 +61,13 @@ pub(crate) async fn sweep_once(
         if let Some(left) = left {
             clear_away(&state, left)?;
         }
-        if let Err(error) = grow_ahead(&state) {
-            let error = &error as &dyn std::error::Error;
-            tracing::warn!(error, "the maps are nearly full and could not be enlarged");
+        // These handles would keep a replaced table in memory.
+        drop(maps);
+        for grown in [growth.follow(&state, &swept), grow_ahead(&state)] {
+            if let Err(error) = grown {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, "the maps are nearly full and could not be enlarged");
+            }
         }
         Ok(swept)
     });

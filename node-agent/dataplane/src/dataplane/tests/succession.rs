@@ -1,5 +1,6 @@
 //! An agent of another schema version takes over a node under traffic.
 
+mod flow_growth;
 mod history;
 mod sizes;
 

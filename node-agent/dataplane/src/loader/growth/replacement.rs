@@ -45,9 +45,9 @@ impl Replacement {
 
     /// Copies the old map's contents.
     ///
-    /// Programs also write `loads`, `turns`, `noted` and `recent_counts`, so the copies miss the few
-    /// milliseconds until the switch. These maps only steer choices and limits, and later sweeps or
-    /// periods correct them.
+    /// Programs also write `loads`, `turns`, `noted`, `recent` and `recent_counts`, so the copies miss
+    /// the few milliseconds until the switch. These maps only steer choices and limits, and later
+    /// sweeps, datagrams or periods correct them. The flow table's entries [move later](super::flows).
     pub(super) fn fill(&mut self) -> Result<(), Error> {
         let copied = match self.name {
             maps::LUT | maps::GUARDS => self.copy_mapped(),
@@ -56,6 +56,7 @@ impl Replacement {
             maps::TURNS => self.copy::<u32>(),
             maps::FLOW_COUNTS => self.copy::<FlowCount>(),
             maps::RECENT_COUNTS => self.copy::<RecentCount>(),
+            maps::RECENT => self.stretch(),
             _ => return self.add_counts(),
         };
         copied.map_err(files("copy map", Path::new(self.name)))
@@ -80,6 +81,14 @@ impl Replacement {
     fn copy<V: Pod>(&self) -> io::Result<()> {
         let values = sys::read_array::<V>(fd(&self.old), 0, self.count)?;
         sys::write_array(fd(&self.new), 0, &values)
+    }
+
+    /// Repeats each word of `recent`. A key's word in the larger filter is then a copy of its old one.
+    fn stretch(&self) -> io::Result<()> {
+        let count = self.new.info().map_err(io::Error::other)?.max_entries() as usize;
+        let old = sys::read_array::<u64>(fd(&self.old), 0, self.count)?;
+        let words = (0..count).map(|index| old[index / (count / self.count)]);
+        sys::write_array(fd(&self.new), 0, &Vec::from_iter(words))
     }
 
     fn copy_mapped(&self) -> io::Result<()> {

@@ -67,7 +67,7 @@ fn learned(state: &State) -> Result<[Fill; 4], Error> {
     let affinity_max = capacity(tables.affinity.map(), names::AFFINITY)?;
     let snat_max = capacity(tables.snat_in.map(), names::SNAT_IN)?;
     Ok([
-        (names::FLOWS, swept.flows, tables.flows.capacity()),
+        (names::FLOWS, swept.flows, state.loaded.flow_capacity_max()),
         (names::NAT, swept.translations, nat_max),
         (names::AFFINITY, swept.affinities, affinity_max),
         ("snat", swept.masqueraded, snat_max),

@@ -1,0 +1,58 @@
+//! Enlarges the flow table when the sweeps find it filling.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use fairlead_plan::flow_demand::FlowDemand;
+use fairlead_plan::sweep::Swept;
+
+use super::State;
+use super::shared::lock;
+use crate::Error;
+use crate::loader::Growth;
+
+/// The pause after a failure, because each attempt may take seconds of CPU time.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+
+/// What one sweep leaves for the next.
+#[derive(Debug, Default)]
+pub(crate) struct FlowGrowth {
+    demand: Option<FlowDemand>,
+    failed: Option<Instant>,
+}
+
+impl FlowGrowth {
+    /// Enlarges the table if `swept` calls for that, and ends any growth that an earlier agent began. Does not
+    /// hold the state's lock while the kernel verifies the programs, or while the entries move.
+    pub(crate) fn follow(&mut self, state: &Mutex<State>, swept: &Swept) -> Result<(), Error> {
+        let growth = self.plan(&lock(state), swept);
+        if self.failed.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
+            return Ok(());
+        }
+        grow(state, growth).inspect_err(|_| self.failed = Some(Instant::now()))
+    }
+
+    fn plan(&mut self, state: &State, swept: &Swept) -> Option<Growth> {
+        let (loaded, limits) = (&state.loaded, state.local.flow_limits);
+        let demand = FlowDemand::of(swept, limits.service_share_percent);
+        let (capacity, before) = (loaded.tables.flows.capacity(), self.demand.replace(demand));
+        loaded.growth_of_flows(demand.growth(before, capacity, loaded.flow_capacity_max())?)
+    }
+}
+
+fn grow(state: &Mutex<State>, growth: Option<Growth>) -> Result<(), Error> {
+    if let Some(growth) = growth {
+        let enlarged = growth.load()?;
+        lock(state).loaded.switch_to(enlarged)?;
+    }
+    let (end, flows) = {
+        let loaded = &lock(state).loaded;
+        (loaded.end_of_flow_growth(), loaded.tables.flows.clone())
+    };
+    if let Some(end) = end {
+        flows.move_in().map_err(Error::Sweep)?;
+        let without_former = end.load()?;
+        lock(state).loaded.switch_to(without_former)?;
+    }
+    Ok(())
+}
