@@ -55,8 +55,9 @@ fn try_receive<F: Frame>(frame: &F) -> Result<u32, DropReason> {
             unsafe { write_reply(ethernet, message, probe, config) };
             Ok(frame.send_back())
         }
-        // Consume the reply. If it passed, the interface would count it as dropped.
-        Probe::REPLY if is_awaited(from, probe.nonce) => Ok(F::CONSUMED),
+        // Consume the reply. If it passed, the interface would count it as dropped. XDP leaves
+        // replies to TC, because they are rare and would cost it a map.
+        Probe::REPLY if !F::IS_XDP && is_awaited(from, probe.nonce) => Ok(F::CONSUMED),
         _ => Ok(F::PASS),
     }
 }

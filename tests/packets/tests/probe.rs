@@ -6,6 +6,7 @@ use packet_tests::frame::OWN_MAC;
 use packet_tests::{NODE_2_MAC, Verdict, World};
 
 const XDP: &str = "xdp_ingress";
+const TC: &str = "tc_uplink_in";
 const OWN: u32 = 1;
 const OTHER: u32 = 2;
 const STRANGER: u32 = 3;
@@ -69,7 +70,12 @@ fn request_is_answered_by_a_frame_with_this_nodes_mark() {
 fn reply_to_the_last_probe_is_recorded_and_consumed() {
     for tags in TAGS {
         let Some(mut world) = world() else { return };
-        let outcome = world.run(XDP, &sent(&reply().frame(OWN_MAC), tags));
+        let frame = sent(&reply().frame(OWN_MAC), tags);
+        let passed = world.run(XDP, &frame);
+        assert_eq!((passed.verdict, passed.frame), (Verdict::Pass, frame));
+        // The kernel takes the outer tag off before TC.
+        let inner = tags.get(4..).unwrap_or_default();
+        let outcome = world.run(TC, &sent(&reply().frame(OWN_MAC), inner));
         assert_eq!(outcome.verdict, Verdict::TakenIn, "{tags:x?}");
         assert!(has_reply(&world), "{tags:x?}");
         assert_eq!(world.counter(Counter::ProbeReplyReceived), 1);
@@ -159,6 +165,10 @@ fn what_is_no_probe_for_this_node_passes_as_it_is() {
         ),
     ];
     for (description, frame) in cases {
+        if description.starts_with("an answer") {
+            let outcome = world.run(TC, &frame);
+            assert_eq!(outcome.verdict, Verdict::Pass, "{description}");
+        }
         for tags in TAGS {
             let tagged = [&frame[..12], tags, &frame[12..]].concat();
             let outcome = world.run(XDP, &tagged);
