@@ -7,10 +7,9 @@
 #[inline(always)]
 pub const fn fold(sum: u64) -> u16 {
     let sum = (sum & 0xffff_ffff) + (sum >> 32);
-    let sum = (sum & 0xffff) + (sum >> 16);
-    let sum = (sum & 0xffff) + (sum >> 16);
-    let sum = (sum & 0xffff) + (sum >> 16);
-    sum as u16
+    let sum = ((sum & 0xffff_ffff) + (sum >> 32)) as u32;
+    // The upper half gets both halves, and their carry from the lower one.
+    (sum.wrapping_add(sum.rotate_left(16)) >> 16) as u16
 }
 
 /// Updates the checksum `check` after words with the sum `old` were replaced by words with the sum
@@ -105,6 +104,17 @@ mod tests {
     fn sum_of_the_example_in_rfc_1071_section_3() {
         let bytes = [0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7];
         assert_eq!(sum(&bytes).to_be(), 0xddf2);
+    }
+
+    #[test]
+    fn fold_is_the_remainder_by_65535_and_zero_only_for_zero() {
+        let edges = [0, 1, 0x7fff, 0x8000, 0xfffe, 0xffff_u64];
+        for digits in 0..edges.len().pow(4) {
+            let word = |place| edges[digits / edges.len().pow(place) % edges.len()] << (16 * place);
+            let sum: u64 = (0..4).map(word).sum();
+            let expected = if sum == 0 { 0 } else { (sum - 1) % 0xffff + 1 };
+            assert_eq!(u64::from(fold(sum)), expected, "{sum:#x}");
+        }
     }
 
     #[test]
