@@ -29,7 +29,8 @@ use crate::{
 #[derive(Clone, Copy)]
 struct Link {
     ethertype_be: u16,
-    source: [u8; 6],
+    /// The start of the source address, which holds any [mark](mac) of a node.
+    mark: u32,
 }
 
 impl Link {
@@ -38,8 +39,13 @@ impl Link {
         let ethernet: Ethernet = read!(ctx, 0);
         Ok(Self {
             ethertype_be: ethernet.ethertype_be,
-            source: ethernet.source,
+            mark: mac::words(ethernet.source)[0].into(),
         })
+    }
+
+    #[inline(always)]
+    fn has_prefix(self, prefix: u16) -> bool {
+        self.mark == u32::from(prefix.to_be())
     }
 }
 
@@ -81,9 +87,7 @@ fn finish_tagged(ctx: &XdpContext, tags: Tags, done: u32) -> Result<u32, Refusal
 fn balance_untagged(ctx: &XdpContext, link: Link) -> Result<u32, Refusal> {
     match link.ethertype_be {
         // A pod frame's addresses belong to its VPC and cannot be matched against VIPs.
-        ETHERTYPE_IPV4_BE | ETHERTYPE_IPV6_BE if mac::pods_of(link.source).is_some() => {
-            Ok(XDP_PASS)
-        }
+        ETHERTYPE_IPV4_BE | ETHERTYPE_IPV6_BE if link.has_prefix(mac::PODS_PREFIX) => Ok(XDP_PASS),
         ETHERTYPE_IPV4_BE => match parse::ipv4(ctx, 0) {
             Ok(packet) => dispatch(ctx, link, &packet),
             Err(_) => Ok(pass_unreadable(ctx.ctx).unpack()?),
@@ -171,7 +175,7 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
         // The first node has let a dr frame pass, and its source MAC does not lead to the client.
         if table.has_cookies()
             && packet.opens
-            && !mac::is_node(link.source)
+            && !link.has_prefix(mac::NODE_PREFIX)
             && cookie::is_due(table.service, frontend.service(), &flow.source)
         {
             return cookie::answer(ctx, packet.family, packet.frame_length())
@@ -192,7 +196,7 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
     };
     match pick::choose(frontend, &table, found) {
         // Another node has sent it by dr, so it is for a local backend.
-        Choice::Send(_) if mac::is_node(link.source) => Ok(XDP_PASS),
+        Choice::Send(_) if link.has_prefix(mac::NODE_PREFIX) => Ok(XDP_PASS),
         Choice::Send(pick) => forward::send_xdp(ctx, config, packet, &flow, &pick)
             .map_err(|reason| Refusal::of_service(reason, frontend.service())),
         Choice::Refuse => {

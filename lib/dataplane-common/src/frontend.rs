@@ -206,13 +206,13 @@ impl FrontendEntry {
     #[inline(always)]
     fn matches(&self, key: &FrontendKey) -> bool {
         let (own, other) = (&self.key.address.words, &key.address.words);
+        let place = |key: &FrontendKey| {
+            u32::from(key.port_be) | u32::from(key.protocol) << 16 | u32::from(key.prefix) << 24
+        };
         own[3] == other[3]
-            && self.key.port_be == key.port_be
-            && self.key.protocol == key.protocol
-            && self.key.prefix == key.prefix
+            && place(&self.key) == place(key)
             && own[2] == other[2]
-            && own[1] == other[1]
-            && own[0] == other[0]
+            && (own[1] ^ other[1]) | (own[0] ^ other[0]) == 0
             && self.key.vpc == key.vpc
             && self.flags & FRONTEND_USED != 0
     }

@@ -118,11 +118,8 @@ impl NodeEntry {
     /// and is called only if the result depends on it.
     #[inline(always)]
     pub fn takes_from(&self, ifindex: impl FnOnce() -> u32) -> bool {
-        match self.flags & (NODE_RESOLVED | NODE_BY_INTERFACE) {
-            NODE_RESOLVED => true,
-            NODE_BY_INTERFACE | 0 => false,
-            _ => self.ifindex == ifindex(),
-        }
+        let flags = self.flags & (NODE_RESOLVED | NODE_BY_INTERFACE);
+        flags == NODE_RESOLVED || flags & NODE_RESOLVED != 0 && self.ifindex == ifindex()
     }
 
     /// Whether a frame reaches the node by its MAC address alone, without encapsulation.
