@@ -20,7 +20,7 @@ use crate::kernel;
 use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{Family, Packet};
 use crate::stage::Next;
-use crate::wire::OnWire;
+use crate::wire::{self, OnWire};
 
 /// Bytes that encapsulation over IPv4 adds.
 pub const OVERHEAD_V4: usize = protocol::VXLAN_OVERHEAD_V4 as usize;
@@ -171,11 +171,11 @@ pub fn push_xdp(
 ) -> Result<(), DropReason> {
     let inner = &Inner::new(packet, hash, label);
     if node.is_v4() {
-        write(ctx, node, ETHERTYPE_IPV4_BE, || {
+        push(ctx, node, ETHERTYPE_IPV4_BE, || {
             outer_v4(config, node, inner)
         })
     } else {
-        write(ctx, node, ETHERTYPE_IPV6_BE, || outer_v6(config, inner))?;
+        push(ctx, node, ETHERTYPE_IPV6_BE, || outer_v6(config, inner))?;
         set_addresses_v6(ctx, config, node)
     }
 }
@@ -184,7 +184,7 @@ pub fn push_xdp(
 ///
 /// It reads their parts only after the helper's call, across which they would wait on the stack.
 #[inline(always)]
-fn write<T: OnWire>(
+pub fn push<T: OnWire>(
     ctx: &XdpContext,
     node: &NodeEntry,
     ethertype_be: u16,
@@ -202,7 +202,7 @@ fn write<T: OnWire>(
         let from = *frame.byte_add(added).cast::<[u16; 3]>();
         (*frame).addresses = [to[0], to[1], to[2], from[0], from[1], from[2]];
         (*frame).ethertype_be = ethertype_be;
-        (*frame).outer = outer();
+        wire::write(&raw mut (*frame).outer, outer());
     };
     Ok(())
 }

@@ -39,12 +39,11 @@ pub fn send_xdp(
     }
     count(packet, pick);
     if is_server_or_nat(service, node) {
-        let flags = service.flags;
         let action = if is_translated(pick) {
             nat::prepare_request(flow, pick)?;
             nat::send_xdp(ctx)?
         } else {
-            server::send_xdp(ctx.ctx, backend.node, flags, pick.hash).unpack()?
+            server::send_xdp(ctx, config, node, packet, pick)?
         };
         if action < XDP_TOO_BIG {
             return Ok(action);

@@ -10,19 +10,20 @@ use aya_ebpf::bindings::{
     __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L3_IPV6,
     BPF_F_ADJ_ROOM_ENCAP_L4_UDP, BPF_F_ADJ_ROOM_FIXED_GSO, xdp_md,
 };
-use aya_ebpf::helpers::bpf_xdp_adjust_head;
 use aya_ebpf::programs::{TcContext, XdpContext};
+use core::hint::cold_path;
 use core::mem;
 use fairlead_dataplane_common::{
     Address, Config, DropReason, NODE_ADJACENT, NodeEntry, SERVICE_DR, SERVICE_GUE, checksum,
     protocol,
 };
 
-use crate::encap::set_ethertype;
+use crate::encap::{push, set_ethertype};
 use crate::frame::Frame;
-use crate::header::{Ethernet, Ipv4, Ipv6, NETWORK, Udp};
-use crate::packed::{Pack, Packed};
+use crate::header::{ETHERTYPE_IPV4_BE, Ipv4, Ipv6, NETWORK, Udp};
+use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Family, Packet};
+use crate::pick::Pick;
 use crate::stage::{FORWARDED, Next, Stage, XDP_TOO_BIG};
 use crate::wire::OnWire;
 use crate::{config, fib, inter_node, kernel, lookup, vlan};
@@ -45,20 +46,10 @@ struct Gue<Ip> {
     udp: Udp,
 }
 
-/// Outer headers with their Ethernet header.
-#[repr(C, packed(2))]
-#[derive(Clone, Copy)]
-struct Framed<T> {
-    ethernet: Ethernet,
-    outer: T,
-}
-
 // SAFETY: the type has alignment 2 and holds only headers.
 unsafe impl<Ip: OnWire> OnWire for Plain<Ip> {}
 // SAFETY: as above.
 unsafe impl<Ip: OnWire> OnWire for Gue<Ip> {}
-// SAFETY: as above.
-unsafe impl<T: OnWire> OnWire for Framed<T> {}
 
 /// The kind of tunnel to a server.
 #[derive(Clone, Copy)]
@@ -104,19 +95,45 @@ impl Encapsulation {
     }
 }
 
-/// Sends a frame to the real server in `node_slot`, whose neighbour is resolved. `flags` are the
-/// service's. Returns an action, or [`XDP_TOO_BIG`] plus the length that would fit.
+/// Sends a frame to the picked real server, whose neighbour is resolved. Returns an action, or
+/// [`XDP_TOO_BIG`] plus the length that would fit.
+#[inline(always)]
+pub fn send_xdp(
+    ctx: &XdpContext,
+    config: &Config,
+    node: &NodeEntry,
+    packet: &Packet,
+    pick: &Pick,
+) -> Result<u32, DropReason> {
+    let flags = pick.service.flags;
+    if flags & SERVICE_DR != 0 && node.takes_frames() {
+        ctx.address_to(node.mac)?;
+        return Ok(FORWARDED);
+    }
+    let length = packet.length + mem::size_of::<Ipv4>() as u32;
+    if flags & SERVICE_GUE != 0 || !node.is_v4() || node.mtu < length {
+        cold_path();
+        return tunnel_xdp(ctx.ctx, pick.backend.node, flags, pick.hash).unpack();
+    }
+    // The node's `header_sum` would not do: a standalone balancer may send from a shared address.
+    push(ctx, node, ETHERTYPE_IPV4_BE, || {
+        plain_v4(&config.node_address, node, packet)
+    })?;
+    Ok(FORWARDED)
+}
+
+/// [`send_xdp`] by any tunnel. Inlined, these would take too much stack.
 #[inline(never)]
-#[unsafe(export_name = "server_send_xdp")]
-pub extern "C" fn send_xdp(ctx: *mut xdp_md, node_slot: u32, flags: u32, hash: u32) -> Packed {
+#[unsafe(export_name = "server_tunnel_xdp")]
+extern "C" fn tunnel_xdp(ctx: *mut xdp_md, node_slot: u32, flags: u32, hash: u32) -> Packed {
     let ctx = &XdpContext::new(ctx);
     parse::of(ctx, 0)
-        .and_then(|packet| try_send_xdp(ctx, &packet, node_slot, flags, hash))
+        .and_then(|packet| try_tunnel_xdp(ctx, &packet, node_slot, flags, hash))
         .pack()
 }
 
 #[inline(always)]
-fn try_send_xdp(
+fn try_tunnel_xdp(
     ctx: &XdpContext,
     packet: &Packet,
     node_slot: u32,
@@ -124,42 +141,18 @@ fn try_send_xdp(
     hash: u32,
 ) -> Result<u32, DropReason> {
     let node = lookup::node(node_slot).ok_or(DropReason::NoBackend)?;
-    let ethernet: *mut Ethernet = ctx.header(0)?;
-    if flags & SERVICE_DR != 0 && node.takes_frames() {
-        // SAFETY: `header` checked the bounds.
-        unsafe { Ethernet::readdress(ethernet, node.mac, (*ethernet).destination) };
-        return Ok(FORWARDED);
-    }
     let tunnel = Encapsulation::to(node, flags);
     if tunnel.is_too_long(node, packet.length) {
         return Ok(XDP_TOO_BIG + node.mtu - tunnel.overhead());
     }
-    let config = config::get()?;
-    // SAFETY: as above.
-    let own_mac = unsafe { (*ethernet).destination };
-    let ethernet = Ethernet {
-        destination: node.mac,
-        source: own_mac,
-        ethertype_be: tunnel.outer.ethertype_be(),
-    };
+    let own = own_address(config::get()?, tunnel.outer)?;
+    let ethertype_be = tunnel.outer.ethertype_be();
     match (tunnel.outer, tunnel.is_gue) {
-        (Family::V4, false) => push(ctx, ethernet, plain_v4(config, node, packet)?),
-        (Family::V4, true) => push(ctx, ethernet, gue_v4(config, node, packet, hash)?),
-        (Family::V6, false) => push(ctx, ethernet, plain_v6(config, node, packet)?),
-        (Family::V6, true) => push(ctx, ethernet, gue_v6(config, node, packet, hash)?),
+        (Family::V4, false) => push(ctx, node, ethertype_be, || plain_v4(own, node, packet))?,
+        (Family::V4, true) => push(ctx, node, ethertype_be, || gue_v4(own, node, packet, hash))?,
+        (Family::V6, false) => push(ctx, node, ethertype_be, || plain_v6(own, node, packet))?,
+        (Family::V6, true) => push(ctx, node, ethertype_be, || gue_v6(own, node, packet, hash))?,
     }
-}
-
-/// Grows the frame at the front and writes the headers, overwriting the old Ethernet header.
-#[inline(always)]
-fn push<T: OnWire>(ctx: &XdpContext, ethernet: Ethernet, outer: T) -> Result<u32, DropReason> {
-    // SAFETY: the context is the program's own.
-    if unsafe { bpf_xdp_adjust_head(ctx.ctx, -(mem::size_of::<T>() as i32)) } != 0 {
-        return Err(DropReason::EncapsulationFailed);
-    }
-    let frame: *mut Framed<T> = ctx.header(0)?;
-    // SAFETY: `header` checked the bounds.
-    unsafe { *frame = Framed { ethernet, outer } };
     Ok(FORWARDED)
 }
 
@@ -192,11 +185,12 @@ fn try_send_skb(
         return Ok(Stage::TooBig.with(node.mtu - tunnel.overhead()));
     }
     vlan::discard(ctx)?;
+    let own = own_address(config, tunnel.outer)?;
     match (tunnel.outer, tunnel.is_gue) {
-        (Family::V4, false) => insert_headers(ctx, tunnel, plain_v4(config, node, packet)?)?,
-        (Family::V4, true) => insert_headers(ctx, tunnel, gue_v4(config, node, packet, hash)?)?,
-        (Family::V6, false) => insert_headers(ctx, tunnel, plain_v6(config, node, packet)?)?,
-        (Family::V6, true) => insert_headers(ctx, tunnel, gue_v6(config, node, packet, hash)?)?,
+        (Family::V4, false) => insert_headers(ctx, tunnel, plain_v4(own, node, packet))?,
+        (Family::V4, true) => insert_headers(ctx, tunnel, gue_v4(own, node, packet, hash))?,
+        (Family::V6, false) => insert_headers(ctx, tunnel, plain_v6(own, node, packet))?,
+        (Family::V6, true) => insert_headers(ctx, tunnel, gue_v6(own, node, packet, hash))?,
     }
     set_ethertype(ctx, packet.family, tunnel.outer)?;
     Ok(kernel::redirect_by_route(uplink(config, node)))
@@ -235,39 +229,29 @@ fn insert_headers<T: OnWire>(
 }
 
 #[inline(always)]
-fn plain_v4(config: &Config, node: &NodeEntry, packet: &Packet) -> Result<Plain<Ipv4>, DropReason> {
-    let ip = outer_v4(config, node, packet, inner_protocol(packet), 0)?;
-    Ok(Plain { ip })
+fn plain_v4(own: &Address, node: &NodeEntry, packet: &Packet) -> Plain<Ipv4> {
+    let ip = outer_v4(own, node, packet, inner_protocol(packet), 0);
+    Plain { ip }
 }
 
 #[inline(always)]
-fn gue_v4(
-    config: &Config,
-    node: &NodeEntry,
-    packet: &Packet,
-    hash: u32,
-) -> Result<Gue<Ipv4>, DropReason> {
-    let ip = outer_v4(config, node, packet, protocol::UDP, mem::size_of::<Udp>())?;
+fn gue_v4(own: &Address, node: &NodeEntry, packet: &Packet, hash: u32) -> Gue<Ipv4> {
+    let ip = outer_v4(own, node, packet, protocol::UDP, mem::size_of::<Udp>());
     let udp = udp(packet, hash);
-    Ok(Gue { ip, udp })
+    Gue { ip, udp }
 }
 
 #[inline(always)]
-fn plain_v6(config: &Config, node: &NodeEntry, packet: &Packet) -> Result<Plain<Ipv6>, DropReason> {
-    let ip = outer_v6(config, node, packet, inner_protocol(packet), 0)?;
-    Ok(Plain { ip })
+fn plain_v6(own: &Address, node: &NodeEntry, packet: &Packet) -> Plain<Ipv6> {
+    let ip = outer_v6(own, node, packet, inner_protocol(packet), 0);
+    Plain { ip }
 }
 
 #[inline(always)]
-fn gue_v6(
-    config: &Config,
-    node: &NodeEntry,
-    packet: &Packet,
-    hash: u32,
-) -> Result<Gue<Ipv6>, DropReason> {
-    let ip = outer_v6(config, node, packet, protocol::UDP, mem::size_of::<Udp>())?;
+fn gue_v6(own: &Address, node: &NodeEntry, packet: &Packet, hash: u32) -> Gue<Ipv6> {
+    let ip = outer_v6(own, node, packet, protocol::UDP, mem::size_of::<Udp>());
     let udp = udp(packet, hash);
-    Ok(Gue { ip, udp })
+    Gue { ip, udp }
 }
 
 /// The protocol number for the outer header of IP in IP.
@@ -281,14 +265,8 @@ fn inner_protocol(packet: &Packet) -> u8 {
 
 /// An outer IPv4 header with `behind` bytes between it and the packet.
 #[inline(always)]
-fn outer_v4(
-    config: &Config,
-    node: &NodeEntry,
-    packet: &Packet,
-    protocol: u8,
-    behind: usize,
-) -> Result<Ipv4, DropReason> {
-    let source = own_address(config, Family::V4)?.v4_word();
+fn outer_v4(own: &Address, node: &NodeEntry, packet: &Packet, protocol: u8, behind: usize) -> Ipv4 {
+    let source = own.v4_word();
     let length = packet.length + (mem::size_of::<Ipv4>() + behind) as u32;
     let mut ip = Ipv4 {
         version_and_length: Ipv4::PLAIN,
@@ -309,25 +287,19 @@ fn outer_v4(
         + u64::from(ip.source)
         + u64::from(ip.destination);
     ip.checksum = !checksum::fold(sum);
-    Ok(ip)
+    ip
 }
 
 #[inline(always)]
-fn outer_v6(
-    config: &Config,
-    node: &NodeEntry,
-    packet: &Packet,
-    protocol: u8,
-    behind: usize,
-) -> Result<Ipv6, DropReason> {
-    Ok(Ipv6 {
+fn outer_v6(own: &Address, node: &NodeEntry, packet: &Packet, protocol: u8, behind: usize) -> Ipv6 {
+    Ipv6 {
         version_class_label_be: (6 << 28 | u32::from(packet.dscp_ecn) << 20).to_be(),
         payload_length_be: ((packet.length + behind as u32) as u16).to_be(),
         next_header: protocol,
         hop_limit: TTL,
-        source: own_address(config, Family::V6)?.words,
+        source: own.words,
         destination: node.address.words,
-    })
+    }
 }
 
 #[inline(always)]

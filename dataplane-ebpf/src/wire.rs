@@ -47,8 +47,15 @@ pub unsafe fn word<const OFFSET: usize, T: OnWire>(header: *const T) -> u32 {
 #[inline(always)]
 pub unsafe fn set_word<const OFFSET: usize, T: OnWire>(header: *mut T, word: u32) {
     const { assert!(OFFSET + mem::size_of::<u32>() <= mem::size_of::<T>()) };
-    #[cfg(not(target_arch = "bpf"))]
     // SAFETY: the caller guarantees the header's bounds, and the word lies within the header.
+    unsafe { store::<OFFSET>(header.cast(), word) };
+}
+
+/// [`set_word`] for a caller that guarantees the word's bounds too.
+#[inline(always)]
+unsafe fn store<const OFFSET: usize>(header: *mut u8, word: u32) {
+    #[cfg(not(target_arch = "bpf"))]
+    // SAFETY: the caller guarantees the bounds.
     unsafe {
         header.byte_add(OFFSET).cast::<u32>().write_unaligned(word);
     }
@@ -62,6 +69,29 @@ pub unsafe fn set_word<const OFFSET: usize, T: OnWire>(header: *mut T, word: u32
             offset = const OFFSET,
             options(nostack),
         );
+    }
+}
+
+/// Writes a whole header in words, which takes half the stores that the compiler would make. See [`word`].
+///
+/// # Safety
+/// `place` points into a packet, in bounds.
+#[inline(always)]
+pub unsafe fn write<T: OnWire>(place: *mut T, header: T) {
+    const { assert!(size_of::<T>().is_multiple_of(2) && size_of::<T>() <= 72) };
+    let from = &raw const header;
+    macro_rules! words_at {
+        ($($offset:literal)*) => {$(
+            if $offset + size_of::<u32>() <= size_of::<T>() {
+                store::<$offset>(place.cast(), from.byte_add($offset).cast::<u32>().read_unaligned());
+            } else if $offset < size_of::<T>() {
+                *place.byte_add($offset).cast::<u16>() = from.byte_add($offset).cast::<u16>().read_unaligned();
+            }
+        )*};
+    }
+    // SAFETY: the caller guarantees the bounds, and each access lies within the header.
+    unsafe {
+        words_at!(0 4 8 12 16 20 24 28 32 36 40 44 48 52 56 60 64 68);
     }
 }
 
