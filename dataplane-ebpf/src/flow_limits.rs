@@ -5,7 +5,7 @@ use fairlead_dataplane_common::maps::SERVICES_MAX;
 use fairlead_dataplane_common::{Counter, FlowCount, SERVICE_NAT};
 
 use crate::maps::{FLOW_COUNTS, SERVICES};
-use crate::{atomic, config, kernel, stats};
+use crate::{atomic, config, kernel, recent, stats};
 
 /// The entry counters of all services together, and of the service at `index` in `services`.
 #[inline(always)]
@@ -43,7 +43,7 @@ fn limit(index: u32) -> Option<Counter> {
     if config.entries_per_window == 0 {
         return None;
     }
-    let now = window(kernel::coarse_ns());
+    let now = current_window();
     let (all, own) = (in_window(all, now), in_window(own, now));
     let share = if share == 0 { 100 } else { share };
     if has_room(config.entries_per_window, all, own, share) {
@@ -51,6 +51,12 @@ fn limit(index: u32) -> Option<Counter> {
     } else {
         Some(Counter::FlowRateExceeded)
     }
+}
+
+/// The number of the current [`window`].
+#[inline(always)]
+pub fn current_window() -> u32 {
+    window(kernel::jiffies(), recent::periods_in_a_jiffy())
 }
 
 /// Counts a new flow entry of the service at `index` in `services`.

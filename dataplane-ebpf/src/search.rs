@@ -18,7 +18,6 @@ use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::cty::c_void;
 use aya_ebpf::helpers::bpf_loop;
 use aya_ebpf::programs::TcContext;
-use fairlead_dataplane_common::flow_limits::window;
 use fairlead_dataplane_common::{
     BackendEntry, Config, Counter, DropReason, FLOW_CLOSING, FLOW_GUESSED, FLOW_MOVABLE, FlowKey,
     LUT_EMPTY, LUT_SLOT_MASK, NODE_LOCAL, hash,
@@ -31,7 +30,7 @@ use crate::packed::{Pack, Packed, Unpack};
 use crate::parse::{self, Packet};
 use crate::scratch::delivery::Delivery;
 use crate::stage::{Next, Stage};
-use crate::{config, flow_table, kernel, lookup, reply, reset, scratch, stats};
+use crate::{config, flow_limits, flow_table, lookup, reply, reset, scratch, stats};
 
 /// Stands in [`Delivery::sender`] for a packet that another node returned. No node has this id.
 const SENT_BACK: u32 = u32::MAX;
@@ -39,7 +38,7 @@ const SENT_BACK: u32 = u32::MAX;
 /// The most backends that one walk of the ring visits.
 const VISITED_MAX: u32 = 256;
 
-/// The most searches per CPU in one [`window`] of 134 ms. In a flood, further packets go to the
+/// The most searches per CPU in one [window](flow_limits::current_window) of 134 ms. In a flood, further packets go to the
 /// guessed backend, which rejects them.
 const SEARCHES_PER_WINDOW: u32 = 8_192;
 
@@ -217,7 +216,7 @@ pub fn send_to(
 #[inline(always)]
 fn is_admitted() -> Result<bool, DropReason> {
     let query = scratch::current_query()?;
-    let now = window(kernel::coarse_ns());
+    let now = flow_limits::current_window();
     if query.search_window != now {
         query.search_window = now;
         query.searches = 0;

@@ -11,17 +11,21 @@
 //!
 //! [`Config::service_share_percent`]: crate::Config::service_share_percent
 
-/// A window lasts a power of two of nanoseconds, so the programs need no division.
-const WINDOW_BITS: u32 = 27;
+use crate::recent::{self, PERIOD_SECONDS};
+
+/// The windows in one [period](recent::period).
+const WINDOWS_PER_PERIOD: u32 = 2_235;
 
 /// The window in which new entries are counted: 134 ms.
-pub const WINDOW_NS: u64 = 1 << WINDOW_BITS;
+pub const WINDOW_NS: u64 = PERIOD_SECONDS as u64 * 1_000_000_000 / WINDOWS_PER_PERIOD as u64;
 
-/// The number of the window that contains `now_ns` (`CLOCK_MONOTONIC_COARSE`). It wraps after 18
-/// years.
+/// The number of the window that contains `jiffies`. It wraps after 18 years. Any other clock would cost a call.
 #[inline(always)]
-pub const fn window(now_ns: u64) -> u32 {
-    (now_ns >> WINDOW_BITS) as u32
+pub const fn window(jiffies: u64, periods_per_jiffy: u32) -> u32 {
+    recent::period(
+        jiffies.wrapping_mul(WINDOWS_PER_PERIOD as u64),
+        periods_per_jiffy,
+    )
 }
 
 /// Converts entries per second to entries per window, at least one.
@@ -83,8 +87,15 @@ mod tests {
 
     #[test]
     fn window_takes_its_part_of_a_second() {
-        assert_eq!(per_window(100_000), 13_421);
+        assert_eq!(per_window(100_000), 13_422);
         assert_eq!(per_window(1), 1);
-        assert_eq!(window(WINDOW_NS - 1) + 1, window(WINDOW_NS));
+        for per_second in [100, 250, 300, 1_000] {
+            let at = |seconds: u64| {
+                let jiffies = u64::from(u32::MAX) + seconds * u64::from(per_second);
+                window(jiffies, recent::periods_per_jiffy(per_second))
+            };
+            let windows = at(1_000).wrapping_sub(at(0));
+            assert!((7_449..=7_451).contains(&windows), "{windows}");
+        }
     }
 }

@@ -277,7 +277,7 @@ fn programs_are_told_the_limits_and_told_again_when_they_change() {
         let dataplane = Dataplane::open(config.clone()).await.unwrap();
         assert_eq!(
             limits(&dataplane),
-            (13_421, 75),
+            (13_422, 75),
             "a hundred thousand a second"
         );
         drop(dataplane);
