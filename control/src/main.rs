@@ -12,6 +12,7 @@ mod confinement;
 mod credentials;
 mod descriptors;
 mod enrollment;
+mod heap;
 mod init;
 mod join;
 mod kubeconfig;
@@ -233,7 +234,7 @@ fn main() -> anyhow::Result<()> {
             let Run { data_dir, options } = *run;
             let reached = confinement::enter(&data_dir.data_dir, options.clone())?;
             let running = run::run(&data_dir.data_dir, &reached, options);
-            let runtime = tokio::runtime::Runtime::new()?;
+            let runtime = heap::runtime().build()?;
             runtime.block_on(async { running.await.inspect_err(membership::exit_if_final) })
         }
         command => execute(command),

@@ -5,20 +5,16 @@
 
 use std::io;
 
-use tokio::{
-    runtime::{Builder, Runtime},
-    task::JoinHandle,
-};
+use tokio::{runtime::Runtime, task::JoinHandle};
+
+use crate::heap;
 
 /// A second runtime. Its tasks end when it is dropped.
 pub(crate) struct Workers(Option<Runtime>);
 
 impl Workers {
     pub(crate) fn start() -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread()
-            .thread_name("controllers")
-            .enable_all()
-            .build()?;
+        let runtime = heap::runtime().thread_name("controllers").build()?;
         Ok(Self(Some(runtime)))
     }
 
