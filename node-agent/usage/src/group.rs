@@ -17,6 +17,8 @@ pub(crate) enum Detail {
     Names,
     /// Processor time and working set, of the pod and its containers.
     Resource,
+    /// The containers' processor time, throttling and working set, and the pod's interfaces.
+    Rates,
     /// The containers' counters and disks, and the pod's interfaces.
     Containers,
     /// Everything but the disks.
@@ -125,6 +127,7 @@ impl Group {
     ) -> io::Result<Counters> {
         match self {
             _ if detail == Detail::Resource => self.resources(&[], files),
+            _ if detail == Detail::Rates => self.rates(files),
             Self::Unified(dir) => unified(dir, files),
             Self::Legacy {
                 cpu,
@@ -164,6 +167,19 @@ impl Group {
             usage_bytes,
             working_set_bytes: usage_bytes.saturating_sub(inactive_bytes),
             ..Counters::default()
+        })
+    }
+
+    /// Reads [`Self::resources`] and the throttling.
+    fn rates(&self, files: &mut Reader<'_>) -> io::Result<Counters> {
+        let resources = self.resources(&[], files)?;
+        let (Self::Unified(dir) | Self::Legacy { cpu: dir, .. }) = self;
+        let [periods, throttled_periods] =
+            fields(&files.read(dir, "cpu.stat"), ["nr_periods", "nr_throttled"]);
+        Ok(Counters {
+            periods,
+            throttled_periods,
+            ..resources
         })
     }
 

@@ -72,9 +72,9 @@ pub(crate) struct Interface {
 }
 
 impl Sample {
-    /// Reads about eight small files for each container, and as many for each pod.
+    /// Reads what a [`Recorder`](crate::Recorder) needs: four small files for each container, and one for each pod.
     pub fn take(pods: Vec<Arc<PodPlace>>) -> Self {
-        Self::read(pods, Detail::All, &KeptFiles::default())
+        Self::read(pods, Detail::Rates, &KeptFiles::default())
     }
 
     /// Reads only the files that `page` needs, and keeps them open in `files`.
@@ -93,7 +93,9 @@ impl Sample {
         Self {
             time: Timestamp::now(),
             machine: match detail {
-                Detail::Resource | Detail::Containers | Detail::All => MachineSample::take(),
+                Detail::Resource | Detail::Rates | Detail::Containers | Detail::All => {
+                    MachineSample::take()
+                }
                 Detail::Names => MachineSample::default(),
             },
             pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail, files))),
@@ -174,7 +176,7 @@ impl PodSample {
             }
         }
         place.containers.first()?;
-        if detail != Detail::Containers {
+        if matches!(detail, Detail::Resource | Detail::All) {
             let counters = files.of(&place.uid, |files| match detail {
                 Detail::Resource => place.group.resources(&sample.containers, files),
                 _ => place.group.counters_for(detail, files),
@@ -197,7 +199,7 @@ impl PodSample {
         if detail == Detail::Containers {
             self.transfers.push(group.transfers(files));
         }
-        if has_network && detail >= Detail::Containers && self.containers.len() == 1 {
+        if has_network && detail >= Detail::Rates && self.containers.len() == 1 {
             self.interfaces = interfaces(&files.read(format!("/proc/{pid}").as_ref(), "net/dev"));
         }
         Ok(())
@@ -289,6 +291,29 @@ mod tests {
             );
             assert_eq!(found, expected, "{page:?}");
         }
+    }
+
+    #[test]
+    fn periodic_sample_has_what_rates_need() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("memory.current", "7\n"),
+            ("memory.stat", "inactive_file 2\n"),
+            ("cpu.stat", "usage_usec 3\nnr_periods 9\nnr_throttled 8\n"),
+        ] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        let container = ContainerPlace {
+            group: crate::Group::Unified(dir.path().to_owned()),
+            ..ContainerPlace::default()
+        };
+        let place = PodPlace {
+            containers: vec![container],
+            ..PodPlace::default()
+        };
+        let found = Sample::take(vec![place.into()]).pods[0].containers[0];
+        assert_eq!((found.cpu_ns, found.working_set_bytes), (3_000, 5));
+        assert_eq!((found.periods, found.throttled_periods), (9, 8));
     }
 
     #[test]
