@@ -1,6 +1,6 @@
 //! Asks the host's firewall what it refuses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -44,20 +44,21 @@ impl HostFirewall {
         if knocks.is_empty() {
             return Ok(Vec::new());
         }
-        let links = self.netlink.links().await?;
         let (mut by_client, mut routed) = (BTreeMap::new(), Vec::new());
+        for client in BTreeSet::from_iter(knocks.iter().map(|knock| knock.from)) {
+            if let Ok((hop, _)) = self.netlink.next_hop(client).await
+                && let Some(link) = self.netlink.link_at(hop.interface).await?
+                && link.can_receive
+            {
+                by_client.insert(client, link);
+            }
+        }
         for knock in knocks {
-            let link = match by_client.get(&knock.from) {
-                Some(link) => *link,
-                None => {
-                    let hop = self.netlink.next_hop(knock.from).await.ok();
-                    let index = hop.map(|(hop, _)| hop.interface);
-                    let mut usable = links.iter().filter(|link| link.can_receive);
-                    usable.find(|link| Some(link.index) == index)
-                }
-            };
-            by_client.insert(knock.from, link);
-            routed.extend(link.map(|link| (*knock, link.clone())));
+            routed.extend(
+                by_client
+                    .get(&knock.from)
+                    .map(|link| (*knock, link.clone())),
+            );
         }
         let injector = Arc::clone(&self.injector);
         let refused = tokio::task::spawn_blocking(move || firewall::refused(&injector, routed));

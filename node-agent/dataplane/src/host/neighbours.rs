@@ -78,7 +78,9 @@ pub(crate) async fn follow(
         let addresses = Arc::clone(&wanted.borrow_and_update());
         let before = if is_anew { Routes::default() } else { routes };
         let looked_up = before.look_up(&netlink, &addresses).await;
-        let table = netlink.neighbours().await;
+        let hops = looked_up.iter().flat_map(|fresh| fresh.behind.keys());
+        let interfaces = hops.map(|hop| hop.interface).collect();
+        let table = netlink.neighbours_on(interfaces).await;
         let (fresh, table) = match (looked_up, table) {
             (Ok(fresh), Ok(table)) => (fresh, table),
             (Err(error), _) | (_, Err(error)) => {
@@ -126,12 +128,15 @@ impl Routes {
             .values()
             .flat_map(|b| b.keys().copied())
             .collect();
-        let links = netlink.links().await?;
-        let mtus: HashMap<u32, u32> = links.iter().map(|link| (link.index, link.mtu)).collect();
+        let mut mtus = HashMap::new();
         for address in wanted.difference(&known) {
             match netlink.next_hop(*address).await {
                 Ok((hop, mtu)) => {
-                    let of_link = mtus.get(&hop.interface).copied().unwrap_or_default();
+                    let of_link = match mtus.get(&hop.interface).copied() {
+                        Some(mtu) => mtu,
+                        None => (netlink.link_at(hop.interface).await?).map_or(0, |link| link.mtu),
+                    };
+                    mtus.insert(hop.interface, of_link);
                     let mtu = mtu.map_or(of_link, |mtu| mtu.min(of_link));
                     self.behind.entry(hop).or_default().insert(*address, mtu);
                 }

@@ -78,7 +78,8 @@ pub(crate) async fn keep(netlink: Netlink, state: Arc<Mutex<State>>) {
                 .await;
             }
         }
-        let table = match netlink.neighbours().await {
+        let uplinks = lock(&state).loaded.xdp().keys().copied().collect();
+        let table = match netlink.neighbours_on(uplinks).await {
             Ok(table) => table,
             Err(error) => {
                 let error = &error as &dyn std::error::Error;

@@ -85,6 +85,17 @@ impl Netlink {
         }
     }
 
+    /// The link with this index. Listing all links would cost time for each pod.
+    pub(crate) async fn link_at(&self, index: u32) -> Result<Option<Link>, Error> {
+        let request = self.handle.link().get().match_index(index);
+        let mut found = std::pin::pin!(request.execute());
+        match found.try_next().await {
+            Ok(message) => Ok(message.map(link)),
+            Err(e) if is(&e, libc::ENODEV) => Ok(None),
+            Err(e) => Err(Error::of(format!("look up link {index}"))(e)),
+        }
+    }
+
     /// Makes a veth pair: `host` here, and `peer` in the namespace behind `namespace`. Both down.
     pub async fn add_veth(
         &self,

@@ -1,5 +1,6 @@
 //! The neighbour tables (ARP and NDP): changing, listing and watching entries.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -68,10 +69,29 @@ impl Netlink {
 
     /// The neighbour tables of both families.
     pub async fn neighbours(&self) -> Result<Vec<Neighbour>, Error> {
+        self.filtered_neighbours(None).await
+    }
+
+    /// The entries of some links. The kernel leaves out the others, of which each pod has one or two.
+    pub(crate) async fn neighbours_on(
+        &self,
+        interfaces: BTreeSet<u32>,
+    ) -> Result<Vec<Neighbour>, Error> {
+        let mut all = Vec::new();
+        for interface in interfaces {
+            all.extend(self.filtered_neighbours(Some(interface)).await?);
+        }
+        Ok(all)
+    }
+
+    async fn filtered_neighbours(&self, interface: Option<u32>) -> Result<Vec<Neighbour>, Error> {
         let mut all = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut message = NeighbourMessage::default();
             message.header.family = family;
+            message
+                .attributes
+                .extend(interface.map(NeighbourAttribute::IfIndex));
             let listed = self.list(&self.handle, RouteNetlinkMessage::GetNeighbour(message));
             let listed = listed.await.map_err(Error::of("list neighbours"))?;
             all.extend(listed.iter().filter_map(|message| match message {
