@@ -1,5 +1,6 @@
 //! The runtime that needs no daemon: a shim of our own for each pod.
 
+mod shims;
 mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +8,6 @@ use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,26 +17,25 @@ use fairlead_images::{Image, Images, Progress};
 use fairlead_podspec::Budget;
 use fairlead_shim::protocol::{
     CONFINEMENT_FILE, CONTAINERS_DIR, ContainerRecord, ContainerState, EXIT_FILE, Executed, Exit,
-    IDENTITY_FILE, Phase, READY, RECORD_FILE, Request, Response, SANDBOX_FILE, SPEC_FILE,
+    IDENTITY_FILE, Phase, RECORD_FILE, Request, Response, SANDBOX_FILE, SPEC_FILE,
     STEPS_CONFINEMENT, STEPS_HOOKS, STEPS_OWN_PROCESSES, STEPS_STREAMS, STEPS_SYSCTLS, Sandbox,
 };
 use fairlead_shim::{
-    Confinement, Identity, PodCgroups, Sealed, Users, image_volumes, open_pid_namespace, seccomp,
+    Confinement, Identity, PodCgroups, Users, image_volumes, open_pid_namespace, seccomp,
 };
 use fairlead_stream::Stream;
 use fairlead_stream::pod::StdioOptions;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::process::Command;
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 
 use super::connection::Connection;
 use super::{PodState, Process, Runtime, RuntimeError, StartError};
 use crate::Config;
 use crate::spec::{self, ContainerInputs, SpecError};
 use crate::streams::process::{InputEnd, relay};
+use shims::Shims;
 use watchdog::Watchdog;
 
 /// How long a shim may take to begin or to end.
@@ -50,8 +49,7 @@ const OVERDUE_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct EmbeddedRuntime {
     config: Arc<Config>,
     images: Arc<Images>,
-    /// The shims' program, from the first start of one.
-    sealed: OnceCell<Sealed>,
+    shims: Shims,
     watchdog: Watchdog,
 }
 
@@ -70,7 +68,7 @@ impl EmbeddedRuntime {
         Self {
             config,
             images,
-            sealed: OnceCell::new(),
+            shims: Shims::default(),
             watchdog: Watchdog::default(),
         }
     }
@@ -109,49 +107,6 @@ impl EmbeddedRuntime {
         let opened = async { Connection::open(&dir).await?.into_process(request).await };
         let opened = tokio::time::timeout(SHIM_WAIT_MAX, opened).await;
         opened.map_err(|_| io::Error::other("the pod's shim does not answer"))?
-    }
-
-    /// Starts the shim and waits until it says that it is ready.
-    async fn spawn_shim(&self, dir: &Path) -> io::Result<()> {
-        let (program, args) = self
-            .config
-            .shim_command
-            .split_first()
-            .ok_or_else(|| io::Error::other("no shim command is configured"))?;
-        let seal = async || Sealed::open(Path::new(program));
-        let sealed = self.sealed.get_or_try_init(seal).await.map_err(|error| {
-            io::Error::other(format!("cannot seal {}: {error}", program.display()))
-        })?;
-        let mut child = Command::new(sealed.path())
-            .arg0(program)
-            .args(args)
-            .arg("serve")
-            .arg(dir)
-            // Nothing of the agent's own environment is a container's business.
-            .env_clear()
-            .current_dir("/")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()?;
-        let stdout = child.stdout.take().expect("stdout was asked to be a pipe");
-        let mut stderr = child.stderr.take().expect("stderr was asked to be a pipe");
-        let mut line = String::new();
-        let mut reader = BufReader::new(stdout);
-        let read = tokio::time::timeout(SHIM_WAIT_MAX, reader.read_line(&mut line)).await;
-        if read.is_ok() && line.trim() == READY {
-            // As long as the agent lives it is the shim's parent, and collects it.
-            tokio::spawn(async move { child.wait().await });
-            return Ok(());
-        }
-        let _ = child.start_kill();
-        let mut message = String::new();
-        let _ = stderr.read_to_string(&mut message).await;
-        let _ = child.wait().await;
-        Err(io::Error::other(match message.trim() {
-            "" => "the pod's shim did not start".to_owned(),
-            message => message.to_owned(),
-        }))
     }
 
     /// [`clean_up_dead_shim`], off the async threads: the kernel takes its time to let go of a cgroup.
@@ -243,7 +198,8 @@ impl Runtime for EmbeddedRuntime {
                 write_atomically(&dir.join(SANDBOX_FILE), &bytes, Survives::ProcessCrash)
             })
             .map_err(fail)?;
-        self.spawn_shim(&dir).await.map_err(fail)
+        let started = self.shims.start(&self.config, &sandbox.uid).await;
+        started.map_err(fail)
     }
 
     async fn watch(&self, uid: &str) -> Result<watch::Receiver<PodState>, RuntimeError> {

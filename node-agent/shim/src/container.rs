@@ -1,7 +1,7 @@
 //! One container in the shim's care, from the step that creates it to its written exit.
 
 use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use fairlead_files::{Survives, write_atomically};
 use jiff::Timestamp;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::pipe2;
+use rustix::buffer::spare_capacity;
 
 use super::attachment::Attachments;
 use super::create::{ERROR_FILE, PID_FILE};
@@ -261,17 +262,18 @@ impl Container {
         attachments: &mut Attachments,
         pace: &mut Pace,
     ) {
-        let mut chunk = [0; 64 * 1024];
+        // Not on the stack and not zeroed, so that only the pages that a read fills take memory.
+        let mut chunk = Vec::with_capacity(64 * 1024);
         let output = &mut self.outputs[index];
         let stream = output.stream;
-        let ended = match output.pipe.read(&mut chunk) {
+        let ended = match rustix::io::read(&output.pipe, spare_capacity(&mut chunk)) {
             Ok(0) => true,
-            Ok(count) => {
-                pace.charge_lines(&chunk[..count]);
-                attachments.copy(&self.state.record.id, stream, &chunk[..count]);
+            Ok(_) => {
+                pace.charge_lines(&chunk);
+                attachments.copy(&self.state.record.id, stream, &chunk);
                 if let Some(log) = &mut self.log {
                     // A full disk must not stop the container: its output is lost instead.
-                    let _ = log.append(stream, &chunk[..count]);
+                    let _ = log.append(stream, &chunk);
                 }
                 false
             }

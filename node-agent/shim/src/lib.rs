@@ -1,6 +1,6 @@
 //! The pod shim: the process that holds a pod's containers, so that the agent may come and go.
 //!
-//! It runs in the agent's own binary, started anew with other arguments and
+//! It runs in the agent's own binary, forked from a [parent](ShimParent) and
 //! deliberately plain: one thread, no async runtime, no configuration but the pod's directory. It
 //! owns the pod's IPC, UTS and mount namespaces, the containers' output and their exit codes. It
 //! knows nothing of pods' specs, restart policies, probes or the network: the agent decides.
@@ -32,6 +32,7 @@ mod mounts;
 mod orphans;
 mod owners;
 mod pace;
+mod parent;
 mod priority;
 mod process;
 mod processes;
@@ -57,6 +58,7 @@ use std::path::Path;
 pub use cgroup::{Mounts, PodCgroups};
 pub use confinement::Confinement;
 pub use identity::Identity;
+pub use parent::{Forked, ShimParent};
 pub use priority::protect_agent;
 pub use processes::open_pid_namespace;
 pub use program::ACCOUNT_FILE_BYTES_MAX;
@@ -74,7 +76,7 @@ pub const SHIM_ARGUMENT: &str = "pod-shim";
 pub fn shim_main(args: &[OsString]) -> i32 {
     priority::yield_to_agent();
     let result = match args {
-        [step, pod_dir] if step == "serve" => serve::run(Path::new(pod_dir)),
+        [step, pods_dir] if step == "serve" => parent::run(Path::new(pods_dir)),
         [step, container_dir] if step == "create" => return create::run(Path::new(container_dir)),
         [step, container_dir, timeout_ms, argv @ ..] if step == "exec" => {
             return exec::run(Path::new(container_dir), timeout_ms, argv);

@@ -374,7 +374,10 @@ impl Node {
         for entry in fs::read_dir("/proc").unwrap().flatten() {
             let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
             let command = String::from_utf8_lossy(&command);
+            // The parent of the shims lasts as long as the agent.
+            let name = fs::read(entry.path().join("comm")).unwrap_or_default();
             let ours = command.contains(here)
+                && name != b"shim-parent\n"
                 && !command.contains("nextest")
                 && !command.contains("--config");
             assert!(!ours, "a process is left: {command}");

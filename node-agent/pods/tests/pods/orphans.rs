@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use fairlead_shim::Identity;
 use futures::future::join_all;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -95,6 +96,43 @@ fn commands_that_meet_the_containers_end_keep_its_exit_code() {
         let state = container(&status).state.as_ref().unwrap();
         assert_eq!(state.terminated.as_ref().unwrap().exit_code, 137);
     });
+}
+
+#[test]
+fn shims_share_memory_and_outlive_their_parent() {
+    on_node(|mut node| async move {
+        node.add_image();
+        let [a, b, c] =
+            ["a", "b", "c"].map(|name| pod(name, json!({"containers": [{"name": "a"}]})));
+        node.assign(&[&a, &b]).await;
+        node.wait_until_ready(&a).await;
+        node.wait_until_ready(&b).await;
+        let (shim, container) = (node.shim_pid(&a), node.pid(&a, "a-0"));
+        let memory = fs::read_to_string(format!("/proc/{shim}/smaps_rollup")).unwrap();
+        let kibibytes = |name| -> u64 {
+            let line = memory.lines().find_map(|line| line.strip_prefix(name));
+            line.unwrap().trim_end_matches("kB").trim().parse().unwrap()
+        };
+        assert!(kibibytes("Pss_Anon:") < kibibytes("Anonymous:"), "{memory}");
+
+        let parent = status_line(shim, "PPid").parse().unwrap();
+        kill(Pid::from_raw(parent), Signal::SIGKILL).unwrap();
+        wait_for_end(parent).await;
+        node.assign(&[&a, &b, &c]).await;
+        node.wait_until_ready(&c).await;
+        assert!(runs_program(container));
+
+        let parent = status_line(node.shim_pid(&c), "PPid").parse().unwrap();
+        node.restart_agent().await;
+        wait_for_end(parent).await;
+        assert!(runs_program(node.pid(&c, "a-0")));
+    });
+}
+
+async fn wait_for_end(pid: i32) {
+    let (deadline, has_ended) = (deadline(), async || Identity::of(pid).is_none());
+    let ended = deadline.until_async("the process has ended", has_ended);
+    ended.await.unwrap();
 }
 
 fn children(parent: i32) -> Vec<i32> {
