@@ -6,18 +6,19 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
 use aya::maps::lpm_trie::Key;
+use fairlead_dataplane_common::quic::{Layout, ServerEntry, ServerKey};
 use fairlead_dataplane_common::traffic::Whole;
 use fairlead_dataplane_common::{
     Address, FRONTEND_EXTERNAL, FRONTEND_NODE_PORT, FrontendKey, LUT_MOVING, LUT_SETTLING,
-    NodeEntry, SERVICE_AFFINITY, SERVICE_DR, SERVICE_GUE, SERVICE_IN_TURN, SERVICE_LEAST_LOAD,
-    SERVICE_NAT, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES, SERVICE_TRACK, SourceRangeKey,
-    protocol,
+    NodeEntry, SERVICE_AFFINITY, SERVICE_DATAGRAMS, SERVICE_DR, SERVICE_GUE, SERVICE_IN_TURN,
+    SERVICE_LEAST_LOAD, SERVICE_NAT, SERVICE_QUIC, SERVICE_SOURCE_HASH, SERVICE_SOURCE_RANGES,
+    SERVICE_TRACK, SourceRangeKey, protocol,
 };
 use packet_tests::frame::{self, ACK, NETWORK, ROUTER_MAC, SYN};
 use packet_tests::{CLIENT, CLIENT_V6, Client, NODE_1, NODE_2_MAC, Service, VIP, VIP_V6, World};
 use packet_tests::{Outcome, Verdict, dual, frame_v6};
 
-use crate::cases::{Action, Case, DATA, FLOWS, Program, V4, V6};
+use crate::cases::{Action, Case, DATA, DATAGRAM, FLOWS, Program, V4, V6};
 use crate::services::{self, NODE_1_V6, SERVERS_V4};
 
 /// Backends of most services here, on another node: slots that neither the packet tests nor the other
@@ -160,6 +161,7 @@ pub(crate) fn all(world: &mut World) -> Result<Vec<Case>> {
     let mut cases = floors();
     cases.extend(at_services(world)?);
     cases.extend(other_paths(world)?);
+    cases.extend(quic(world)?);
     Ok(cases)
 }
 
@@ -337,6 +339,36 @@ fn other_paths(world: &mut World) -> Result<Vec<Case>> {
     echo.resize(Whole::SHORT, 0);
     cases.push(case("echo", "plain_pass", V4, echo, Action::Tx));
     Ok(cases)
+}
+
+/// A QUIC packet whose connection id names a backend.
+fn quic(world: &mut World) -> Result<[Case; 2]> {
+    const PORT: u16 = 443;
+    let slot = world.add(&Service {
+        protocol: protocol::UDP,
+        port: PORT,
+        table: &BACKENDS,
+        flags: SERVICE_QUIC | SERVICE_DATAGRAMS,
+        affinity_seconds: Layout::KATRAN.0,
+        ..Service::default()
+    });
+    let entry = ServerEntry {
+        backend: world.backend(BACKENDS[0]).id,
+        slot: BACKENDS[0],
+    };
+    let servers = &mut world.tables.quic_servers;
+    let written = servers.insert(ServerKey::new(slot + 1, 7), entry, 0);
+    written.context("write a server id")?;
+    let mut packet = DATAGRAM;
+    packet[..5].copy_from_slice(&[0x40, 0x80, 0, 0, 7]);
+    let frames = [
+        (V4, frame::udp((CLIENT, 40_000), (VIP, PORT), &packet)),
+        (
+            V6,
+            frame_v6::udp((CLIENT_V6, 40_000), (VIP_V6, PORT), &packet),
+        ),
+    ];
+    Ok(frames.map(|(family, frame)| case("quic", "plain_tun", family, frame, Action::Tx)))
 }
 
 /// What the node makes of a packet, which it has to send on.
