@@ -10,6 +10,7 @@ use aya::programs::{ProgramFd, ProgramInfo};
 use fairlead_dataplane::loader::{self, Programs};
 use fairlead_dataplane::maps::Tables;
 use fairlead_dataplane::{Dataplane, default_capacities, object};
+use fairlead_dataplane_common::recent::RecentCount;
 use fairlead_dataplane_common::{FlowCount, maps, protocol};
 use fairlead_plan::desired::Changes;
 use fairlead_plan::examples;
@@ -26,13 +27,15 @@ const PROGRAM: &str = "xdp_ingress";
 const ROUTER: &str = "198.18.0.1";
 
 /// The maps that each build has to itself, since it may place flows differently.
-const FLOW_MAPS: [&str; 6] = [
+const FLOW_MAPS: [&str; 8] = [
     maps::FLOW_TAGS,
     maps::FLOW_CELLS,
     maps::FLOW_HEADS,
     maps::FLOW_SPILLS,
     maps::FLOWS,
     maps::FLOW_COUNTS,
+    maps::RECENT,
+    maps::RECENT_COUNTS,
 ];
 
 /// Makes a node that balances the services. Its agent has exited, so that nothing runs beside the trials.
@@ -94,7 +97,7 @@ pub(super) fn other(node: &Node, folder: &Path) -> Result<(Tables, ProgramFd)> {
     Ok((tables, program))
 }
 
-/// Empties the flow table, as sweeps do when all flows have ended.
+/// Empties the flow table and the filter of recent flows, as if all flows had ended long ago.
 pub(super) fn forget(tables: &mut Tables) -> Result<()> {
     for (key, _) in tables.flows.all()? {
         tables.flows.remove_if(key, |_| true)?;
@@ -102,6 +105,12 @@ pub(super) fn forget(tables: &mut Tables) -> Result<()> {
     // The marks of entries that found no cell last for two sweeps.
     for _ in 0..2 {
         tables.flows.sweep(|_, _| ())?;
+    }
+    for index in 0..tables.recent.len() {
+        tables.recent.set(index, 0, 0)?;
+    }
+    for index in 0..tables.recent_counts.len() {
+        tables.recent_counts.set(index, RecentCount::default(), 0)?;
     }
     let zeros = vec![FlowCount::default(); tables.flow_counts.capacity() as usize];
     Ok(tables.flow_counts.write(0, &zeros)?)
