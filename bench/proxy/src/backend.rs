@@ -1,4 +1,4 @@
-//! The server behind the proxies. It does as little as HTTP/1.1 allows for requests without a body.
+//! The server behind the proxies. It does as little as HTTP/1.1 allows for the benchmark's requests.
 
 use std::{
     fs::File,
@@ -9,7 +9,10 @@ use std::{
 
 use anyhow::Result;
 use memchr::memmem::Finder;
-use nix::sys::sendfile::sendfile;
+use nix::sys::{
+    sendfile::sendfile,
+    socket::{setsockopt, sockopt::SndBuf},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, Interest},
     net::{TcpSocket, TcpStream},
@@ -18,8 +21,14 @@ use tokio::{
 pub(crate) const PORT: u16 = 8000;
 pub(crate) const SMALL_BYTES: usize = 1 << 10;
 pub(crate) const LARGE_BYTES: usize = 1 << 20;
-/// Its answer has [`LARGE_BYTES`]. That of other paths has [`SMALL_BYTES`].
+pub(crate) const HUGE_BYTES: usize = 4 << 20;
+/// The body of every POST.
+pub(crate) const UPLOAD_BYTES: usize = 8 << 10;
+/// Their answers have [`LARGE_BYTES`] and [`HUGE_BYTES`]. Those of other paths have [`SMALL_BYTES`].
 pub(crate) const LARGE_PATH: &str = "/large";
+pub(crate) const HUGE_PATH: &str = "/huge";
+/// Slow readers get the huge answer. With the usual buffers, hundreds of them would exhaust the kernel's memory for TCP.
+const HUGE_BUFFER_BYTES: usize = 128 << 10;
 /// It is answered with 400 unless the request has all of [`FORWARDED`].
 pub(crate) const CHECK_PATH: &str = "/check";
 
@@ -35,10 +44,9 @@ pub(crate) static HEAD_END: LazyLock<Finder> = LazyLock::new(|| Finder::new("\r\
 static SMALL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", SMALL_BYTES));
 /// The whole answer, with its head.
 pub(crate) static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", LARGE_BYTES));
-static LARGE_FILE: LazyLock<File> = LazyLock::new(|| {
-    let written = tempfile::tempfile().and_then(|mut file| file.write_all(&LARGE).map(|()| file));
-    written.expect("the temporary folder takes 1 MiB")
-});
+static LARGE_FILE: LazyLock<File> = LazyLock::new(|| file_with(&LARGE));
+static HUGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", HUGE_BYTES));
+static HUGE_FILE: LazyLock<File> = LazyLock::new(|| file_with(&HUGE));
 static REFUSAL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("400 Bad Request", 0));
 
 /// Serves in tasks of the current runtime.
@@ -59,9 +67,15 @@ pub(crate) fn start() -> Result<()> {
 async fn serve(mut stream: TcpStream) -> io::Result<()> {
     let mut head = Vec::with_capacity(1024);
     while stream.read_buf(&mut head).await? > 0 {
-        if head.ends_with(HEAD_END.needle()) {
+        if is_whole(&head) {
             match answer_to(&head) {
-                large if large.len() > LARGE_BYTES => send_large(&stream).await?,
+                huge if huge.len() > HUGE_BYTES => {
+                    setsockopt(&stream, SndBuf, &HUGE_BUFFER_BYTES)?;
+                    send_file(&stream, &HUGE_FILE, huge.len()).await?;
+                }
+                large if large.len() > LARGE_BYTES => {
+                    send_file(&stream, &LARGE_FILE, large.len()).await?
+                }
                 answer => stream.write_all(answer).await?,
             }
             // The client puts this field last. Proxies do not pass it on.
@@ -74,11 +88,26 @@ async fn serve(mut stream: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
+fn is_whole(request: &[u8]) -> bool {
+    let body_bytes = if request.starts_with(b"POST") {
+        UPLOAD_BYTES
+    } else {
+        0
+    };
+    let head_bytes = request.len().saturating_sub(body_bytes);
+    request[..head_bytes].ends_with(HEAD_END.needle())
+}
+
+fn file_with(bytes: &[u8]) -> File {
+    let written = tempfile::tempfile().and_then(|mut file| file.write_all(bytes).map(|()| file));
+    written.expect("the temporary folder takes 5 MiB")
+}
+
 /// Without a copy, as a server of files does.
-async fn send_large(stream: &TcpStream) -> io::Result<()> {
+async fn send_file(stream: &TcpStream, file: &File, bytes: usize) -> io::Result<()> {
     let mut sent = 0;
-    while let left @ 1.. = LARGE.len() - sent as usize {
-        let send = || Ok(sendfile(stream, &*LARGE_FILE, Some(&mut sent), left)?);
+    while let left @ 1.. = bytes - sent as usize {
+        let send = || Ok(sendfile(stream, file, Some(&mut sent), left)?);
         stream.async_io(Interest::WRITABLE, send).await?;
     }
     Ok(())
@@ -88,6 +117,9 @@ fn answer_to(head: &[u8]) -> &'static [u8] {
     let path = head.split(|&byte| byte == b' ').nth(1).unwrap_or_default();
     if path == LARGE_PATH.as_bytes() {
         return &LARGE;
+    }
+    if path == HUGE_PATH.as_bytes() {
+        return &HUGE;
     }
     if path == CHECK_PATH.as_bytes() {
         let head = String::from_utf8_lossy(head).to_ascii_lowercase();
@@ -109,6 +141,16 @@ fn answer(status: &str, bytes: usize) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::Request;
+
+    #[test]
+    fn request_is_whole_only_with_its_last_byte() {
+        for request in [Request::small(false), Request::upload()] {
+            let bytes = &request.http1;
+            let first = (0..=bytes.len()).find(|&count| is_whole(&bytes[..count]));
+            assert_eq!(first, Some(bytes.len()));
+        }
+    }
 
     #[test]
     fn check_fails_without_any_one_forwarded_header() {

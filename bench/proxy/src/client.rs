@@ -3,28 +3,35 @@
 mod http1;
 mod http2;
 mod stream;
+mod trickle;
 
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use rustls::ClientConfig;
 
-pub(crate) use self::{http1::Http1, http2::Http2};
+pub(crate) use self::{
+    http1::Http1,
+    http2::Http2,
+    trickle::{Habit, Trickle},
+};
 use crate::{backend, tls::HOST};
 
-const USER_AGENT: &str = "Mozilla/5.0 (X11; Linux x86_64) bench-proxy";
+pub(crate) const USER_AGENT: &str = "Mozilla/5.0 (X11; Linux x86_64) bench-proxy";
 
 /// A port of the loopback, and the TLS that it expects.
 #[derive(Clone)]
 pub(crate) struct Door {
     pub(crate) port: u16,
     pub(crate) tls: Option<Arc<ClientConfig>>,
+    /// For one slow client.
+    pub(crate) trickle: Option<Arc<Trickle>>,
 }
 
-/// A GET, and the size of its answer's body.
+/// A request, and the size of its answer's body.
 #[derive(Clone)]
 pub(crate) struct Request {
-    path: Arc<str>,
+    pub(crate) path: Arc<str>,
     pub(crate) http1: Arc<[u8]>,
     body_bytes: usize,
 }
@@ -34,6 +41,7 @@ impl Door {
     pub(crate) const FLOOR: Self = Self {
         port: backend::PORT,
         tls: None,
+        trickle: None,
     };
 }
 
@@ -49,6 +57,7 @@ impl Request {
             http1: http1.as_bytes().into(),
             body_bytes: match path {
                 backend::LARGE_PATH => backend::LARGE_BYTES,
+                backend::HUGE_PATH => backend::HUGE_BYTES,
                 _ => backend::SMALL_BYTES,
             },
         }
@@ -57,6 +66,17 @@ impl Request {
     /// The usual one.
     pub(crate) fn small(is_last: bool) -> Self {
         Self::new(HOST, "/p0/small", is_last)
+    }
+
+    /// A POST with a body, for HTTP/1.1.
+    pub(crate) fn upload() -> Self {
+        let (small, bytes) = (Self::small(false), backend::UPLOAD_BYTES);
+        let head = &small.http1["GET".len()..small.http1.len() - "\r\n".len()];
+        let rest = format!("Content-Length: {bytes}\r\n\r\n{}", "x".repeat(bytes));
+        Self {
+            http1: [b"POST", head, rest.as_bytes()].concat().into(),
+            ..small
+        }
     }
 
     /// Enough for `count` small answers, and a good step for large ones.

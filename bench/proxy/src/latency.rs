@@ -61,7 +61,7 @@ pub(crate) async fn measure(
     }
     let gap = Duration::from_secs(1) / requests_per_s;
     let mut random = fastrand::Rng::with_seed(1);
-    for _ in 0..u32::from(pace.rounds) * ROUNDS_FACTOR * TURNS {
+    for _ in 0..pace.rounds * ROUNDS_FACTOR * TURNS {
         // A server may leave work or cold caches to the next one. A random order spreads that over all.
         let mut order: Vec<_> = sides.iter_mut().collect();
         random.shuffle(&mut order);
@@ -86,7 +86,8 @@ pub(crate) async fn measure(
 /// Gives a proxy real-time priority. Its CPU is mostly idle, so the machine's other programs run there. Each would
 /// otherwise finish its time slice first, and decide the p99.
 fn prefer(proxy: &Proxy) {
-    if !chrt(&format!("--all-tasks --rr --pid 1 {}", proxy.pid())) {
+    let prefer = |pid| chrt(&format!("--all-tasks --rr --pid 1 {pid}"));
+    if !proxy.pids().into_iter().all(prefer) {
         eprintln!("measure: {} has no real-time priority", proxy.kind.name());
     }
 }

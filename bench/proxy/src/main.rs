@@ -14,11 +14,12 @@ mod records;
 mod relay;
 mod routes;
 mod sample;
+mod slow;
 mod tls;
 
 use std::{path::PathBuf, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use bench_figures::{Output, chosen};
 use bench_proxy::machine::Cpus;
 use clap::{Parser, ValueEnum};
@@ -26,6 +27,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     proxies::{Bench, Kind},
+    rates::Row,
     sample::Pace,
 };
 
@@ -36,13 +38,16 @@ struct Options {
     /// Measure these parts only.
     #[arg(long, value_enum, value_delimiter = ',')]
     part: Vec<Part>,
-    /// Measure these rows only, in the part `rates`.
+    /// Measure these rows only, in the parts `rates`, `workers` and `logs`.
     #[arg(long, value_enum, value_delimiter = ',')]
-    row: Vec<rates::Row>,
+    row: Vec<Row>,
+    /// Measure beside these slow clients only, in the part `slow`.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    crowd: Vec<slow::Crowd>,
     /// Measure these proxies only.
     #[arg(long, value_enum, value_delimiter = ',')]
     proxy: Vec<Kind>,
-    /// Fairlead's worker threads, each with a CPU. If no CPU is left, the client and the backend share one of them.
+    /// Every proxy's workers, each with a CPU. If no CPU is left, the client and the backend share one of them.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64))]
     workers: u8,
     /// How long each proxy is measured in a round.
@@ -74,6 +79,12 @@ struct Options {
 enum Part {
     /// Requests a second, and the proxy's CPU time for each.
     Rates,
+    /// The same with two workers, or as many as `--workers` says.
+    Workers,
+    /// The same with access logs.
+    Logs,
+    /// Fast clients beside slow ones: their rate and p99, and the proxy's memory.
+    Slow,
     /// The time of a request at a fixed rate.
     Latency,
     /// The memory of an idle proxy, and of its idle clients.
@@ -89,28 +100,51 @@ fn main() -> Result<()> {
 
 async fn measure(options: &Options, cpus: Cpus) -> Result<()> {
     let mut kinds = chosen(&options.proxy);
-    ensure!(
-        options.workers == 1 || kinds == [Kind::Fairlead],
-        "the peers have one worker: --workers needs --proxy fairlead"
-    );
     kinds.extend(options.earlier.as_ref().map(|_| Kind::Earlier));
     backend::start()?;
     let (fairlead, peers) = (options.fairlead.clone(), options.peers.clone());
     let earlier = options.earlier.clone();
-    let bench = Bench::new(cpus, options.workers.into(), fairlead, earlier, peers)?;
+    let mut bench = Bench::new(cpus, fairlead, earlier, peers)?;
     let pace = Pace {
         time: Duration::from_millis(options.milliseconds),
-        rounds: options.rounds,
+        rounds: options.rounds.into(),
     };
     let (mut results, mut tables) = (Map::new(), Vec::new());
     results.insert("versions".to_owned(), json!(bench.versions(&kinds)?));
     results.insert("workers".to_owned(), json!(options.workers));
+    let rows_or = |usual: &[Row]| match options.row[..] {
+        [] => usual.to_vec(),
+        _ => chosen(&options.row),
+    };
     for part in chosen(&options.part) {
+        let workers_min = if part == Part::Workers { 2 } else { 1 };
+        bench.set_up(options.workers.max(workers_min).into(), part == Part::Logs);
         let (name, figures) = match part {
             Part::Rates => {
                 let rates = rates::measure(&bench, &kinds, &chosen(&options.row), pace).await?;
-                tables.extend(rates::tables(&rates));
+                let title = "Requests a second (in brackets: Fairlead's, divided by this)";
+                tables.extend(rates::tables(title, &rates));
                 ("rates", json!(rates))
+            }
+            Part::Workers => {
+                let rows = rows_or(&Row::WITH_WORKERS);
+                let rates = rates::measure(&bench, &kinds, &rows, pace).await?;
+                let title = "With several workers: requests a second (in brackets: Fairlead's, divided by this)";
+                tables.extend(rates::tables(title, &rates));
+                ("with_workers", json!(rates))
+            }
+            Part::Logs => {
+                let rows = rows_or(&Row::WITH_LOGS);
+                let rates = rates::measure(&bench, &kinds, &rows, pace.in_short_turns()).await?;
+                let title = "With access logs: requests a second (in brackets: Fairlead's, divided by this)";
+                tables.extend(rates::tables(title, &rates));
+                ("with_logs", json!(rates))
+            }
+            Part::Slow => {
+                let crowds = chosen(&options.crowd);
+                let beside = slow::measure(&bench, &kinds, &crowds, pace.in_short_turns()).await?;
+                tables.extend(slow::tables(&beside));
+                ("slow", json!(beside))
             }
             Part::Latency => {
                 let delays = latency::measure(&bench, &kinds, options.rate, pace).await?;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bench_figures::table::Table;
-use bench_proxy::machine::memory_kib;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
@@ -35,7 +34,7 @@ pub(crate) async fn measure(bench: &Bench, kinds: &[Kind], clients: u32) -> Resu
         // A process for each, so that no clients reuse the memory of others.
         let (first, second) = (bench.start(kind).await?, bench.start(kind).await?);
         sleep(REST).await;
-        let idle_mb = memory_kib(first.pid(), "VmRSS")? * 1024.0 / 1e6;
+        let idle_mb = first.memory_kib("VmRSS")? * 1024.0 / 1e6;
         let request = Request::small(false);
         let tls = async || {
             let mut connection = Http1::open(&first.door(Protocol::Tls), &request).await?;
@@ -64,13 +63,13 @@ async fn client_kib<T>(
     open: impl AsyncFn() -> Result<T>,
 ) -> Result<f64> {
     let measuring = async {
-        let before = memory_kib(proxy.pid(), "RssAnon")?;
+        let before = proxy.memory_kib("RssAnon")?;
         let mut clients = Vec::new();
         for _ in 0..count {
             clients.push(open().await?);
         }
         sleep(REST).await;
-        anyhow::Ok((memory_kib(proxy.pid(), "RssAnon")? - before) / f64::from(count))
+        anyhow::Ok((proxy.memory_kib("RssAnon")? - before) / f64::from(count))
     };
     let measured = timeout(TIME_MAX, measuring).await;
     let measured = measured.context("the clients took too long: lower --clients");

@@ -1,9 +1,10 @@
 //! Starts the proxies, each with the same task. The peers' configurations lie beside `fairlead.rs`.
 
+mod access_log;
 pub(crate) mod fairlead;
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::BTreeMap,
     fs::{self, File},
     os::unix::process::CommandExt,
@@ -14,14 +15,21 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bench_proxy::machine::Cpus;
+use bench_proxy::machine::{Cpus, cpu_time, memory_kib};
 use clap::ValueEnum;
+use nix::{
+    sys::signal::{Signal, killpg},
+    unistd::Pid,
+};
 use rustls::ClientConfig;
 use serde::Serialize;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use self::fairlead::{Agent, Rule};
+use self::{
+    access_log::AccessLog,
+    fairlead::{Agent, Rule},
+};
 use crate::{
     backend,
     client::{Door, Http1, Request},
@@ -33,7 +41,7 @@ const START_POLL: Duration = Duration::from_millis(20);
 /// The file with all that a proxy prints.
 const LOG: &str = "log";
 
-/// Every proxy finds all of them in its folder. `@NAME@` stands for a value.
+/// Every proxy finds all of them in its folder. `@NAME@` stands for a value, and `#LOGS ` begins a line for the access log.
 const FILES: [(&str, &str); 5] = [
     ("nginx.conf", include_str!("proxies/nginx.conf")),
     ("haproxy.cfg", include_str!("proxies/haproxy.cfg")),
@@ -66,8 +74,10 @@ pub(crate) enum Protocol {
 /// The setting that all proxies of a run share.
 pub(crate) struct Bench {
     pub(crate) cpus: Cpus,
-    /// The threads of Fairlead's proxy.
+    /// Each proxy's threads or processes that serve clients.
     workers: usize,
+    /// Whether the proxies write access logs.
+    logs: bool,
     fairlead: PathBuf,
     earlier: Option<PathBuf>,
     peers: Option<PathBuf>,
@@ -84,6 +94,7 @@ pub(crate) struct Proxy {
     ports: [u16; 2],
     /// For HTTP/1.1, and for HTTP/2.
     clients: [Arc<ClientConfig>; 2],
+    access_log: Option<RefCell<AccessLog>>,
 }
 
 impl Kind {
@@ -115,21 +126,26 @@ impl Kind {
 impl Bench {
     pub(crate) fn new(
         cpus: Cpus,
-        workers: usize,
         fairlead: Option<PathBuf>,
         earlier: Option<PathBuf>,
         peers: Option<PathBuf>,
     ) -> Result<Self> {
         let beside = std::env::current_exe()?.with_file_name("fairlead-proxy");
         Ok(Self {
-            cpus: cpus.measuring_on(workers),
-            workers,
+            cpus,
+            workers: 1,
+            logs: false,
             fairlead: std::path::absolute(fairlead.unwrap_or(beside))?,
             earlier: earlier.map(std::path::absolute).transpose()?,
             peers: peers.map(std::path::absolute).transpose()?,
             certificate: Certificate::new()?,
             next_port: Cell::new(backend::PORT + 1),
         })
+    }
+
+    /// For the proxies that start from now on. Each worker gets a CPU.
+    pub(crate) fn set_up(&mut self, workers: usize, logs: bool) {
+        (self.cpus, self.workers, self.logs) = (self.cpus.measuring_on(workers), workers, logs);
     }
 
     /// The first line that each prints about its version.
@@ -162,24 +178,31 @@ impl Bench {
         let clients = [client("http/1.1")?, client("h2")?];
         let folder = self.folder(ports).context("write a proxy's files")?;
         let log = File::create(folder.path().join(LOG))?;
+        let output = match kind {
+            // It cannot open a file for its log.
+            Kind::Haproxy if self.logs => File::create(folder.path().join(access_log::NAME))?,
+            _ => log.try_clone()?,
+        };
+        let own = [
+            Some(format!("--threads={}", self.workers)),
+            (self.logs).then(|| format!("--access-log={}", access_log::NAME)),
+        ];
         let mut command = Command::new(self.program(kind));
         command
             .args(kind.arguments().0.split(' '))
-            .args(
-                kind.is_ours()
-                    .then(|| format!("--threads={}", self.workers)),
-            )
+            .args(own.into_iter().flatten().filter(|_| kind.is_ours()))
             .current_dir(&folder)
             // A group's leader cannot start a session, which would get its own share of a busy CPU.
             .process_group(0)
             .env("OPENSSL_CONF", folder.path().join("openssl.cnf"))
             .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
+            .stdout(output)
             .stderr(log);
         let process = self.cpus.for_measured(async { command.spawn() }).await?;
         let mut proxy = Proxy {
             kind,
             process: process.with_context(|| format!("start {}", kind.name()))?,
+            access_log: (self.logs).then(|| RefCell::new(AccessLog::new(folder.path()))),
             folder,
             ports,
             clients,
@@ -225,6 +248,9 @@ impl Bench {
             let text = (text.replace("@HOST@", HOST))
                 .replace("@HTTP@", &http.to_string())
                 .replace("@TLS@", &tls.to_string())
+                .replace("@WORKERS@", &self.workers.to_string())
+                .replace("@MASTER@", if self.workers > 1 { "on" } else { "off" })
+                .replace("#LOGS ", if self.logs { "" } else { "# " })
                 .replace("@BACKEND@", &backend::PORT.to_string());
             fs::write(folder.path().join(name), text)?;
         }
@@ -235,8 +261,39 @@ impl Bench {
 }
 
 impl Proxy {
-    pub(crate) fn pid(&self) -> u32 {
+    fn pid(&self) -> u32 {
         self.process.id()
+    }
+
+    /// With its children: several workers of nginx are processes.
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        let pid = self.pid();
+        let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+        let children = children.expect("the kernel lists children (CONFIG_PROC_CHILDREN)");
+        let children = children.split_whitespace().flat_map(str::parse);
+        [pid].into_iter().chain(children).collect()
+    }
+
+    pub(crate) fn cpu_time(&self) -> Result<Duration> {
+        self.pids().into_iter().map(cpu_time).sum()
+    }
+
+    /// The sum of a line in its processes' `status`, such as `VmRSS`.
+    pub(crate) fn memory_kib(&self, field: &str) -> Result<f64> {
+        (self.pids().into_iter().map(|pid| memory_kib(pid, field))).sum()
+    }
+
+    /// Must follow each turn, so that no line of an access log is overwritten before it is counted.
+    pub(crate) fn follow_log(&self) -> Result<()> {
+        (self.access_log.as_ref()).map_or(Ok(()), |log| log.borrow_mut().follow())
+    }
+
+    /// Fails unless its access log, if it has one, gets a line for each of `requests` for `path`.
+    pub(crate) async fn check_log(&self, requests: usize, path: &str) -> Result<()> {
+        match &self.access_log {
+            Some(log) => AccessLog::check(log, requests, path).await,
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn door(&self, protocol: Protocol) -> Door {
@@ -246,7 +303,11 @@ impl Proxy {
             Protocol::Tls => (tls, Some(http1.clone())),
             Protocol::Http2 => (tls, Some(http2.clone())),
         };
-        Door { port, tls }
+        Door {
+            port,
+            tls,
+            trickle: None,
+        }
     }
 
     /// For errors: its name, and the end of its log.
@@ -260,6 +321,10 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let _has_ended_already = self.process.kill().and_then(|()| self.process.wait());
+        // The id of a process that has been waited for may be another's by now.
+        if let Ok(None) = self.process.try_wait() {
+            let _has_ended_since = killpg(Pid::from_raw(self.pid().cast_signed()), Signal::SIGKILL);
+            let _is_killed = self.process.wait();
+        }
     }
 }

@@ -1,8 +1,11 @@
 //! Requests a second under full load, and the proxy's CPU time for each.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use bench_figures::table::{Table, grouped};
 use clap::ValueEnum;
 use serde::Serialize;
@@ -39,6 +42,16 @@ pub(crate) struct Rates {
 }
 
 impl Row {
+    /// The usual rows with two workers, and with access logs.
+    pub(crate) const WITH_WORKERS: [Self; 5] = [
+        Self::HttpKept,
+        Self::HttpNew,
+        Self::TlsNew,
+        Self::Http2,
+        Self::TlsDownload,
+    ];
+    pub(crate) const WITH_LOGS: [Self; 3] = [Self::HttpKept, Self::TlsKept, Self::Http2];
+
     fn title(self) -> &'static str {
         match self {
             Self::HttpKept => "HTTP, kept",
@@ -76,6 +89,7 @@ impl Row {
             connections,
             requests: [request].into(),
             begun: Arc::default(),
+            is_timed: false,
         }
     }
 }
@@ -86,10 +100,10 @@ pub(crate) async fn measure(
     rows: &[Row],
     pace: Pace,
 ) -> Result<Vec<Rates>> {
-    let proxies = bench.start_all(kinds).await?;
     let mut all = Vec::new();
     for &row in rows {
         eprintln!("measure: {}", row.title());
+        let proxies = bench.start_all(kinds).await?;
         let mut loads: Vec<_> = (proxies.iter())
             .map(|proxy| (Some(proxy), row.load(proxy.door(row.protocol()))))
             .collect();
@@ -99,6 +113,10 @@ pub(crate) async fn measure(
             loads.push((None, row.load(relay::start(bench).await?)));
         }
         let samples = compare(&loads, pace).await?;
+        for (proxy, (_, load)) in proxies.iter().zip(&loads) {
+            let checked = proxy.check_log(load.begun.load(Relaxed), &load.requests[0].path);
+            checked.await.with_context(|| proxy.describe())?;
+        }
         all.push(Rates {
             row,
             floor: samples.get(proxies.len()).copied(),
@@ -110,11 +128,12 @@ pub(crate) async fn measure(
     Ok(all)
 }
 
-pub(crate) fn tables(all: &[Rates]) -> [Table; 2] {
+/// `title` says how the proxies are set up.
+pub(crate) fn tables(title: &'static str, all: &[Rates]) -> [Table; 3] {
     let rate = |sample: &Sample| grouped(sample.requests_per_s.round() as u64);
     let lead = |ours: &Sample, theirs: &Sample| ours.rate_ratio / theirs.rate_ratio;
     let speeds = table(
-        "Requests a second (in brackets: Fairlead's, divided by this)",
+        title,
         all,
         ("floor", |rates| {
             let floor = rates.floor.as_ref()?;
@@ -136,7 +155,17 @@ pub(crate) fn tables(all: &[Rates]) -> [Table; 2] {
         |sample| format!("{:.1}", sample.cpu_us),
         |ours, theirs| theirs.cpu_ratio / ours.cpu_ratio,
     );
-    [speeds, costs]
+    let yields = table(
+        "Requests for a second of the proxy's CPU time (in brackets: Fairlead's, divided by this)",
+        all,
+        ("Fairlead's CPUs", |rates| {
+            let ours = rates.proxies.get(&Kind::Fairlead)?;
+            Some(format!("{:.2}", ours.requests_per_s * ours.cpu_us / 1e6))
+        }),
+        |sample| grouped(sample.requests_per_cpu_s.round() as u64),
+        |ours, theirs| ours.requests_per_cpu_s / theirs.requests_per_cpu_s,
+    );
+    [speeds, costs, yields]
 }
 
 /// A column for each proxy, and a last one.
@@ -152,16 +181,24 @@ fn table(
     let mut table = Table::new(title, [""].into_iter().chain(names).chain([last_title]));
     for rates in all {
         let mut cells = vec![rates.row.title().to_owned()];
-        for (kind, sample) in &rates.proxies {
-            cells.push(match rates.proxies.get(&Kind::Fairlead) {
-                Some(ours) if *kind != Kind::Fairlead => {
-                    format!("{} ({:.2})", figure(sample), lead(ours, sample))
-                }
-                Some(_) | None => figure(sample),
-            });
-        }
+        cells.extend(with_lead(&rates.proxies, &figure, &lead));
         cells.push(last(rates).unwrap_or_default());
         table.add(cells);
     }
     table
+}
+
+/// Each proxy's figure. A peer's is followed by Fairlead's lead over it.
+pub(crate) fn with_lead<T>(
+    proxies: &BTreeMap<Kind, T>,
+    figure: impl Fn(&T) -> String,
+    lead: impl Fn(&T, &T) -> f64,
+) -> impl Iterator<Item = String> {
+    let ours = proxies.get(&Kind::Fairlead);
+    proxies.iter().map(move |(kind, own)| match ours {
+        Some(ours) if *kind != Kind::Fairlead => {
+            format!("{} ({:.2})", figure(own), lead(ours, own))
+        }
+        Some(_) | None => figure(own),
+    })
 }

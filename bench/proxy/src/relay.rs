@@ -56,6 +56,7 @@ pub(crate) async fn start(bench: &Bench) -> Result<Door> {
     let door = Door {
         port: listener.local_addr()?.port(),
         tls: Some(bench.certificate.client("http/1.1")?),
+        trickle: None,
     };
     let config = bench.certificate.server()?;
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;

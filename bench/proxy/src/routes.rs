@@ -7,7 +7,6 @@ use bench_figures::{
     percentile,
     table::{Table, grouped},
 };
-use bench_proxy::machine::memory_kib;
 use serde::Serialize;
 
 use crate::{
@@ -61,7 +60,7 @@ pub(crate) async fn measure(bench: &Bench, pace: Pace) -> Result<Routes> {
     let loads = [(&few, kept(&few)), (&many, kept(&many)), (&many, spread)];
     let samples = compare(&loads.map(|(proxy, load)| (Some(proxy), load)), pace).await?;
     let (one, many_one_used, many_all_used) = (samples[0], samples[1], samples[2]);
-    let resident_mb = memory_kib(many.pid(), "VmRSS")? * 1024.0 / 1e6;
+    let resident_mb = many.memory_kib("VmRSS")? * 1024.0 / 1e6;
     let changes = change(&many, &mut agent, &rules[..CHANGES]).await?;
     Ok(Routes {
         one,

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -35,7 +35,7 @@ const FINISH_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Pace {
     /// The length of one round.
     pub(crate) time: Duration,
-    pub(crate) rounds: u8,
+    pub(crate) rounds: u32,
 }
 
 /// The clients' load. Each sends its next request as soon as it has an answer.
@@ -48,6 +48,8 @@ pub(crate) struct Load {
     pub(crate) requests: Arc<[Request]>,
     /// The requests so far. A short turn goes on where the last one ended, so that all of `requests` are used.
     pub(crate) begun: Arc<AtomicUsize>,
+    /// Whether the requests of [`Manner::Kept`] are timed.
+    pub(crate) is_timed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,10 +73,17 @@ pub(crate) struct Sample {
     pub(crate) rate_ratio: f64,
     /// The same for `cpu_us`.
     pub(crate) cpu_ratio: f64,
+    /// Over all turns together. Unlike a median, it includes rare work, such as moving a full log.
+    pub(crate) requests_per_cpu_s: f64,
+    /// Not a number unless the load is timed.
+    pub(crate) p99_us: f64,
+    pub(crate) p99_ratio: f64,
 }
 
 #[derive(Clone, Copy)]
-struct Turn {
+pub(crate) struct Turn {
+    requests: f64,
+    p99_us: f64,
     requests_per_s: f64,
     cpu_us: f64,
     load_cpu_us: f64,
@@ -85,6 +94,25 @@ struct Progress {
     warm_clients: AtomicUsize,
     answered: AtomicUsize,
     is_over: AtomicBool,
+    /// The microseconds of each timed request.
+    times: Mutex<Vec<f64>>,
+}
+
+impl Pace {
+    /// The same time in rounds of at most a second, whose turns last at most 100 ms.
+    pub(crate) fn in_short_turns(self) -> Self {
+        let parts = self.time.as_secs_f64().ceil() as u32;
+        Self {
+            time: self.time / parts,
+            rounds: self.rounds * parts,
+        }
+    }
+}
+
+impl Progress {
+    fn times(&self) -> MutexGuard<'_, Vec<f64>> {
+        self.times.lock().expect("no client panics")
+    }
 }
 
 impl Sample {
@@ -95,23 +123,41 @@ impl Sample {
             let pairs = turns.iter().zip(base);
             percentile(pairs.map(|(own, base)| figure(own) / figure(base)), 50)
         };
+        let sum = |figure: fn(&Turn) -> f64| turns.iter().map(figure).sum::<f64>();
         Self {
             requests_per_s: median(|turn| turn.requests_per_s),
             cpu_us: median(|turn| turn.cpu_us),
             load_cpu_us: median(|turn| turn.load_cpu_us),
             rate_ratio: ratio(|turn| turn.requests_per_s),
             cpu_ratio: ratio(|turn| turn.cpu_us),
+            requests_per_cpu_s: sum(|turn| turn.requests)
+                / sum(|turn| turn.requests * turn.cpu_us / 1e6),
+            p99_us: median(|turn| turn.p99_us),
+            p99_ratio: ratio(|turn| turn.p99_us),
         }
     }
 }
 
 /// The medians of each load. The proxy is `None` for the floor.
 pub(crate) async fn compare(loads: &[(Option<&Proxy>, Load)], pace: Pace) -> Result<Vec<Sample>> {
-    let mut turns = vec![Vec::new(); loads.len()];
-    for _ in 0..u32::from(pace.rounds) * TURNS {
-        for ((proxy, load), turns) in loads.iter().zip(&mut turns) {
-            let turn = load.turn(proxy.map(Proxy::pid), pace.time / TURNS).await;
-            turns.push(turn.with_context(|| proxy.map_or("the floor".into(), Proxy::describe))?);
+    take_turns(loads.len(), pace, async |index| {
+        let (proxy, load) = &loads[index];
+        let turn = load.turn(*proxy, pace).await;
+        turn.with_context(|| proxy.map_or("the floor".into(), Proxy::describe))
+    })
+    .await
+}
+
+/// The medians of `count` servers. `turn` gets a server's index.
+pub(crate) async fn take_turns(
+    count: usize,
+    pace: Pace,
+    mut turn: impl AsyncFnMut(usize) -> Result<Turn>,
+) -> Result<Vec<Sample>> {
+    let mut turns = vec![Vec::new(); count];
+    for _ in 0..pace.rounds * TURNS {
+        for (index, turns) in turns.iter_mut().enumerate() {
+            turns.push(turn(index).await?);
         }
     }
     Ok((turns.iter().map(|own| Sample::of(own, &turns[0]))).collect())
@@ -119,12 +165,12 @@ pub(crate) async fn compare(loads: &[(Option<&Proxy>, Load)], pace: Pace) -> Res
 
 impl Load {
     /// Any failed request is an error.
-    async fn turn(&self, proxy: Option<u32>, time: Duration) -> Result<Turn> {
+    pub(crate) async fn turn(&self, proxy: Option<&Proxy>, pace: Pace) -> Result<Turn> {
         let progress = Arc::new(Progress::default());
         let clients = (0..self.connections).map(|_| self.clone().run(Arc::clone(&progress)));
         let clients: JoinSet<_> = clients.collect();
         let read = || {
-            let cpu = proxy.map_or(Ok(Duration::ZERO), cpu_time)?;
+            let cpu = proxy.map_or(Ok(Duration::ZERO), Proxy::cpu_time)?;
             let times = (Instant::now(), cpu, cpu_time(std::process::id())?);
             anyhow::Ok((progress.answered.load(Relaxed), times))
         };
@@ -135,14 +181,23 @@ impl Load {
             sleep(WARM_UP_POLL).await;
         }
         let (answered_before, before) = read()?;
-        sleep(time).await;
+        progress.times().clear();
+        sleep(pace.time / TURNS).await;
         let (answered, after) = read()?;
         progress.is_over.store(true, Relaxed);
         finish(clients).await?;
+        proxy.map_or(Ok(()), Proxy::follow_log)?;
         ensure!(answered > answered_before, "no request was answered");
         let count = (answered - answered_before) as f64;
         let us_each = |time: Duration| time.as_secs_f64() * 1e6 / count;
+        let times = std::mem::take(&mut *progress.times());
         Ok(Turn {
+            requests: count,
+            p99_us: if times.is_empty() {
+                f64::NAN
+            } else {
+                percentile(times, 99)
+            },
             requests_per_s: count / (after.0 - before.0).as_secs_f64(),
             cpu_us: us_each(after.1.saturating_sub(before.1)),
             load_cpu_us: us_each(after.2.saturating_sub(before.2)),
@@ -165,7 +220,11 @@ impl Load {
             Manner::Kept => {
                 let mut connection = Http1::open(door, first).await?;
                 while goes_on() {
+                    let began = self.is_timed.then(Instant::now);
                     connection.get(next()).await?;
+                    if let Some(began) = began {
+                        progress.times().push(began.elapsed().as_secs_f64() * 1e6);
+                    }
                     count(1);
                 }
             }
@@ -181,6 +240,7 @@ impl Load {
                     count(connection.step(streams).await?);
                 }
                 connection.finish().await?;
+                self.begun.fetch_add(connection.begun(), Relaxed);
             }
         }
         Ok(())

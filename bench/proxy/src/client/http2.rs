@@ -76,6 +76,11 @@ impl Http2 {
         self.flush().await
     }
 
+    /// The requests so far.
+    pub(crate) fn begun(&self) -> usize {
+        self.streams.next_id as usize / 2
+    }
+
     async fn flush(&mut self) -> Result<()> {
         self.stream.send(&self.streams.output).await?;
         self.streams.output.clear();

@@ -21,7 +21,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::Door;
+use super::{Door, Habit, Trickle, trickle};
 use crate::{
     records::{HEADER_BYTES, Keys, Records},
     tls::HOST,
@@ -30,6 +30,7 @@ use crate::{
 pub(super) struct Stream {
     socket: TcpStream,
     tls: Option<Tls>,
+    trickle: Option<Arc<Trickle>>,
 }
 
 struct Tls {
@@ -42,26 +43,48 @@ struct Tls {
 impl Stream {
     /// Connects, and sends `first`. TLS reads up to `buffer_bytes` at a time.
     pub(super) async fn open(door: &Door, buffer_bytes: usize, first: &[u8]) -> Result<Self> {
-        // On the loopback, a connection is established within the call. tokio would spend a turn on learning that.
-        let mut socket = net::TcpStream::connect((Ipv4Addr::LOCALHOST, door.port))?;
+        let trickle = door.trickle.clone();
+        let mut socket = match trickle {
+            // On the loopback, a connection is established within the call. tokio would spend a turn on learning that.
+            None => net::TcpStream::connect((Ipv4Addr::LOCALHOST, door.port))?,
+            Some(_) => trickle::connect(door.port).await?,
+        };
         if door.tls.is_none() {
             socket.write_all(first)?;
         }
         socket.set_nonblocking(true)?;
         let mut socket = TcpStream::from_std(socket)?;
         let Some(config) = &door.tls else {
-            return Ok(Self { socket, tls: None });
+            return Ok(Self {
+                socket,
+                tls: None,
+                trickle,
+            });
         };
         // Only with TLS does a write follow another without an answer in between.
         socket.set_nodelay(true)?;
         let tls = Some(Tls::connect(&mut socket, config, buffer_bytes).await?);
-        let mut stream = Self { socket, tls };
+        let mut stream = Self {
+            socket,
+            tls,
+            trickle,
+        };
         stream.send(first).await?;
         Ok(stream)
     }
 
     /// `bytes` must fit into one record.
     pub(super) async fn send(&mut self, bytes: &[u8]) -> Result<()> {
+        if let Some(trickle) = &self.trickle
+            && let Habit::Sends { piece_bytes } = trickle.habit
+        {
+            for piece in bytes.chunks(piece_bytes) {
+                trickle.await_step().await;
+                self.socket.write_all(piece).await?;
+                trickle.count(piece.len());
+            }
+            return Ok(());
+        }
         match &mut self.tls {
             Some(tls) if !bytes.is_empty() => self.socket.write_all(&tls.seal(bytes)?).await?,
             Some(_) | None => self.socket.write_all(bytes).await?,
@@ -71,20 +94,31 @@ impl Stream {
 
     /// Adds to `input`, and returns how many bytes. The connection's end is an error.
     pub(super) async fn read(&mut self, input: &mut Vec<u8>) -> Result<usize> {
+        let trickle = (self.trickle.as_deref()).filter(|trickle| trickle.habit == Habit::Reads);
         let Some(tls) = &mut self.tls else {
+            await_step(trickle).await;
             let count = self.socket.read_buf(input).await?;
             ensure!(count > 0, "the connection was closed");
+            trickle.inspect(|trickle| trickle.count(count));
             return Ok(count);
         };
         let before = input.len();
         loop {
             let is_open = tls.open_into(input)?;
             if input.len() > before {
+                trickle.inspect(|trickle| trickle.count(input.len() - before));
                 return Ok(input.len() - before);
             }
             ensure!(is_open, "the connection was closed with an alert");
+            await_step(trickle).await;
             tls.records.read(&mut self.socket).await?;
         }
+    }
+}
+
+async fn await_step(trickle: Option<&Trickle>) {
+    if let Some(trickle) = trickle {
+        trickle.await_step().await;
     }
 }
 

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, net::Ipv4Addr, time::Duration};
 
 use anyhow::{Result, ensure};
 use fairlead_proto_proxy::{
-    Attachment, Certificate, Endpoint, Item, Listener, Match, Origin, Reply, Request, Route, Site,
-    Target, Update, Upstream, item::Value, r#match::Path, request,
+    Attachment, Certificate, Endpoint, Item, Listener, Match, Origin, Reply, Request, Route,
+    Settings, Site, Target, Update, Upstream, item::Value, r#match::Path, request,
 };
 use fairlead_supervisor::{Connection, Daemon, Supervisor};
 
@@ -66,6 +66,13 @@ impl Agent {
             ..Upstream::default()
         });
         let mut items = vec![item(CERTIFICATE, certificate), item(UPSTREAM, upstream)];
+        if bench.logs {
+            let settings = Settings {
+                logs_requests: true,
+                ..Settings::default()
+            };
+            items.push(item("settings", Value::Settings(settings)));
+        }
         let hosts: BTreeSet<&str> = rules.iter().map(|rule| &*rule.host).collect();
         for ((key, port), tls) in LISTENERS.into_iter().zip(self.ports).zip([false, true]) {
             let listener = Listener {
