@@ -39,7 +39,7 @@ pub(crate) struct AccessLog {
 /// A worker's lines that are not yet handed over.
 pub(crate) struct Lines {
     log: Arc<AccessLog>,
-    batch: RefCell<String>,
+    batch: RefCell<Vec<u8>>,
 }
 
 struct Files {
@@ -50,7 +50,7 @@ struct Files {
 }
 
 enum Message {
-    Batch(String),
+    Batch(Vec<u8>),
     /// Dropped once all earlier batches are written.
     Flush(SyncSender<()>),
 }
@@ -74,7 +74,7 @@ impl AccessLog {
         }
     }
 
-    fn submit(&self, batch: String) {
+    fn submit(&self, batch: Vec<u8>) {
         let writer = self.writer.get_or_init(|| {
             let (writer, messages) = mpsc::sync_channel(WAITING_BATCHES_MAX);
             let files = self.files.clone();
@@ -98,11 +98,12 @@ impl Lines {
     }
 
     /// `line` ends with a line feed.
-    fn push(&self, line: &str) {
+    fn push(&self, line: &[u8]) {
         if self.batch.borrow().len() + line.len() > BATCH_BYTES {
             self.hand_over();
+            self.batch.borrow_mut().reserve(BATCH_BYTES);
         }
-        self.batch.borrow_mut().push_str(line);
+        self.batch.borrow_mut().extend_from_slice(line);
     }
 
     pub(crate) fn hand_over(&self) {
@@ -138,7 +139,7 @@ impl Files {
             let (lines, dropped) = (count_lines(&batch), self.dropped_lines.swap(0, Relaxed));
             if dropped > 0 {
                 let now = Timestamp::now();
-                batch += &format!("{{\"time\":\"{now:.3}\",\"droppedLines\":{dropped}}}\n");
+                let _ = writeln!(batch, r#"{{"time":"{now:.3}","droppedLines":{dropped}}}"#);
             }
             let written = self.write(&batch);
             let was_failing = mem::replace(&mut is_failing, written.is_err());
@@ -152,25 +153,23 @@ impl Files {
     }
 
     /// During an upgrade two processes write, so each takes the file's lock.
-    fn write(&self, batch: &str) -> io::Result<()> {
+    fn write(&self, batch: &[u8]) -> io::Result<()> {
         self.current.lock()?;
         let written = self.append(batch);
         self.current.unlock().and(written)
     }
 
-    fn append(&self, batch: &str) -> io::Result<()> {
+    fn append(&self, batch: &[u8]) -> io::Result<()> {
         let mut length = self.current.metadata()?.len();
         if length + batch.len() as u64 > self.bytes_max {
             self.rotate()?;
             length = 0;
         }
-        (&self.current)
-            .write_all(batch.as_bytes())
-            .or_else(|error| {
-                // A full disk must not leave half a line.
-                self.current.set_len(length)?;
-                Err(error)
-            })
+        (&self.current).write_all(batch).or_else(|error| {
+            // A full disk must not leave half a line.
+            self.current.set_len(length)?;
+            Err(error)
+        })
     }
 
     /// Copies, because the process may neither rename nor create files in the log's folder.
@@ -185,8 +184,8 @@ impl Files {
     }
 }
 
-fn count_lines(batch: &str) -> u64 {
-    memchr::memchr_iter(b'\n', batch.as_bytes()).count() as u64
+fn count_lines(batch: &[u8]) -> u64 {
+    memchr::memchr_iter(b'\n', batch).count() as u64
 }
 
 #[cfg(test)]
@@ -203,7 +202,9 @@ mod tests {
         let processes = [(); 2].map(|()| Files::open(&path, 10).unwrap());
         for number in 0..7 {
             let files = &processes[number % 2];
-            files.write(&format!("{number}{number}\n")).unwrap();
+            files
+                .write(format!("{number}{number}\n").as_bytes())
+                .unwrap();
         }
         assert_eq!(read_to_string(&path).unwrap(), "66\n");
         let previous = folder.path().join("access.log.1");
@@ -219,7 +220,7 @@ mod tests {
         stall.lock().unwrap();
         let sent = 2 * WAITING_BATCHES_MAX as u64;
         for _ in 0..sent {
-            lines.push("{}\n");
+            lines.push(b"{}\n");
             lines.hand_over();
         }
         stall.unlock().unwrap();
