@@ -15,7 +15,7 @@ pub(crate) use self::watched::Watched;
 use crate::{
     body::{BodyError, Polled},
     pipe::Pipe,
-    upstream::{Answer, Exchange},
+    upstream::{Answer, Exchange, http1},
 };
 
 /// A body from any source. The usual ones need no allocation.
@@ -35,6 +35,15 @@ impl AnswerBody {
         body: impl hyper::body::Body<Data = Bytes, Error = BodyError> + 'static,
     ) -> Self {
         Self::Boxed(Box::pin(body))
+    }
+
+    /// The connection that feeds it, if much more is to come from there.
+    pub(crate) fn long_source(&mut self) -> Option<&mut http1::Connection> {
+        match self {
+            Self::Answer(body) => body.long_source(),
+            Self::Watched(watched) => watched.body.long_source(),
+            _ => None,
+        }
     }
 
     /// The length of its rest, if all of that comes unchanged from a socket.

@@ -6,7 +6,9 @@ pub(crate) mod framing;
 mod held;
 mod http1;
 mod http2;
+mod partial_head;
 mod request;
+mod room;
 mod session;
 mod sessions;
 mod wire;
@@ -96,7 +98,7 @@ pub(crate) async fn serve(
     if let Protocol::Stream = protocol {
         return Box::pin(pass_on(&client, stream, local)).await;
     }
-    let session = Session::new(client, limits);
+    let session = Session::new(client, limits, stream.socket().backlog());
     let mut watch = Watch::new(&session, stream.socket().backlog());
     let is_http2 = match protocol {
         Protocol::Http => match begins_with_preface(&mut stream, &mut watch).await {

@@ -44,6 +44,26 @@ pub(crate) fn since_delivery(socket: BorrowedFd<'_>) -> Option<Duration> {
     (results == [0, 0] && unsent > 0).then(|| Duration::from_millis(ms.into()))
 }
 
+/// The unused part of a socket's send buffer.
+pub(crate) fn free_send_bytes(socket: BorrowedFd<'_>) -> Option<usize> {
+    let mut info = [0_u32; libc::SK_MEMINFO_WMEM_QUEUED as usize + 1];
+    let mut length = size_of_val(&info) as libc::socklen_t;
+    let (socket, space) = (socket.as_raw_fd(), info.as_mut_ptr().cast());
+    // SAFETY: the call writes at most `length` bytes (getsockopt(2)).
+    let result = unsafe {
+        libc::getsockopt(
+            socket,
+            libc::SOL_SOCKET,
+            libc::SO_MEMINFO,
+            space,
+            &raw mut length,
+        )
+    };
+    let [size, used] =
+        [libc::SK_MEMINFO_SNDBUF, libc::SK_MEMINFO_WMEM_QUEUED].map(|at| info[at as usize]);
+    (result == 0).then(|| size.saturating_sub(used) as usize)
+}
+
 /// [`release`] for the unfilled part of `buffer`.
 pub(crate) fn release_unfilled(buffer: &mut ReadBuf<'_>) {
     // SAFETY: bytes only become zero, so none becomes uninitialised.

@@ -9,6 +9,7 @@ use tokio::{io::AsyncWriteExt, task::yield_now, time::timeout};
 use super::{
     download::Download,
     framing::Framing,
+    partial_head::is_partial,
     request::{self, Open},
     session::{Session, Watch},
     wire::Wire,
@@ -32,7 +33,7 @@ enum Pause {
 pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stream) {
     let mut wire = Wire::new(stream, session, Some(Framing::new()));
     let is_clean = loop {
-        if wire.stream.ahead().is_empty() && !wait_for_bytes(&mut wire.stream, watch).await {
+        if !wait_for_head(&mut wire.stream, watch).await {
             break true;
         }
         let is_first = session.requests_begun.get() == 0;
@@ -56,11 +57,9 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             if session.is_flushed.get() && session.is_broken.get() {
                 return Poll::Ready(Pause::Failed);
             }
-            let is_idle = session.requests_open.get() == 0
-                && session.is_flushed.get()
-                && session.has_no_input();
+            let is_idle = session.is_idle();
             // Many clients never send a second request.
-            if is_idle && is_first {
+            if (session.is_head_put_back.take() || is_first) && is_idle {
                 return Poll::Ready(Pause::Idle);
             }
             let silence = if is_idle { PARK_AFTER } else { Duration::MAX };
@@ -116,11 +115,20 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
     }
 }
 
-/// Returns whether some came in time.
-async fn wait_for_bytes(stream: &mut Stream, watch: &mut Watch) -> bool {
-    poll_fn(|cx| match stream.poll_read_ahead(cx) {
-        Poll::Ready(result) => Poll::Ready(result.is_ok()),
-        Poll::Pending => watch.poll_expired(cx).map(|()| false),
+/// Returns whether bytes for hyper came in time.
+async fn wait_for_head(stream: &mut Stream, watch: &mut Watch) -> bool {
+    poll_fn(|cx| {
+        while stream.ahead().is_empty() || is_partial(stream.ahead()) {
+            match stream.poll_read_ahead(cx) {
+                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Err(_)) => return Poll::Ready(false),
+                Poll::Pending => {
+                    watch.session.note_head(!stream.ahead().is_empty());
+                    return watch.poll_expired(cx).map(|()| false);
+                }
+            }
+        }
+        Poll::Ready(true)
     })
     .await
 }

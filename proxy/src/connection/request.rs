@@ -5,7 +5,7 @@ use std::{
     pin::Pin,
     rc::Rc,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use super::{download::Download, held, session::Session};
 use crate::{
     answer_body::AnswerBody,
-    body::BodyError,
+    body::{BodyError, length},
     client::{Client, Tls},
     hop,
     request_body::{Lingering, RequestBody},
@@ -35,6 +35,8 @@ pub(super) struct Reply {
     /// Whether the connection has no TLS, and goes on with another request after this answer.
     may_splice: bool,
     is_http1: bool,
+    /// For `Room::poll_bytes`.
+    has_yielded: bool,
 }
 
 /// Counts a request in its session.
@@ -113,6 +115,7 @@ pub(super) fn answer(
             open,
             may_splice,
             is_http1,
+            has_yielded: false,
         }))
     }
 }
@@ -253,6 +256,23 @@ impl Reply {
         true
     }
 
+    /// Fits the next read of a long answer to the client's socket.
+    fn poll_room(&mut self, cx: &Context<'_>) -> Poll<()> {
+        let Some(source) = self.body.long_source() else {
+            return Poll::Ready(());
+        };
+        let room = self.open.session.room.poll_bytes(cx, &mut self.has_yielded);
+        source.limit_read(if let Poll::Ready(bytes) = room {
+            bytes
+        } else {
+            0
+        });
+        if room.is_pending() && !self.open.is_waiting {
+            self.open.set_waiting(true);
+        }
+        room.map(drop)
+    }
+
     /// `http1` takes the stream from hyper once hyper has written all that it holds.
     fn await_flush(&mut self, cx: &Context<'_>) {
         self.open.session.is_flushed.set(false);
@@ -277,7 +297,11 @@ impl hyper::body::Body for Reply {
         if self.may_splice && self.hand_over(cx) {
             return Poll::Pending;
         }
+        ready!(self.poll_room(cx));
         let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if let Poll::Ready(Some(Ok(frame))) = &frame {
+            self.open.session.room.note_read(length(frame) as usize);
+        }
         // At an error, hyper would drop the head and the bytes that it has not yet written.
         if self.is_http1 && matches!(frame, Poll::Ready(Some(Err(_)))) {
             self.body = AnswerBody::Empty;

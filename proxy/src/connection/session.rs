@@ -9,7 +9,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::download::Download;
+use super::{download::Download, room::Room};
 use crate::{alarm::Alarm, client::Client, limits::Limits, small_frames::Pace, stream::Backlog};
 
 /// While a port drains, a connection without a request is closed after this. Until then its next answer can announce
@@ -36,10 +36,13 @@ pub(super) struct Session {
     pub(super) answers_waiting: Cell<u32>,
     /// HTTP/2 only: what h2 holds of answers, also of complete ones.
     pub(super) pace: OnceCell<Pace>,
+    pub(super) room: Room,
     /// Whether all answers so far have reached the socket.
     pub(super) is_flushed: Cell<bool>,
     /// HTTP/1 only: whether the client wants the connection closed after the current answer.
     pub(super) is_last: Cell<bool>,
+    /// HTTP/1 only: whether the start of the next head was put back into the stream. Nothing then wakes hyper.
+    pub(super) is_head_put_back: Cell<bool>,
     /// HTTP/1 only: the rest of the current answer, which waits until hyper has written its start.
     pub(super) download: RefCell<Option<Box<Download>>>,
     /// HTTP/1 only: whether the current answer has broken off. The connection ends once hyper has written its start.
@@ -71,7 +74,7 @@ pub(super) struct Watch {
 }
 
 impl Session {
-    pub(super) fn new(client: Client, limits: Limits) -> Rc<Self> {
+    pub(super) fn new(client: Client, limits: Limits, backlog: Backlog) -> Rc<Self> {
         Rc::new(Self {
             client: Rc::new(client),
             limits,
@@ -81,8 +84,10 @@ impl Session {
             requests_read: Cell::new(Some(0)),
             answers_waiting: Cell::new(0),
             pace: OnceCell::new(),
+            room: Room::new(backlog),
             is_flushed: Cell::new(true),
             is_last: Cell::new(false),
+            is_head_put_back: Cell::new(false),
             download: RefCell::new(None),
             is_broken: Cell::new(false),
             is_unframed: Cell::new(false),
@@ -126,6 +131,11 @@ impl Session {
     /// Whether the client should open another connection for further requests.
     pub(super) fn should_end(&self) -> bool {
         self.is_outdated.get() || self.client.port.draining_since().is_some()
+    }
+
+    /// HTTP/1 only: whether hyper holds nothing of a request or of an answer.
+    pub(super) fn is_idle(&self) -> bool {
+        self.requests_open.get() == 0 && self.is_flushed.get() && self.has_no_input()
     }
 
     /// HTTP/1 only: whether every byte that was read belongs to a request that hyper has passed on.

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -15,6 +16,7 @@ use tokio::{
 
 use super::{
     framing::{Framing, Refused, escape_line},
+    partial_head::is_partial,
     session::Session,
 };
 use crate::stream::Stream;
@@ -79,8 +81,10 @@ impl Wire {
     }
 
     fn note_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if let Poll::Ready(Ok(PROGRESS_BYTES_MIN..)) = written {
-            self.session.has_moved.set(true);
+        match written {
+            Poll::Ready(Ok(PROGRESS_BYTES_MIN..)) => self.session.has_moved.set(true),
+            Poll::Ready(_) => {}
+            Poll::Pending => self.session.room.note_full(),
         }
         written
     }
@@ -110,6 +114,12 @@ impl AsyncRead for Wire {
             let Some(framing) = &mut this.framing else {
                 return Poll::Ready(Ok(()));
             };
+            if this.session.is_idle() && is_partial(&buf.filled()[start..]) {
+                (this.stream).put_back(Bytes::copy_from_slice(&buf.filled()[start..]));
+                buf.set_filled(start);
+                this.session.is_head_put_back.set(true);
+                return Poll::Pending;
+            }
             let earlier_heads = framing.heads();
             let scanned = framing.scan_escaped(&buf.filled()[start..]);
             let session = &this.session;
@@ -178,7 +188,11 @@ impl AsyncWrite for Wire {
 
     /// hyper calls this only when its own buffer is empty.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+        if Pin::new(&mut self.stream).poll_flush(cx)?.is_pending() {
+            self.session.room.note_full();
+            return Poll::Pending;
+        }
+        self.session.room.note_flush();
         self.session.is_flushed.set(true);
         Poll::Ready(Ok(()))
     }

@@ -149,6 +149,12 @@ impl Socket {
 }
 
 impl Backlog {
+    /// The bytes that the socket will most likely take now. The kernel also counts each packet's overhead against its buffer.
+    pub(crate) fn free_bytes(&self) -> Option<usize> {
+        let free = sys::free_send_bytes(self.0.upgrade()?.borrow().io.socket()?.as_fd())?;
+        Some(free - free / 3)
+    }
+
     /// How long ago the peer last took bytes. `None` if none are waiting.
     pub(crate) fn since_delivery(&self) -> Option<Duration> {
         sys::since_delivery(self.0.upgrade()?.borrow().io.socket()?.as_fd())

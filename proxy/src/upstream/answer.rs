@@ -78,6 +78,13 @@ impl Exchange {
 }
 
 impl Answer {
+    pub(crate) fn long_source(&mut self) -> Option<&mut http1::Connection> {
+        match &mut self.0.as_mut()?.feed {
+            Feed::Http1(connection, _) if connection.has_long_rest() => Some(connection),
+            Feed::Http1(..) | Feed::Http2 { .. } => None,
+        }
+    }
+
     pub(crate) fn bytes_to_splice(&self) -> Option<u64> {
         match &self.0.as_ref()?.feed {
             Feed::Http1(connection, _) => connection.bytes_to_splice(),

@@ -35,6 +35,10 @@ use crate::{
 /// The space for one read: at first, and once a read has filled it. 240 KiB with TLS's overhead make four full segments.
 const READ_BYTES_MIN: usize = 8 << 10;
 const READ_BYTES_MAX: usize = 240 << 10;
+/// A limited read takes at least this, which fills one TLS record.
+const LIMITED_BYTES_MIN: usize = 16 << 10;
+/// A shorter rest is read without asking whether the client has room for it.
+const LONG_BYTES_MIN: u64 = 64 << 10;
 
 pub(crate) struct Connection {
     /// Lent to each attempt, so that requests share one timer.
@@ -120,7 +124,23 @@ impl Connection {
         self.decoder.bytes_left()
     }
 
-    /// The same, if the request is sent, and the socket has yet to deliver all of them.
+    /// Whether the answer comes in large reads, and much of it is left. The request's body moves only while the answer is
+    /// polled, so it must be sent.
+    pub(super) fn has_long_rest(&self) -> bool {
+        self.read_bytes > READ_BYTES_MIN
+            && self.encoder.is_done()
+            && self.bytes_left().is_none_or(|left| left >= LONG_BYTES_MIN)
+    }
+
+    /// Makes the next reads about `bytes` long. Unless those are the largest, it keeps no buffer between them.
+    pub(crate) fn limit_read(&mut self, bytes: usize) {
+        self.read_bytes = bytes.clamp(LIMITED_BYTES_MIN, READ_BYTES_MAX);
+        if bytes < READ_BYTES_MAX && self.input.is_empty() {
+            self.input = BytesMut::new();
+        }
+    }
+
+    /// As [`bytes_left`](Self::bytes_left), if the request is sent, and the socket has yet to deliver all of them.
     pub(super) fn bytes_to_splice(&self) -> Option<u64> {
         let is_bare = self.stream.bare_socket().is_some() && self.stream.ahead().is_empty();
         (self.bytes_left()).filter(|_| is_bare && self.input.is_empty() && self.encoder.is_done())
@@ -174,7 +194,7 @@ impl Connection {
         let mut space = (&mut self.input).limit(self.read_bytes);
         let read = ready!(pin!(self.stream.read_buf(&mut space)).poll(cx));
         let count = read.map_err(|error| Error::Closed(Some(error)))?;
-        if count >= self.read_bytes {
+        if self.read_bytes == READ_BYTES_MIN && count >= READ_BYTES_MIN {
             self.read_bytes = READ_BYTES_MAX;
         }
         Poll::Ready(Ok(count))

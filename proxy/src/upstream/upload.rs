@@ -18,6 +18,8 @@ use crate::request_body::RequestBody;
 const KEPT_BYTES_MAX: usize = 64 << 10;
 /// A frame counts as at least this, which limits their number too.
 const FRAME_BYTES_MIN: usize = 1 << 10;
+/// A shorter frame is kept as a copy. Otherwise each packet of a slow client would keep a whole read buffer alive.
+const SHARED_BYTES_MIN: usize = 4 << 10;
 
 /// The body. It is `None` if empty, which needs no allocation.
 #[derive(Clone)]
@@ -114,8 +116,12 @@ impl Shared {
         let data = frame.data_ref();
         let size = data.map_or(usize::MAX, |data| data.len().max(FRAME_BYTES_MIN));
         self.kept_bytes = self.kept_bytes.saturating_add(size);
+        let keep = |data: &Bytes| match data.len() {
+            SHARED_BYTES_MIN.. => data.clone(),
+            _ => Bytes::copy_from_slice(data),
+        };
         match &mut self.kept {
-            Some(kept) if self.kept_bytes <= KEPT_BYTES_MAX => kept.extend(data.cloned()),
+            Some(kept) if self.kept_bytes <= KEPT_BYTES_MAX => kept.extend(data.map(keep)),
             _ => self.kept = None,
         }
     }

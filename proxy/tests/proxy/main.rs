@@ -11,5 +11,6 @@ mod harness;
 mod process;
 mod protocols;
 mod sign_in;
+mod slow_senders;
 mod tls;
 mod upstreams;

@@ -20,9 +20,10 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
 };
+use socket2::SockRef;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
 
@@ -232,6 +233,55 @@ async fn idle_client_takes_at_most_25_kib() {
     };
     let (before, after) = (memory_after(50).await, memory_after(CLIENTS).await);
     assert!(after < before + 25 * CLIENTS, "{before} KiB, then {after}");
+}
+
+#[tokio::test]
+async fn slow_reader_takes_little_memory_and_gets_all_bytes() {
+    const CLIENTS: u64 = 40;
+    let content: Arc<[u8]> = (0..1 << 20).map(|at: u32| (at % 251) as u8).collect();
+    let served = Arc::clone(&content);
+    let pod = Pod::raw("a", move |mut stream| {
+        let content = Arc::clone(&served);
+        async move {
+            read_until(&mut stream, "\r\n\r\n").await;
+            let head = format!(
+                "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n",
+                content.len()
+            );
+            write(&mut stream, head).await;
+            let _client_may_leave = stream.write_all(&content).await;
+        }
+    })
+    .await;
+    let proxy = Proxy::with(secure_door(secure_site("", &[]), upstream(&[&pod]))).await;
+    let (connector, mut clients) = (connector("http/1.1", None), Vec::new());
+    let (start, rest) = content.split_at(100_000);
+    let read = async |client: &mut TlsStream<TcpStream>, expected: &[u8]| {
+        let mut bytes = vec![0; expected.len()];
+        in_time(client.read_exact(&mut bytes)).await.unwrap();
+        assert!(bytes == expected);
+    };
+    let mut memory_after = async |count| {
+        for _ in 0..count {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_recv_buffer_size(16 << 10).unwrap();
+            // With the loopback's own segments, the proxy's socket would take the whole answer.
+            SockRef::from(&socket).set_tcp_mss(1_400).unwrap();
+            let stream = socket.connect(proxy.at(HTTPS)).await.unwrap();
+            let shaking = connector.connect("a".try_into().unwrap(), stream);
+            let mut client = in_time(shaking).await.unwrap();
+            write(&mut client, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+            read_until(&mut client, "\r\n\r\n").await;
+            read(&mut client, start).await;
+            clients.push(client);
+        }
+        proxy.memory_kib()
+    };
+    let (before, after) = (memory_after(10).await, memory_after(CLIENTS).await);
+    assert!(after < before + 128 * CLIENTS, "{before} KiB, then {after}");
+    for client in &mut clients[..3] {
+        read(client, rest).await;
+    }
 }
 
 #[tokio::test]
