@@ -2,7 +2,10 @@
 //!
 //! Growth takes a sweep's period and a load of the programs, so the decision looks ahead by the last
 //! rise. [Unconfirmed](Swept::unconfirmed) entries do not count, so a SYN flood takes no memory.
-//! Datagrams do count, because one datagram may be a whole flow.
+//! Datagrams do count, because one datagram may be a whole flow. So do the marks in the filter of
+//! recent flows, whose size follows the table's.
+
+use fairlead_dataplane_common::recent::RecentCount;
 
 use crate::sweep::Swept;
 use crate::tables::moving::Seconds;
@@ -16,17 +19,22 @@ const INTERVAL_MIN: Seconds = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlowDemand {
     cells: u64,
+    /// The same for the filter. Its counts start anew in each period, so their rise foretells nothing.
+    filter_cells: u64,
     at: Seconds,
 }
 
 impl FlowDemand {
     /// The demand that a sweep found, if a service may take `share_percent` of what the others leave.
-    pub fn of(swept: &Swept, share_percent: u8) -> Self {
+    /// `marks` are those of all services, and count as if one service had them all.
+    pub fn of(swept: &Swept, marks: RecentCount, share_percent: u8) -> Self {
+        let with_share = |own: u64| (own * 100).checked_div(share_percent.into()).unwrap_or(own);
         let all = swept.flows.saturating_sub(swept.unconfirmed) as u64;
         let largest = swept.tracked.values().copied().max().unwrap_or(0);
         let own = all.min(largest.into());
         Self {
-            cells: all - own + (own * 100).checked_div(share_percent.into()).unwrap_or(own),
+            cells: all - own + with_share(own),
+            filter_cells: with_share(marks.new.max(marks.renewed).into()),
             at: swept.began,
         }
     }
@@ -38,6 +46,7 @@ impl FlowDemand {
         let interval = self.at.saturating_sub(before.at).max(INTERVAL_MIN);
         let rise = self.cells.saturating_sub(before.cells);
         let expected = self.cells + rise * u64::from(AHEAD) / u64::from(interval);
+        let expected = expected.max(self.filter_cells);
         let mut larger = capacity;
         while expected * 3 > u64::from(larger) * 2 && larger <= capacity_max / 2 {
             larger *= 2;
@@ -64,7 +73,7 @@ mod tests {
         let mut swept = Swept::of(at, &[]);
         swept.flows = flows.iter().sum::<u32>() as usize;
         swept.tracked = (1..).map(ServiceId).zip(flows.iter().copied()).collect();
-        FlowDemand::of(&swept, share_percent)
+        FlowDemand::of(&swept, RecentCount::default(), share_percent)
     }
 
     #[test]
@@ -103,6 +112,24 @@ mod tests {
     }
 
     #[test]
+    fn marks_count_without_their_rise() {
+        for (new, renewed, expected) in [
+            (32_768, 32_768, None),
+            (49_152, 0, Some(131_072)),
+            (0, 65_536, Some(131_072)),
+        ] {
+            let marks = RecentCount {
+                new,
+                renewed,
+                ..RecentCount::default()
+            };
+            let found = FlowDemand::of(&Swept::default(), marks, 75);
+            let found = found.growth(Some(demand(0, &[], 75)), CAPACITY, MAX);
+            assert_eq!(found, expected, "{marks:?}");
+        }
+    }
+
+    #[test]
     fn floods_of_single_segments_cause_no_growth() {
         for (state, flags, packets, grows) in [
             (FLOW_OPENING, 0, 3, false),
@@ -121,7 +148,7 @@ mod tests {
             };
             let (rules, mut swept) = (Rules::default(), Swept::default());
             (0..768).for_each(|_| swept.count(&rules, &entry));
-            let found = FlowDemand::of(&swept, 75).growth(None, 1_024, MAX);
+            let found = FlowDemand::of(&swept, RecentCount::default(), 75).growth(None, 1_024, MAX);
             assert_eq!(found.is_some(), grows, "{entry:?}");
         }
     }

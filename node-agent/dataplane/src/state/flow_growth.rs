@@ -3,13 +3,15 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use fairlead_dataplane_common::FlowCount;
+use fairlead_dataplane_common::maps::RECENT_COUNTS;
 use fairlead_plan::flow_demand::FlowDemand;
 use fairlead_plan::sweep::Swept;
 
 use super::State;
 use super::shared::lock;
-use crate::Error;
 use crate::loader::Growth;
+use crate::{Error, maps};
 
 /// The pause after a failure, because each attempt may take seconds of CPU time.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -25,18 +27,21 @@ impl FlowGrowth {
     /// Enlarges the table if `swept` calls for that, and ends any growth that an earlier agent began. Does not
     /// hold the state's lock while the kernel verifies the programs, or while the entries move.
     pub(crate) fn follow(&mut self, state: &Mutex<State>, swept: &Swept) -> Result<(), Error> {
-        let growth = self.plan(&lock(state), swept);
+        let growth = self.plan(&lock(state), swept)?;
         if self.failed.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
             return Ok(());
         }
         grow(state, growth).inspect_err(|_| self.failed = Some(Instant::now()))
     }
 
-    fn plan(&mut self, state: &State, swept: &Swept) -> Option<Growth> {
+    fn plan(&mut self, state: &State, swept: &Swept) -> Result<Option<Growth>, Error> {
         let (loaded, limits) = (&state.loaded, state.local.flow_limits);
-        let demand = FlowDemand::of(swept, limits.service_share_percent);
+        let marks = loaded.tables.recent_counts.get(&FlowCount::OF_ALL, 0);
+        let marks = marks.map_err(maps::Error::of("read", RECENT_COUNTS))?;
+        let demand = FlowDemand::of(swept, marks, limits.service_share_percent);
         let (capacity, before) = (loaded.tables.flows.capacity(), self.demand.replace(demand));
-        loaded.growth_of_flows(demand.growth(before, capacity, loaded.flow_capacity_max())?)
+        let larger = demand.growth(before, capacity, loaded.flow_capacity_max());
+        Ok(larger.and_then(|cells| loaded.growth_of_flows(cells)))
     }
 }
 

@@ -39,7 +39,7 @@ fn in_turn() -> Arc<Changes> {
 fn node() -> Option<Served> {
     let mut served = Served::by(OLD, GROWING, Tc::of_kernel())?;
     served.fixture.config.capacities = GROWING;
-    let pod = NetNsHandle::open(&served.fixture.pod_netns()).unwrap();
+    let pod = NetNsHandle::open(served.fixture.pod_netns()).unwrap();
     for port in BACKENDS {
         let socket = pod.run(|| UdpSocket::bind(("0.0.0.0", port)).unwrap());
         let socket = socket.unwrap();
@@ -170,6 +170,28 @@ fn sweep_enlarges_a_table_that_is_half_full() {
         let loaded = &dataplane.state().loaded;
         assert!(large.is_in(loaded.tables.recent.get(&large.index, 0).unwrap()));
         assert_eq!(loaded.flow_capacity_max(), 16 * CELLS);
+    });
+}
+
+#[test]
+fn datagrams_without_entries_enlarge_the_filter() {
+    let Some(mut served) = Served::by(OLD, GROWING, Tc::of_kernel()) else {
+        return;
+    };
+    served.fixture.config.capacities = GROWING;
+    let mut state = one_pod();
+    state.services[1].tracking.clear();
+    life(&served.fixture, OLD, async |dataplane| {
+        dataplane.sweep.abort();
+        dataplane.apply(whole(&state), Generation(6)).await.unwrap();
+        let mut client = Client::of(&served);
+        // A new period of the filter may begin meanwhile.
+        until("the growth", async || {
+            client.add_and_check(600);
+            assert_eq!(dataplane.sweep().await.unwrap().flows, 0);
+            dataplane.state().loaded.tables.flows.capacity() > CELLS
+        })
+        .await;
     });
 }
 
