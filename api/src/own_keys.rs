@@ -31,6 +31,9 @@ const ANNOTATIONS: Keys = &[
     balancing::WEIGHT,
     balancing::SLOW_START,
     balancing::SLOW_START_PERCENTS,
+    balancing::quic::FORMAT,
+    balancing::quic::SERVER_ID,
+    balancing::quic::SERVER_IDS,
     balancing::sleep::SLEEP_AFTER,
     balancing::sleep::AWAKE_REPLICAS,
     balancing::sleep::EAGER_PROBES,
@@ -123,7 +126,7 @@ pub(crate) fn warnings(object: &Value) -> Vec<String> {
 fn misplaced(object: &Value) -> impl Iterator<Item = String> {
     const POLICIES: Keys = &["NetworkPolicy", "ClusterNetworkPolicy", "NodePolicy"];
     const POD: &str = "a pod, or on a workload's pod template";
-    const HOMES: [(&str, Keys, &str); 11] = [
+    const HOMES: [(&str, Keys, &str); 13] = [
         (traffic_policy::MODE, POLICIES, "a policy"),
         (traffic_policy::EGRESS_NAMES, POLICIES, "a policy"),
         (traffic_policy::EXTRA_RULES, POLICIES, "a policy"),
@@ -135,6 +138,8 @@ fn misplaced(object: &Value) -> impl Iterator<Item = String> {
         (crate::log_pipeline::EXCLUDE, &["Pod"], POD),
         (balancing::SLOW_START, &["Service"], "the Service"),
         (balancing::sleep::SLEEP_AFTER, &["Service"], "the Service"),
+        (balancing::quic::FORMAT, &["Service"], "the Service"),
+        (balancing::quic::SERVER_ID, &["Pod"], POD),
     ];
     HOMES.into_iter().filter_map(move |(key, kinds, home)| {
         let is_other = !kinds.contains(&object["kind"].as_str()?);
@@ -213,6 +218,8 @@ mod tests {
             (bandwidth::EGRESS, "Pod", "pod template"),
             (balancing::SLOW_START, "Service", "the Service"),
             (balancing::sleep::SLEEP_AFTER, "Service", "the Service"),
+            (balancing::quic::FORMAT, "Service", "the Service"),
+            (balancing::quic::SERVER_ID, "Pod", "pod template"),
         ] {
             let metadata = json!({"annotations": {key: "10"}});
             let told = |kind: &str| warnings(&json!({"kind": kind, "metadata": metadata})).concat();
