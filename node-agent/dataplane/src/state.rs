@@ -141,6 +141,7 @@ impl State {
         let observed = loaded.tables.observe()?;
         local.has_redirects = observed.config.has(CONFIG_REDIRECTS);
         let uplinks = loaded.tables.known_uplinks()?;
+        let flow_growth = FlowGrowth::read(&loaded.tables, local.flow_limits)?;
         let mut state = Self {
             loaded,
             observed,
@@ -155,7 +156,7 @@ impl State {
             started: Instant::now(),
             drains: Drains::default(),
             swept: Swept::default(),
-            flow_growth: Arc::default(),
+            flow_growth: Arc::new(Mutex::new(flow_growth)),
             revision: RandomState::new().hash_one(()) as u32,
             pod_names: HashMap::new(),
             pod_traits: HashMap::new(),

@@ -28,21 +28,28 @@ impl FlowDemand {
     /// The demand that a sweep found, if a service may take `share_percent` of what the others leave.
     /// `marks` are those of all services, and count as if one service had them all.
     pub fn of(swept: &Swept, marks: RecentCount, share_percent: u8) -> Self {
-        let with_share = |own: u64| (own * 100).checked_div(share_percent.into()).unwrap_or(own);
         let all = swept.flows.saturating_sub(swept.unconfirmed) as u64;
         let largest = swept.tracked.values().copied().max().unwrap_or(0);
         let own = all.min(largest.into());
         Self {
-            cells: all - own + with_share(own),
-            filter_cells: with_share(marks.new.max(marks.renewed).into()),
+            cells: all - own + cells_for(own, share_percent),
+            filter_cells: cells_for(marks.new.max(marks.renewed).into(), share_percent),
             at: swept.began,
+        }
+    }
+
+    /// The demand of the `flows` that an agent finds at its start. The first sweep's rise counts from it.
+    pub fn at_start(flows: u32, share_percent: u8) -> Self {
+        Self {
+            cells: cells_for(flows.into(), share_percent),
+            filter_cells: 0,
+            at: 0,
         }
     }
 
     /// The size that a table of `capacity` cells should grow to, if any. It doubles until the expected
     /// demand is two thirds of it, and never exceeds `capacity_max`.
-    pub fn growth(self, before: Option<Self>, capacity: u32, capacity_max: u32) -> Option<u32> {
-        let before = before.unwrap_or(self);
+    pub fn growth(self, before: Self, capacity: u32, capacity_max: u32) -> Option<u32> {
         let interval = self.at.saturating_sub(before.at).max(INTERVAL_MIN);
         let rise = self.cells.saturating_sub(before.cells);
         let expected = self.cells + rise * u64::from(AHEAD) / u64::from(interval);
@@ -53,6 +60,12 @@ impl FlowDemand {
         }
         (larger > capacity).then_some(larger)
     }
+}
+
+/// The cells of which one service's share is `entries`.
+fn cells_for(entries: u64, share_percent: u8) -> u64 {
+    let cells = (entries * 100).checked_div(share_percent.into());
+    cells.unwrap_or(entries)
 }
 
 #[cfg(test)]
@@ -79,19 +92,19 @@ mod tests {
     #[test]
     fn table_grows_by_the_flows_and_their_rise() {
         for (what, before, seconds, now, max, expected) in [
-            ("idle", Some(0), 5, 0, MAX, None),
-            ("half full", Some(32_768), 5, 32_768, MAX, None),
-            ("fuller", Some(32_800), 5, 32_800, MAX, Some(131_072)),
-            ("falling", Some(49_000), 5, 30_000, MAX, None),
-            ("small burst", Some(0), 0, 8_000, MAX, None),
-            ("ramp", Some(0), 5, 10_000, MAX, Some(131_072)),
-            ("slow ramp", Some(0), 60, 10_000, MAX, None),
-            ("steep ramp", Some(0), 5, 49_152, MAX, Some(524_288)),
-            ("after a restart", None, 5, 30_000, MAX, None),
-            ("little memory", Some(0), 5, 49_152, 250_000, Some(131_072)),
-            ("no memory", Some(0), 5, 49_152, 131_071, None),
+            ("idle", 0, 5, 0, MAX, None),
+            ("half full", 32_768, 5, 32_768, MAX, None),
+            ("fuller", 32_800, 5, 32_800, MAX, Some(131_072)),
+            ("falling", 49_000, 5, 30_000, MAX, None),
+            ("small burst", 0, 0, 8_000, MAX, None),
+            ("ramp", 0, 5, 10_000, MAX, Some(131_072)),
+            ("slow ramp", 0, 60, 10_000, MAX, None),
+            ("steep ramp", 0, 5, 49_152, MAX, Some(524_288)),
+            ("after a restart", 30_000, 5, 30_000, MAX, None),
+            ("little memory", 0, 5, 49_152, 250_000, Some(131_072)),
+            ("no memory", 0, 5, 49_152, 131_071, None),
         ] {
-            let before = before.map(|flows| demand(0, &[flows], 75));
+            let before = FlowDemand::at_start(before, 75);
             let found = demand(seconds, &[now], 75).growth(before, CAPACITY, max);
             assert_eq!(found, expected, "{what}");
         }
@@ -106,7 +119,8 @@ mod tests {
             (&[10_000; 4], 75, None),
             (&[10_000; 5], 100, Some(131_072)),
         ] {
-            let found = demand(0, flows, share_percent).growth(None, CAPACITY, MAX);
+            let found = demand(0, flows, share_percent);
+            let found = found.growth(found, CAPACITY, MAX);
             assert_eq!(found, expected, "{flows:?} at {share_percent} %");
         }
     }
@@ -124,7 +138,7 @@ mod tests {
                 ..RecentCount::default()
             };
             let found = FlowDemand::of(&Swept::default(), marks, 75);
-            let found = found.growth(Some(demand(0, &[], 75)), CAPACITY, MAX);
+            let found = found.growth(demand(0, &[], 75), CAPACITY, MAX);
             assert_eq!(found, expected, "{marks:?}");
         }
     }
@@ -148,7 +162,8 @@ mod tests {
             };
             let (rules, mut swept) = (Rules::default(), Swept::default());
             (0..768).for_each(|_| swept.count(&rules, &entry));
-            let found = FlowDemand::of(&swept, RecentCount::default(), 75).growth(None, 1_024, MAX);
+            let found = FlowDemand::of(&swept, RecentCount::default(), 75);
+            let found = found.growth(found, 1_024, MAX);
             assert_eq!(found.is_some(), grows, "{entry:?}");
         }
     }
@@ -164,7 +179,7 @@ mod tests {
             while capacity < MAX {
                 let found = demand(now, &[RATE * now], 75);
                 assert!(RATE * (now + LOAD) < capacity / 4 * 3, "at {now} s");
-                let larger = found.growth(Some(before), capacity, MAX);
+                let larger = found.growth(before, capacity, MAX);
                 now += larger.map_or(5, |_| 2 * LOAD);
                 (before, capacity) = (found, larger.unwrap_or(capacity));
             }

@@ -4,26 +4,38 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use fairlead_dataplane_common::FlowCount;
-use fairlead_dataplane_common::maps::RECENT_COUNTS;
+use fairlead_dataplane_common::maps::{FLOW_COUNTS, RECENT_COUNTS};
 use fairlead_plan::flow_demand::FlowDemand;
+use fairlead_plan::local::FlowLimits;
 use fairlead_plan::sweep::Swept;
 
 use super::State;
 use super::shared::lock;
 use crate::loader::Growth;
+use crate::maps::Tables;
 use crate::{Error, maps};
 
 /// The pause after a failure, because each attempt may take seconds of CPU time.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// What one sweep leaves for the next.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct FlowGrowth {
-    demand: Option<FlowDemand>,
+    demand: FlowDemand,
     failed: Option<Instant>,
 }
 
 impl FlowGrowth {
+    /// Begins with the entries that the programs have counted in `tables`.
+    pub(super) fn read(tables: &Tables, limits: FlowLimits) -> Result<Self, Error> {
+        let count = tables.flow_counts.get(FlowCount::OF_ALL);
+        let count = count.map_err(maps::Error::of("read", FLOW_COUNTS))?;
+        Ok(Self {
+            demand: FlowDemand::at_start(count.flows, limits.service_share_percent),
+            failed: None,
+        })
+    }
+
     /// Enlarges the table if `swept` calls for that, and ends any growth that an earlier agent began. Does not
     /// hold the state's lock while the kernel verifies the programs, or while the entries move.
     pub(crate) fn follow(&mut self, state: &Mutex<State>, swept: &Swept) -> Result<(), Error> {
@@ -39,7 +51,8 @@ impl FlowGrowth {
         let marks = loaded.tables.recent_counts.get(&FlowCount::OF_ALL, 0);
         let marks = marks.map_err(maps::Error::of("read", RECENT_COUNTS))?;
         let demand = FlowDemand::of(swept, marks, limits.service_share_percent);
-        let (capacity, before) = (loaded.tables.flows.capacity(), self.demand.replace(demand));
+        let before = std::mem::replace(&mut self.demand, demand);
+        let capacity = loaded.tables.flows.capacity();
         let larger = demand.growth(before, capacity, loaded.flow_capacity_max());
         Ok(larger.and_then(|cells| loaded.growth_of_flows(cells)))
     }

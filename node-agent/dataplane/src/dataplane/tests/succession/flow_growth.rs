@@ -133,7 +133,14 @@ fn flows_from_before_during_and_after_a_growth_keep_their_backends() {
         client.add_and_check(600);
         assert_eq!(BTreeSet::from_iter(&client.backends).len(), BACKENDS.len());
         let small = *dataplane.maps_bytes().borrow();
-        let growth = dataplane.state().loaded.growth_of_flows(4 * CELLS);
+        let [mark, moved] = [CELLS, 4 * CELLS].map(|cells| Mark::of(u64::MAX / 3, 1, cells));
+        let growth = {
+            let loaded = &mut dataplane.state().loaded;
+            assert_eq!(loaded.flow_capacity_max(), 16 * CELLS);
+            let recent = &mut loaded.tables.recent;
+            recent.set(mark.index, mark.added_to(0), 0).unwrap();
+            loaded.growth_of_flows(4 * CELLS)
+        };
         let enlarged = growth.unwrap().load().unwrap();
         client.during(|| dataplane.state().loaded.switch_to(enlarged).unwrap());
         // These exceed the smaller table.
@@ -144,32 +151,8 @@ fn flows_from_before_during_and_after_a_growth_keep_their_backends() {
         client.assert_grown(&dataplane, OLD, 4 * CELLS);
         let added = *dataplane.maps_bytes().borrow() - small;
         assert_eq!(added / u64::from(3 * CELLS), 147, "bytes of a cell");
-    });
-}
-
-#[test]
-fn sweep_enlarges_a_table_that_is_half_full() {
-    let Some(served) = node() else {
-        return;
-    };
-    life(&served.fixture, OLD, async |dataplane| {
-        serve(&dataplane).await;
-        let mut client = Client::of(&served);
-        client.add_and_check(520);
-        let mark = |cells| Mark::of(u64::MAX / 3, 1, cells);
-        let (small, large) = (mark(CELLS), mark(2 * CELLS));
-        let marked = dataplane
-            .state()
-            .loaded
-            .tables
-            .recent
-            .set(small.index, small.added_to(0), 0);
-        marked.unwrap();
-        dataplane.sweep().await.unwrap();
-        client.assert_grown(&dataplane, OLD, 2 * CELLS);
-        let loaded = &dataplane.state().loaded;
-        assert!(large.is_in(loaded.tables.recent.get(&large.index, 0).unwrap()));
-        assert_eq!(loaded.flow_capacity_max(), 16 * CELLS);
+        let word = dataplane.state().loaded.tables.recent.get(&moved.index, 0);
+        assert!(moved.is_in(word.unwrap()));
     });
 }
 
