@@ -25,11 +25,11 @@ use std::{
 
 use fairlead_types::BackOff;
 use openraft::{
-    BasicNode,
-    errors::{ForwardToLeader, InitializeError, RaftError},
+    BasicNode, RaftState,
+    errors::{Fatal, ForwardToLeader, InitializeError, RaftError},
 };
 use tokio::{
-    sync::{Mutex, watch},
+    sync::{Mutex, oneshot, watch},
     time::{Instant, sleep, timeout_at},
 };
 
@@ -327,6 +327,17 @@ impl Consensus {
             }
         }
         Err(CommitError::Unavailable(reason))
+    }
+
+    /// As openraft's `with_raft_state`, which logs an error if its caller is cancelled.
+    async fn read_state<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+    ) -> Result<T, Fatal<TypeConfig>> {
+        let (sender, answer) = oneshot::channel();
+        let request = move |state: &RaftState<TypeConfig>| drop(sender.send(read(state)));
+        self.shared.raft.external_request(request).await?;
+        answer.await.map_err(|_| Fatal::Stopped)
     }
 
     async fn wait_applied(&self, index: LogIndex) {

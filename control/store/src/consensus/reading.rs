@@ -129,9 +129,7 @@ impl Consensus {
             return Ok(known);
         }
         let own = self.shared.member;
-        let claim = self
-            .raft()
-            .with_raft_state(move |state| Claim::of(state, own));
+        let claim = self.read_state(move |state| Claim::of(state, own));
         let claim = claim.await.map_err(|e| e.to_string())?.map(Arc::new);
         last().clone_from(&claim);
         Ok(claim)

@@ -176,7 +176,7 @@ impl Consensus {
             let (vote, since) = (*state.vote_ref(), state.vote_last_modified()?);
             vote.is_committed().then_some(Silence { vote, since })
         };
-        self.shared.raft.with_raft_state(read).await
+        self.read_state(read).await
     }
 }
 
