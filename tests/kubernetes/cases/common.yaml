@@ -185,6 +185,7 @@ racing:
   - "privileged* *.file./dev/later*"
   - "privileged-* events.Killing.*"
   - "node-reader events.Killing.*"
+  - "crash-loop events.Killing.*"
 
 # The facts that depend on the machine, as `CASE FACT`. Only the long suite compares them.
 of_the_machine:
