@@ -1,9 +1,13 @@
 //! The limits on a flood. It creates no entries at stable slots, and elsewhere leaves room for other services.
 
+use fairlead_dataplane::loader::{Programs, open_object};
+use fairlead_dataplane::object;
+use fairlead_dataplane_common::maps::NAT_MAX;
 use fairlead_dataplane_common::{
     Counter, DropReason, FLOW_ESTABLISHED, FlowCount, LUT_MOVING, SERVICE_NAT, SERVICE_TRACK,
     protocol,
 };
+use fairlead_plan::capacity::Capacities;
 use packet_tests::frame::{ACK, SYN};
 use packet_tests::{CAPACITIES, Client, Service, Verdict, World};
 
@@ -218,4 +222,40 @@ fn flood_of_a_translated_service_takes_no_entries_of_nat_beyond_its_share() {
         (outcome.verdict, world.tracked(other)),
         (Verdict::Transmit, 1)
     );
+}
+
+#[test]
+fn translated_service_keeps_to_its_share_of_nat_in_a_grown_table() {
+    if World::open().is_none() {
+        return;
+    }
+    let grown = Capacities {
+        flows: 2 * NAT_MAX,
+        flows_max: Some(2 * NAT_MAX),
+        ..CAPACITIES
+    };
+    let ebpf = open_object(object::embedded().unwrap(), None, grown).unwrap();
+    let (programs, tables) = Programs::of(ebpf).unwrap();
+    let mut world = World::of(programs, tables);
+    world.add_backend(NEW, 1);
+    world.limit_tracking(0, 50);
+    for (port, flags, added) in [(FLOODED, SERVICE_NAT, 1), (OTHER, 0, 3)] {
+        let slot = world.add(&Service {
+            protocol: protocol::TCP,
+            port,
+            table: &[NEW],
+            flags: flags | SERVICE_TRACK,
+            ..Service::default()
+        });
+        let count = FlowCount {
+            flows: NAT_MAX / 2 - 1,
+            ..FlowCount::default()
+        };
+        let counts = &mut world.tables.flow_counts;
+        counts.set(FlowCount::of_service(slot), count).unwrap();
+        for source_port in 1..=3 {
+            world.run(XDP, &Client::V4.tcp(source_port, port, SYN));
+        }
+        assert_eq!(world.tracked(slot) - count.flows, added, "port {port}");
+    }
 }
