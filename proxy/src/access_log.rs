@@ -11,8 +11,8 @@ use std::{
     path::Path,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
-        mpsc::{self, Receiver, SyncSender},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        mpsc::{self, Receiver, Sender, SyncSender},
     },
     thread,
     time::Duration,
@@ -24,16 +24,17 @@ pub(crate) use self::entry::{CLIENT_LEFT, Entry};
 
 /// The size at which the log moves to `<path>.1`, whose earlier lines are then lost.
 const FILE_BYTES_MAX: u64 = 32 << 20;
-const BATCH_BYTES: usize = 32 << 10;
-/// 4 MiB, or about 10,000 lines. If more wait for the disk, new ones are dropped and counted.
-const WAITING_BATCHES_MAX: usize = 128;
+/// Each batch wakes the writer, which may take a worker's CPU and caches.
+const BATCH_BYTES: usize = 128 << 10;
+/// About 10,000 lines. If more wait for the disk, new ones are dropped and counted.
+const WAITING_BYTES_MAX: usize = 4 << 20;
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The log of the process.
 pub(crate) struct AccessLog {
     files: Arc<Files>,
     /// The thread starts with the first line.
-    writer: OnceLock<SyncSender<Message>>,
+    writer: OnceLock<Sender<Message>>,
 }
 
 /// A worker's lines that are not yet handed over.
@@ -46,6 +47,7 @@ struct Files {
     current: File,
     previous: File,
     bytes_max: u64,
+    waiting_bytes: AtomicUsize,
     dropped_lines: AtomicU64,
 }
 
@@ -67,7 +69,7 @@ impl AccessLog {
     pub(crate) fn flush(&self) {
         let (done, written) = mpsc::sync_channel(1);
         if let Some(writer) = self.writer.get()
-            && writer.try_send(Message::Flush(done)).is_ok()
+            && writer.send(Message::Flush(done)).is_ok()
         {
             // A disk that hangs must not keep the process from ending.
             let _ = written.recv_timeout(FLUSH_TIME_MAX);
@@ -76,7 +78,7 @@ impl AccessLog {
 
     fn submit(&self, batch: Vec<u8>) {
         let writer = self.writer.get_or_init(|| {
-            let (writer, messages) = mpsc::sync_channel(WAITING_BATCHES_MAX);
+            let (writer, messages) = mpsc::channel();
             let files = self.files.clone();
             let thread = thread::Builder::new().name("access-log".into());
             if let Err(error) = thread.spawn(move || files.write_all(messages)) {
@@ -84,9 +86,12 @@ impl AccessLog {
             }
             writer
         });
-        let lines = count_lines(&batch);
-        if writer.try_send(Message::Batch(batch)).is_err() {
-            self.files.dropped_lines.fetch_add(lines, Relaxed);
+        let files = &self.files;
+        if files.waiting_bytes.load(Relaxed) >= WAITING_BYTES_MAX {
+            files.dropped_lines.fetch_add(count_lines(&batch), Relaxed);
+        } else {
+            files.waiting_bytes.fetch_add(batch.len(), Relaxed);
+            let _thread_has_not_started = writer.send(Message::Batch(batch));
         }
     }
 }
@@ -122,6 +127,7 @@ impl Files {
             previous: (options.clone().write(true)).open(path.with_added_extension("1"))?,
             current: options.read(true).append(true).open(path)?,
             bytes_max,
+            waiting_bytes: AtomicUsize::new(0),
             dropped_lines: AtomicU64::new(0),
         })
     }
@@ -136,7 +142,8 @@ impl Files {
                     continue;
                 }
             };
-            let (lines, dropped) = (count_lines(&batch), self.dropped_lines.swap(0, Relaxed));
+            let (bytes, dropped) = (batch.len(), self.dropped_lines.swap(0, Relaxed));
+            self.waiting_bytes.fetch_sub(bytes, Relaxed);
             if dropped > 0 {
                 let now = Timestamp::now();
                 let _ = writeln!(batch, r#"{{"time":"{now:.3}","droppedLines":{dropped}}}"#);
@@ -144,6 +151,7 @@ impl Files {
             let written = self.write(&batch);
             let was_failing = mem::replace(&mut is_failing, written.is_err());
             if let Err(error) = written {
+                let lines = count_lines(&batch[..bytes]);
                 self.dropped_lines.fetch_add(lines + dropped, Relaxed);
                 if !was_failing {
                     tracing::warn!(%error, "cannot write the access log; check its disk");
@@ -218,9 +226,10 @@ mod tests {
         let log = Arc::new(AccessLog::open(&path).unwrap());
         let (lines, stall) = (Lines::new(log.clone()), File::open(&path).unwrap());
         stall.lock().unwrap();
-        let sent = 2 * WAITING_BATCHES_MAX as u64;
+        let line = format!("{{}}{}\n", " ".repeat(BATCH_BYTES));
+        let sent = 2 * (WAITING_BYTES_MAX / BATCH_BYTES) as u64;
         for _ in 0..sent {
-            lines.push(b"{}\n");
+            lines.push(line.as_bytes());
             lines.hand_over();
         }
         stall.unlock().unwrap();
