@@ -134,6 +134,9 @@ impl System {
     }
 
     pub(crate) fn down(self) -> Result<()> {
+        // One by one, hundreds of processes would take longer to end than the cluster waits.
+        let node = self.cluster.layout().host_cgroup(NODE);
+        fs::write(node.join("cgroup.kill"), "1").context("kill the node's processes")?;
         self.cluster.down()
     }
 
