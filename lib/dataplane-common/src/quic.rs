@@ -1,7 +1,8 @@
 //! Reads the server id in a QUIC packet's destination connection id.
 //!
-//! The formats are the unencrypted one of QUIC-LB (draft-ietf-quic-load-balancers), and the three of
-//! Katran. In all of them, the first three bits of a connection id tell where the server id is.
+//! The formats are the unencrypted one of QUIC-LB (draft-ietf-quic-load-balancers), the three of
+//! Katran, and that of Microsoft's library. The first three bits of a connection id are enough to
+//! tell where the server id is.
 
 /// The bytes of a datagram that are read. Every QUIC packet with a routable connection id is longer.
 pub const START_BYTES: usize = 16;
@@ -64,9 +65,13 @@ pub struct Layout(pub u32);
 impl Layout {
     /// In place of a length: the 16 bits that follow the first two, as in Katran's version 1.
     const AFTER_TWO_BITS: u32 = 0xf;
+    /// In place of a length: four bytes, of which the lowest comes first.
+    const LITTLE_ENDIAN: u32 = 0xe;
 
     /// Katran's first two bits are its version. The versions 2 and 3 have ids of three and four bytes.
     pub const KATRAN: Self = Self(0x4433_ff00);
+    /// The first byte is random. The library copies its server id from memory, so the byte order is that of x86 and Arm.
+    pub const MSQUIC: Self = Self(0xeeee_eeee);
 
     /// QUIC-LB with these lengths of server ids, by config id. Each is at most 8.
     pub fn of_configs(lengths: [u8; 7]) -> Self {
@@ -90,6 +95,9 @@ impl Layout {
         match self.0 >> (4 * (first as u32 >> 5 & 7)) & 0xf {
             Self::AFTER_TWO_BITS if length > 2 => {
                 Destination::Server((first & 0x3f) << 10 | rest >> 54)
+            }
+            Self::LITTLE_ENDIAN if length > 4 => {
+                Destination::Server(((rest >> 32) as u32).swap_bytes() as u64)
             }
             bytes @ 1..=8 if length > bytes => Destination::Server(rest >> (64 - 8 * bytes)),
             _ => Destination::Unroutable,
@@ -122,7 +130,7 @@ mod tests {
     #[test]
     fn short_and_handshake_packets_give_their_server_id() {
         let lb = Layout::of_configs([3, 5, 0, 1, 0, 0, 8]);
-        let cases: [(Layout, &[u8], Destination); 12] = [
+        let cases: [(Layout, &[u8], Destination); 14] = [
             // The draft's first unencrypted test vector.
             (
                 lb,
@@ -168,6 +176,12 @@ mod tests {
                 Layout::KATRAN,
                 &[0xff, 0xf1, 2, 3, 4, 5, 6, 7],
                 Server(0xf102_0304),
+            ),
+            (Layout::MSQUIC, &[0x00, 42, 0, 0, 0, 5, 6, 7, 8], Server(42)),
+            (
+                Layout::MSQUIC,
+                &[0xff, 1, 2, 3, 0xf4, 5, 6, 7, 8],
+                Server(0xf403_0201),
             ),
         ];
         for (layout, id, expected) in cases {

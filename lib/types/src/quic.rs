@@ -13,6 +13,8 @@ const ID_BYTES_MAX: u8 = 8;
 pub enum Format {
     /// `katran`: any of Katran's versions 1, 2 and 3.
     Katran,
+    /// `msquic`: a random byte, and then a little-endian id of four bytes.
+    Msquic,
     /// `quic-lb config0=3`: QUIC-LB without encryption. It holds the bytes of a server id for each config
     /// id, or 0 if that config is not in use.
     QuicLb([u8; CONFIGS]),
@@ -22,7 +24,7 @@ impl Format {
     /// The largest server id that some version or config can hold.
     pub fn id_max(self) -> u64 {
         largest(match self {
-            Self::Katran => 4,
+            Self::Katran | Self::Msquic => 4,
             Self::QuicLb(lengths) => lengths.into_iter().fold(1, u8::max),
         })
     }
@@ -31,6 +33,7 @@ impl Format {
     pub fn common_id_max(self) -> u64 {
         largest(match self {
             Self::Katran => 2,
+            Self::Msquic => 4,
             Self::QuicLb(lengths) => {
                 let used = lengths.into_iter().filter(|length| *length > 0);
                 used.fold(ID_BYTES_MAX, u8::min)
@@ -51,9 +54,10 @@ impl FromStr for Format {
         let words = Vec::from_iter(text.split_ascii_whitespace());
         match words.as_slice() {
             ["katran"] => Ok(Self::Katran),
+            ["msquic"] => Ok(Self::Msquic),
             ["quic-lb", configs @ ..] if !configs.is_empty() => lengths(configs).map(Self::QuicLb),
             _ => Err(
-                "must be `katran`, or `quic-lb` and the bytes of a server id in each config, \
+                "must be `katran`, `msquic`, or `quic-lb` and the bytes of a server id in each config, \
                       such as `quic-lb config0=3`"
                     .to_owned(),
             ),
@@ -88,8 +92,10 @@ fn lengths(configs: &[&str]) -> Result<[u8; CONFIGS], String> {
 
 impl fmt::Display for Format {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::QuicLb(lengths) = self else {
-            return f.write_str("katran");
+        let lengths = match self {
+            Self::Katran => return f.write_str("katran"),
+            Self::Msquic => return f.write_str("msquic"),
+            Self::QuicLb(lengths) => lengths,
         };
         f.write_str("quic-lb")?;
         let mut used = lengths.iter().enumerate().filter(|(_, bytes)| **bytes > 0);
@@ -105,6 +111,7 @@ mod tests {
     fn format_is_read_and_written_and_bounds_its_ids() {
         for (text, written, common, most) in [
             ("Katran", "katran", 0xffff, 0xffff_ffff),
+            ("MsQuic", "msquic", 0xffff_ffff, 0xffff_ffff),
             ("quic-lb config0=1", "quic-lb config0=1", 0xff, 0xff),
             (
                 " quic-lb config6=8,config1=3",
@@ -122,9 +129,9 @@ mod tests {
     #[test]
     fn wrong_format_says_what_is_expected() {
         for (text, told) in [
-            ("true", "must be `katran`, or"),
+            ("true", "must be `katran`, `msquic`, or"),
             ("quic-lb", "such as `quic-lb config0=3`"),
-            ("katran config0=3", "must be `katran`, or"),
+            ("katran config0=3", "must be `katran`, `msquic`, or"),
             ("quic-lb config7=3", "none of config0 to config6"),
             ("quic-lb config0=3 key=00", "\"key\" is none of"),
             ("quic-lb config0=9", "1 to 8 bytes"),

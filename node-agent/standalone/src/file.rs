@@ -161,7 +161,7 @@ pub(crate) struct Service {
     /// `always` tracks every flow, even if the table alone would do.
     #[serde(default, deserialize_with = "or::default_word")]
     pub(crate) tracking: Tracking,
-    /// Routes QUIC by connection ids of this format: `katran`, or such as `quic-lb config0=3`
+    /// Routes QUIC by connection ids of this format: `katran`, `msquic`, or such as `quic-lb config0=3`
     /// [default: by the flow alone].
     #[serde(default)]
     pub(crate) quic: Option<Spanned<String>>,

@@ -15,6 +15,7 @@ use crate::left_out::Full;
 pub(super) fn layout(format: Format) -> Layout {
     match format {
         Format::Katran => Layout::KATRAN,
+        Format::Msquic => Layout::MSQUIC,
         Format::QuicLb(lengths) => Layout::of_configs(lengths),
     }
 }
