@@ -58,6 +58,16 @@ pub fn pod_errors(annotations: Option<&Annotations>) -> Vec<FieldError> {
     reader.errors
 }
 
+/// Refuses a change or a removal of a pod's server id, because its server has read it at its start.
+pub fn changed_id(new: &Annotations, old: &Annotations) -> Option<FieldError> {
+    let held = server_id_of_pod(Some(old))?;
+    (server_id_of_pod(Some(new)) != Some(held)).then(|| {
+        let why =
+            format!("must stay {held}, which the pod's connections use: replace the pod instead");
+        FieldError::forbidden(field(SERVER_ID), &why)
+    })
+}
+
 /// Checks a Service's annotations, and that a Service with this `spec` can honour them.
 pub fn service_errors(annotations: Option<&Annotations>, spec: &Value) -> Vec<FieldError> {
     let mut reader = reader(annotations);
@@ -183,6 +193,19 @@ mod tests {
             let annotations = annotated(SERVER_ID, value);
             assert_eq!(server_id_of_pod(Some(&annotations)), id, "{value}");
             assert_told(&pod_errors(Some(&annotations)), error);
+        }
+    }
+
+    #[test]
+    fn pod_may_get_an_id_but_not_change_or_lose_it() {
+        for (old, new, error) in [
+            ("", "7", None),
+            ("7", "0x7", None),
+            ("7", "8", Some("must stay 7")),
+            ("7", "", Some("replace the pod")),
+        ] {
+            let found = changed_id(&annotated(SERVER_ID, new), &annotated(SERVER_ID, old));
+            assert_told(found.as_slice(), error);
         }
     }
 }

@@ -45,6 +45,10 @@ pub(super) fn content(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     let annotations = label_map(new, "/metadata/annotations");
     errors.extend(weight_of_pod(Some(&annotations)).1);
     errors.extend(quic::pod_errors(Some(&annotations)));
+    if let Some(old) = old {
+        let held = label_map(old, "/metadata/annotations");
+        errors.extend(quic::changed_id(&annotations, &held));
+    }
     errors.extend(crate::bandwidth::errors(new, old, "metadata"));
     errors.extend(crate::attachment::errors(new, old, "metadata"));
     if let Some(cost) = annotations.get(DELETION_COST)

@@ -15,13 +15,13 @@ const FLOWS: usize = 12;
 
 pub(super) fn connection_id_names_the_pod(cluster: &mut Cluster) -> Result<()> {
     let kubectl = cluster.kubectl()?;
-    kubectl.ok(&format!(
-        "annotate pods -n hello -l app=hello {SERVER_ID}=auto"
-    ))?;
     kubectl.ok(&format!("annotate {SERVICE} net.fairlead.io/quic=katran"))?;
+    let mut names = cluster.pods_of("hello", "app=hello")?;
+    let last = names.pop().context("no pods")?;
     let mut pods = Vec::new();
-    for name in cluster.pods_of("hello", "app=hello")? {
-        let pod = kubectl.json(&format!("get pod {name} -n hello -o json"))?;
+    for name in names {
+        let annotate = format!("annotate pod {name} -n hello {SERVER_ID}=auto -o json");
+        let pod = kubectl.json(&annotate)?;
         let id = pod["metadata"]["annotations"][SERVER_ID].as_str();
         pods.push((name, id.context("no server id")?.parse::<u32>()?));
     }
@@ -31,11 +31,11 @@ pub(super) fn connection_id_names_the_pod(cluster: &mut Cluster) -> Result<()> {
         }
     }
 
-    let [(_, shared), (second, _), (third, own), ..] = pods.as_slice() else {
+    let [(_, shared), (second, own), ..] = pods.as_slice() else {
         anyhow::bail!("three pods are needed: {pods:?}");
     };
     kubectl.ok(&format!(
-        "annotate pod {second} -n hello --overwrite {SERVER_ID}={shared}"
+        "annotate pod {last} -n hello {SERVER_ID}={shared}"
     ))?;
     cluster.wait_for(Deadline::seconds(30), "a report of the clash", || {
         let conditions = service(cluster)?["status"]["conditions"].to_string();
@@ -43,10 +43,13 @@ pub(super) fn connection_id_names_the_pod(cluster: &mut Cluster) -> Result<()> {
             .contains("both have the QUIC server id")
             .then_some(()))
     })?;
-    wait_for_pod(cluster, vips(cluster)?[0], third, *own)?;
+    wait_for_pod(cluster, vips(cluster)?[0], second, *own)?;
+    for change in ["=7 --overwrite", "-"] {
+        let refusal = kubectl.run(&format!("annotate pod {last} -n hello {SERVER_ID}{change}"))?;
+        anyhow::ensure!(refusal.stderr.contains("replace the pod"), "{refusal:?}");
+    }
 
     kubectl.ok(&format!("annotate {SERVICE} net.fairlead.io/quic-"))?;
-    kubectl.ok(&format!("annotate pods -n hello -l app=hello {SERVER_ID}-"))?;
     Ok(())
 }
 
