@@ -4,13 +4,13 @@ mod entry;
 
 use std::{
     cell::RefCell,
-    fs::{File, OpenOptions},
+    fs::{File, OpenOptions, Permissions},
     io::{self, Seek as _, Write as _},
     mem,
-    os::unix::fs::OpenOptionsExt as _,
-    path::Path,
+    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown},
+    path::{Path, PathBuf},
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
         mpsc::{self, Receiver, Sender, SyncSender},
     },
@@ -29,6 +29,8 @@ const BATCH_BYTES: usize = 128 << 10;
 /// About 10,000 lines. If more wait for the disk, new ones are dropped and counted.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
+/// Root owns the files, and the proxy writes as their group.
+const FILE_MODE: u32 = 0o660;
 
 /// The log of the process.
 pub(crate) struct AccessLog {
@@ -44,11 +46,17 @@ pub(crate) struct Lines {
 }
 
 struct Files {
-    current: File,
-    previous: File,
+    path: PathBuf,
+    pair: Mutex<Pair>,
     bytes_max: u64,
     waiting_bytes: AtomicUsize,
     dropped_lines: AtomicU64,
+}
+
+/// The log and `<path>.1`, as they were last opened.
+struct Pair {
+    current: File,
+    previous: File,
 }
 
 enum Message {
@@ -58,9 +66,10 @@ enum Message {
 }
 
 impl AccessLog {
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    /// `group` is the one that the process will have once it has given up root.
+    pub(crate) fn open(path: &Path, group: Option<u32>) -> io::Result<Self> {
         Ok(Self {
-            files: Arc::new(Files::open(path, FILE_BYTES_MAX)?),
+            files: Arc::new(Files::open(path, group, FILE_BYTES_MAX)?),
             writer: OnceLock::new(),
         })
     }
@@ -120,12 +129,18 @@ impl Lines {
 }
 
 impl Files {
-    fn open(path: &Path, bytes_max: u64) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
-        options.create(true).mode(0o640);
+    fn open(path: &Path, group: Option<u32>, bytes_max: u64) -> io::Result<Self> {
+        let pair = Pair::open(path, OpenOptions::new().create(true).mode(FILE_MODE))?;
+        for file in [&pair.current, &pair.previous] {
+            let mode = Permissions::from_mode(FILE_MODE);
+            if let Err(error) = fchown(file, None, group).and_then(|()| file.set_permissions(mode))
+            {
+                tracing::warn!(%error, "the access log cannot be opened again: do not rename it");
+            }
+        }
         Ok(Self {
-            previous: (options.clone().write(true)).open(path.with_added_extension("1"))?,
-            current: options.read(true).append(true).open(path)?,
+            path: path.to_owned(),
+            pair: Mutex::new(pair),
             bytes_max,
             waiting_bytes: AtomicUsize::new(0),
             dropped_lines: AtomicU64::new(0),
@@ -160,16 +175,30 @@ impl Files {
         }
     }
 
-    /// During an upgrade two processes write, so each takes the file's lock.
     fn write(&self, batch: &[u8]) -> io::Result<()> {
-        self.current.lock()?;
-        let written = self.append(batch);
-        self.current.unlock().and(written)
+        let mut pair = self.pair.lock().unwrap_or_else(PoisonError::into_inner);
+        // Somebody may have renamed a file, as logrotate does. The old ones serve until both names exist again.
+        if let Ok(named) = Pair::open(&self.path, &mut OpenOptions::new()) {
+            *pair = named;
+        }
+        // During an upgrade two processes write.
+        pair.current.lock()?;
+        let written = pair.append(batch, self.bytes_max);
+        pair.current.unlock().and(written)
+    }
+}
+
+impl Pair {
+    fn open(path: &Path, options: &mut OpenOptions) -> io::Result<Self> {
+        Ok(Self {
+            previous: options.write(true).open(path.with_added_extension("1"))?,
+            current: options.read(true).append(true).open(path)?,
+        })
     }
 
-    fn append(&self, batch: &[u8]) -> io::Result<()> {
+    fn append(&self, batch: &[u8], bytes_max: u64) -> io::Result<()> {
         let mut length = self.current.metadata()?.len();
-        if length + batch.len() as u64 > self.bytes_max {
+        if length + batch.len() as u64 > bytes_max {
             self.rotate()?;
             length = 0;
         }
@@ -207,7 +236,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.log");
         // As during an upgrade.
-        let processes = [(); 2].map(|()| Files::open(&path, 10).unwrap());
+        let processes = [(); 2].map(|()| Files::open(&path, None, 10).unwrap());
         for number in 0..7 {
             let files = &processes[number % 2];
             files
@@ -223,7 +252,7 @@ mod tests {
     fn stalled_disk_drops_and_counts_lines() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.log");
-        let log = Arc::new(AccessLog::open(&path).unwrap());
+        let log = Arc::new(AccessLog::open(&path, None).unwrap());
         let (lines, stall) = (Lines::new(log.clone()), File::open(&path).unwrap());
         stall.lock().unwrap();
         let line = format!("{{}}{}\n", " ".repeat(BATCH_BYTES));

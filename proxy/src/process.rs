@@ -128,8 +128,10 @@ fn start(
     privileges::raise_file_limit()?;
     let store = Store::open(&options.state, user)
         .with_context(|| format!("cannot use the folder {}", options.state.display()))?;
-    // The process can no longer open these files once it has given up root.
-    let access_log = (options.access_log.as_deref().map(AccessLog::open))
+    // The process can no longer create these files once it has given up root.
+    let group = user.map(u32::from);
+    let access_log = (options.access_log.as_deref())
+        .map(|path| AccessLog::open(path, group))
         .transpose()
         .context("cannot open the access log")?;
     let cpus = thread::available_parallelism().map_or(1, NonZero::get);

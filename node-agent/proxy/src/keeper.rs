@@ -11,7 +11,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{Config, outlet::Outlet, remove_folder, wanted::Wanted};
+use crate::{Config, access_log, outlet::Outlet, remove_folder, wanted::Wanted};
 
 /// A proxy that takes longer to start or to answer leaves the VIPs, and rollouts go on without it.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -133,6 +133,9 @@ impl Keeper {
             };
             let reply: Reply = patiently(&self.outlet, connection.request(&request)).await?;
             self.outlet.serves(&wanted, reply.faults);
+            if let Err(error) = access_log::restore(&self.config) {
+                tracing::debug!(%error, "cannot create the proxy's access log again");
+            }
             sent = wanted.items;
             // If the saved state was unusable, only the predecessor can serve until the control plane answers.
             if sent.is_some() || reply.generation > 0 {

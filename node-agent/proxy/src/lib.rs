@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod access_log;
 mod keeper;
 mod outlet;
 mod wanted;

@@ -133,3 +133,19 @@ async fn state_on_disk_calls_for_a_proxy_until_no_listener_is_left() {
     assert!(!config.state.exists());
     assert_eq!(handle.traffic().await, None);
 }
+
+#[tokio::test]
+async fn removed_access_log_is_created_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = config(&folder);
+    let mut updates = stand_in(&config);
+    let handle = ProxyHandle::start(config.clone());
+    handle.update(listeners(true, &[1]));
+    let (_, answer) = updates.recv().await.unwrap();
+    fs::remove_dir_all(&config.logs).unwrap();
+    answer.send(()).unwrap();
+    handle.reached(handle.ticket()).await;
+    for name in ["access.log", "access.log.1"] {
+        assert!(config.logs.join(name).is_file(), "{name}");
+    }
+}

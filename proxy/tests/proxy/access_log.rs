@@ -1,12 +1,17 @@
 //! The lines of the access log.
 
+use std::{
+    fs,
+    os::unix::fs::{MetadataExt as _, fchown},
+};
+
 use fairlead_proto_proxy::{Origin, Route, Settings};
 use serde_json::{Value, json};
 
 use crate::harness::*;
 
 pub(crate) fn lines(proxy: &Proxy) -> Vec<Value> {
-    let text = std::fs::read_to_string(proxy.folder.path().join("access.log")).unwrap();
+    let text = fs::read_to_string(proxy.folder.path().join("access.log")).unwrap();
     let whole = text.split_inclusive('\n').filter(|l| l.ends_with('\n'));
     whole.map(|l| serde_json::from_str(l).unwrap()).collect()
 }
@@ -91,4 +96,25 @@ async fn last_lines_are_written_before_the_process_ends() {
         "no route matches this host and path"
     );
     assert_eq!(lines(&proxy)[0].get("bodyError"), None);
+}
+
+#[tokio::test]
+async fn lines_go_to_the_new_file_after_a_rename() {
+    let pod = Pod::start("web-1").await;
+    let mut proxy =
+        Proxy::with([item("route", route("web")), item("web", upstream(&[&pod]))]).await;
+    start_logging(&mut proxy).await;
+    proxy.get("/old").await;
+    until(async || !lines(&proxy).is_empty()).await;
+
+    // As logrotate does with `create`.
+    let log = proxy.folder.path().join("access.log");
+    let old = fs::metadata(&log).unwrap();
+    fs::rename(&log, log.with_added_extension("1")).unwrap();
+    let new = fs::File::create_new(&log).unwrap();
+    new.set_permissions(old.permissions()).unwrap();
+    fchown(new, Some(old.uid()), Some(old.gid())).unwrap();
+    proxy.get("/new").await;
+    until(async || !lines(&proxy).is_empty()).await;
+    assert_eq!(lines(&proxy)[0]["path"], "/new");
 }
