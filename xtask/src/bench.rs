@@ -3,6 +3,7 @@
 mod machine;
 mod network;
 mod pods;
+mod programs;
 mod volumes;
 
 use std::ffi::OsString;
@@ -15,7 +16,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use testbed::table::Style;
 use testbed::{Progress, Workspace};
 
-use crate::{build, cargo, dist, image, setup};
+use self::programs::CLUSTER;
+use crate::{cargo, image, setup};
+
+const MEMBER: &str = "fairlead-control";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Subject {
@@ -148,42 +152,52 @@ impl Part {
 /// # Errors
 /// Something does not build, or a measurement failed.
 pub(crate) fn run(subject: &Subject, workspace: &Workspace, progress: &Progress) -> Result<()> {
-    let with_control =
-        |name, arguments| separate(&[name, "fairlead-control"], workspace, progress, arguments);
-    let with_packaged = |name, arguments| packaged(name, workspace, progress, arguments);
-    let with_peer = |name, part, arguments| {
+    let measure = |shipped: &[&str], tools: &[&str], arguments: &[OsString]| {
+        measure(shipped, tools, workspace, progress, arguments)
+    };
+    let of_member = |name, arguments| {
+        let is_named = env::var_os("FAIRLEAD_CONTROL").is_some();
+        measure(if is_named { &[] } else { &[MEMBER] }, &[name], arguments)
+    };
+    let beside_kubernetes = |name, part, arguments| {
         // The benchmark runs without its peer too.
         if compares(arguments, part)
             && let Err(error) = setup::ensure_kube_apiserver(workspace, progress)
         {
             progress.step(format!("{error:#}"));
         }
-        with_packaged(name, arguments)
+        of_member(name, arguments)
     };
     match subject {
+        Subject::Api { arguments } => beside_kubernetes("bench-api", "comparison", arguments),
         Subject::Console { arguments } => {
             crate::console::install(workspace, progress)?;
-            with_control("bench-console", arguments)
+            let shipped = unless("--programs", arguments, &[MEMBER]);
+            measure(shipped, &["bench-console"], arguments)
         }
         Subject::Dataplane(options) => dataplane(workspace, progress, options),
-        Subject::Idle { arguments } => idle(workspace, progress, arguments),
-        Subject::Pods(options) => pods::run(options, workspace, progress),
-        Subject::Volumes(options) => volumes::run(options, workspace, progress),
-        Subject::Proxy { arguments } => proxy(workspace, progress, arguments),
-        Subject::Signals { arguments } => signals(workspace, progress, arguments),
-        Subject::Nic { arguments } => separate(&["bench-nic"], workspace, progress, arguments),
-        Subject::Api { arguments } => with_peer("bench-api", "comparison", arguments),
-        Subject::Failover { arguments } => with_peer("bench-failover", "faults", arguments),
-        Subject::Network { arguments } if starts_nodes(arguments) => {
-            setup::ensure(workspace, progress)?;
-            build::ebpf(workspace, progress)?;
-            cargo::run_unwrapped(workspace, "build --release --workspace --bins")?;
-            image::build(workspace, progress)?;
-            run_built("bench-network", "release", workspace, progress, arguments)
+        Subject::Failover { arguments } => beside_kubernetes("bench-failover", "faults", arguments),
+        Subject::Idle { arguments } => {
+            if !mention(arguments, "--help") {
+                setup::ensure_tests(workspace, progress)?;
+                setup::ensure_whole_kubernetes(workspace, progress)?;
+                image::build(workspace, progress)?;
+            }
+            let shipped = unless("--programs", arguments, CLUSTER);
+            measure(shipped, &["bench-idle", "traffic"], arguments)
         }
-        Subject::Network { arguments } => with_control("bench-network", arguments),
-        Subject::Scheduler { arguments } => with_control("bench-scheduler", arguments),
-        Subject::Scale { arguments } => with_packaged("bench-scale", arguments),
+        Subject::Network { arguments } if starts_nodes(arguments) => {
+            image::build(workspace, progress)?;
+            measure(CLUSTER, &["bench-network", "traffic"], arguments)
+        }
+        Subject::Network { arguments } => of_member("bench-network", arguments),
+        Subject::Nic { arguments } => measure(&[], &["bench-nic"], arguments),
+        Subject::Pods(options) => pods::run(options, workspace, progress),
+        Subject::Proxy { arguments } => proxy(workspace, progress, arguments),
+        Subject::Scale { arguments } => of_member("bench-scale", arguments),
+        Subject::Scheduler { arguments } => of_member("bench-scheduler", arguments),
+        Subject::Signals { arguments } => signals(workspace, progress, arguments),
+        Subject::Volumes(options) => volumes::run(options, workspace, progress),
     }
 }
 
@@ -205,6 +219,15 @@ fn mention(arguments: &[OsString], text: &str) -> bool {
     (arguments.iter()).any(|one| one.to_string_lossy().contains(text))
 }
 
+/// The programs to build: none if the arguments have the `flag`.
+fn unless<'a>(flag: &str, arguments: &[OsString], programs: &'a [&'a str]) -> &'a [&'a str] {
+    if mention(arguments, flag) {
+        &[]
+    } else {
+        programs
+    }
+}
+
 fn proxy(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> Result<()> {
     let has = |text: &str| mention(arguments, text);
     let mut arguments = arguments.to_vec();
@@ -212,39 +235,8 @@ fn proxy(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> 
         setup::ensure_proxies(workspace, progress, |name| !has("--proxy") || has(name))?;
         arguments.extend(["--peers".into(), workspace.tools().into()]);
     }
-    // As it is shipped, like its peers. The whole workspace would also give its tokio a test clock.
-    let packages = "--package fairlead-proxy --package bench-proxy";
-    cargo::run_unwrapped(
-        workspace,
-        &format!("build --profile {} {packages}", dist::PROFILE),
-    )?;
-    progress.step(format!("measure: {}", machine::describe(workspace)));
-    run_built(
-        "bench-proxy",
-        dist::PROFILE,
-        workspace,
-        progress,
-        &arguments,
-    )
-}
-
-fn idle(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -> Result<()> {
-    let has = |text: &str| mention(arguments, text);
-    let mut arguments = arguments.to_vec();
-    if !has("--help") {
-        setup::ensure_tests(workspace, progress)?;
-        setup::ensure_whole_kubernetes(workspace, progress)?;
-        image::build(workspace, progress)?;
-    }
-    if !has("--help") && !has("--programs") {
-        dist::build(&dist::PROGRAMS, workspace, progress)?;
-        let packaged = workspace.target().join(dist::PROFILE);
-        arguments.extend(["--programs".into(), packaged.into()]);
-    }
-    // No figure depends on the speed of the benchmark's own code.
-    cargo::run(workspace, "build --workspace --bin bench-idle")?;
-    progress.step(format!("measure: {}", machine::describe(workspace)));
-    run_built("bench-idle", "debug", workspace, progress, &arguments)
+    let shipped = unless("--fairlead", &arguments, &["fairlead-proxy"]);
+    measure(shipped, &["bench-proxy"], workspace, progress, &arguments)
 }
 
 /// Builds only the programs that the chosen parts need, and that the arguments do not name.
@@ -255,53 +247,20 @@ fn signals(workspace: &Workspace, progress: &Progress, arguments: &[OsString]) -
         let mut words = words.iter().flat_map(|word| word.split([',', '=']));
         !has("--help") && (!has("--part") || words.any(|word| word == part))
     };
-    let builds = |part: &str| wants(part) && !has("--programs");
-    let mut arguments = arguments.to_vec();
     if !has("--help") {
         setup::ensure_tests(workspace, progress)?;
     }
-    if builds("logs") && !has("--follower") {
-        // As it is shipped, like rsyslog.
-        let (profile, name) = (dist::PROFILE, "fairlead-follower");
-        cargo::run_unwrapped(
-            workspace,
-            &format!("build --profile {profile} --package {name}"),
-        )?;
-        let follower = workspace.clone().with_profile(profile).binary(name)?;
-        arguments.extend(["--follower".into(), follower.into()]);
-    }
-    if builds("member") && !has("--member") {
-        arguments.extend([
-            "--member".into(),
-            packaged_member(workspace, progress)?.into(),
-        ]);
-    }
+    let mut shipped = Vec::new();
     if wants("node") {
         image::build(workspace, progress)?;
-    }
-    if wants("flows") {
-        build::ebpf(workspace, progress)?;
-    }
-    let mut programs = String::new();
-    for (part, needed) in [
-        ("node", "fairlead-control fairlead-agent netctl traffic"),
-        ("flows", "bench-dataplane"),
-    ] {
-        if builds(part) {
-            programs.extend(needed.split(' ').map(|name| format!(" --bin {name}")));
-        }
-    }
-    // Only the part `member` depends on the speed of the benchmark's own code.
-    let build = format!("build --workspace --bin bench-signals{programs}");
-    let profile = if programs.is_empty() && !wants("member") {
-        cargo::run(workspace, &build)?;
-        "debug"
+        shipped.extend(CLUSTER);
     } else {
-        cargo::run_unwrapped(workspace, &format!("{build} --release"))?;
-        "release"
-    };
-    progress.step(format!("measure: {}", machine::describe(workspace)));
-    run_built("bench-signals", profile, workspace, progress, &arguments)
+        shipped.extend((wants("member") && !has("--member")).then_some(MEMBER));
+        shipped.extend((wants("logs") && !has("--follower")).then_some("fairlead-follower"));
+    }
+    let tools = ["bench-signals", "bench-dataplane", "traffic"];
+    let shipped = unless("--programs", arguments, &shipped);
+    measure(shipped, &tools, workspace, progress, arguments)
 }
 
 /// Where figures are written as JSON.
@@ -311,69 +270,19 @@ fn results_folder(workspace: &Workspace) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// Builds a program that measures by itself, and others that it needs; runs the first.
-fn separate(
-    programs: &[&'static str],
-    workspace: &Workspace,
-    progress: &Progress,
-    arguments: &[OsString],
-) -> Result<()> {
-    build_release(programs, workspace, progress)?;
-    run_built(programs[0], "release", workspace, progress, arguments)
-}
-
-/// Runs a benchmark of the control plane. The member is built as it is shipped, like its peer, unless
-/// `FAIRLEAD_CONTROL` names another build.
-fn packaged(
-    name: &'static str,
-    workspace: &Workspace,
-    progress: &Progress,
-    arguments: &[OsString],
-) -> Result<()> {
-    const VARIABLE: &str = "FAIRLEAD_CONTROL";
-    build_release(&[name], workspace, progress)?;
-    let mut program = Command::new(workspace.clone().with_profile("release").binary(name)?);
-    if env::var_os(VARIABLE).is_none() && !mention(arguments, "--help") {
-        program.env(VARIABLE, packaged_member(workspace, progress)?);
-    }
-    measure(program, name, workspace, progress, arguments)
-}
-
-fn packaged_member(workspace: &Workspace, progress: &Progress) -> Result<PathBuf> {
-    const MEMBER: &str = "fairlead-control";
-    dist::build(&[MEMBER], workspace, progress)?;
-    workspace.clone().with_profile(dist::PROFILE).binary(MEMBER)
-}
-
-fn build_release(programs: &[&str], workspace: &Workspace, progress: &Progress) -> Result<()> {
-    setup::ensure(workspace, progress)?;
-    build::ebpf(workspace, progress)?;
-    // Of the whole workspace, so that all benchmarks share the same builds of their dependencies.
-    let chosen = programs.join(" --bin ");
-    cargo::run_unwrapped(
-        workspace,
-        &format!("build --release --workspace --bin {chosen}"),
-    )
-}
-
-fn run_built(
-    name: &str,
-    profile: &str,
-    workspace: &Workspace,
-    progress: &Progress,
-    arguments: &[OsString],
-) -> Result<()> {
-    let program = Command::new(workspace.clone().with_profile(profile).binary(name)?);
-    measure(program, name, workspace, progress, arguments)
-}
-
+/// Builds the programs, and runs the first of the `tools`.
 fn measure(
-    mut program: Command,
-    name: &str,
+    shipped: &[&str],
+    tools: &[&str],
     workspace: &Workspace,
     progress: &Progress,
     arguments: &[OsString],
 ) -> Result<()> {
+    let name = tools[0];
+    let shipped = unless("--help", arguments, shipped);
+    let built = programs::gather(shipped, tools, workspace, progress)?;
+    progress.step(format!("measure: {}", machine::describe(workspace)));
+    let mut program = Command::new(built.binary(name)?);
     let results = results_folder(workspace)?;
     program.arg("--output").arg(&results);
     // Whoever writes `--` between ours and the program's arguments means no more by it.
@@ -390,16 +299,17 @@ fn dataplane(workspace: &Workspace, progress: &Progress, options: &DataplaneOpti
         (chosen, _) => chosen,
     };
     let has_network = parts.contains(&Part::Network);
-    setup::ensure(workspace, progress)?;
-    build::ebpf(workspace, progress)?;
-    progress.step("build: programs, in release mode");
+    let mut shipped: &[&str] = &[];
     if has_network {
-        cargo::run_unwrapped(workspace, "build --release --workspace --bins")?;
         image::build(workspace, progress)?;
-    } else {
-        cargo::run_unwrapped(workspace, "build --release --package bench-dataplane")?;
+        shipped = CLUSTER;
     }
-    let release = workspace.clone().with_profile("release");
+    let built = programs::gather(
+        shipped,
+        &["bench-dataplane", "traffic"],
+        workspace,
+        progress,
+    )?;
     let results = results_folder(workspace)?;
     let machine = machine::describe(workspace);
     if options.json {
@@ -409,7 +319,7 @@ fn dataplane(workspace: &Workspace, progress: &Progress, options: &DataplaneOpti
     }
     let arguments: Vec<&str> = parts.iter().filter_map(|part| part.argument()).collect();
     if !arguments.is_empty() {
-        let mut program = Command::new(release.binary("bench-dataplane")?);
+        let mut program = Command::new(built.binary("bench-dataplane")?);
         program.arg("--part").arg(arguments.join(","));
         program.arg("--output").arg(&results);
         for (flag, is_set) in [("--json", options.json), ("--markdown", options.markdown)] {
@@ -418,7 +328,7 @@ fn dataplane(workspace: &Workspace, progress: &Progress, options: &DataplaneOpti
         cargo::run_to_end(program.args(&options.arguments), "bench-dataplane")?;
     }
     if has_network {
-        let comparison = network::compare(&release, progress)?;
+        let comparison = network::compare(&built, progress)?;
         if !options.json {
             let style = if options.markdown {
                 Style::Markdown

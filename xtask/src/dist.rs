@@ -75,14 +75,15 @@ pub(crate) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     Ok(())
 }
 
-/// Builds `packages` as they are shipped.
+/// Builds some of the [`PROGRAMS`] as they are shipped. All their packages are selected, because that decides the
+/// features of their dependencies.
 ///
 /// # Errors
 /// One does not build.
-pub(crate) fn build(packages: &[&str], workspace: &Workspace, progress: &Progress) -> Result<()> {
+pub(crate) fn build(programs: &[&str], workspace: &Workspace, progress: &Progress) -> Result<()> {
     progress.step("build: compile the programs, optimised as a whole: that takes many minutes");
-    let packages = packages.join(" --package ");
-    let arguments = format!("build --profile {PROFILE} --package {packages}");
+    let (packages, programs) = (PROGRAMS.join(" --package "), programs.join(" --bin "));
+    let arguments = format!("build --profile {PROFILE} --package {packages} --bin {programs}");
     cargo::run_unwrapped(workspace, &arguments)
 }
 

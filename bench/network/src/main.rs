@@ -96,6 +96,10 @@ fn main() -> Result<()> {
     );
     let (time, rounds) = (Duration::from_millis(options.milliseconds), options.rounds);
     let is_wanted = |part| options.part.is_empty() || options.part.contains(&part);
+    let mut workspace = Workspace::locate()?;
+    if let Some(folder) = &options.programs {
+        workspace = workspace.with_binaries(absolute(folder)?);
+    }
     let mut report = Report::default();
     if is_wanted(Part::Pods) {
         for path in Path::ALL {
@@ -115,10 +119,6 @@ fn main() -> Result<()> {
         tables.push(policies::table(&rows));
     }
     if is_wanted(Part::Tiers) {
-        let mut workspace = Workspace::locate()?;
-        if let Some(folder) = &options.programs {
-            workspace = workspace.with_binaries(absolute(folder)?);
-        }
         let rows = tiers::measure(&workspace, time, rounds)?;
         results.push(("tiers", json!(rows)));
         tables.push(tiers::table(&rows));
@@ -139,19 +139,11 @@ fn main() -> Result<()> {
         tables.push(scale::table(&outcome));
     }
     if is_wanted(Part::Ingress) {
-        let mut workspace = Workspace::locate()?;
-        if let Some(folder) = &options.programs {
-            workspace = workspace.with_binaries(absolute(folder)?);
-        }
         let rows = ingress::measure(&workspace)?;
         results.push(("ingress", json!(rows)));
         tables.push(ingress::table(&rows));
     }
     if is_wanted(Part::Sleep) {
-        let mut workspace = Workspace::locate()?;
-        if let Some(folder) = &options.programs {
-            workspace = workspace.with_binaries(absolute(folder)?);
-        }
         let rows = sleep::measure(&workspace, options.wake_ups.into())?;
         results.push(("sleep", json!(rows)));
         tables.push(sleep::table(&rows));

@@ -19,6 +19,7 @@ use testbed::table::{Style, Table};
 use testbed::{Deadline, Progress, Workspace};
 
 use self::pull::Upstream;
+use super::programs::{self, CLUSTER};
 use crate::{build, cargo, image, setup};
 
 const NODE: Host = Host::Node(1);
@@ -74,8 +75,7 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
         cargo::run(workspace, "build --workspace --bins")?;
         workspace.clone().with_profile("debug")
     } else {
-        cargo::run_unwrapped(workspace, "build --release --workspace --bins")?;
-        workspace.clone().with_profile("release")
+        programs::gather(CLUSTER, &["traffic"], workspace, progress)?
     };
     image::build(workspace, progress)?;
     let mut cluster = TestCluster::up_in(&built, Spec::named("bench-pods").nodes(1))?;

@@ -8,7 +8,7 @@ use testbed::table::Table;
 use testbed::{Output, Progress, Workspace};
 
 use crate::kernels::volumes::{Figures, PROGRAMS, measure};
-use crate::{build, cargo, setup};
+use crate::{build, cargo, dist, setup};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -26,13 +26,12 @@ pub(super) fn run(options: &Options, workspace: &Workspace, progress: &Progress)
     setup::ensure(workspace, progress)?;
     setup::ensure_kernels(workspace, progress)?;
     build::ebpf(workspace, progress)?;
-    let build = format!("build --workspace {PROGRAMS}");
     let built = if options.debug {
-        cargo::run(workspace, &build)?;
+        cargo::run(workspace, &format!("build --workspace {PROGRAMS}"))?;
         workspace.clone()
     } else {
-        cargo::run_unwrapped(workspace, &format!("{build} --release"))?;
-        workspace.clone().with_profile("release")
+        let tools = ["machine-init", "traffic"];
+        super::programs::gather(&dist::PROGRAMS, &tools, workspace, progress)?
     };
     progress.step(format!("measure: {}", super::machine::describe(workspace)));
     let figures = measure(&built, progress, options.rounds)?;
