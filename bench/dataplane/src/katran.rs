@@ -38,7 +38,7 @@ pub(crate) struct Selection<'a> {
     pub(crate) cases: &'a [String],
 }
 
-/// What a case cost one side.
+/// One side's time for a case.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     case: &'static str,

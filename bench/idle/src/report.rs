@@ -13,14 +13,14 @@ const ADD_ONS: [&str; 2] = ["coredns", "rsyslogd"];
 /// By the program's name.
 pub(crate) type Costs = BTreeMap<String, Cost>;
 
-/// What all processes of a program take.
+/// The memory and CPU time of all processes of a program.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Cost {
     pub(crate) processes: usize,
     pub(crate) anonymous_mb: f64,
     pub(crate) file_mb: f64,
     pub(crate) kernel_mb: f64,
-    /// Of one core.
+    /// As a share of one core.
     pub(crate) cpu_percent: f64,
 }
 

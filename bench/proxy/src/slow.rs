@@ -56,7 +56,7 @@ struct Figures {
     resident_mb: f64,
     /// The growth of the anonymous memory, for one slow client.
     client_kib: f64,
-    /// What one slow client reads or sends. A proxy that starves them would look fast.
+    /// The rate of one slow client. A proxy that starves them would look fast.
     client_bytes_per_s: f64,
 }
 

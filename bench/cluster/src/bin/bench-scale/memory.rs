@@ -12,7 +12,7 @@ pub(crate) fn peak_resident_bytes(process_id: u32) -> Result<u64> {
     bytes(&format!("/proc/{process_id}/status"), "VmHWM:")
 }
 
-/// What the machine can still give without swapping.
+/// The memory that the machine can still give without swapping.
 pub(crate) fn available_bytes() -> Result<u64> {
     bytes("/proc/meminfo", "MemAvailable:")
 }

@@ -22,13 +22,13 @@ const CHANGE_PERIOD: Duration = Duration::from_millis(20);
 /// A new leader has moved all VIPs that it is going to by then.
 const AFTERMATH: Duration = Duration::from_secs(12);
 
-/// What a phase has taken.
+/// A phase's time and CPU time.
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Cost {
     pub(crate) time_s: f64,
     pub(crate) leader_cpu_s: f64,
-    /// Of the simulated nodes and the API's clients.
+    /// The CPU time of the simulated nodes and the API's clients.
     pub(crate) own_cpu_s: f64,
 }
 
