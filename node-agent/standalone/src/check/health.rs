@@ -121,11 +121,16 @@ fn check_values(health: &Health) -> Result<(), Fault> {
     })?;
     check_text("command", health.command.first(), |program| {
         let path = Path::new(program);
-        let runs = path.is_absolute() && path.is_file() && access(path, AccessFlags::X_OK).is_ok();
-        require(
-            runs,
-            &format!("{program:?} is not the absolute path of a program"),
-        )
+        let problem = if !path.is_absolute() {
+            "is not the absolute path of a program"
+        } else if !path.is_file() {
+            "is not a file on this machine"
+        } else if access(path, AccessFlags::X_OK).is_err() {
+            "is not executable: run `chmod +x` on it"
+        } else {
+            return Ok(());
+        };
+        Err(format!("{program:?} {problem}"))
     })?;
     check_text("user", health.user.as_ref(), |user| {
         let exists = matches!(User::from_name(user), Ok(Some(_)));

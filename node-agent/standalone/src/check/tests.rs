@@ -292,6 +292,14 @@ fn ranges_thresholds_and_checks_are_refused_by_their_field() {
             "ports: [81], health: {check: script, command: [sh]}",
             "health.command: \"sh\" is not the absolute",
         ),
+        (
+            "ports: [81], health: {check: script, command: [/no/such]}",
+            "health.command: \"/no/such\" is not a file",
+        ),
+        (
+            "ports: [81], health: {check: script, command: [/etc/passwd]}",
+            "health.command: \"/etc/passwd\" is not executable",
+        ),
     ];
     for (keys, fault) in cases {
         let told = told(&format!(
