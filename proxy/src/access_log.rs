@@ -5,9 +5,9 @@ mod entry;
 use std::{
     cell::RefCell,
     fs::{File, OpenOptions, Permissions},
-    io::{self, Seek as _, Write as _},
+    io::{self, ErrorKind::NotFound, Seek as _, Write as _},
     mem,
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
@@ -29,6 +29,9 @@ const BATCH_BYTES: usize = 128 << 10;
 /// About 10,000 lines. If more wait for the disk, new ones are dropped and counted.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
+/// The agent creates a removed log again within 2 s. Lines wait so many pauses for that.
+const REMOVAL_PAUSES_MAX: usize = 50;
+const REMOVAL_PAUSE: Duration = Duration::from_millis(100);
 /// Root owns the files, and the proxy writes as their group.
 const FILE_MODE: u32 = 0o660;
 
@@ -163,7 +166,14 @@ impl Files {
                 let now = Timestamp::now();
                 let _ = writeln!(batch, r#"{{"time":"{now:.3}","droppedLines":{dropped}}}"#);
             }
-            let written = self.write(&batch);
+            let mut written = self.write(&batch);
+            for _ in 0..REMOVAL_PAUSES_MAX {
+                if is_failing || !matches!(&written, Err(error) if error.kind() == NotFound) {
+                    break;
+                }
+                thread::sleep(REMOVAL_PAUSE);
+                written = self.write(&batch);
+            }
             let was_failing = mem::replace(&mut is_failing, written.is_err());
             if let Err(error) = written {
                 let lines = count_lines(&batch[..bytes]);
@@ -197,7 +207,11 @@ impl Pair {
     }
 
     fn append(&self, batch: &[u8], bytes_max: u64) -> io::Result<()> {
-        let mut length = self.current.metadata()?.len();
+        let metadata = self.current.metadata()?;
+        if metadata.nlink() == 0 {
+            return Err(io::Error::new(NotFound, "the file has been removed"));
+        }
+        let mut length = metadata.len();
         if length + batch.len() as u64 > bytes_max {
             self.rotate()?;
             length = 0;
@@ -246,6 +260,20 @@ mod tests {
         assert_eq!(read_to_string(&path).unwrap(), "66\n");
         let previous = folder.path().join("access.log.1");
         assert_eq!(read_to_string(previous).unwrap(), "33\n44\n55\n");
+    }
+
+    #[test]
+    fn lines_wait_for_a_removed_log_to_return() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("access.log");
+        let log = AccessLog::open(&path, None).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        log.submit(b"kept\n".to_vec());
+        // This gives up after 2 s, while the writer still waits.
+        log.flush();
+        File::create_new(&path).unwrap();
+        log.flush();
+        assert_eq!(read_to_string(&path).unwrap(), "kept\n");
     }
 
     #[test]
