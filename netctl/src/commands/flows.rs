@@ -144,7 +144,12 @@ pub(crate) async fn list(
     output: Output,
 ) -> anyhow::Result<()> {
     let rows = ask(source, filter, limit).await?;
-    print_rows(output, LIST, &rows, "No flow entry matches.")
+    print_rows(output, LIST, &rows, "No flow entry matches.")?;
+    let mut by_node = rows.chunk_by(|one, next| one.node == next.node);
+    if output.is_for_people() && by_node.any(|flows| flows.len() >= limit as usize) {
+        eprintln!("A node has reported only {limit} entries. `--limit` asks for more.");
+    }
+    Ok(())
 }
 
 /// Repeatedly prints the flows with the most packets or bytes per second.
