@@ -1,16 +1,22 @@
 //! The pods that wait for a node: those to try now, by priority and then by age; those that were just refused and
 //! back off; those that wait for the cluster to change.
+//!
+//! Within a priority, new pods and refused ones take turns. One change can wake thousands that still fit nowhere.
 
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
     ops::BitOr,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use fairlead_api::BackOff;
 use fairlead_objects::ObjectName;
 use tokio::{sync::Notify, time::Instant};
+
+/// How often an unchanged refusal is reported again, so that its event does not expire.
+const REMINDER_PERIOD: Duration = Duration::from_secs(300);
 
 /// A set of reasons for which pods fit nowhere. A change wakes only the pods whose reasons it may remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -64,14 +70,27 @@ pub(crate) struct Turn {
     began: u64,
 }
 
+/// A pod's priority, its round, and its serial. A round has at most one new pod and one refused pod.
+type Rank = (Reverse<i32>, u64, u64);
+
+#[derive(Default)]
+struct Refusals {
+    count: u32,
+    reported: Option<Instant>,
+}
+
 #[derive(Default)]
 struct Waiting {
-    active: BTreeMap<(Reverse<i32>, u64), ObjectName>,
+    active: BTreeMap<Rank, ObjectName>,
+    /// The round of the last turn.
+    round: u64,
+    /// The latest rounds that a new pod and a refused pod have got.
+    last_rounds: [u64; 2],
     backing_off: BTreeMap<(Instant, u64), (ObjectName, i32)>,
     /// With the end of each pod's back-off, and its priority.
     parked: HashMap<Causes, HashMap<ObjectName, (Instant, i32)>>,
     places: HashMap<ObjectName, Place>,
-    attempts: HashMap<ObjectName, u32>,
+    refusals: HashMap<ObjectName, Refusals>,
     /// The serial of the latest change of each kind.
     changes: HashMap<Causes, u64>,
     serial: u64,
@@ -79,7 +98,7 @@ struct Waiting {
 
 /// A pod's key in one of the three lists.
 enum Place {
-    Active((Reverse<i32>, u64)),
+    Active(Rank),
     BackingOff((Instant, u64)),
     Parked(Causes),
 }
@@ -103,7 +122,7 @@ impl PodQueue {
     pub(crate) fn remove(&self, name: &ObjectName) {
         let mut state = self.state();
         state.take_out(name);
-        state.attempts.remove(name);
+        state.refusals.remove(name);
     }
 
     /// Whether a pod waits for its turn.
@@ -118,7 +137,8 @@ impl PodQueue {
             let due = {
                 let mut state = self.state();
                 state.promote(Instant::now());
-                if let Some(((Reverse(priority), _), name)) = state.active.pop_first() {
+                if let Some(((Reverse(priority), round, _), name)) = state.active.pop_first() {
+                    state.round = round;
                     state.places.remove(&name);
                     return Turn {
                         name,
@@ -151,9 +171,9 @@ impl PodQueue {
         if state.places.contains_key(&name) {
             return;
         }
-        let attempts = state.attempts.entry(name.clone()).or_default();
-        *attempts += 1;
-        let until = Instant::now() + self.back_off.after(*attempts);
+        let refusals = state.refusals.entry(name.clone()).or_default();
+        refusals.count += 1;
+        let until = Instant::now() + self.back_off.after(refusals.count);
         if state
             .changes
             .iter()
@@ -169,6 +189,19 @@ impl PodQueue {
                 .or_default()
                 .insert(name, (until, priority));
         }
+    }
+
+    /// Whether a parked pod's refusal is to be reported now. If it `is_known`, only an occasional reminder is.
+    pub(crate) fn takes_report(&self, name: &ObjectName, is_known: bool) -> bool {
+        let mut state = self.state();
+        let Some(Refusals { reported, .. }) = state.refusals.get_mut(name) else {
+            return true;
+        };
+        let is_due = !is_known || reported.is_none_or(|at| at.elapsed() >= REMINDER_PERIOD);
+        if is_due {
+            *reported = Some(Instant::now());
+        }
+        is_due
     }
 
     /// The cluster has changed so that these causes may be gone.
@@ -214,7 +247,9 @@ impl Waiting {
             return;
         }
         self.take_out(&name);
-        let key = (Reverse(priority), self.next_serial());
+        let last = &mut self.last_rounds[usize::from(self.refusals.contains_key(&name))];
+        *last = self.round.max(*last) + 1;
+        let key = (Reverse(priority), *last, self.next_serial());
         self.places.insert(name.clone(), Place::Active(key));
         self.active.insert(key, name);
     }
@@ -239,8 +274,6 @@ impl Waiting {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn queue(pods: &[(&str, i32)]) -> PodQueue {
@@ -265,6 +298,40 @@ mod tests {
         let queue = queue(&[("a", 0), ("b", 0), ("c", 10)]);
         for expected in ["c", "a", "b"] {
             assert_eq!(queue.next().await.name.name, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_pods_take_turns_with_woken_ones() {
+        let queue = queue(&[("old-1", 0), ("old-2", 0), ("old-3", 0), ("old-4", 0)]);
+        for _ in 0..4 {
+            queue.park(queue.next().await, Causes::ROOM);
+        }
+        queue.wake(Causes::ROOM);
+        let mut order = vec![queue.next().await.name.name];
+        for name in ["new-1", "new-2"] {
+            queue.add(ObjectName::new("shop", name), 0);
+        }
+        for _ in 0..5 {
+            order.push(queue.next().await.name.name);
+        }
+        let kinds = Vec::from_iter(order.iter().map(|name| &name[..3]));
+        assert_eq!(kinds, ["old", "old", "new", "old", "new", "old"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn known_refusal_is_reported_only_as_a_reminder() {
+        let (queue, name) = (queue(&[("a", 0)]), ObjectName::new("shop", "a"));
+        queue.park(queue.next().await, Causes::ROOM);
+        for (after_s, is_known, is_reported) in [
+            (0, true, true),
+            (30, true, false),
+            (30, false, true),
+            (299, true, false),
+            (1, true, true),
+        ] {
+            tokio::time::advance(Duration::from_secs(after_s)).await;
+            assert_eq!(queue.takes_report(&name, is_known), is_reported);
         }
     }
 

@@ -8,7 +8,7 @@ use tracing::{debug, warn};
 use super::Scheduler;
 use crate::{
     assignments::Assignment,
-    pending::wants_node,
+    pending::{nominated_node, wants_node},
     pod_queue::{Causes, Turn},
     volume_binding,
     volumes::Choice,
@@ -92,6 +92,10 @@ impl Scheduler {
 
     /// `nominated` is the node on which the pod has made room.
     pub(super) async fn refuse(&self, pod: &Pod, message: String, nominated: Option<&str>) {
+        let is_known = has_refusal(pod, &message) && nominated_node(pod) == nominated;
+        if !self.queue.takes_report(&pod.object_name(), is_known) {
+            return;
+        }
         let explain = |stored: &mut Pod| {
             if wants_node(stored) {
                 set_scheduled(stored, Some(&message), nominated);
@@ -117,6 +121,13 @@ impl Scheduler {
         let source = self.profiles().name_for(pod);
         self.context.recorder.speaking_as(source, None)
     }
+}
+
+fn has_refusal(pod: &Pod, message: &str) -> bool {
+    pod_state::condition(pod, "PodScheduled").is_some_and(|condition| {
+        condition.message.as_deref() == Some(message)
+            && condition.observed_generation == pod.metadata.generation
+    })
 }
 
 fn set_scheduled(pod: &mut Pod, refusal: Option<&str>, nominated: Option<&str>) {
