@@ -134,7 +134,7 @@ impl Keeper {
             let reply: Reply = patiently(&self.outlet, connection.request(&request)).await?;
             self.outlet.serves(&wanted, reply.faults);
             if let Err(error) = access_log::restore(&self.config) {
-                tracing::debug!(%error, "cannot create the proxy's access log again");
+                tracing::debug!(%error, "cannot restore the proxy's access log");
             }
             sent = wanted.items;
             // If the saved state was unusable, only the predecessor can serve until the control plane answers.

@@ -1,6 +1,6 @@
 //! A handle and a stand-in for the proxy, which the handle adopts because it runs in this process.
 
-use std::{fs, future::pending, time::Duration};
+use std::{fs, future::pending, os::unix::fs::PermissionsExt, time::Duration};
 
 use fairlead_proto_node::ProxyStatus;
 use fairlead_proto_proxy::{Fault, Item, Listener, Reply, Request, Update, item::Value, request};
@@ -135,17 +135,22 @@ async fn state_on_disk_calls_for_a_proxy_until_no_listener_is_left() {
 }
 
 #[tokio::test]
-async fn removed_access_log_is_created_again() {
+async fn access_log_is_made_writable_again() {
     let folder = tempfile::tempdir().unwrap();
     let config = config(&folder);
     let mut updates = stand_in(&config);
     let handle = ProxyHandle::start(config.clone());
     handle.update(listeners(true, &[1]));
     let (_, answer) = updates.recv().await.unwrap();
-    fs::remove_dir_all(&config.logs).unwrap();
+    // As logrotate leaves the folder with `compress` and `create 0640`.
+    let created = fs::File::create(config.access_log()).unwrap();
+    created
+        .set_permissions(PermissionsExt::from_mode(0o640))
+        .unwrap();
     answer.send(()).unwrap();
     handle.reached(handle.ticket()).await;
     for name in ["access.log", "access.log.1"] {
-        assert!(config.logs.join(name).is_file(), "{name}");
+        let file = fs::metadata(config.logs.join(name)).unwrap();
+        assert_eq!(file.permissions().mode() & 0o777, 0o660, "{name}");
     }
 }
