@@ -94,7 +94,8 @@ fn told(error: &Error) -> String {
             )
         }
         Error::InvalidScalar { ty: "u16", .. } => whole_number(u16::MAX.into()),
-        Error::InvalidScalar { ty: "u32", .. } => whole_number(u32::MAX),
+        Error::InvalidScalar { ty: "u32", .. } => whole_number(u32::MAX.into()),
+        Error::InvalidScalar { ty: "u64", .. } => whole_number(u64::MAX),
         Error::InvalidScalar { ty: "boolean", .. } => "is neither true nor false".to_owned(),
         Error::SerdeUnknownVariant {
             variant, expected, ..
@@ -114,7 +115,7 @@ fn told(error: &Error) -> String {
     }
 }
 
-fn whole_number(max: u32) -> String {
+fn whole_number(max: u64) -> String {
     format!("has to be a whole number from 0 to {max}")
 }
 
@@ -273,6 +274,11 @@ services:
                 "weight: 2",
                 "weight: heavy",
                 "f:11:13: services[0].backends[0].weight: has to be a whole number from 0 to 65535",
+            ),
+            (
+                "weight: 2",
+                "quic_server_id: 192.0.2.21",
+                "f:11:21: services[0].backends[0].quic_server_id: has to be a whole number from 0 to 18446744073709551615",
             ),
             (
                 "weight: 2",
