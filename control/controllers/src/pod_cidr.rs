@@ -65,11 +65,14 @@ impl Controller for PodCidrController {
             let Some(ranges) = ranges else {
                 if let Some(node) = cache.nodes.get(&name).filter(|_| !told.contains(&name)) {
                     let recorder = context.recorder.speaking_as("node-ipam-controller", None);
-                    let message = format!("Node {name} status is now: CIDRNotAvailable");
+                    let message = format!(
+                        "Node {name} status is now: CIDRNotAvailable. Other nodes have all of the cluster's range \
+                         for pods: delete an unused Node, or make a cluster with a larger --cluster-cidr"
+                    );
                     recorder
                         .record(
                             &About::object(&**node),
-                            EventType::Normal,
+                            EventType::Warning,
                             "CIDRNotAvailable",
                             message,
                         )

@@ -1,7 +1,7 @@
-//! Pods leave tainted nodes, and find those of the control plane.
+//! Pods leave tainted nodes, and find those of the control plane. A node without a range learns why.
 
 use fairlead_api::{
-    k8s_openapi::api::core::v1::{Node, Pod},
+    k8s_openapi::api::core::v1::{Event, Node, Pod},
     node::CONTROL_PLANE_LABEL,
 };
 use fairlead_objects::{Object, ObjectName};
@@ -93,4 +93,18 @@ async fn pod_for_the_control_plane_waits_for_a_members_node() {
     cluster
         .until("the binding", || is_bound().then_some(()))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_beyond_the_clusters_range_is_told_the_remedy() {
+    let cluster = Cluster::start().await;
+    for number in 0..257 {
+        let node = json!({"metadata": {"name": format!("n{number}")}});
+        cluster.create::<Node>(node).await;
+    }
+    let is_refusal = |event: &Event| event.reason.as_deref() == Some("CIDRNotAvailable");
+    let refusal = || cluster.list::<Event>().into_iter().find(is_refusal);
+    let event = cluster.until("the event", refusal).await;
+    assert_eq!(event.type_.as_deref(), Some("Warning"));
+    assert!(event.message.unwrap().contains("larger --cluster-cidr"));
 }
