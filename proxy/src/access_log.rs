@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
         mpsc::{self, Receiver, Sender, SyncSender},
     },
     thread,
@@ -40,6 +40,8 @@ pub(crate) struct AccessLog {
     files: Arc<Files>,
     /// The thread starts with the first line.
     writer: OnceLock<Sender<Message>>,
+    /// Whether the process is about to end, so that no line may wait in a batch.
+    is_hurried: AtomicBool,
 }
 
 /// A worker's lines that are not yet handed over.
@@ -74,7 +76,13 @@ impl AccessLog {
         Ok(Self {
             files: Arc::new(Files::open(path, group, FILE_BYTES_MAX)?),
             writer: OnceLock::new(),
+            is_hurried: AtomicBool::new(false),
         })
+    }
+
+    /// From now on, workers hand each line over at once.
+    pub(crate) fn hurry(&self) {
+        self.is_hurried.store(true, Relaxed);
     }
 
     /// Blocks until the lines that workers have handed over are written, or for 2 s.
@@ -121,6 +129,9 @@ impl Lines {
             self.batch.borrow_mut().reserve(BATCH_BYTES);
         }
         self.batch.borrow_mut().extend_from_slice(line);
+        if self.log.is_hurried.load(Relaxed) {
+            self.hand_over();
+        }
     }
 
     pub(crate) fn hand_over(&self) {

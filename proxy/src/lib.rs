@@ -41,6 +41,7 @@ mod state;
 mod store;
 mod stream;
 mod sys;
+mod termination;
 mod tls;
 mod tunnel;
 mod upstream;

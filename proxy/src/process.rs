@@ -35,6 +35,7 @@ use crate::{
     spool::Spool,
     state::Compiler,
     store::{Saver, Store},
+    termination,
     worker::Common,
     workers::Workers,
 };
@@ -157,6 +158,9 @@ fn start(
     let agents = Listener::bind(&socket).with_context(cannot_bind)?;
     let successors = handover::listen(&socket).with_context(cannot_bind)?;
     privileges::give_up(Identity::User(options.user), &[], &[Calls::Network])?;
+    if let Some(log) = &common.access_log {
+        termination::complete_at_sigterm(Arc::clone(log)).context("cannot wait for SIGTERM")?;
+    }
 
     let mut compiler = Compiler::new()?;
     if let Some(last) = store.load() {

@@ -28,7 +28,7 @@ use crate::{
     worker::{Common, Worker},
 };
 
-const TICK: Duration = Duration::from_secs(1);
+pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// How often a stopped worker looks whether its connections have ended.
 const DRAIN_POLL: Duration = Duration::from_millis(50);
 /// The pause after a failed `accept`, which mostly means that files or memory have run out.

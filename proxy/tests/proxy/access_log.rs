@@ -6,6 +6,10 @@ use std::{
 };
 
 use fairlead_proto_proxy::{Origin, Route, Settings};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use serde_json::{Value, json};
 
 use crate::harness::*;
@@ -96,6 +100,20 @@ async fn last_lines_are_written_before_the_process_ends() {
         "no route matches this host and path"
     );
     assert_eq!(lines(&proxy)[0].get("bodyError"), None);
+}
+
+#[tokio::test]
+async fn last_lines_survive_sigterm() {
+    let mut proxy = Proxy::with([]).await;
+    start_logging(&mut proxy).await;
+    let mut client = proxy.http1().await;
+    for _ in 0..20 {
+        client.get("/").await;
+    }
+    let id = proxy.process.id().unwrap().cast_signed();
+    kill(Pid::from_raw(id), Signal::SIGTERM).unwrap();
+    in_time(proxy.process.wait()).await.unwrap();
+    assert_eq!(lines(&proxy).len(), 20);
 }
 
 #[tokio::test]
