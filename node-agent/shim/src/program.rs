@@ -132,6 +132,9 @@ impl Program {
         let hint = match error {
             Errno::ENOENT => "; the image lacks its interpreter or its dynamic loader",
             Errno::ENOEXEC => "; it may be built for another architecture",
+            Errno::E2BIG => {
+                "; variables count too, and `enableServiceLinks: false` removes those of Services"
+            }
             _ => "",
         };
         Err(format!("exec {path}: {}{hint}", describe(error)))

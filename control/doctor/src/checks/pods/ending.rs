@@ -268,6 +268,21 @@ impl Suspect<'_> {
             image(
                 "the image lacks the program's interpreter or loader, or a script has Windows' line ends",
             )
+        } else if lower.contains("argument list too long") {
+            let why = "its arguments and variables are too long for the kernel";
+            match self.spec().enable_service_links {
+                Some(false) => (
+                    why,
+                    self.mend("Shorten them", name, json!({"args": ["ARGUMENT"]})),
+                ),
+                _ => (
+                    why,
+                    self.workload.mend(
+                        "Turn the Services' variables off",
+                        json!({"enableServiceLinks": false}),
+                    ),
+                ),
+            }
         } else if !lower.contains("exec") {
             ("its node cannot set it up", self.read_events())
         } else if lower.contains("permission denied") || lower.contains("is a directory") {

@@ -113,6 +113,7 @@ fn container_that_cannot_run_has_its_cause_and_remedy() {
         (variable, waits("CreateContainerConfigError", ""), &["Secret db does not exist", "generic db -n shop --from-literal=pw=VALUE"]),
         (none(), ended(1, "StartError", 128, "exec: \"x\": executable file not found"), &["CrashLoop", "not found in the image"]),
         (none(), ended(1, "StartError", 128, "exec /x: exec format error"), &["another architecture"]),
+        (none(), ended(1, "StartError", 128, "exec /x: argument list too long"), &["too long for the kernel", r#""enableServiceLinks":false"#]),
         (memory("100Mi"), ended(2, "OOMKilled", 137, ""), &["CrashLoop", "limit of 100Mi", r#""memory":"200Mi""#]),
         (memory("128m"), ended(2, "OOMKilled", 137, ""), &["thousandths", r#""memory":"128Mi""#]),
         (memory("128m"), ended(1, "StartError", 128, "no cgroup"), &["cannot start at its limit of 128m", r#""memory":"128Mi""#]),
