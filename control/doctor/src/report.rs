@@ -140,7 +140,7 @@ mod tests {
         let others = ["", "b"].map(|namespace| finding(namespace, 0, Severity::Warning));
         all.extend(others.clone());
         let listed = Report::new(all, Vec::new()).findings();
-        assert_eq!(listed[18].message, "12 more have this finding.");
+        assert_eq!(listed[18].message, "At least 12 more have this finding.");
         assert_eq!(listed[19..], others);
     }
 
@@ -167,7 +167,10 @@ mod tests {
         let listed = report.findings();
         assert_eq!(listed.len(), PER_CHECK_MAX + 1);
         assert_eq!(listed[0].subject.namespace, "c");
-        assert_eq!(listed[PER_CHECK_MAX].message, "482 more have this finding.");
+        assert_eq!(
+            listed[PER_CHECK_MAX].message,
+            "At least 482 more have this finding."
+        );
         assert_eq!(
             report.answer(Some("b")),
             [finding("b", 0, Severity::Warning)]

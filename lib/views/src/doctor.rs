@@ -150,7 +150,7 @@ impl Finding {
     pub fn counting(&self, count: usize) -> Self {
         Self {
             subject: Subject::new(OTHERS, "", ""),
-            message: format!("{count} more have this finding."),
+            message: format!("At least {count} more have this finding."),
             remedy: "Look for a common cause, or ask for one namespace.".to_owned(),
             evidence: Vec::new(),
             affects: Vec::new(),

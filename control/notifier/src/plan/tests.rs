@@ -186,7 +186,7 @@ fn floods_are_bounded_and_resolve_nothing_falsely() {
     let second = send(1, &findings, Vec::new());
     assert_eq!(
         second.raised[0].finding.message,
-        "480 more have this finding."
+        "At least 480 more have this finding."
     );
     findings.insert(0, finding("worse!"));
     assert_eq!(shown(&send(2, &findings, Vec::new())), "~");
