@@ -125,7 +125,7 @@ impl Stream {
 
     /// From now on, the kernel may hold back a packet that is not full, until the shutdown or for 200 ms (tcp(7)).
     pub(crate) fn expect_shutdown(&mut self) {
-        self.socket().expect_more();
+        self.socket().expect_more(true);
     }
 
     /// If the next read has to wait, the memory of its empty buffers goes back to the kernel. rustls and h2 never free them.

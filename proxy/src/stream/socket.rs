@@ -113,8 +113,8 @@ impl Socket {
         }
     }
 
-    pub(super) fn expect_more(&mut self) {
-        self.0.borrow_mut().expects_more = true;
+    pub(crate) fn expect_more(&mut self, expects_more: bool) {
+        self.0.borrow_mut().expects_more = expects_more;
     }
 
     /// From now on, writes are sent only at the next read, or by [`end_gathering`](Self::end_gathering).

@@ -89,6 +89,7 @@ impl Connection {
         self.encoder.send(cx, &mut self.stream)?;
         loop {
             if let Some(head) = self.decoder.head(&mut self.input)? {
+                self.encoder.is_answered = true;
                 return Poll::Ready(Ok(head));
             }
             if ready!(self.poll_read(cx))? == 0 {

@@ -46,3 +46,28 @@ async fn body_in_small_pieces_takes_little_memory() {
     let (before, after) = (memory_after(5).await, memory_after(CLIENTS).await);
     assert!(after < before + 100 * CLIENTS, "{before} KiB, then {after}");
 }
+
+#[tokio::test]
+async fn pieces_reach_a_pod_that_answers_only_in_the_middle_of_the_body() {
+    let pod = Pod::raw("a", async |mut stream| {
+        read_until(&mut stream, "one two").await;
+        write(
+            &mut stream,
+            "HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n",
+        )
+        .await;
+        read_to_end(&mut stream).await;
+    })
+    .await;
+    let mut proxy = Proxy::before(&[&pod]).await;
+    let mut client = proxy.connect(HTTP).await;
+    client.set_nodelay(true).unwrap();
+    let head = "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000\r\n\r\n";
+    for piece in [head, "one ", "two"] {
+        write(&mut client, piece).await;
+        // The proxy has time to read this piece by itself.
+        proxy.traffic().await;
+    }
+    let answer = read_until(&mut client, "\r\n\r\n").await;
+    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+}

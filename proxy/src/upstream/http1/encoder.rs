@@ -50,6 +50,8 @@ pub(super) struct Encoder {
     /// `None` once all of it is among those bytes.
     body: Option<(Upload, Framing)>,
     phase: Phase,
+    /// Whether the answer has begun. The client may then wait for it before it sends more.
+    pub(super) is_answered: bool,
 }
 
 enum Framing {
@@ -116,7 +118,7 @@ impl Encoder {
             self.body = Some((upload, framing));
         }
         text.extend_from_slice(LINE_END);
-        self.phase = Phase::Sending;
+        (self.phase, self.is_answered) = (Phase::Sending, false);
     }
 
     /// Whether the endpoint has got the whole request.
@@ -127,7 +129,13 @@ impl Encoder {
     /// Sends as much as the client and the endpoint allow now. The task is woken when there is more to do.
     pub(super) fn send(&mut self, cx: &mut Context<'_>, stream: &mut Stream) -> Result<(), Error> {
         while self.phase == Phase::Sending {
+            let is_later_piece = self.text.is_empty() && self.has_counted_rest();
             let is_starved = self.tail.is_empty() && self.data.is_empty() && !self.take(cx)?;
+            // A slow client's pieces share packets. The head and the last piece never wait.
+            if is_later_piece && !is_starved {
+                let may_wait = !self.is_answered && self.has_counted_rest();
+                stream.socket().expect_more(may_wait);
+            }
             match self.poll_write(cx, Pin::new(stream)) {
                 Poll::Ready(Ok(())) if self.body.is_none() => {
                     self.text.shrink_to(KEPT_BYTES_MAX);
@@ -139,6 +147,11 @@ impl Encoder {
             }
         }
         Ok(())
+    }
+
+    /// Whether the body has a length, and some of it is yet to come.
+    fn has_counted_rest(&self) -> bool {
+        matches!(self.body, Some((_, Framing::Length(_))))
     }
 
     /// Adds the body's next frame or its end to the bytes to write. Returns whether there was either.
