@@ -11,11 +11,12 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::panic;
 use std::thread;
 
+use aya::EbpfLoader;
 use aya::programs::{CgroupAttachMode, CgroupSockAddr};
 use fairlead_dataplane::loader::Programs;
 use fairlead_dataplane::object;
 use fairlead_dataplane_common::{
-    BACKEND_ACTIVE, BackendEntry, FRONTEND_CLUSTER, FrontendKey, mac, protocol,
+    BACKEND_ACTIVE, BackendEntry, FRONTEND_CLUSTER, FrontendKey, mac, maps, protocol,
 };
 use nix::mount::{MsFlags, mount};
 use packet_tests::dual::assert_checksums;
@@ -97,10 +98,27 @@ fn check() -> String {
         assert_checksums(&outcome.frame);
     }
     sockets(&mut world);
+    load_for_growth(object);
     format!(
         "all programs load, {} packets are right, sockets are translated",
         packets.len()
     )
+}
+
+/// While the flow table grows, the programs read the former one too. At other times the verifier skips that code.
+fn load_for_growth(object: &[u8]) {
+    const FORMER_CELLS: u32 = 1 << 15;
+    let ebpf = EbpfLoader::new()
+        .override_global(maps::FORMER_CAPACITY, &FORMER_CELLS, true)
+        .map_max_entries(maps::FORMER_CELLS, FORMER_CELLS)
+        .load(object)
+        .expect("open the object");
+    let names = Vec::from_iter(ebpf.programs().map(|(name, _)| name.to_owned()));
+    let (mut programs, _tables) = Programs::of(ebpf).expect("take the maps");
+    for name in names {
+        println!("{name}: load with two flow tables");
+        programs.get_mut(name.leak()).expect("load");
+    }
 }
 
 /// One packet for each path through the packet programs.
