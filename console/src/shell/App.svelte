@@ -41,8 +41,10 @@
     </p>
     <p>
       The cluster may have been upgraded, or be unreachable. <button
-        onclick={() => location.reload()}>Reload</button
+        onclick={() => location.reload()}
       >
+        Reload
+      </button>
     </p>
   </Page>
 {/snippet}
@@ -61,9 +63,9 @@
       {/key}
     {:else if page.value === null}
       <Page title="Not found">
-        <Empty title="No page has this address"
-          ><a class="link" href={href('/')}>Go to the overview</a></Empty
-        >
+        <Empty title="No page has this address">
+          <a class="link" href={href('/')}>Go to the overview</a>
+        </Empty>
       </Page>
     {:else}
       <Loading />

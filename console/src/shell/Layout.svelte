@@ -62,20 +62,23 @@
       onclick={(event) => {
         event.preventDefault();
         main?.focus();
-      }}>Skip to the content</a
+      }}
     >
+      Skip to the content
+    </a>
     <div class="row">
-      <a class="brand" href={href('/')}
-        ><img src="/console/icon.svg" alt="" width="20" height="20" />Fairlead</a
-      >
-      <button class="menu" aria-expanded={hasMenu} onclick={() => (hasMenu = !hasMenu)}>Menu</button
-      >
+      <a class="brand" href={href('/')}>
+        <img src="/console/icon.svg" alt="" width="20" height="20" />Fairlead
+      </a>
+      <button class="menu" aria-expanded={hasMenu} onclick={() => (hasMenu = !hasMenu)}>
+        Menu
+      </button>
     </div>
     <div class="tools">
       <NamespaceChoice {user} />
-      <button class="quiet" aria-keyshortcuts="Control+K" onclick={() => (hasPalette = true)}
-        >Search <kbd>Ctrl K</kbd></button
-      >
+      <button class="quiet" aria-keyshortcuts="Control+K" onclick={() => (hasPalette = true)}>
+        Search <kbd>Ctrl K</kbd>
+      </button>
     </div>
     <div class={['folded', { hasMenu }]}>
       <nav aria-label="Main">
@@ -83,8 +86,10 @@
           <a
             href={href(entry.path)}
             class={{ first: entry.first }}
-            aria-current={entry === current ? 'page' : undefined}>{entry.label}</a
+            aria-current={entry === current ? 'page' : undefined}
           >
+            {entry.label}
+          </a>
         {/each}
         {#if manual}<a class="first" href={manual} target="_blank" rel="noreferrer">Manual</a>{/if}
       </nav>
@@ -92,9 +97,9 @@
         <p class="truncate" title={user.username}>
           {user.username.replace(/^system:serviceaccount:/, '')}
         </p>
-        <button class="quiet" onclick={() => theme.toggle()}
-          >{theme.isDark ? 'Light' : 'Dark'} theme</button
-        >
+        <button class="quiet" onclick={() => theme.toggle()}>
+          {theme.isDark ? 'Light' : 'Dark'} theme
+        </button>
         <button class="quiet" onclick={signOut}>Sign out</button>
       </div>
     </div>

@@ -66,10 +66,10 @@
 </script>
 
 <button id="namespace" aria-haspopup="dialog" onclick={() => ([text, isOpen] = ['', true])}>
-  <span class="truncate"
-    ><span class="visually-hidden">Namespace:</span>
-    {scope.namespace || (isConfined ? 'Choose a namespace' : 'All namespaces')}</span
-  >
+  <span class="truncate">
+    <span class="visually-hidden">Namespace:</span>
+    {scope.namespace || (isConfined ? 'Choose a namespace' : 'All namespaces')}
+  </span>
 </button>
 {#if isOpen}
   <Picker

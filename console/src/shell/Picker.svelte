@@ -72,8 +72,9 @@
         onclick={() => pick(choice)}
         onpointermove={() => (marked = choice.id)}
       >
-        <span class="truncate">{choice.label}</span><span class="muted truncate">{choice.hint}</span
-        >
+        <span class="truncate">{choice.label}</span><span class="muted truncate">
+          {choice.hint}
+        </span>
       </div>
     {/each}
   </div>

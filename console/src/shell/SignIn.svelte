@@ -98,23 +98,18 @@
     </p>
     <button class="primary" disabled={isBusy} onclick={() => attempt(accept)}>Use this link</button>
   {:else if settings.value?.oidc}
-    <button class="primary" disabled={isBusy} onclick={() => attempt(depart)}
-      >Continue with single sign-on</button
-    >
+    <button class="primary" disabled={isBusy} onclick={() => attempt(depart)}>
+      Continue with single sign-on
+    </button>
   {/if}
   <div class="field">
     <p>Run this command, and open its link</p>
     <Command command="netctl console" />
   </div>
   <form class="stack" onsubmit={submit}>
-    <label class="field"
-      >Or paste a token <input
-        type="password"
-        autocomplete="off"
-        required
-        bind:value={token}
-      /></label
-    >
+    <label class="field">
+      Or paste a token <input type="password" autocomplete="off" required bind:value={token} />
+    </label>
     <button class={{ primary: !offer && !settings.value?.oidc }} disabled={isBusy}>Sign in</button>
   </form>
   {#if settings.value}<p class="muted">Version {settings.value.version}</p>{/if}

@@ -71,9 +71,9 @@
       <div class="row buttons">
         <span class="spacer"></span>
         <button type="button" data-focus={danger || undefined} onclick={close}>Cancel</button>
-        <button class={danger ? 'danger' : 'primary'} data-focus disabled={!!running}
-          >{label}</button
-        >
+        <button class={danger ? 'danger' : 'primary'} data-focus disabled={!!running}>
+          {label}
+        </button>
       </div>
     </form>
   </Dialog>

@@ -102,9 +102,11 @@
     <span class="spacer">{title}</span>
     {#if pointed !== undefined}<span class="muted">{clock(times[pointed] ?? 0)}</span>{/if}
     {#each series as { label, values }, index (index)}
-      {@const value = values[place]}
-      {#if typeof value === 'number'}<span><span class="muted">{label}</span> {format(value)}</span
-        >{/if}
+      {const value = $derived(values[place])}
+      {#if typeof value === 'number'}<span>
+          <span class="muted">{label}</span>
+          {format(value)}
+        </span>{/if}
     {/each}
   </figcaption>
   <div class={{ empty: times.length < 2 }} style:height="{height}px" bind:clientWidth={width}>

@@ -11,10 +11,10 @@
     <tbody>
       {#each conditions as { type, status, reason, message, lastTransitionTime }, index (index)}
         <tr>
-          <td class="condition" title={reason}
-            ><span>{type}</span>
-            <span class="muted">{[message, reason].find((text) => text && text !== type)}</span></td
-          >
+          <td class="condition" title={reason}>
+            <span>{type}</span>
+            <span class="muted">{[message, reason].find((text) => text && text !== type)}</span>
+          </td>
           <td>{status}</td>
           <td class="number muted"><Age time={lastTransitionTime} /></td>
         </tr>

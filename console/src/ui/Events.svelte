@@ -39,10 +39,10 @@
               <strong class={{ 'text-warning': state === 'warning' }}>{reason}</strong>
               {#if !of && facts.about}<ObjectLink to={facts.about} />{/if}
               <span class="spacer"></span>
-              <span class="muted"
-                >{#if (facts.count ?? 1) > 1}{facts.count} times, last{/if}
-                <Age time={recent} /> ago</span
-              >
+              <span class="muted">
+                {#if (facts.count ?? 1) > 1}{facts.count} times, last{/if}
+                <Age time={recent} /> ago
+              </span>
             </div>
             <p class="muted">{visible(facts.message ?? '')}</p>
           </li>

@@ -15,16 +15,16 @@
 </script>
 
 {#snippet link(to: Subject, beside?: Subject)}
-  <ObjectLink {to} />{#if to.namespace && to.namespace !== beside?.namespace}<span class="muted"
-      >&nbsp;in {to.namespace}</span
-    >{/if}
+  <ObjectLink {to} />{#if to.namespace && to.namespace !== beside?.namespace}<span class="muted">
+      &nbsp;in {to.namespace}
+    </span>{/if}
 {/snippet}
 
 {#if findings.length > 0}
   <ul class="panel" aria-label="Findings">
     {#each showsAll ? sorted : sorted.slice(0, folded) as finding, index (index)}
-      {@const { check, subject, message, remedy, evidence, changes, muted } = finding}
-      {@const affects = affectedBy(finding)}
+      {const { check, subject, message, remedy, evidence, changes, muted } = $derived(finding)}
+      {const affects = $derived(affectedBy(finding))}
       <li class={stateOf(finding)}>
         <div class="row">
           <strong><Status state={stateOf(finding)} label={check} /></strong>
@@ -44,12 +44,12 @@
           {#if affects.length > 0}
             <dt>Affects</dt>
             <dd class="row affected">
-              {#each affects.slice(0, AFFECTED_MAX) as one, index (index)}<span
-                  >{@render link(one, subject)}</span
-                >{/each}
-              {#if affects.length > AFFECTED_MAX}<span class="muted"
-                  >and {affects.length - AFFECTED_MAX} more</span
-                >{/if}
+              {#each affects.slice(0, AFFECTED_MAX) as one, index (index)}<span>
+                  {@render link(one, subject)}
+                </span>{/each}
+              {#if affects.length > AFFECTED_MAX}<span class="muted">
+                  and {affects.length - AFFECTED_MAX} more
+                </span>{/if}
             </dd>
           {/if}
           {#if changes?.length}
@@ -58,9 +58,9 @@
               {#each changes as change, index (index)}
                 <div>
                   {@render link(change.subject, subject)}: <Prose text={change.what} />
-                  <span class="muted"
-                    ><Age time={change.at} /> ago{change.by && `, by ${change.by}`}</span
-                  >
+                  <span class="muted">
+                    <Age time={change.at} /> ago{change.by && `, by ${change.by}`}
+                  </span>
                 </div>
               {/each}
             </dd>
@@ -69,10 +69,10 @@
             <dt>Muted</dt>
             <dd>
               {muted.reason}
-              <span class="muted"
-                >{muted.by && `by ${muted.by}`}
-                {muted.until && `until ${moment(Date.parse(muted.until) / 1000)}`}</span
-              >
+              <span class="muted">
+                {muted.by && `by ${muted.by}`}
+                {muted.until && `until ${moment(Date.parse(muted.until) / 1000)}`}
+              </span>
             </dd>
           {/if}
           {#if remedy}
@@ -84,9 +84,9 @@
     {/each}
     {#if findings.length > folded}
       <li>
-        <button class="quiet" onclick={() => (showsAll = !showsAll)}
-          >{showsAll ? 'Show fewer' : `Show all ${findings.length}`}</button
-        >
+        <button class="quiet" onclick={() => (showsAll = !showsAll)}>
+          {showsAll ? 'Show fewer' : `Show all ${findings.length}`}
+        </button>
       </li>
     {/if}
   </ul>

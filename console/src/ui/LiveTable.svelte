@@ -230,20 +230,20 @@
 {#snippet nameCell(row: Row<T>)}<a class="name" href={hrefOf(row)}>{row.name}</a>{/snippet}
 {#snippet stateCell(row: Row<T>)}<Status state={row.state} label={row.reason} />{/snippet}
 {#snippet errorCell(row: Row<T>)}
-  <span class={['error', row.error && row.state === 'failing' ? 'text-failing' : 'muted']}
-    >{troubleOf(row)}</span
-  >
+  <span class={['error', row.error && row.state === 'failing' ? 'text-failing' : 'muted']}>
+    {troubleOf(row)}
+  </span>
 {/snippet}
-{#snippet ageCell(row: Row<T>)}<span class="muted"
-    ><Age time={row.created} clock={roughlyNow} /></span
-  >{/snippet}
+{#snippet ageCell(row: Row<T>)}<span class="muted">
+    <Age time={row.created} clock={roughlyNow} />
+  </span>{/snippet}
 
 <div class="stack">
   {#if main && list.failure?.code !== 403}
     <div class="row">
       <Filter label="Filter {label}" ontext={(q) => choose({ q })} onkeydown={leaveFilter} />
       {#each STATES as one (one)}
-        {@const isChosen = one === chosen.state}
+        {const isChosen = $derived(one === chosen.state)}
         {#if isChosen || (list.counts[one] && list.counts[one] !== (states.length ? 0 : list.total))}
           <button
             class="quiet"
@@ -278,9 +278,9 @@
       {#if list.status === 'loading'}
         <Loading />
       {:else if list.total === 0 && (chosen.q || chosen.state)}
-        <Empty title="Nothing matches"
-          ><button onclick={() => choose({ q: '', state: '' })}>Clear the filter</button></Empty
-        >
+        <Empty title="Nothing matches">
+          <button onclick={() => choose({ q: '', state: '' })}>Clear the filter</button>
+        </Empty>
       {:else if list.total === 0}
         <Empty
           title="No {label.replace(/^[A-Z](?=[a-z ]*$)/, (first) => first.toLowerCase())}"
@@ -323,7 +323,7 @@
             {#snippet cells(row)}
               {#each shown as column, index (index)}
                 {#if styles[index]}
-                  {@const text = column.text?.(row)}
+                  {const text = $derived(column.text?.(row))}
                   <div role="cell" style={styles[index]} title={text?.toString()}>
                     {#if column.cell}{@render column.cell(row)}{:else}{text}{/if}
                   </div>

@@ -16,6 +16,8 @@
       resource: kind.resource,
       namespace: kind.namespaced ? to.namespace : undefined,
       name: to.name,
-    })}>{to.kind} {to.name}</a
+    })}
   >
+    {`${to.kind} ${to.name}`}
+  </a>
 {:else}{to.kind} {to.name}{/if}

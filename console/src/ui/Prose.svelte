@@ -11,9 +11,9 @@
 </script>
 
 {#each piecesOf(sentence) as piece, index (index)}
-  {#if piece.isCode}<code>{piece.text}</code>{#if commands && piece.text.includes(' ')}<span
-        ><Copy text={piece.text} label="the command" /></span
-      >{/if}{:else}{piece.text}{/if}
+  {#if piece.isCode}<code>{piece.text}</code>{#if commands && piece.text.includes(' ')}<span>
+        <Copy text={piece.text} label="the command" />
+      </span>{/if}{:else}{piece.text}{/if}
 {/each}
 
 <style>

@@ -19,8 +19,10 @@
   {#each shown as { id, label }, index (id)}
     <a
       href={href(router.path, { tab: index > 0 ? id : '' })}
-      aria-current={id === current ? 'page' : undefined}>{label}</a
+      aria-current={id === current ? 'page' : undefined}
     >
+      {label}
+    </a>
   {/each}
 </nav>
 {@render children(current)}

@@ -10,7 +10,8 @@ use testbed::Workspace;
 use super::conda;
 use crate::cargo::probe;
 
-const PACKAGE: &str = "nodejs=22";
+/// The oldest major version that `engines` in `console/package.json` allows.
+const MAJOR: u32 = 26;
 const PROGRAMS: [&str; 2] = ["node", "npm"];
 
 /// The version in `target/tools/bin`.
@@ -40,12 +41,12 @@ pub(super) fn install_node(workspace: &Workspace) -> Result<()> {
 fn download(workspace: &Workspace) -> Result<PathBuf> {
     ensure!(
         probe("micromamba", &["--version"]).is_some(),
-        "put Node.js 20.19 or newer on the PATH, with npm; or micromamba"
+        "put Node.js {MAJOR} or newer on the PATH, with npm; or micromamba"
     );
     // The cache outlives this clone, so the links must not lead through its `target`.
     let prefix = fs::canonicalize(workspace.tools())?.with_file_name("node");
     let _ = fs::remove_dir_all(&prefix);
-    conda::create(&prefix, &[PACKAGE])?;
+    conda::create(&prefix, &[&format!("nodejs={MAJOR}")])?;
     Ok(prefix.join("bin"))
 }
 
@@ -54,23 +55,20 @@ fn version_in(folder: &Path) -> Option<String> {
     (is_new_enough(&version) && folder.join("npm").exists()).then_some(version)
 }
 
-/// Vite needs 20.19.
 fn is_new_enough(version: &str) -> bool {
-    let numbers = version.trim_start_matches('v').split('.');
-    numbers
-        .map_while(|part| part.parse::<u32>().ok())
-        .ge([20, 19])
+    let parts = version.trim_start_matches('v').split_once('.');
+    parts.is_some_and(|(major, _)| major.parse().is_ok_and(|major: u32| major >= MAJOR))
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn debians_node_18_is_too_old() {
+    fn node_before_26_is_too_old() {
         for (version, expected) in [
             ("v18.20.4", false),
-            ("v20.9.0", false),
-            ("v20.19.0", true),
-            ("v22.12.0", true),
+            ("v25.9.0", false),
+            ("v26.0.0", true),
+            ("v27.1.0", true),
             ("", false),
         ] {
             assert_eq!(super::is_new_enough(version), expected, "{version}");

@@ -22,25 +22,26 @@
     <thead><tr><th>Revision</th><th>Change</th><th class="number">Age</th></tr></thead>
     <tbody>
       {#each revisions as revision, index (index)}
-        {@const { namespace, name, number, status, time, release, error } = revision}
-        {@const rollback = commandLine('helm', '-n', namespace, 'rollback', name, `${number}`)}
+        {const { namespace, name, number, status, time, release, error } = $derived(revision)}
+        {const rollback = $derived(
+          commandLine('helm', '-n', namespace, 'rollback', name, `${number}`),
+        )}
         <tr>
-          <td
-            ><a
+          <td>
+            <a
               href={router.with({ from: '', to: number })}
-              aria-label="Changes of revision {number}">{number}</a
-            ></td
-          >
+              aria-label="Changes of revision {number}"
+            >
+              {number}
+            </a>
+          </td>
           <td class="change">
             <div class="row">
               <Status state={stateOf(revision)} label={status} />{chartOf(release)}
               <span class="spacer"></span>
-              {#if index > 0 && stateOf(revision) !== 'failing'}<span
-                  ><code class="muted">{rollback}</code><Copy
-                    text={rollback}
-                    label="the command"
-                  /></span
-                >{/if}
+              {#if index > 0 && stateOf(revision) !== 'failing'}<span>
+                  <code class="muted">{rollback}</code><Copy text={rollback} label="the command" />
+                </span>{/if}
             </div>
             <div class="muted">{error ?? release.info?.description}</div>
           </td>
@@ -52,9 +53,9 @@
 </div>
 {#if revisions.length > 1}
   <Comparison revisions={[...new Set(revisions.map(({ number }) => `${number}`))]} {read} />
-  <label class="row"
-    ><input type="checkbox" bind:checked={isRevealed} /> Show the values, which may contain passwords</label
-  >
+  <label class="row">
+    <input type="checkbox" bind:checked={isRevealed} /> Show the values, which may contain passwords
+  </label>
 {/if}
 
 <style>

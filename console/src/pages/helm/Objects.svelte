@@ -82,11 +82,12 @@
             {#each lines as { resource, kind, namespace, name, told }, index (index)}
               <tr>
                 <td>
-                  {#if resource}<a href={hrefOf({ resource, namespace, name })}>{kind} {name}</a
-                    >{:else}{kind} {name}{/if}
-                  {#if namespace && namespace !== revision.namespace}<span class="muted"
-                      >in {namespace}</span
-                    >{/if}
+                  {#if resource}<a href={hrefOf({ resource, namespace, name })}>
+                      {`${kind} ${name}`}
+                    </a>{:else}{kind} {name}{/if}
+                  {#if namespace && namespace !== revision.namespace}<span class="muted">
+                      in {namespace}
+                    </span>{/if}
                 </td>
                 <td>
                   {#if told}<Status state={told.state} label={told.reason || 'Exists'} />

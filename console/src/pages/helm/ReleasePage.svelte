@@ -32,9 +32,9 @@
 
 {#snippet concealed(title: string)}
   <div class="panel">
-    <Empty title="{title} may contain passwords"
-      ><button onclick={() => (isRevealed = true)}>Show them</button></Empty
-    >
+    <Empty title="{title} may contain passwords">
+      <button onclick={() => (isRevealed = true)}>Show them</button>
+    </Empty>
   </div>
 {/snippet}
 
@@ -56,12 +56,12 @@
         state={stateOf(current)}
         label={current.status}
       />{/if}{/snippet}
-  {#snippet actions()}<code class="muted"
-      >{commandLine('helm', '-n', namespace, 'status', name)}</code
-    >{/snippet}
+  {#snippet actions()}<code class="muted">
+      {commandLine('helm', '-n', namespace, 'status', name)}
+    </code>{/snippet}
   <Await {loaded}>
     {#if current}
-      {@const { info, chart, config } = current.release}
+      {const { info, chart, config } = $derived(current.release)}
       {#if stateOf(current) === 'failing'}<p class="notice failing">
           {current.error ?? info?.description}
         </p>{/if}
@@ -105,9 +105,9 @@
       </Tabs>
     {:else}
       <div class="panel">
-        <Empty title="This release does not exist"
-          >It was uninstalled, or the address is wrong.</Empty
-        >
+        <Empty title="This release does not exist">
+          It was uninstalled, or the address is wrong.
+        </Empty>
       </div>
     {/if}
   </Await>

@@ -31,16 +31,16 @@
 </script>
 
 <Page title="Helm releases">
-  {#snippet actions()}<code class="muted"
-      >{commandLine('helm', 'list', ...(scope.namespace ? ['-n', scope.namespace] : ['-A']))}</code
-    >{/snippet}
+  {#snippet actions()}<code class="muted">
+      {commandLine('helm', 'list', ...(scope.namespace ? ['-n', scope.namespace] : ['-A']))}
+    </code>{/snippet}
   <Filter label="Filter releases" />
   <Await {loaded}>
     <div class="panel">
       {#if shown.length === 0}
-        <Empty title={text ? 'Nothing matches' : 'No releases'}
-          >{text ? 'Clear the filter.' : 'A chart appears here after helm install.'}</Empty
-        >
+        <Empty title={text ? 'Nothing matches' : 'No releases'}>
+          {text ? 'Clear the filter.' : 'A chart appears here after helm install.'}
+        </Empty>
       {:else}
         <table>
           <thead>
@@ -53,15 +53,15 @@
           </thead>
           <tbody>
             {#each shown as revision (`${revision.namespace}/${revision.name}`)}
-              {@const { namespace, name, number, status, time, release, error } = revision}
+              {const { namespace, name, number, status, time, release, error } = $derived(revision)}
               <tr>
-                <td
-                  ><a href={href(`/helm/${namespace}/${name}`)}>{name}</a>{#if !scope.namespace}<div
+                <td>
+                  <a href={href(`/helm/${namespace}/${name}`)}>{name}</a>{#if !scope.namespace}<div
                       class="narrow muted"
                     >
                       {namespace}
-                    </div>{/if}</td
-                >
+                    </div>{/if}
+                </td>
                 {#if !scope.namespace}<td class="wide">{namespace}</td>{/if}
                 <td class="state">
                   <Status state={stateOf(revision)} label={status} />

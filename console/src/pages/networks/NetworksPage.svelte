@@ -154,32 +154,34 @@
 </script>
 
 {#snippet fill(row: Row<Listed>)}
-  {@const { used = 0, total = 0 } = row.object?.status?.addresses ?? {}}
+  {const { used = 0, total = 0 } = $derived(row.object?.status?.addresses ?? {})}
   <Meter label="{count(used)} of {count(total)} addresses" {used} {total} />
 {/snippet}
 
 <Page title="Networks">
   {#snippet status()}
     {#if namespace.value}
-      {@const { name, labels } = namespace.value.metadata}
-      <span class="muted"
-        >The namespace {name} is in the VPC {labels?.['net.fairlead.io/vpc'] ?? 'default'}.</span
-      >
+      {const { name, labels } = $derived(namespace.value.metadata)}
+      <span class="muted">
+        The namespace {name} is in the VPC {labels?.['net.fairlead.io/vpc'] ?? 'default'}.
+      </span>
     {/if}
   {/snippet}
   {#snippet actions()}
     {#if can('get', VIEWS)}<a
         class="button"
-        href={href('/traffic', { tab: 'flows', denied: 'yes' })}>Denied flows</a
-      >{/if}
+        href={href('/traffic', { tab: 'flows', denied: 'yes' })}
+      >
+        Denied flows
+      </a>{/if}
   {/snippet}
   {#if !isKnown}
     <Loading />
   {:else if groups.length === 0}
     <div class="panel">
-      <Empty title="No networks that you may see"
-        >Choose a namespace in which you have a role.</Empty
-      >
+      <Empty title="No networks that you may see">
+        Choose a namespace in which you have a role.
+      </Empty>
     </div>
   {:else}
     <Tabs tabs={groups}>

@@ -53,22 +53,21 @@
 
 <div class="panel">
   <table>
-    <thead
-      ><tr><th>Resource</th><th>Used</th><th>Requested</th><th class="number">Allocatable</th></tr
-      ></thead
-    >
+    <thead>
+      <tr><th>Resource</th><th>Used</th><th>Requested</th><th class="number">Allocatable</th></tr>
+    </thead>
     <tbody>
       {#each rows as { title, format, total, parts } (title)}
         <tr>
           <td>{title}</td>
           {#each Object.entries(parts) as [part, used] (part)}
-            <td
-              >{#if used !== undefined}{format(used)}<Meter
+            <td>
+              {#if used !== undefined}{format(used)}<Meter
                   label="{title} {part}"
                   {used}
                   {total}
-                />{/if}</td
-            >
+                />{/if}
+            </td>
           {/each}
           <td class="number">{format(total)}</td>
         </tr>

@@ -19,22 +19,21 @@
       <Section title="Uplinks">
         <div class="panel">
           <table>
-            <thead
-              ><tr><th>Interface</th><th>MAC address</th><th class="number">MTU</th><th>XDP</th></tr
-              ></thead
-            >
+            <thead>
+              <tr><th>Interface</th><th>MAC address</th><th class="number">MTU</th><th>XDP</th></tr>
+            </thead>
             <tbody>
               {#each uplinks as uplink (uplink.interface)}
                 <tr>
                   <td>{uplink.name ?? uplink.interface}</td>
                   <td class="mono">{uplink.mac}</td>
                   <td class="number">{uplink.mtu}</td>
-                  <td
-                    >{#if uplink.xdp === 'yes'}<Status
+                  <td>
+                    {#if uplink.xdp === 'yes'}<Status
                         state="ok"
                         label="runs"
-                      />{:else}{uplink.xdp ?? 'unknown'}{/if}</td
-                  >
+                      />{:else}{uplink.xdp ?? 'unknown'}{/if}
+                  </td>
                 </tr>
               {/each}
             </tbody>

@@ -53,7 +53,7 @@
     can('create', 'v1/pods/eviction')}
 >
   {#if progress}
-    {@const gone = progress.total - progress.left.length}
+    {const gone = $derived(progress.total - progress.left.length)}
     <p role="status">{gone} of {progress.total} pods have left.</p>
     <Meter label="Pods that have left" used={gone} total={progress.total} />
     <dl class="facts">
@@ -70,16 +70,16 @@
           and those of DaemonSets stay.
         </p>
         {#if unmanaged.length > 0}
-          <label
-            ><input type="checkbox" required bind:checked={consent.force} /> Delete the pods that
-            nothing replaces: <span class="muted">{names(unmanaged)}</span></label
-          >
+          <label>
+            <input type="checkbox" required bind:checked={consent.force} /> Delete the pods that
+            nothing replaces: <span class="muted">{names(unmanaged)}</span>
+          </label>
         {/if}
         {#if withData.length > 0}
-          <label
-            ><input type="checkbox" required bind:checked={consent.deleteEmptyDir} /> Delete the
-            emptyDir data of <span class="muted">{names(withData)}</span></label
-          >
+          <label>
+            <input type="checkbox" required bind:checked={consent.deleteEmptyDir} /> Delete the
+            emptyDir data of <span class="muted">{names(withData)}</span>
+          </label>
         {/if}
       {/snippet}
     </Await>

@@ -27,13 +27,13 @@
     <Empty title="No images">The node pulls an image when a pod needs it.</Empty>
   {:else}
     <table>
-      <thead
-        ><tr
-          ><th>Image</th>{#if view.value}<th>Origin</th><th>In use</th>{/if}<th class="number"
-            >Size</th
-          ></tr
-        ></thead
-      >
+      <thead>
+        <tr>
+          <th>Image</th>{#if view.value}<th>Origin</th><th>In use</th>{/if}<th class="number">
+            Size
+          </th>
+        </tr>
+      </thead>
       <tbody>
         {#each images as image, index (index)}
           <tr>

@@ -17,8 +17,10 @@
     type="button"
     class="primary"
     data-action
-    onclick={() => (isOpen = true)}>Add a node</button
-  >{/if}
+    onclick={() => (isOpen = true)}
+  >
+    Add a node
+  </button>{/if}
 {#if isOpen}
   <Dialog title="Add a node" onclose={() => (isOpen = false)}>
     <p>

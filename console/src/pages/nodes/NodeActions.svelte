@@ -32,10 +32,10 @@
   onopen={editLabels}
   run={() => api.patch(apiPath(NODES, undefined, name), { metadata: { labels: changes.patch } })}
 >
-  <label class="field"
-    >One KEY=VALUE on each line<textarea class="mono" rows="8" spellcheck="false" bind:value={text}
-    ></textarea></label
-  >
+  <label class="field">
+    One KEY=VALUE on each line<textarea class="mono" rows="8" spellcheck="false" bind:value={text}
+    ></textarea>
+  </label>
 </Action>
 <Action
   label={verb}

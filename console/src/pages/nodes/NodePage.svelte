@@ -46,7 +46,7 @@
       />{/if}{/snippet}
   <Found list={watched.list}>
     {#snippet children(node, row)}
-      {@const info = node.status?.nodeInfo ?? {}}
+      {const info = $derived(node.status?.nodeInfo ?? {})}
       <Cause {row} />
       <Tabs
         tabs={[
@@ -92,9 +92,9 @@
               </Section>
             </div>
             <Section title="Pods"><PodTable source={pods} /></Section>
-            <Section title="Conditions"
-              ><Conditions conditions={node.status?.conditions ?? []} /></Section
-            >
+            <Section title="Conditions">
+              <Conditions conditions={node.status?.conditions ?? []} />
+            </Section>
           {:else if tab === 'network'}<Dataplane {name} />
           {:else if tab === 'images'}<Images {node} />
           {:else if tab === 'events'}<Events of={{ kind: 'Node', name }} />

@@ -12,8 +12,8 @@
 </script>
 
 {#snippet amount(row: Row, resource: 'cpu' | 'memory', format: (value: number) => string)}
-  {@const used = row.facts.usage?.[resource]}
-  {@const total = quantity(row.facts.allocatable?.[resource])}
+  {const used = $derived(row.facts.usage?.[resource])}
+  {const total = $derived(quantity(row.facts.allocatable?.[resource]))}
   {#if used !== undefined}
     <div class="amount">
       {format(used)} <span class="muted">of {format(total)}</span><Meter

@@ -15,7 +15,7 @@
 </script>
 
 {#if row?.object && row.state !== 'done'}
-  {@const { used, total } = progressOf(row.object)}
+  {const { used, total } = $derived(progressOf(row.object))}
   <p class={['notice', { failing: row.state === 'failing' }]}>
     <Status state={row.state} label={row.reason} />: the Upgrade
     <a href={hrefOf(row)}>{row.name}</a>, which

@@ -50,9 +50,9 @@
   {/snippet}
   <Found list={watched.list}>
     {#snippet children(upgrade, { error, waiting })}
-      {@const { startTime, completionTime, backup, machines = [] } = upgrade.status ?? {}}
-      {@const { window } = upgrade.spec ?? {}}
-      {@const progress = progressOf(upgrade)}
+      {const { startTime, completionTime, backup, machines = [] } = $derived(upgrade.status ?? {})}
+      {const { window } = $derived(upgrade.spec ?? {})}
+      {const progress = $derived(progressOf(upgrade))}
       {#if error}<p class="notice failing">{error}</p>{/if}
       {#if waiting}<p class="notice" role="status">{waiting}</p>{/if}
       <Tabs
@@ -93,22 +93,22 @@
               <Section title="Machines, in their order">
                 <div class="panel">
                   <table>
-                    <thead
-                      ><tr><th>Machine</th><th>Step</th><th class="number">Since</th></tr></thead
-                    >
+                    <thead>
+                      <tr><th>Machine</th><th>Step</th><th class="number">Since</th></tr>
+                    </thead>
                     <tbody>
                       {#each machines as machine (machine.name)}
-                        {@const about = [
+                        {const about = $derived([
                           machine.member && 'member',
                           machine.isNode && 'node',
                           machine.fromVersion && `from ${machine.fromVersion}`,
-                        ]}
+                        ])}
                         <tr>
                           <td>
                             {#if machine.isNode && can('watch', NODES)}
-                              <a href={hrefOf({ resource: NODES, name: machine.name })}
-                                >{machine.name}</a
-                              >
+                              <a href={hrefOf({ resource: NODES, name: machine.name })}>
+                                {machine.name}
+                              </a>
                             {:else}{machine.name}{/if}
                             <p class="muted">{about.filter(Boolean).join(', ')}</p>
                           </td>

@@ -12,13 +12,13 @@
 </script>
 
 <Section title="Health">
-  {#snippet actions()}<code class="muted"
-      >{commandLine('netctl', 'doctor', ...scope.namespaces.flatMap((name) => ['-n', name]))}</code
-    >{/snippet}
+  {#snippet actions()}<code class="muted">
+      {commandLine('netctl', 'doctor', ...scope.namespaces.flatMap((name) => ['-n', name]))}
+    </code>{/snippet}
   <Await {loaded}>
     {#snippet children(findings)}
       {#if !findings.some(needsPerson)}
-        {@const isMuted = findings.some(({ muted }) => muted)}
+        {const isMuted = $derived(findings.some(({ muted }) => muted))}
         <p class="panel padded">
           <Status
             state="ok"

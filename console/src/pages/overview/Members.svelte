@@ -25,24 +25,23 @@
     {#snippet children({ members })}
       <div class="panel">
         <table>
-          <thead
-            ><tr><th>Name</th><th>State</th><th>Version</th><th class="number">Store</th></tr
-            ></thead
-          >
+          <thead>
+            <tr><th>Name</th><th>State</th><th>Version</th><th class="number">Store</th></tr>
+          </thead>
           <tbody>
             {#each members as { name, role, state, sizeBytes, version }, index (index)}
               <tr>
                 <td>{name} <span class="muted">{role}</span></td>
-                <td
-                  ><Status
+                <td>
+                  <Status
                     state={state === 'ready'
                       ? 'ok'
                       : state === 'stopping'
                         ? 'progressing'
                         : 'failing'}
                     label={state}
-                  /></td
-                >
+                  />
+                </td>
                 <td>{version}</td>
                 <td class="number">{sizeBytes === null ? '' : bytes(sizeBytes)}</td>
               </tr>

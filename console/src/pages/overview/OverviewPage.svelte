@@ -26,8 +26,10 @@
   {#snippet actions()}
     {#if can('create', 'apps/v1/deployments', scope.namespace)}<a
         class="button primary"
-        href={href('/deploy')}>Deploy</a
-      >{/if}
+        href={href('/deploy')}
+      >
+        Deploy
+      </a>{/if}
   {/snippet}
   {#if seesPods === false}
     <div class="panel">
@@ -57,13 +59,9 @@
   </div>
   <div class="columns">
     {#if can('watch', 'v1/events', scope.namespace)}
-      <Section title="Recent warnings"
-        ><Events
-          source={sources.warnings(scope.namespaces)}
-          limit={8}
-          empty="No recent warnings"
-        /></Section
-      >
+      <Section title="Recent warnings">
+        <Events source={sources.warnings(scope.namespaces)} limit={8} empty="No recent warnings" />
+      </Section>
     {/if}
     {#if can('get', '/fairlead/v1/members')}
       <div class="stack side">

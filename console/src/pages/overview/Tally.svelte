@@ -18,9 +18,9 @@
   <Tile {title} href={href(path)} value={status === 'loading' ? undefined : count(total)}>
     <div class="row">
       {#each STATES.filter((state) => counts[state]) as state (state)}
-        <a href={href(path, { state })}
-          ><Status {state} label="{count(counts[state] ?? 0)} {state}" /></a
-        >
+        <a href={href(path, { state })}>
+          <Status {state} label="{count(counts[state] ?? 0)} {state}" />
+        </a>
       {/each}
     </div>
   </Tile>

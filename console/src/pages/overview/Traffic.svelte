@@ -22,26 +22,26 @@
   {#snippet actions()}<a class="link" href={href('/traffic')}>Open the map</a>{/snippet}
   <Await {loaded}>
     {#snippet children({ replies, total })}
-      {@const services = busiest(replies.flat(), scope.namespace).slice(0, 5)}
+      {const services = $derived(busiest(replies.flat(), scope.namespace).slice(0, 5))}
       <div class="panel">
         {#if services.length === 0}
           <Empty title="No traffic">The busiest Services appear here when clients connect.</Empty>
         {:else}
           <table>
-            <thead
-              ><tr
-                ><th>Service</th><th class="number">Connections/s</th><th class="number"
-                  >Received/s</th
-                ></tr
-              ></thead
-            >
+            <thead>
+              <tr>
+                <th>Service</th><th class="number">Connections/s</th><th class="number">
+                  Received/s
+                </th>
+              </tr>
+            </thead>
             <tbody>
               {#each services as { namespace, name, connections, received } (`${namespace}/${name}`)}
                 <tr>
-                  <td
-                    ><a href={hrefOf({ resource: 'v1/services', namespace, name })}>{name}</a>
-                    <span class="muted">{namespace}</span></td
-                  >
+                  <td>
+                    <a href={hrefOf({ resource: 'v1/services', namespace, name })}>{name}</a>
+                    <span class="muted">{namespace}</span>
+                  </td>
                   <td class="number">{compact(connections)}</td>
                   <td class="number">{bytes(received)}</td>
                 </tr>

@@ -42,16 +42,18 @@
 </script>
 
 {#each isOffered ? MEASURES : [] as { title, key, format, unit } (key)}
-  {@const used = sum(usages, key)}
+  {const used = $derived(sum(usages, key))}
   <Tile {title} value={items.length > 0 ? format(used) : undefined}>
     {#if items.length === 0}
       <p class="muted">{metrics.failure ? 'The metrics are unavailable' : 'No samples yet'}</p>
     {:else if scope.namespace}
       <p class="muted">used by {count(items.length)} {items.length === 1 ? 'pod' : 'pods'}</p>
     {:else}
-      {@const total = sum(
-        items.map((item) => capacities.get(item.metadata.name)),
-        key,
+      {const total = $derived(
+        sum(
+          items.map((item) => capacities.get(item.metadata.name)),
+          key,
+        ),
       )}
       <p class="muted">
         of {format(total)}{unit}{items.length < nodes.total

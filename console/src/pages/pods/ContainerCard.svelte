@@ -37,9 +37,9 @@
     {#if container.role}<span class="tag">{container.role}</span>{/if}
     <Status {...stateOf(container)} />
     <span class="spacer"></span>
-    {#if mayRead}<a class="link" href={logs(container.name)} aria-label="Logs of {container.name}"
-        >Logs</a
-      >{/if}
+    {#if mayRead}<a class="link" href={logs(container.name)} aria-label="Logs of {container.name}">
+        Logs
+      </a>{/if}
   </div>
   {#if message}<pre class="notice">{message}</pre>{/if}
   <dl class="facts">

@@ -54,15 +54,15 @@
   {primary}
   {run}
 >
-  <label class="field"
-    >An image with sh and your tools <input
+  <label class="field">
+    An image with sh and your tools <input
       class="mono"
       required
       placeholder="busybox:1.37"
       spellcheck="false"
       bind:value={typed}
-    /></label
-  >
+    />
+  </label>
   <p>
     This adds a container to the pod, and opens a shell in it. It has the pod's network{#if target},
       and sees the processes of {target}, and its files below <code>/proc/1/root</code>{/if}. A

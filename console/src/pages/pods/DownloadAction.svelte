@@ -46,21 +46,21 @@
     ...commandFor(shown),
   )} > {commandLine(fileName(shown))}"
 >
-  <label class="field"
-    >Path <input
+  <label class="field">
+    Path <input
       class="mono"
       required
       placeholder="/var/log/app.log"
       spellcheck="false"
       bind:value={path}
-    /></label
-  >
+    />
+  </label>
   {#if containers.length > 1}
-    <label class="field"
-      >Container <select bind:value={container}
-        >{#each containers as one (one)}<option>{one}</option>{/each}</select
-      ></label
-    >
+    <label class="field">
+      Container <select bind:value={container}>
+        {#each containers as one (one)}<option>{one}</option>{/each}
+      </select>
+    </label>
   {/if}
   <p class="muted">{received > 0 ? `${bytes(received)} received.` : 'The image must have cat.'}</p>
 </Action>

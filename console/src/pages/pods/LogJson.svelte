@@ -31,11 +31,11 @@
   text={cut(message.replace(/\r?\n[^]*/, ' …'), MESSAGE_MAX)}
   {marked}
   look={{ bold: true }}
-/><LogText text={message ? rest : rest.slice(1)} {marked} />{#if isOpen}<span class="whole"
-    >{#each indented(json).split('\n') as text, index (index)}<span
-        ><LogText {text} {marked} /></span
-      >{/each}</span
-  >{/if}
+/><LogText text={message ? rest : rest.slice(1)} {marked} />{#if isOpen}<span class="whole">
+    {#each indented(json).split('\n') as text, index (index)}<span>
+        <LogText {text} {marked} />
+      </span>{/each}
+  </span>{/if}
 
 <style>
   button {

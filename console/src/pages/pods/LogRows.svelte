@@ -132,36 +132,38 @@ the scroller returns to the row that was at its top.
         <div class={['line', kind, level, line?.stream]}>
           {#if line}
             <span class="source">
-              <time datetime={line.time} title="{line.time} on {line.node}, {line.stream}"
-                >{clock(line.time)}</time
-              >
+              <time datetime={line.time} title="{line.time} on {line.node}, {line.stream}">
+                {clock(line.time)}
+              </time>
               {#if showsLevel}<span class="level" title={level}>{level && TAGS[level]}</span>{/if}
               {#if showsPod}
                 <a
                   tabindex="-1"
                   title={line.pod}
                   href={hrefOf({ resource: PODS, namespace, name: line.pod }, { tab: 'logs' })}
-                  >{short(line.pod)}</a
                 >
+                  {short(line.pod)}
+                </a>
               {/if}
               {#if showsContainer}<span>{line.container}</span>{/if}
             </span>
           {/if}
-          <span class="text"
-            >{#if json && laysOutJson}<LogJson
+          <span class="text">
+            {#if json && laysOutJson}<LogJson
                 {json}
                 {marked}
                 hasLevel={!!level}
                 isOpen={opened.has(id)}
                 ontoggle={() => toggle(id)}
-              />{:else}<LogText {text} {marked} {look} />{/if}</span
-          >
+              />{:else}<LogText {text} {marked} {look} />{/if}
+          </span>
         </div>
       {/each}
     </div>
   </div>
-  {#if !isAtEnd && listPx > heightPx}<button onclick={() => (isAtEnd = true)}>Go to the end</button
-    >{/if}
+  {#if !isAtEnd && listPx > heightPx}<button onclick={() => (isAtEnd = true)}>
+      Go to the end
+    </button>{/if}
 </div>
 
 <style>

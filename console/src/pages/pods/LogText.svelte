@@ -6,9 +6,9 @@
   const { text, marked, look }: { text: string; marked?: RegExp; look?: Look } = $props();
 </script>
 
-{#each piecesOf(text, marked, look) as piece, index (index)}<span class="{piece.look} {piece.kind}"
-    >{piece.text}</span
-  >{/each}
+{#each piecesOf(text, marked, look) as piece, index (index)}<span class="{piece.look} {piece.kind}">
+    {piece.text}
+  </span>{/each}
 
 <style>
   .grey,

@@ -129,8 +129,9 @@
       value={query.q ?? ''}
       oninput={(event) => type(event.currentTarget.value)}
     />
-    <button class="quiet" aria-pressed={!!query.regex} onclick={() => toggle('regex')}>Regex</button
-    >
+    <button class="quiet" aria-pressed={!!query.regex} onclick={() => toggle('regex')}>
+      Regex
+    </button>
     {#if containers.length > 1 || query.container}
       <select
         aria-label="Container"
@@ -139,8 +140,10 @@
       >
         <option value="">All containers</option>
         {#each new Set([...containers, search.container ?? []].flat()) as one (one)}<option
-            value={one}>{one}</option
-          >{/each}
+            value={one}
+          >
+            {one}
+          </option>{/each}
       </select>
     {/if}
     {#if !run}
@@ -149,8 +152,9 @@
         value={query.since ?? ''}
         onchange={(event) => router.set({ since: event.currentTarget.value, until: '' })}
       >
-        {#each Object.entries(SINCE) as [value, label] (value)}<option {value}>{label}</option
-          >{/each}
+        {#each Object.entries(SINCE) as [value, label] (value)}<option {value}>
+            {label}
+          </option>{/each}
       </select>
     {/if}
     {#if hasLevels || least}
@@ -160,38 +164,45 @@
         onchange={(event) => router.set({ level: event.currentTarget.value })}
       >
         <option value="">All levels</option>
-        {#each LEVELS as level, index (level)}<option value={level}
-            >{LEAST[level]} ({count(atLeast(index))})</option
-          >{/each}
+        {#each LEVELS as level, index (level)}<option value={level}>
+            {LEAST[level]} ({count(atLeast(index))})
+          </option>{/each}
       </select>
     {/if}
-    {#if lastRun}<button class="quiet" aria-pressed={!!run} onclick={() => toggle('previous')}
-        >Previous run</button
-      >{/if}
+    {#if lastRun}<button class="quiet" aria-pressed={!!run} onclick={() => toggle('previous')}>
+        Previous run
+      </button>{/if}
     <button
       class="quiet"
       aria-pressed={search.follow}
       onclick={() => router.set({ stopped: search.follow ? '1' : '', until: '', previous: '' })}
-      >Follow</button
     >
+      Follow
+    </button>
     <button
       class="quiet"
       aria-pressed={!query.nowrap}
-      onclick={() => router.set({ nowrap: query.nowrap ? '' : '1' })}>Wrap</button
+      onclick={() => router.set({ nowrap: query.nowrap ? '' : '1' })}
     >
+      Wrap
+    </button>
     {#if counts.json > 0}
       <button
         class="quiet"
         aria-pressed={!query.raw}
-        onclick={() => router.set({ raw: query.raw ? '' : '1' })}>JSON</button
+        onclick={() => router.set({ raw: query.raw ? '' : '1' })}
       >
+        JSON
+      </button>
     {/if}
     <span class="spacer"></span>
     <span class="muted" role="status">{PHASES[log.phase]}</span>
     <button
       disabled={isEmpty}
-      onclick={() => download(`${name}.log`, new Blob([log.buffer.text()]))}>Save</button
+      onclick={() => download(`${name}.log`, new Blob([log.buffer.text()]))}
     >
+      Save
+    </button>
   </div>
   {#if log.phase === 'failed'}
     <Failure failure={asFailure(log.error)} />
@@ -206,9 +217,11 @@
       {:else if log.hasEarlier}
         The view begins with the last {count(TAIL_LINES)} lines.
       {/if}
-      {#if log.buffer.skippedLines > 0 || log.hasEarlier}<a href={router.with({ until: firstTime })}
-          >Show earlier lines</a
-        >.{/if}
+      {#if log.buffer.skippedLines > 0 || log.hasEarlier}<a
+          href={router.with({ until: firstTime })}
+        >
+          Show earlier lines
+        </a>.{/if}
     </p>
   {/if}
   {#if rows.length > 0}

@@ -46,9 +46,11 @@
     <dl class="facts panel padded">
       <dt>Node</dt>
       <dd>
-        {#if node && can('watch', 'v1/nodes')}<a href={hrefOf({ resource: 'v1/nodes', name: node })}
-            >{node}</a
-          >{:else}{node ?? 'None yet'}{/if}
+        {#if node && can('watch', 'v1/nodes')}<a
+            href={hrefOf({ resource: 'v1/nodes', name: node })}
+          >
+            {node}
+          </a>{:else}{node ?? 'None yet'}{/if}
       </dd>
       <dt>Addresses</dt>
       <dd>{pod.status?.podIPs?.map(({ ip }) => ip).join(', ') || 'None'}</dd>

@@ -35,7 +35,7 @@
     { label: namespace, href: href('/pods', { ns: namespace }) },
   ]}
 >
-  {#snippet status()}{#if row}{@const { state, reason } = amended(row)}<Status
+  {#snippet status()}{#if row}{const { state, reason } = $derived(amended(row))}<Status
         {state}
         label={reason}
       />{/if}{/snippet}

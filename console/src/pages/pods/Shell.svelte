@@ -75,15 +75,15 @@
 </script>
 
 {#snippet debug(primary: boolean)}
-  {@const current = chosen ?? all.find(({ name }) => name === container)}
-  {@const name = current?.role === 'debug' ? current.targetContainerName : current?.name}
+  {const current = $derived(chosen ?? all.find(({ name }) => name === container))}
+  {const name = $derived(current?.role === 'debug' ? current.targetContainerName : current?.name)}
   {#if object.spec?.nodeName && !['Succeeded', 'Failed'].includes(object.status?.phase ?? '')}
     <DebugAction pod={object} container={name ?? all[0]?.name ?? ''} {primary} onadded={debugIn} />
   {/if}
 {/snippet}
 
 {#if awaited}
-  {@const { waiting, terminated } = awaited.status?.state ?? {}}
+  {const { waiting, terminated } = $derived(awaited.status?.state ?? {})}
   <p class="notice" role="status">
     The shell opens when {awaited.name} runs {awaited.image}. <Status {...stateOf(awaited)} />
     {waiting?.message ?? terminated?.message}
@@ -112,9 +112,9 @@
         <button disabled={!container}>New session</button>
       </form>
       {@render debug(hasFailed)}
-      <label class="row muted"
-        ><input type="checkbox" bind:checked={isForScreenReader} /> Screen reader</label
-      >
+      <label class="row muted">
+        <input type="checkbox" bind:checked={isForScreenReader} /> Screen reader
+      </label>
       <span class="spacer"></span>
       <span class="muted" role="status">
         {#if phase === 'connecting'}Connecting…{:else if phase === 'open'}Connected. Shift+Tab
@@ -150,9 +150,9 @@
   </div>
 {:else}
   <div class="panel">
-    <Empty title="No container runs"
-      >The shell opens when one has started. The overview says what the pod waits for.</Empty
-    >
+    <Empty title="No container runs">
+      The shell opens when one has started. The overview says what the pod waits for.
+    </Empty>
     <div class="offer">{@render debug(false)}</div>
   </div>
 {/if}

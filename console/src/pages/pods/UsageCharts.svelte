@@ -41,11 +41,13 @@
     <button
       class="quiet"
       aria-pressed={span === 'hour'}
-      onclick={() => router.set({ span: 'hour' })}>Hour</button
+      onclick={() => router.set({ span: 'hour' })}
     >
-    <button class="quiet" aria-pressed={span === 'day'} onclick={() => router.set({ span: 'day' })}
-      >Day</button
-    >
+      Hour
+    </button>
+    <button class="quiet" aria-pressed={span === 'day'} onclick={() => router.set({ span: 'day' })}>
+      Day
+    </button>
   {/snippet}
   <div class="columns">
     {#each CHARTS as chart (chart.title)}<Chart

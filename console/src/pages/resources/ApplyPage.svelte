@@ -70,9 +70,9 @@
       bind:this={chooser}
       onchange={open}
     />
-    <label class="row"
-      ><input type="checkbox" bind:checked={force} /> Take over fields that others manage</label
-    >
+    <label class="row">
+      <input type="checkbox" bind:checked={force} /> Take over fields that others manage
+    </label>
     <span class="spacer"></span>
     <span class="muted">Objects without a namespace go to {namespace}.</span>
   </div>

@@ -31,9 +31,9 @@
 <div class="row">
   <a class="link" href={hrefOf({ resource, namespace, name })}>Secret {name}</a>
   {#if row && lacking.length > 0 && row.state !== 'failing'}
-    <Status state="failing" label="Wrong host" /><span
-      >It is not valid for {lacking.join(', ')}.</span
-    >
+    <Status state="failing" label="Wrong host" /><span>
+      It is not valid for {lacking.join(', ')}.
+    </span>
   {:else if row?.reason}
     <Status state={row.state} label={row.reason} />
   {:else if !row && watched.list.status === 'live'}
@@ -41,11 +41,9 @@
     {#if isOrdered}<span class="muted">The events show the order.</span>{/if}
   {/if}
   {#if certificate}
-    <span class="muted"
-      >for {certificate.names.join(', ') || certificate.subject}, until {moment(
-        certificate.end,
-      )}</span
-    >
+    <span class="muted">
+      for {certificate.names.join(', ') || certificate.subject}, until {moment(certificate.end)}
+    </span>
   {/if}
   {#if isOrdered}<span class="tag">ACME</span>{/if}
 </div>

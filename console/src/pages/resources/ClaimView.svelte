@@ -14,9 +14,9 @@
   );
 </script>
 
-<Section title="Use and backups"
-  ><Volumes {namespace} claims={[row]} pods={pods.list.rows} /></Section
->
+<Section title="Use and backups">
+  <Volumes {namespace} claims={[row]} pods={pods.list.rows} />
+</Section>
 <Related
   title="Mounted by"
   list={pods.list}

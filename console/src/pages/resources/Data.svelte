@@ -28,20 +28,22 @@
   {#snippet actions()}<SetKey {row} allowed={mayEdit} />{/snippet}
   {#if secret.failure}<Failure failure={secret.failure} />{/if}
   {#each row.facts.keys ?? [] as key (key)}
-    {@const holder = kind !== 'Secret' ? object : revealed.has(key) ? secret.value : undefined}
-    {@const value = holder && valueOf(holder, key)}
-    {@const removal = patchOf(kind, key, null)}
+    {const holder = $derived(
+      kind !== 'Secret' ? object : revealed.has(key) ? secret.value : undefined,
+    )}
+    {const value = $derived(holder && valueOf(holder, key))}
+    {const removal = $derived(patchOf(kind, key, null))}
     <div class="panel" role="group" aria-label={key}>
       <div class="row head">
         <code class="spacer">{key}</code>
         {#if value?.text !== undefined}<Copy text={value.text} label="the value" />{/if}
-        {#if value}<button class="quiet" onclick={() => download(key, new Blob([value.bytes]))}
-            >Download</button
-          >{/if}
+        {#if value}<button class="quiet" onclick={() => download(key, new Blob([value.bytes]))}>
+            Download
+          </button>{/if}
         {#if kind === 'Secret' && can('get', resource, namespace, name)}
-          <button onclick={() => revealed.delete(key) || revealed.add(key)}
-            >{revealed.has(key) ? 'Hide' : 'Reveal'}</button
-          >
+          <button onclick={() => revealed.delete(key) || revealed.add(key)}>
+            {revealed.has(key) ? 'Hide' : 'Reveal'}
+          </button>
         {/if}
         {#if value?.text !== undefined}<SetKey
             {row}

@@ -26,13 +26,13 @@
       <thead><tr><th>Listener</th><th>State</th><th class="number">Routes</th></tr></thead>
       <tbody>
         {#each object.spec?.listeners ?? [] as { name, protocol, port, hostname, tls } (name)}
-          {@const told = object.status?.listeners?.find((one) => one.name === name)}
-          {@const fault = faultIn(told?.conditions)}
+          {const told = $derived(object.status?.listeners?.find((one) => one.name === name))}
+          {const fault = $derived(faultIn(told?.conditions))}
           <tr>
-            <td
-              >{name}
-              <span class="muted">{protocol} at port {port}, for {hostname ?? 'any host'}</span></td
-            >
+            <td>
+              {name}
+              <span class="muted">{protocol} at port {port}, for {hostname ?? 'any host'}</span>
+            </td>
             <td>
               {#if fault}<Status state="failing" label={fault.reason} />
                 <span class="muted">{fault.message}</span>

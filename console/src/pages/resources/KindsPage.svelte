@@ -45,9 +45,9 @@
           </div>
         </section>
       {:else}
-        <Empty title="No kind to show"
-          >Clear the filter, or choose a namespace in which you have rights.</Empty
-        >
+        <Empty title="No kind to show">
+          Clear the filter, or choose a namespace in which you have rights.
+        </Empty>
       {/each}
     </div>
   </Await>

@@ -38,8 +38,10 @@
   {#snippet actions()}
     {#if kind && mayCreate}<a
         class="button primary"
-        href={href('/apply', { apiVersion: kind.apiVersion, kind: kind.kind })}>Create</a
-      >{/if}
+        href={href('/apply', { apiVersion: kind.apiVersion, kind: kind.kind })}
+      >
+        Create
+      </a>{/if}
   {/snippet}
   <Await {loaded}>
     {#if kind}
@@ -62,9 +64,9 @@
         {/snippet}
       </LiveTable>
     {:else}
-      <Empty title="The cluster has no such kind"
-        ><a class="link" href={href('/resources')}>See all kinds</a></Empty
-      >
+      <Empty title="The cluster has no such kind">
+        <a class="link" href={href('/resources')}>See all kinds</a>
+      </Empty>
     {/if}
   </Await>
 </Page>

@@ -38,7 +38,7 @@
 
 <ul class="panel" aria-label="Addresses">
   {#each lines as { text, isUrl, note, row }, index (index)}
-    {@const { state, reason, error } = amended(row)}
+    {const { state, reason, error } = $derived(amended(row))}
     <li class="row">
       {#if isUrl}<Url url={text} />{:else}<span class="mono">{text}</span>{/if}
       <span class="muted spacer">{note}</span>
@@ -51,9 +51,9 @@
   {/each}
   {#if rest > 0}
     <li>
-      <button class="quiet" onclick={() => (showsAll = !showsAll)}
-        >{showsAll ? 'Show fewer' : `Show ${rest} more`}</button
-      >
+      <button class="quiet" onclick={() => (showsAll = !showsAll)}>
+        {showsAll ? 'Show fewer' : `Show ${rest} more`}
+      </button>
     </li>
   {/if}
 </ul>

@@ -37,23 +37,24 @@
   <Section title="Requests">
     {#snippet actions()}
       {#each Object.entries(SPANS) as [id, label] (id)}
-        <button class="quiet" aria-pressed={span === id} onclick={() => router.set({ span: id })}
-          >{label}</button
-        >
+        <button class="quiet" aria-pressed={span === id} onclick={() => router.set({ span: id })}>
+          {label}
+        </button>
       {/each}
     {/snippet}
     <Await {loaded}>
       {#snippet children(history)}
         {#if history.steps.length === 0}
           <div class="panel">
-            <Empty title="No requests in the last {span}"
-              >The charts appear with the first one.</Empty
-            >
+            <Empty title="No requests in the last {span}">
+              The charts appear with the first one.
+            </Empty>
           </div>
         {:else}
-          {@const { times, perSecond, serverErrors, clientErrors, median, slow } =
-            curvesOf(history)}
-          {@const { requests, failures } = totalsOf(history)}
+          {const { times, perSecond, serverErrors, clientErrors, median, slow } = $derived(
+            curvesOf(history),
+          )}
+          {const { requests, failures } = $derived(totalsOf(history))}
           <div class="charts">
             <Chart
               title="Rate"

@@ -55,38 +55,42 @@
       <thead><tr><th>Requests</th><th>Go to</th></tr></thead>
       <tbody>
         {#each rules as { hosts, matches, filters, backends, urls }, index (index)}
-          {@const isPlain =
+          {const isPlain = $derived(
             matches.length <= 1 &&
-            hosts.length === urls.length &&
-            urls.length > 0 &&
-            urls.every((url) => url.replace(/^\w+:..[^/]*/, '') === (matches[0] ?? '/'))}
+              hosts.length === urls.length &&
+              urls.length > 0 &&
+              urls.every((url) => url.replace(/^\w+:..[^/]*/, '') === (matches[0] ?? '/')),
+          )}
           <tr>
             <td>
               {#each urls as url (url)}<div><Url {url} /></div>{/each}
               <div class={{ muted: urls.length > 0 }} hidden={isPlain}>
-                {hosts.join(', ') || 'Any host'}{#if matches.length > 0}: <span class="mono"
-                    >{matches.join(' or ')}</span
-                  >{/if}
+                {hosts.join(', ') || 'Any host'}{#if matches.length > 0}: <span class="mono">
+                    {matches.join(' or ')}
+                  </span>{/if}
               </div>
             </td>
             <td>
               {#each backends as backend, index (index)}
-                {@const told = stateOf(backend)}
+                {const told = $derived(stateOf(backend))}
                 <div class="row">
                   <span>
                     {#if backend.kind === 'Service'}<a
-                        href={hrefOf({ ...backend, resource: SERVICES })}>{backend.name}</a
-                      >{:else}{backend.kind} {backend.name}{/if}{backend.port && `:${backend.port}`}
+                        href={hrefOf({ ...backend, resource: SERVICES })}
+                      >
+                        {backend.name}
+                      </a>{:else}{backend.kind} {backend.name}{/if}{backend.port &&
+                      `:${backend.port}`}
                   </span>
-                  {#if backend.namespace !== namespace}<span class="muted"
-                      >in {backend.namespace}</span
-                    >{/if}
-                  {#if backends.length > 1}<span class="tag"
-                      >{Math.round(100 * backend.share)} %</span
-                    >{/if}
-                  {#if told}<Status state={told.state} label={told.reason} /><span class="muted"
-                      >{told.error}</span
-                    >{/if}
+                  {#if backend.namespace !== namespace}<span class="muted">
+                      in {backend.namespace}
+                    </span>{/if}
+                  {#if backends.length > 1}<span class="tag">
+                      {Math.round(100 * backend.share)} %
+                    </span>{/if}
+                  {#if told}<Status state={told.state} label={told.reason} /><span class="muted">
+                      {told.error}
+                    </span>{/if}
                 </div>
               {:else}
                 <span class="muted">No backend</span>
@@ -118,25 +122,27 @@
   <Section title="Gateways">
     <div class="panel padded stack">
       {#each parentRefs as parent, index (index)}
-        {@const told = answerOf(object as Route, parent)}
-        {@const fault = faultIn(told?.conditions?.filter(({ type }) => type === 'Accepted'))}
+        {const told = $derived(answerOf(object as Route, parent))}
+        {const fault = $derived(
+          faultIn(told?.conditions?.filter(({ type }) => type === 'Accepted')),
+        )}
         <div class="row">
-          <span class="link"
-            ><ObjectLink
+          <span class="link">
+            <ObjectLink
               to={{
                 kind: parent.kind ?? 'Gateway',
                 namespace: parent.namespace ?? namespace,
                 name: parent.name,
               }}
-            /></span
-          >
+            />
+          </span>
           {#if parent.sectionName}<span class="tag">{parent.sectionName}</span>{/if}
-          {#if !told}<Status state="warning" label="No answer" /><span class="muted"
-              >Check that it exists.</span
-            >
-          {:else if fault}<Status state="failing" label={fault.reason} /><span class="muted"
-              >{fault.message}</span
-            >
+          {#if !told}<Status state="warning" label="No answer" /><span class="muted">
+              Check that it exists.
+            </span>
+          {:else if fault}<Status state="failing" label={fault.reason} /><span class="muted">
+              {fault.message}
+            </span>
           {:else}<Status state="ok" label="Accepted" />{/if}
         </div>
       {/each}

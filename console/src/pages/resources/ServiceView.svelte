@@ -45,15 +45,15 @@
         <thead><tr><th>Port</th><th>Goes to the pods' port</th></tr></thead>
         <tbody>
           {#each ports as port, index (index)}
-            {@const { text, doubt, isBroken } = targetOf(port, containers)}
+            {const { text, doubt, isBroken } = $derived(targetOf(port, containers))}
             <tr>
               <td>
                 {port.port}/{port.protocol}
-                <span class="muted"
-                  >{[port.name, port.nodePort && `node port ${port.nodePort}`]
+                <span class="muted">
+                  {[port.name, port.nodePort && `node port ${port.nodePort}`]
                     .filter(Boolean)
-                    .join(', ')}</span
-                >
+                    .join(', ')}
+                </span>
               </td>
               <td>
                 {#if doubt}<Status state={isBroken ? 'failing' : 'warning'} label={text} />
@@ -65,9 +65,9 @@
       </table>
     </div>
   </Section>
-  <Section title="Addresses"
-    ><Places services={[{ ...row, object }]} entrances={entrances.all} /></Section
-  >
+  <Section title="Addresses">
+    <Places services={[{ ...row, object }]} entrances={entrances.all} />
+  </Section>
 {/if}
 {#if entrances.all.length > 0}<Requests {namespace} services={[row.name]} />{/if}
 {#if source}

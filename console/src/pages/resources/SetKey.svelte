@@ -45,16 +45,16 @@
   onopen={() => ([key, text] = [existing?.key ?? '', existing?.text ?? ''])}
 >
   {#if !existing}
-    <label class="field"
-      >Key <input
+    <label class="field">
+      Key <input
         required
         pattern="[\-._a-zA-Z0-9]+"
         title="Letters, digits, -, _ and ."
         bind:value={key}
-      /></label
-    >
+      />
+    </label>
   {/if}
-  <label class="field"
-    >Value <textarea class="mono" rows="8" spellcheck="false" bind:value={text}></textarea></label
-  >
+  <label class="field">
+    Value <textarea class="mono" rows="8" spellcheck="false" bind:value={text}></textarea>
+  </label>
 </Action>

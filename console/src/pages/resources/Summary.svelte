@@ -57,7 +57,7 @@
 <Section title="Details">
   <dl class="facts panel padded">
     {#each columns as { name, description }, index (index)}
-      {@const text = cell(row, index)}
+      {const text = $derived(cell(row, index))}
       {#if text}<dt title={description}>{name}</dt>
         <dd>{text}</dd>{/if}
     {/each}
@@ -78,20 +78,19 @@
   <Section title="Usage">
     <div class="panel">
       <table>
-        <thead
-          ><tr
-            ><th>Resource</th><th class="number">Used</th><th class="number">Limit</th><th>Share</th
-            ></tr
-          ></thead
-        >
+        <thead>
+          <tr>
+            <th>Resource</th><th class="number">Used</th><th class="number">Limit</th><th>Share</th>
+          </tr>
+        </thead>
         <tbody>
           {#each Object.entries(quota.hard) as [name, hard] (name)}
-            {@const used = quota.used?.[name] ?? '0'}
-            <tr
-              ><td>{name}</td><td class="number">{used}</td><td class="number">{hard}</td><td
-                ><Meter label={name} used={quantity(used)} total={quantity(hard)} /></td
-              ></tr
-            >
+            {const used = $derived(quota.used?.[name] ?? '0')}
+            <tr>
+              <td>{name}</td><td class="number">{used}</td><td class="number">{hard}</td><td>
+                <Meter label={name} used={quantity(used)} total={quantity(hard)} />
+              </td>
+            </tr>
           {/each}
         </tbody>
       </table>

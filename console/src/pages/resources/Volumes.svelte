@@ -58,7 +58,7 @@
     <thead><tr><th>Claim</th><th>Size</th><th>Last backup</th></tr></thead>
     <tbody>
       {#each claims.map(amended) as claim (claim.uid)}
-        {@const fill = fillOf(claim, summaries.value ?? [])}
+        {const fill = $derived(fillOf(claim, summaries.value ?? []))}
         <tr>
           <td>
             <div class="row">
@@ -78,19 +78,19 @@
           </td>
           <td>
             {#each backupsOf(claim, allBackups) as { backup, result } (backup.metadata.name)}
-              {@const error = result.backupError ?? result.checkError}
+              {const error = $derived(result.backupError ?? result.checkError)}
               <div class="row">
                 <span>
                   {#if result.lastBackupTime}<Age time={result.lastBackupTime} /> ago, {bytes(
                       result.bytes ?? 0,
                     )}{:else}None yet{/if}
                 </span>
-                <a href={hrefOf({ resource: BACKUPS, namespace, name: backup.metadata.name })}
-                  >{backup.metadata.name}</a
-                >
-                <span class="mono muted"
-                  >{backup.spec?.suspend ? 'suspended' : backup.spec?.schedule}</span
-                >
+                <a href={hrefOf({ resource: BACKUPS, namespace, name: backup.metadata.name })}>
+                  {backup.metadata.name}
+                </a>
+                <span class="mono muted">
+                  {backup.spec?.suspend ? 'suspended' : backup.spec?.schedule}
+                </span>
               </div>
               {#if error}<div class="text-failing">{error}</div>{/if}
             {:else}
@@ -103,8 +103,10 @@
                         ns: namespace,
                         apiVersion: 'net.fairlead.io/v1alpha1',
                         kind: 'VolumeBackup',
-                      })}>Set up backups</a
+                      })}
                     >
+                      Set up backups
+                    </a>
                   {/if}
                 </div>
               {/if}

@@ -14,31 +14,33 @@
 
 <Await {loaded}>
   {#snippet children({ replies, silent })}
-    {@const rows = dropRows(replies, scope.namespace)}
+    {const rows = $derived(dropRows(replies, scope.namespace))}
     <Silent nodes={silent} />
     <div class="panel">
       {#if rows.length === 0}
-        <Empty title="No dropped packets"
-          >{scope.namespace
+        <Empty title="No dropped packets">
+          {scope.namespace
             ? "Only the drops of this namespace's Services count here."
-            : 'Packets that a node drops appear here, with the reason.'}</Empty
-        >
+            : 'Packets that a node drops appear here, with the reason.'}
+        </Empty>
       {:else}
         <table aria-label="Drops">
-          <thead
-            ><tr
-              ><th>Reason</th><th>Service</th><th>Nodes</th><th class="number">Packets</th><th
-                class="number">Last</th
-              ></tr
-            ></thead
-          >
+          <thead>
+            <tr>
+              <th>Reason</th><th>Service</th><th>Nodes</th><th class="number">Packets</th><th
+                class="number"
+              >
+                Last
+              </th>
+            </tr>
+          </thead>
           <tbody>
             {#each rows as { reason, description, service, nodes, packets, ageSeconds } (`${reason} ${service}`)}
               <tr>
-                <td
-                  ><span class={{ 'text-failing': (ageSeconds ?? Infinity) < 60 }}>{reason}</span>
-                  <p class="muted">{description}</p></td
-                >
+                <td>
+                  <span class={{ 'text-failing': (ageSeconds ?? Infinity) < 60 }}>{reason}</span>
+                  <p class="muted">{description}</p>
+                </td>
                 <td>{service}</td>
                 <td>{nodes.length > 3 ? `${nodes.length} nodes` : nodes.join(', ')}</td>
                 <td class="number">{count(packets)}</td>

@@ -59,13 +59,13 @@
   >
     {#each SPANS as { id, label } (id)}<option value={id}>{label}</option>{/each}
   </select>
-  <label class="row"
-    ><input
+  <label class="row">
+    <input
       type="checkbox"
       checked={onlyDenied}
       onchange={() => router.set({ denied: onlyDenied ? '' : 'yes' })}
-    />Only denied</label
-  >
+    />Only denied
+  </label>
   <span class="spacer"></span>
   <span class="muted">Choose an edge to trace a packet.</span>
 </div>
@@ -77,10 +77,10 @@
       </p>{/if}
     {#if flows.length === 0}
       <div class="panel">
-        <Empty title={onlyDenied ? 'No denied flows' : 'No flows'}
-          >New traffic of pods appears within a minute. Try a longer time, or another namespace or
-          filter.</Empty
-        >
+        <Empty title={onlyDenied ? 'No denied flows' : 'No flows'}>
+          New traffic of pods appears within a minute. Try a longer time, or another namespace or
+          filter.
+        </Empty>
       </div>
     {:else}
       <GraphView {graph} label="Map of the flows" />
@@ -89,29 +89,31 @@
         </p>{/if}
       <div class="panel">
         <table aria-label="Flows">
-          <thead
-            ><tr
-              ><th>Client</th><th>Server</th><th>Port</th><th>Verdict</th><th>Policies</th><th
-                class="number">Packets</th
-              ><th class="number">Bytes</th><th class="number">Last</th></tr
-            ></thead
-          >
+          <thead>
+            <tr>
+              <th>Client</th><th>Server</th><th>Port</th><th>Verdict</th><th>Policies</th><th
+                class="number"
+              >
+                Packets
+              </th><th class="number">Bytes</th><th class="number">Last</th>
+            </tr>
+          </thead>
           <tbody>
             {#each flows.slice(0, ROWS_MAX) as flow (flow.id)}
               <tr>
                 <td>{peerName(flow.from)}</td>
                 <td>{peerName(flow.to)}</td>
-                <td
-                  ><a href={router.with({ trace: flow.id })} title="Trace a packet"
-                    >{portName(flow)}</a
-                  ></td
-                >
-                <td
-                  ><Status
+                <td>
+                  <a href={router.with({ trace: flow.id })} title="Trace a packet">
+                    {portName(flow)}
+                  </a>
+                </td>
+                <td>
+                  <Status
                     state={flow.isDenied ? 'failing' : 'ok'}
                     label={flow.isDenied ? 'denied' : flow.isAudited ? 'audited' : 'allowed'}
-                  /></td
-                >
+                  />
+                </td>
                 <td>{flow.policies.join(', ')}</td>
                 <td class="number">{count(flow.packets)}</td>
                 <td class="number">{bytes(flow.bytes)}</td>

@@ -55,14 +55,14 @@
 </script>
 
 {#snippet content(box: Layout['boxes'][number])}
-  {@const figure = box.problem ?? box.figure ?? ''}
+  {const figure = $derived(box.problem ?? box.figure ?? '')}
   <g class={{ failing: box.problem }} transform="translate({box.x} {box.y})">
     <title>{box.title}, {box.detail}</title>
     <rect x="1" width={picture.boxWidth - 2} height={BOX_PX} rx="6" />
     <text class="title" x="10" y="19">{shortened(box.title, letters - 2)}</text>
-    <text class="small" x="10" y="36"
-      >{shortened(box.detail, letters + (figure ? -1 : 2) - figure.length)}</text
-    >
+    <text class="small" x="10" y="36">
+      {shortened(box.detail, letters + (figure ? -1 : 2) - figure.length)}
+    </text>
     <text class="small figure" x={picture.boxWidth - 10} y="36">{figure}</text>
   </g>
 {/snippet}
@@ -71,9 +71,9 @@
 <div class="panel padded" role="group" aria-label={label} onkeydown={step}>
   <div bind:clientWidth={available}>
     <svg {width} height={picture.height}>
-      {#each picture.columns as { title, x } (title)}<text class="small" x={x + 2} y="13"
-          >{title}</text
-        >{/each}
+      {#each picture.columns as { title, x } (title)}<text class="small" x={x + 2} y="13">
+          {title}
+        </text>{/each}
       {#each picture.rules as y (y)}<path class="rule" d="M0 {y}H{width}" />{/each}
       {#each picture.edges as edge (edge.id)}
         <g
@@ -100,15 +100,15 @@
         {#if box.target && (box.target.resource !== 'v1/nodes' || mayOpenNodes)}
           <a href={hrefOf(box.target)} {...pointing(box.id)}>{@render content(box)}</a>
         {:else if box.filter}
-          <a href={router.with({ q: box.filter, page: '' })} {...pointing(box.id)}
-            >{@render content(box)}</a
-          >
+          <a href={router.with({ q: box.filter, page: '' })} {...pointing(box.id)}>
+            {@render content(box)}
+          </a>
         {:else}
           {@render content(box)}
         {/if}
       {/each}
       {#each labelled.filter((edge) => graph.bands || labelled.length <= LABELS_MAX || edge.id === pointed) as edge (edge.id)}
-        {@const { x, y, half } = edge.labelAt}
+        {const { x, y, half } = $derived(edge.labelAt)}
         <g class={['label', { failing: edge.isFailing }]} aria-hidden="true">
           <rect x={x - half} y={y - 8} width={2 * half} height="16" rx="8" />
           <text class="small" {x} y={y + 4}>{edge.label}</text>

@@ -17,9 +17,9 @@
   <div class="row">
     <button disabled={page === 1} onclick={() => go(page - 1)}>Previous</button>
     <button disabled={first + items.length === total} onclick={() => go(page + 1)}>Next</button>
-    <span class="muted"
-      >{count(first + 1)} to {count(first + items.length)} of {count(total)}
-      {label}. Those with a problem come first.</span
-    >
+    <span class="muted">
+      {count(first + 1)} to {count(first + items.length)} of {count(total)}
+      {label}. Those with a problem come first.
+    </span>
   </div>
 {/if}

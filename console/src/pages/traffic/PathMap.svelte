@@ -145,13 +145,13 @@
     </select>
   {/if}
   {#if isUnfiltered}
-    <label class="row"
-      ><input
+    <label class="row">
+      <input
         type="checkbox"
         checked={showsOwn}
         onchange={() => router.set({ own: showsOwn ? '' : '1' })}
-      /> The cluster's own Services</label
-    >
+      /> The cluster's own Services
+    </label>
   {/if}
   <span class="spacer"></span>
   {#if views !== 'none'}<span class="muted">Choose an edge to trace a packet.</span>{/if}
@@ -177,17 +177,17 @@
       {#if flows.failure}<p class="muted">The flows are missing: {flows.failure.message}</p>{/if}
     {:else if text}
       <div class="panel">
-        <Empty title="Nothing matches"
-          ><button onclick={() => router.set({ q: '' })}>Clear the filter</button></Empty
-        >
+        <Empty title="Nothing matches">
+          <button onclick={() => router.set({ q: '' })}>Clear the filter</button>
+        </Empty>
       </div>
     {:else}
       <div class="panel">
-        <Empty title="No Services or routes"
-          ><p>
+        <Empty title="No Services or routes">
+          <p>
             <a href={href('/deploy')}>Deploy a workload</a> with a port, and its traffic appears here.
-          </p></Empty
-        >
+          </p>
+        </Empty>
       </div>
     {/if}
     {#if views === 'none'}

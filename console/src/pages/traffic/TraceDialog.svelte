@@ -38,14 +38,9 @@
   {#if question}
     {#if input}
       <form class="row" onsubmit={again}>
-        <label class="row spacer"
-          >{input.label}<input
-            class="spacer mono"
-            required
-            spellcheck="false"
-            bind:value={typed}
-          /></label
-        >
+        <label class="row spacer">
+          {input.label}<input class="spacer mono" required spellcheck="false" bind:value={typed} />
+        </label>
         <button>Trace again</button>
       </form>
     {/if}

@@ -14,25 +14,25 @@
     <Empty title="No runs yet">Each run appears here with its cause and result.</Empty>
   {:else}
     <table aria-label="Runs">
-      <thead
-        ><tr
-          ><th class="number">Run</th><th>Result</th><th>Cause</th><th>Steps</th><th class="number"
-            >Duration</th
-          ><th class="number">Age</th></tr
-        ></thead
-      >
+      <thead>
+        <tr>
+          <th class="number">Run</th><th>Result</th><th>Cause</th><th>Steps</th><th class="number">
+            Duration
+          </th><th class="number">Age</th>
+        </tr>
+      </thead>
       <tbody>
         {#each runs as run (run.number)}
           <tr>
             <td class="number">{run.number}</td>
-            <td
-              ><Status state={stateOf(run.result)} label={run.result ?? 'Queued'} />
-              <p class="muted">{run.message}</p></td
-            >
-            <td
-              >{run.cause}{run.user ? ` by ${run.user}` : ''}
-              <p class="mono muted">{subject(run.values)}</p></td
-            >
+            <td>
+              <Status state={stateOf(run.result)} label={run.result ?? 'Queued'} />
+              <p class="muted">{run.message}</p>
+            </td>
+            <td>
+              {run.cause}{run.user ? ` by ${run.user}` : ''}
+              <p class="mono muted">{subject(run.values)}</p>
+            </td>
             <td>
               {#each run.steps ?? [] as { kind, name, state = 'Pending' }, index (index)}
                 <div class="step">
@@ -41,11 +41,11 @@
                 </div>
               {/each}
             </td>
-            <td class="number"
-              >{#if run.durationSeconds !== undefined}{duration(
+            <td class="number">
+              {#if run.durationSeconds !== undefined}{duration(
                   run.durationSeconds,
-                )}{:else if run.result === 'Running'}<Age time={run.startTime} />{/if}</td
-            >
+                )}{:else if run.result === 'Running'}<Age time={run.startTime} />{/if}
+            </td>
             <td class="number muted"><Age time={run.queueTime} /></td>
           </tr>
         {/each}

@@ -64,13 +64,13 @@
           chooses the image to set.
         </p>
         {#each VALUES as key (key)}
-          <label class="field"
-            ><span class="key">{key}</span><input
+          <label class="field">
+            <span class="key">{key}</span><input
               class="mono"
               spellcheck="false"
               bind:value={values[key]}
-            /></label
-          >
+            />
+          </label>
         {/each}
       </Action>
       <Action
@@ -115,7 +115,7 @@
                 {#each causes(spec) as cause (cause)}<p>{cause}</p>{/each}
               </dd>
               {#if spec?.webhook}
-                {@const { secret } = spec.webhook}
+                {const { secret } = $derived(spec.webhook)}
                 <dt>Webhook</dt>
                 <dd class="row">
                   <code>{address}</code><Copy text={address} label="the webhook's address" />
@@ -124,9 +124,9 @@
                 <dd>
                   <p>
                     The key <code>{secret.key}</code> of
-                    <a href={hrefOf({ resource: 'v1/secrets', namespace, name: secret.name })}
-                      >Secret {secret.name}</a
-                    >
+                    <a href={hrefOf({ resource: 'v1/secrets', namespace, name: secret.name })}>
+                      Secret {secret.name}
+                    </a>
                   </p>
                 </dd>
               {/if}

@@ -13,7 +13,7 @@
 </script>
 
 {#snippet result(row: Row<Trigger>)}
-  {@const run = lastRun(row)}
+  {const run = $derived(lastRun(row))}
   {#if run}
     <Status state={stateOf(run.result)} label={run.result ?? 'Queued'} />
     <span class="muted"><Age time={run.queueTime} /> ago</span>
@@ -26,8 +26,9 @@
         class="button primary"
         data-action
         href={href('/apply', { apiVersion: TRIGGERS.replace('/triggers', ''), kind: 'Trigger' })}
-        >Create</a
-      >{/if}
+      >
+        Create
+      </a>{/if}
   {/snippet}
   <LiveTable
     label="Triggers"

@@ -124,19 +124,20 @@
     spellcheck="false"
     placeholder="One argument on each line. Leave it empty for the image's own."
     disabled={hasLongWords}
-    bind:value={form.command}
-  ></textarea>
-  {#if hasLongWords}<span class="muted"
-      >An argument has several lines or none, so edit the command in the YAML.</span
-    >{/if}
+    bind:value={form.command}></textarea>
+  {#if hasLongWords}<span class="muted">
+      An argument has several lines or none, so edit the command in the YAML.
+    </span>{/if}
 </label>
 
 <Section title="Ports">
   {#snippet actions()}<button
       type="button"
       class="quiet"
-      onclick={() => form.ports.push({ number: '', protocol: 'TCP' })}>Add a port</button
-    >{/snippet}
+      onclick={() => form.ports.push({ number: '', protocol: 'TCP' })}
+    >
+      Add a port
+    </button>{/snippet}
   {#each form.ports as port, index (port)}
     <div class="row fields">
       <Field
@@ -145,27 +146,29 @@
         problem={problems[`ports.${index}`]}
         bind:value={port.number}
       />
-      <label class="field"
-        >Protocol <select bind:value={port.protocol}
-          ><option>TCP</option><option>UDP</option><option>SCTP</option></select
-        ></label
-      >
+      <label class="field">
+        Protocol <select bind:value={port.protocol}>
+          <option>TCP</option><option>UDP</option><option>SCTP</option>
+        </select>
+      </label>
       {#if form.ports.length > 1}
         <button
           type="button"
           class="quiet remove"
           aria-label="Remove port {port.number}"
-          onclick={() => form.ports.splice(index, 1)}>Remove</button
+          onclick={() => form.ports.splice(index, 1)}
         >
+          Remove
+        </button>
       {/if}
     </div>
   {/each}
-  <label class="choice"
-    ><input type="checkbox" bind:checked={form.probe} />
+  <label class="choice">
+    <input type="checkbox" bind:checked={form.probe} />
     {was?.probe
       ? 'Keep the readiness probe'
-      : 'A pod is ready once its first TCP port accepts connections'}</label
-  >
+      : 'A pod is ready once its first TCP port accepts connections'}
+  </label>
 </Section>
 
 <EnvironmentFields
@@ -177,10 +180,10 @@
 
 <Section title={was ? 'Other objects' : 'Also create'}>
   {#if form.volume.on || may('PersistentVolumeClaim')}
-    <label class="choice"
-      ><input type="checkbox" disabled={was?.volume.on} bind:checked={form.volume.on} /> Volume
-      <span class="muted">keeps files when a pod is replaced</span></label
-    >
+    <label class="choice">
+      <input type="checkbox" disabled={was?.volume.on} bind:checked={form.volume.on} /> Volume
+      <span class="muted">keeps files when a pod is replaced</span>
+    </label>
   {/if}
   {#if form.volume.on}
     <div class="row fields nested">
@@ -219,10 +222,10 @@
     </label>
   {/if}
   {#if form.ingress.on || (may('Ingress') && may('Service'))}
-    <label class="choice"
-      ><input type="checkbox" disabled={was?.ingress.on} bind:checked={form.ingress.on} /> Ingress
-      <span class="muted">routes HTTP to the first TCP port</span></label
-    >
+    <label class="choice">
+      <input type="checkbox" disabled={was?.ingress.on} bind:checked={form.ingress.on} /> Ingress
+      <span class="muted">routes HTTP to the first TCP port</span>
+    </label>
   {/if}
   {#if form.ingress.on}
     <div class="row fields nested">
@@ -261,11 +264,11 @@
     {/if}
   {/if}
   {#if form.autoscaler.on || may('HorizontalPodAutoscaler')}
-    <label class="choice"
-      ><input type="checkbox" disabled={was?.autoscaler.on} bind:checked={form.autoscaler.on} />
+    <label class="choice">
+      <input type="checkbox" disabled={was?.autoscaler.on} bind:checked={form.autoscaler.on} />
       Autoscaler
-      <span class="muted">adds pods under load</span></label
-    >
+      <span class="muted">adds pods under load</span>
+    </label>
   {/if}
   {#if form.autoscaler.on}
     <div class="row fields nested">

@@ -99,8 +99,9 @@
 </script>
 
 <Page title="Deploy" trail={[{ label: 'Workloads', href: href('/workloads') }]}>
-  {#snippet actions()}<a class="button" data-action href={href('/apply')}>Deploy from YAML</a
-    >{/snippet}
+  {#snippet actions()}<a class="button" data-action href={href('/apply')}>
+      Deploy from YAML
+    </a>{/snippet}
   <div class="columns">
     <form class="stack" novalidate bind:this={element} onsubmit={submit}>
       <DeployFields
@@ -120,15 +121,17 @@
         {#if yaml.value}<a
             class="link"
             href={href('/apply')}
-            onclick={() => keepDraft(textOf(objects))}>Edit as YAML</a
-          >{/if}
+            onclick={() => keepDraft(textOf(objects))}
+          >
+            Edit as YAML
+          </a>{/if}
       {/snippet}
       {#if objects.some(({ kind }) => kind === 'Secret')}
         <p class="muted">It leaves out the Secrets' values. Replace each <code>VALUE</code>.</p>
       {/if}
-      <Await loaded={yaml}
-        ><Command command={`kubectl create -f - <<'EOF'\n${manifest}EOF`} /></Await
-      >
+      <Await loaded={yaml}>
+        <Command command={`kubectl create -f - <<'EOF'\n${manifest}EOF`} />
+      </Await>
     </Section>
   </div>
 </Page>

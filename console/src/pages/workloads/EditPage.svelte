@@ -47,10 +47,10 @@
 >
   <Await {loaded}>
     {#snippet children({ parts })}
-      {@const release = releaseOwning(parts.deployment)}
-      {@const [first, ...others] = parts.deployment.spec?.template.spec.containers ?? []}
+      {const release = $derived(releaseOwning(parts.deployment))}
+      {const [first, ...others] = $derived(parts.deployment.spec?.template.spec.containers ?? [])}
       {#if form && was}
-        {@const edited = form}
+        {const edited = $derived(form)}
         <div class="stack form">
           {#if release}
             <p class="notice warning">

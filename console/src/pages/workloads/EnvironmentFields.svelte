@@ -21,12 +21,12 @@
 
 <Section title="Environment">
   {#snippet actions()}
-    <button type="button" class="quiet" onclick={() => form.environment.push(blankSetting())}
-      >Add a variable</button
-    >
-    <button type="button" class="quiet" onclick={() => form.secrets.push({ name: '' })}
-      >Add a Secret</button
-    >
+    <button type="button" class="quiet" onclick={() => form.environment.push(blankSetting())}>
+      Add a variable
+    </button>
+    <button type="button" class="quiet" onclick={() => form.secrets.push({ name: '' })}>
+      Add a Secret
+    </button>
   {/snippet}
   {#each form.environment as variable, index (variable)}
     <div class="row fields variable">

@@ -55,8 +55,7 @@
       rows="3"
       spellcheck="false"
       onfocus={() => (hadLines = true)}
-      bind:value
-    ></textarea>
+      bind:value></textarea>
   {:else}
     <input
       {id}
@@ -74,13 +73,13 @@
     />
   {/if}
   {#if choices?.length}
-    <datalist id="{id}-choices"
-      >{#each choices as choice (choice)}<option value={choice}></option>{/each}</datalist
-    >
+    <datalist id="{id}-choices">
+      {#each choices as choice (choice)}<option value={choice}></option>{/each}
+    </datalist>
   {/if}
-  {#if problem || hint}<span id="{id}-note" class={problem ? 'text-failing' : 'muted'}
-      >{problem ?? hint}</span
-    >{/if}
+  {#if problem || hint}<span id="{id}-note" class={problem ? 'text-failing' : 'muted'}>
+      {problem ?? hint}
+    </span>{/if}
 </div>
 
 <style>

@@ -45,25 +45,25 @@
   {#if row.facts.paused}<p class="notice">Resume the Deployment before you roll it back.</p>{/if}
   <div class="panel">
     <table>
-      <thead
-        ><tr
-          ><th>Revision</th><th>Change</th><th class="number">Age</th><th
-            ><span class="visually-hidden">Action</span></th
-          ></tr
-        ></thead
-      >
+      <thead>
+        <tr>
+          <th>Revision</th><th>Change</th><th class="number">Age</th><th>
+            <span class="visually-hidden">Action</span>
+          </th>
+        </tr>
+      </thead>
       <tbody>
         {#each revisions as revision, index (revision.uid)}
-          {@const earlier = revisions[index + 1]?.object}
+          {const earlier = $derived(revisions[index + 1]?.object)}
           <tr>
             <td>{revision.facts.revision}</td>
             <td class="change">
               <div class="mono">{imagesOf(revision.object)}</div>
               <div class="muted">{revision.facts.changeCause}</div>
               {#if earlier && revision.object}
-                <a href={router.with({ from: '', to: revision.facts.revision })}
-                  >Changed: {changedFields(earlier, revision.object).join(', ') || 'nothing'}</a
-                >
+                <a href={router.with({ from: '', to: revision.facts.revision })}>
+                  Changed: {changedFields(earlier, revision.object).join(', ') || 'nothing'}
+                </a>
               {/if}
               {#if revision.error}<div class="text-failing">{revision.error}</div>{/if}
             </td>

@@ -50,9 +50,9 @@
     <label class="field">
       Revision
       <select bind:value={index}>
-        {#each offered as { uid, facts, object }, place (uid)}<option value={place}
-            >{facts.revision}: {facts.changeCause ?? imagesOf(object)}</option
-          >{/each}
+        {#each offered as { uid, facts, object }, place (uid)}<option value={place}>
+            {facts.revision}: {facts.changeCause ?? imagesOf(object)}
+          </option>{/each}
       </select>
     </label>
   {/if}

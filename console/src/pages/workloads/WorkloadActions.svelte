@@ -66,9 +66,9 @@
   onopen={() => (replicas = workload.spec?.replicas ?? 1)}
   run={() => api.patch(`${path}/scale`, { spec: { replicas } })}
 >
-  <label class="field"
-    >Replicas <input type="number" required min="0" step="1" bind:value={replicas} /></label
-  >
+  <label class="field">
+    Replicas <input type="number" required min="0" step="1" bind:value={replicas} />
+  </label>
   {#if autoscaler}<p class="notice warning">
       The autoscaler {autoscaler} will change any number but 0 again. Edit its bounds instead.
     </p>{/if}
@@ -102,10 +102,10 @@
   run={() => api.patch(path, imagesPatch(workload, trimmed), 'strategic')}
 >
   {#each images as one (one.name)}
-    <label class="field"
-      >Image of {one.name}
-      <input class="mono" required spellcheck="false" bind:value={one.image} /></label
-    >
+    <label class="field">
+      Image of {one.name}
+      <input class="mono" required spellcheck="false" bind:value={one.image} />
+    </label>
   {/each}
 </Action>
 

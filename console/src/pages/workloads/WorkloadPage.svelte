@@ -73,7 +73,7 @@
 >
   {#snippet status()}
     {#if row}
-      {@const { state, reason } = amended(row)}
+      {const { state, reason } = $derived(amended(row))}
       <span class="tag">{row.kind}</span><Status {state} label={reason} />
     {/if}
   {/snippet}

@@ -34,9 +34,9 @@
 
 {#if isHidden}
   <div class="panel">
-    <Empty title="The YAML contains the Secret's values"
-      ><button onclick={() => (isRevealed = true)}>Show it</button></Empty
-    >
+    <Empty title="The YAML contains the Secret's values">
+      <button onclick={() => (isRevealed = true)}>Show it</button>
+    </Empty>
   </div>
 {:else}
   <Await {loaded}>
@@ -56,8 +56,10 @@
           {#if object.status}<button
               class="quiet"
               aria-pressed={showsStatus}
-              onclick={() => (showsStatus = !showsStatus)}>Status</button
-            >{/if}
+              onclick={() => (showsStatus = !showsStatus)}
+            >
+              Status
+            </button>{/if}
           <Copy {text} label="the YAML" />
         </div>
         {#if showsStatus}<pre class="panel padded">{toYaml({ status: object.status })}</pre>{/if}

@@ -51,9 +51,9 @@
   }
 </script>
 
-<button class="primary" {disabled} aria-busy={isBusy} onclick={() => attempt(review)}
-  >Review changes</button
->
+<button class="primary" {disabled} aria-busy={isBusy} onclick={() => attempt(review)}>
+  Review changes
+</button>
 {#if failure}<pre class="notice failing" role="alert">{failure}</pre>{/if}
 {#if previews}
   <Dialog title="Result of the dry run" wide onclose={() => (previews = undefined)}>
@@ -62,13 +62,13 @@
         <h3>
           {change.target.kind}
           {change.target.name}
-          <span class="muted"
-            >{change.target.namespace && `in ${change.target.namespace} `}{!before
+          <span class="muted">
+            {change.target.namespace && `in ${change.target.namespace} `}{!before
               ? 'is new'
               : lines.length > 0
                 ? 'changes'
-                : 'stays as it is'}</span
-          >
+                : 'stays as it is'}
+          </span>
         </h3>
         <Diff {lines} />
       </div>
@@ -80,8 +80,10 @@
       <button
         class="primary"
         disabled={isBusy || changed.length === 0}
-        onclick={() => attempt(apply)}>Apply</button
+        onclick={() => attempt(apply)}
       >
+        Apply
+      </button>
     </div>
   </Dialog>
 {/if}
