@@ -51,9 +51,9 @@ fn main() -> Result<()> {
 }
 
 fn compile(root: &Path, out: &Path) -> Result<[Vec<u8>; 2]> {
-    // `out` is target/debug/build/fairlead-dataplane-…/out. Share the target directory with `cargo
+    // `out` is target/debug/build/fairlead-dataplane/HASH/out. Share the target directory with `cargo
     // xtask build-ebpf`.
-    let target = out.ancestors().nth(4).unwrap_or(out);
+    let target = out.ancestors().nth(5).unwrap_or(out);
     let built = fairlead_ebpf_build::build(root, target, &OBJECTS)?;
     let [node, acceptor] = OBJECTS.map(|name| {
         let object = built.folder.join(name);

@@ -42,7 +42,7 @@ const ACME: &[u8] = b"acme-tls/1";
 /// The cheapest safe choices come first: X25519, and AES-128 with SHA-256.
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     use ring::{cipher_suite as suite, kx_group as group};
-    let mut provider = ring::default_provider();
+    let mut provider = fairlead_crypto::provider();
     provider.kx_groups = vec![x25519::group(), group::SECP256R1, group::SECP384R1];
     let first = [
         suite::TLS13_AES_128_GCM_SHA256,

@@ -251,7 +251,7 @@ fn add(world: &mut World, client: Client, service: &Service<'_>) -> Result<()> {
         world
             .tables
             .source_ranges
-            .insert(&Key::new(32 + bits, range), 0, 0)
+            .insert(&Key::new(32 + bits, range), &0, 0)
             .context("write a source range")?;
     }
     Ok(())
@@ -357,7 +357,7 @@ fn quic(world: &mut World) -> Result<[Case; 2]> {
         slot: BACKENDS[0],
     };
     let servers = &mut world.tables.quic_servers;
-    let written = servers.insert(ServerKey::new(slot + 1, 7), entry, 0);
+    let written = servers.insert(&ServerKey::new(slot + 1, 7), &entry, 0);
     written.context("write a server id")?;
     let mut packet = DATAGRAM;
     packet[..5].copy_from_slice(&[0x40, 0x80, 0, 0, 7]);

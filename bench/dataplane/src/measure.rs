@@ -189,7 +189,7 @@ impl Measured {
         let map = self.ebpf.map_mut("whole");
         let map = map.context("the object has no map of headers")?;
         let mut map: Array<_, Whole> = map.try_into()?;
-        map.set(0, whole, 0).context("write the headers")
+        map.set(0, &whole, 0).context("write the headers")
     }
 }
 

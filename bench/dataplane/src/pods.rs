@@ -130,7 +130,7 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
         };
         tables
             .pods
-            .insert(ifindex, entry, 0)
+            .insert(&ifindex, &entry, 0)
             .context("write a pod")?;
         for address in addresses {
             let entry = EndpointEntry {
@@ -140,7 +140,7 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
                 flags,
             };
             let key = EndpointKey { address, vpc: 0 };
-            let written = tables.endpoints.insert(key, entry, 0);
+            let written = tables.endpoints.insert(&key, &entry, 0);
             written.context("write an endpoint")?;
         }
         let subject = identity_words(ifindex.into());
@@ -150,7 +150,7 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
             revision: 1,
             ..SubjectEntry::default()
         };
-        let written = tables.subjects.insert(ifindex, entry, 0);
+        let written = tables.subjects.insert(&ifindex, &entry, 0);
         written.context("write whom policies are about")?;
         let rule = PolicyKey {
             subject,
@@ -158,7 +158,7 @@ pub(crate) fn set_subjects(world: &mut World, are_subjects: bool) -> Result<()> 
             ..PolicyKey::default()
         };
         let rule = Key::new(PolicyKey::PEER_BITS, rule);
-        let written = tables.policies.insert(&rule, [1, 7], 0);
+        let written = tables.policies.insert(&rule, &[1, 7], 0);
         written.context("write a rule")?;
     }
     tables.change(|_| Ok(())).context("start an epoch")

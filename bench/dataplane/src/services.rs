@@ -230,7 +230,7 @@ fn add_own_address(world: &mut World) -> Result<()> {
         ..held
     };
     config
-        .set(0, both, 0)
+        .set(0, &both, 0)
         .context("write the node's parameters")
 }
 

@@ -1,5 +1,6 @@
 //! The node's own program with one service, all of whose backends are on the interface's segment.
 
+use std::ffi::CString;
 use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context, Result, bail};
@@ -73,7 +74,7 @@ impl Balancer {
             bail!("xdp_ingress is no XDP program");
         };
         program
-            .attach(name, XdpMode::Default)
+            .attach(&CString::new(name)?, XdpMode::Default)
             .with_context(|| format!("attach xdp_ingress to {name}"))?;
         Ok(Self {
             world,

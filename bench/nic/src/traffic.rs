@@ -1,4 +1,5 @@
 use std::cell::OnceCell;
+use std::ffi::CString;
 use std::io;
 use std::net::SocketAddrV4;
 
@@ -103,7 +104,7 @@ impl Traffic {
             .context("traffic.o has no sink")?
             .try_into()?;
         program
-            .attach(interface, XdpMode::Default)
+            .attach(&CString::new(interface)?, XdpMode::Default)
             .with_context(|| format!("attach the sink to {interface}"))?;
         Ok(())
     }
@@ -135,7 +136,7 @@ impl Traffic {
             *header = u16::from_ne_bytes(*word);
         }
         self.template
-            .set(0, template, 0)
+            .set(0, &template, 0)
             .context("write the template")
     }
 

@@ -44,7 +44,7 @@ impl Certificate {
 
     /// It leaves a proxy no choice: TLS 1.3, X25519, AES-128-GCM, a full handshake, and `protocol`.
     pub(crate) fn client(&self, protocol: &str) -> Result<Arc<ClientConfig>> {
-        let mut provider = ring::default_provider();
+        let mut provider = fairlead_crypto::provider();
         provider.kx_groups = vec![&BasePoint];
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
         let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
@@ -61,7 +61,7 @@ impl Certificate {
     /// The relay's settings.
     pub(crate) fn server(&self) -> Result<Arc<ServerConfig>> {
         let key = PrivateKeyDer::from_pem_slice(self.key_pem.as_bytes())?;
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(fairlead_crypto::provider()))
             .with_protocol_versions(&[&TLS13])?
             .with_no_client_auth()
             .with_single_cert(vec![self.der.clone()], key)?;

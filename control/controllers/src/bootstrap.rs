@@ -404,7 +404,7 @@ fn endpoints(members: &BTreeSet<IpAddr>, port: i32) -> Endpoints {
             labels: Some([skip].into()),
             ..metadata()
         },
-        subsets: Some(vec![subset]).filter(|_| !members.is_empty()),
+        subsets: (!members.is_empty()).then(|| vec![subset]),
     }
 }
 

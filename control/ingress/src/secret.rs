@@ -129,7 +129,7 @@ fn check_pair(certificate: &Certificate, is_tenants: bool) -> Result<(), &'stati
     }
     let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes())
         .map_err(|_| "tls.key must be a PEM key without a password")?;
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = fairlead_crypto::provider();
     let key = provider.key_provider.load_private_key(key).map_err(
         |_| "tls.key must be RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
     )?;

@@ -8,15 +8,15 @@ use serde::{Serialize, de::DeserializeOwned};
 
 /// Encodes one value.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
-    postcard::to_stdvec(value)
+    postcard::to_vec(value)
         .expect("every encoded type has a length known up front and no fallible field")
         .into()
 }
 
 /// Appends one value to a buffer.
-pub(crate) fn encode_onto<T: Serialize>(value: &T, buffer: Vec<u8>) -> Vec<u8> {
+pub(crate) fn encode_onto<T: Serialize>(value: &T, buffer: &mut Vec<u8>) {
     postcard::to_extend(value, buffer)
-        .expect("every encoded type has a length known up front and no fallible field")
+        .expect("every encoded type has a length known up front and no fallible field");
 }
 
 /// Decodes a value that takes up all of `bytes`.

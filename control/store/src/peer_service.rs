@@ -18,6 +18,7 @@ use crate::{
     consensus::Consensus,
     raft::{
         RaftSnapshot,
+        messages::Appended,
         wire::{LogIndex, NotLeader},
     },
     raft_types::{SnapshotMeta, Vote},
@@ -128,7 +129,7 @@ impl raft_server::Raft for Service {
     async fn append_entries(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let append = self.open(request)?;
         let answer = self.consensus.raft().append_entries(append).await;
-        Ok(self.answer(&answer.map_err(stopped)?))
+        Ok(self.answer(&Appended::of(answer.map_err(stopped)?)))
     }
 
     async fn vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {

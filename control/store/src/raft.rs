@@ -4,6 +4,7 @@ mod contact;
 mod dial;
 pub(crate) mod link;
 pub(crate) mod machine;
+pub(crate) mod messages;
 pub(crate) mod network;
 #[cfg(test)]
 mod tests;

@@ -402,7 +402,7 @@ async fn elect_if_alone(raft: &Raft, member: MemberId) -> Result<(), Fatal<TypeC
     Ok(())
 }
 
-/// openraft's timer wakes a member 50 times a second. A leader without peers needs neither heartbeats nor elections.
+/// A leader without peers needs no timer for heartbeats.
 async fn rest_when_alone(raft: Raft) {
     let mut metrics = raft.server_metrics();
     loop {

@@ -12,7 +12,6 @@ use fairlead_proto_follower::log_output::{self, output::Receiver};
 use hyper::Request;
 use rustls::{
     RootCertStore, ServerConfig,
-    crypto::ring::default_provider,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     server::WebPkiClientVerifier,
 };
@@ -144,7 +143,7 @@ impl Certificates {
 
     /// A server that demands the client's certificate.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(fairlead_crypto::provider());
         let mut roots = RootCertStore::empty();
         let authority = CertificateDer::from_pem_slice(self.authority.as_bytes());
         roots.add(authority.unwrap()).unwrap();

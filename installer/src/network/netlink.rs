@@ -5,15 +5,19 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use anyhow::Result;
-use futures::TryStreamExt;
+use anyhow::{Result, bail};
+use futures::{Stream, StreamExt, TryStreamExt};
 use ipnetwork::IpNetwork;
 use netlink_packet_route::{
+    AddressFamily,
     address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope},
     link::{LinkAttribute, LinkFlags, LinkLayerType, LinkMessage},
-    route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType},
+    route::{
+        RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteNextHop,
+        RouteNextHopAttribute, RouteProtocol, RouteType,
+    },
 };
-use rtnetlink::RouteMessageBuilder;
+use rtnetlink::{Error, proto::NetlinkProtoError};
 
 use super::{Address, Link, Network, Route};
 
@@ -25,24 +29,20 @@ type Links = BTreeMap<u32, Link>;
 
 impl Network {
     pub(crate) async fn read() -> Result<Self> {
-        let (connection, handle, _) = rtnetlink::new_connection()?;
-        tokio::spawn(connection);
-        let links: Vec<_> = handle.link().get().execute().try_collect().await?;
+        let links = list(|handle| handle.link().dump().execute()).await?;
         let links: Links = links.iter().filter_map(link).collect();
-        let addresses: Vec<_> = handle.address().get().execute().try_collect().await?;
+        let addresses = list(|handle| handle.address().dump().execute()).await?;
         let addresses = addresses.iter().filter_map(|it| address(it, &links));
         let mut network = Self {
             addresses: addresses.collect(),
             ..Self::default()
         };
-        let v4 = RouteMessageBuilder::<Ipv4Addr>::new().build();
-        let v6 = RouteMessageBuilder::<Ipv6Addr>::new().build();
-        for (all, unspecified) in [
-            (v4, IpAddr::from(Ipv4Addr::UNSPECIFIED)),
-            (v6, IpAddr::from(Ipv6Addr::UNSPECIFIED)),
+        for (family, unspecified) in [
+            (AddressFamily::Inet, IpAddr::from(Ipv4Addr::UNSPECIFIED)),
+            (AddressFamily::Inet6, IpAddr::from(Ipv6Addr::UNSPECIFIED)),
         ] {
-            let family = all.header.address_family;
-            let mut listed: Vec<_> = handle.route().get(all).execute().try_collect().await?;
+            let mut listed =
+                list(|handle| handle.route().dump().match_family(family).execute()).await?;
             // A kernel without IPv6 answers with the routes of all its families.
             listed.retain(|message| message.header.address_family == family);
             for message in &listed {
@@ -52,6 +52,32 @@ impl Network {
         network.links.extend(links.into_values());
         Ok(network)
     }
+}
+
+/// Runs a dump. Leaves out the entries that the library cannot read, and begins anew if the table changes meanwhile.
+async fn list<T, S>(dump: impl Fn(rtnetlink::Handle) -> S) -> Result<Vec<T>>
+where
+    S: Stream<Item = Result<T, Error>>,
+{
+    const ATTEMPTS_MAX: u32 = 20;
+    for _ in 0..ATTEMPTS_MAX {
+        // A socket refuses a further dump until the abandoned one has ended.
+        let (connection, handle, _) = rtnetlink::new_connection()?;
+        tokio::spawn(connection);
+        let readable = dump(handle).filter(|entry| {
+            std::future::ready(!matches!(
+                entry,
+                Err(Error::NetlinkProtoError(
+                    NetlinkProtoError::MalformedMessage { .. }
+                ))
+            ))
+        });
+        match readable.try_collect().await {
+            Err(Error::IncompleteDump) => {}
+            listed => return Ok(listed?),
+        }
+    }
+    bail!("the machine's network keeps changing: try again")
 }
 
 fn link(message: &LinkMessage) -> Option<(u32, Link)> {
@@ -101,34 +127,41 @@ fn routes(message: &RouteMessage, unspecified: IpAddr, links: &Links) -> Vec<Rou
     {
         return Vec::new();
     }
-    let (mut destination, mut source, mut metric, mut hops) = (None, None, 0, Vec::new());
+    let (mut destination, mut source, mut metric) = (None, None, 0);
+    let (mut interface, mut gateway, mut hops) = (None, None, Vec::new());
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Destination(address) => destination = ip(address),
             RouteAttribute::PrefSource(address) => source = ip(address),
             RouteAttribute::Priority(priority) => metric = *priority,
-            RouteAttribute::Oif(index) => hops.push((*index, &message.attributes)),
-            RouteAttribute::MultiPath(all) => {
-                hops.extend(all.iter().map(|hop| (hop.interface_index, &hop.attributes)));
-            }
-            // The gateway is read below, for each hop.
+            RouteAttribute::Oif(index) => interface = Some(*index),
+            RouteAttribute::Gateway(address) => gateway = ip(address),
+            RouteAttribute::MultiPath(all) => hops.extend(all.iter().map(hop)),
+            // Metrics, preferences and the like.
             _ => {}
         }
     }
+    hops.extend(interface.map(|index| (index, gateway)));
     let destination = destination.unwrap_or(unspecified);
-    let routes = hops.into_iter().filter_map(|(index, attributes)| {
+    let routes = hops.into_iter().filter_map(|(index, gateway)| {
         Some(Route {
             destination: IpNetwork::new(destination, header.destination_prefix_length).ok()?,
             link: links.get(&index)?.name.clone(),
-            gateway: attributes.iter().find_map(|it| match it {
-                RouteAttribute::Gateway(gateway) => ip(gateway),
-                _ => None,
-            }),
+            gateway,
             source,
             metric,
         })
     });
     routes.collect()
+}
+
+/// The interface and the gateway of one of a route's several paths.
+fn hop(path: &RouteNextHop) -> (u32, Option<IpAddr>) {
+    let gateway = path.attributes.iter().find_map(|it| match it {
+        RouteNextHopAttribute::Gateway(gateway) => ip(gateway),
+        _ => None,
+    });
+    (path.interface_index, gateway)
 }
 
 fn ip(address: &RouteAddress) -> Option<IpAddr> {

@@ -10,7 +10,7 @@ use fairlead_http::tls::{AnyServer, system_roots};
 use fairlead_pki::Leaf;
 use http::{HeaderMap, header};
 use rustls::{
-    ClientConfig, RootCertStore,
+    RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use tokio::{
@@ -153,12 +153,12 @@ impl Trust {
         let trusting = |certificates: Vec<CertificateDer<'static>>| {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(certificates);
-            ClientConfig::builder().with_root_certificates(roots)
+            fairlead_crypto::client().with_root_certificates(roots)
         };
         let builder = match self {
             Self::Authority(pem) => trusting(certificates("certificate-authority", pem)?),
             Self::Machine => trusting(system_roots().to_vec()),
-            Self::Anybody => ClientConfig::builder()
+            Self::Anybody => fairlead_crypto::client()
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(AnyServer)),
         };

@@ -45,8 +45,8 @@ impl Address {
     /// The 16 bytes in network order.
     pub fn to_bytes(self) -> [u8; 16] {
         let mut bytes = [0; 16];
-        for (chunk, word) in bytes.chunks_exact_mut(4).zip(self.words) {
-            chunk.copy_from_slice(&word.to_ne_bytes());
+        for (chunk, word) in bytes.as_chunks_mut::<4>().0.iter_mut().zip(self.words) {
+            *chunk = word.to_ne_bytes();
         }
         bytes
     }

@@ -85,12 +85,12 @@ pub const fn update_udp(check: u16, old: u64, new: u64) -> u16 {
 
 /// The ones' complement sum of `bytes`, not complemented. An odd length is padded with zero.
 pub fn sum(bytes: &[u8]) -> u16 {
-    let mut chunks = bytes.chunks_exact(2);
+    let (words, rest) = bytes.as_chunks();
     let mut sum = 0_u64;
-    for word in &mut chunks {
-        sum += u64::from(u16::from_ne_bytes([word[0], word[1]]));
+    for word in words {
+        sum += u64::from(u16::from_ne_bytes(*word));
     }
-    if let [last] = chunks.remainder() {
+    if let [last] = rest {
         sum += u64::from(u16::from_ne_bytes([*last, 0]));
     }
     fold(sum)

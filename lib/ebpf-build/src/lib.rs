@@ -14,6 +14,8 @@ mod maps;
 mod stack;
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -33,7 +35,7 @@ pub const TRAFFIC: &str = "traffic";
 /// The node's programs first, then those of the benchmarks.
 pub const ALL: [&str; 4] = [NODE, ACCEPTOR, "measured", TRAFFIC];
 
-/// The version of bpf-linker that is known to work; it must match the compiler's LLVM.
+/// The version of bpf-linker that is known to work. It loads an LLVM when it runs, whereas the latest is built for one.
 pub const LINKER_VERSION: &str = "0.10.3";
 
 /// Debug information becomes BTF, which names types and source lines to the verifier and bpftool.
@@ -64,7 +66,8 @@ pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
     let linker = find_linker()?;
     let package = root.join("dataplane-ebpf");
     let target_dir = target.join("bpf-build");
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // Not rustup's `cargo`, which would put its own toolchain first in `LD_LIBRARY_PATH`.
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| env!("CARGO").into()));
     cargo
         .current_dir(&package)
         .args(["build", "--release", "--locked", "-Zbuild-std=core"])
@@ -75,6 +78,7 @@ pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
         .env("RUSTC", &rustc)
         .env("RUSTFLAGS", RUSTFLAGS)
         .env("CARGO_TARGET_BPFEL_UNKNOWN_NONE_LINKER", &linker)
+        .env("LD_LIBRARY_PATH", link_llvm(&rustc, &target_dir)?)
         // `-Zbuild-std` is unstable in cargo and in the compiler, whichever they are.
         .env("RUSTC_BOOTSTRAP", "1")
         // What an outer cargo or clippy set for its own build does not hold for this one.
@@ -150,19 +154,45 @@ fn nightly() -> Option<PathBuf> {
 /// has `core`'s sources below its sysroot.
 fn is_usable(rustc: &Path) -> Option<bool> {
     /// The minor version that the crate's `rust-version` names.
-    const MINOR_MIN: u32 = 95;
-    let ask = |arguments: &[&str]| {
-        let output = Command::new(rustc).args(arguments).output().ok()?;
-        output
-            .status
-            .success()
-            .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    };
-    let version = ask(&["--version"])?;
+    const MINOR_MIN: u32 = 96;
+    let version = ask(rustc, &["--version"])?;
     let minor: u32 = version.split(['.', ' ']).nth(2)?.parse().ok()?;
-    let sysroot = PathBuf::from(ask(&["--print", "sysroot"])?);
+    let sysroot = PathBuf::from(ask(rustc, &["--print", "sysroot"])?);
     let sources = sysroot.join("lib/rustlib/src/rust/library/core/src/lib.rs");
     Some(minor >= MINOR_MIN && sources.exists())
+}
+
+/// Returns a folder that holds only the compiler's own LLVM. The linker loads the first one that it finds, and another
+/// version lays out the stack differently.
+fn link_llvm(rustc: &Path, target_dir: &Path) -> Result<PathBuf> {
+    let mut ldd = Command::new("ldd");
+    let listed = ldd.arg(rustc).env_remove("LD_LIBRARY_PATH").output();
+    let listed = String::from_utf8_lossy(&listed.context("run ldd")?.stdout).into_owned();
+    let library = listed.lines().find_map(|line| {
+        let (name, place) = line.trim().split_once(" => ")?;
+        let (library, _address) = place.rsplit_once(" (")?;
+        name.starts_with("libLLVM").then_some((name, library))
+    });
+    let (name, library) = library.with_context(|| {
+        format!(
+            "{} loads no LLVM: set FAIRLEAD_BPF_RUSTC to the compiler itself, not to a wrapper",
+            rustc.display()
+        )
+    })?;
+    let folder = target_dir.join(name);
+    fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+    match symlink(library, folder.join(name)) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+            Err(error).with_context(|| format!("link {library}"))
+        }
+        _ => Ok(folder),
+    }
+}
+
+fn ask(rustc: &Path, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(rustc).args(arguments).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    output.status.success().then(|| text.trim().to_owned())
 }
 
 /// `bpf-linker`, in `PATH` or where `cargo install` puts it.

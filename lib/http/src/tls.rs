@@ -27,7 +27,8 @@ pub fn client_config(
     verifier: Arc<dyn ServerCertVerifier>,
     own: Option<(&[u8], &[u8])>,
 ) -> Result<ClientConfig, String> {
-    let builder = (ClientConfig::builder().dangerous()).with_custom_certificate_verifier(verifier);
+    let builder =
+        (fairlead_crypto::client().dangerous()).with_custom_certificate_verifier(verifier);
     let Some((chain, key)) = own else {
         return Ok(builder.with_no_client_auth());
     };
@@ -75,7 +76,7 @@ impl ServerCertVerifier for AnyServer {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = fairlead_crypto::provider();
         let mut schemes = provider
             .signature_verification_algorithms
             .supported_schemes();

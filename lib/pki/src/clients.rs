@@ -6,10 +6,7 @@ use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::HandshakeSignatureValid,
     pki_types::{CertificateDer, UnixTime},
-    server::{
-        WebPkiClientVerifier,
-        danger::{ClientCertVerified, ClientCertVerifier},
-    },
+    server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
 use crate::{
@@ -33,7 +30,7 @@ impl Clients {
     /// # Errors
     /// When the PEM text is malformed.
     pub fn of_authority(authority_pem: &str) -> Result<Self, TlsError> {
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots(authority_pem)?))
+        let verifier = fairlead_crypto::client_verifier(Arc::new(roots(authority_pem)?))
             .allow_unauthenticated()
             .build()
             .map_err(TlsError::Verifier)?;

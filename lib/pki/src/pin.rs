@@ -61,7 +61,7 @@ pub enum PinError {
 /// When nobody answers, or somebody else, or when the clocks are far apart.
 pub fn fetch_authority(server: SocketAddr, authority_hash: &str) -> Result<String, PinError> {
     let dial = |source| PinError::Dial { server, source };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(fairlead_crypto::provider());
     let pin = Arc::new(Pin {
         authority_hash: authority_hash.to_owned(),
         found: Mutex::new(None),

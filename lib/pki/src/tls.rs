@@ -11,7 +11,7 @@ use crate::{
 /// nothing.
 pub fn install_crypto_provider() {
     // An error means that a provider is installed already: the same one, as there is no other.
-    let _already_installed = rustls::crypto::ring::default_provider().install_default();
+    let _already_installed = fairlead_crypto::provider().install_default();
 }
 
 /// A server that asks for a client certificate but takes every client: who it is, `clients` says,
@@ -20,7 +20,7 @@ pub fn install_crypto_provider() {
 /// # Errors
 /// When a PEM text is malformed or the key does not belong to the certificate.
 pub fn server_config(leaf: &Leaf, clients: Arc<Clients>) -> Result<ServerConfig, TlsError> {
-    let mut config = ServerConfig::builder()
+    let mut config = fairlead_crypto::server()
         .with_client_cert_verifier(clients)
         .with_single_cert(chain(&leaf.certificate_pem)?, key(&leaf.key_pem)?)
         .map_err(TlsError::Config)?;
@@ -33,7 +33,7 @@ pub fn server_config(leaf: &Leaf, clients: Arc<Clients>) -> Result<ServerConfig,
 /// # Errors
 /// When a PEM text is malformed or the key does not belong to the certificate.
 pub fn client_config(leaf: Option<&Leaf>, authority_pem: &str) -> Result<ClientConfig, TlsError> {
-    let builder = ClientConfig::builder().with_root_certificates(roots(authority_pem)?);
+    let builder = fairlead_crypto::client().with_root_certificates(roots(authority_pem)?);
     match leaf {
         Some(leaf) => builder
             .with_client_auth_cert(chain(&leaf.certificate_pem)?, key(&leaf.key_pem)?)

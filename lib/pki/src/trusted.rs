@@ -26,7 +26,7 @@ impl Trusted {
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = fairlead_crypto::provider();
         Self {
             roots,
             certificates,

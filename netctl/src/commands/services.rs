@@ -122,7 +122,9 @@ pub(crate) async fn show(source: &Source, service: &str, output: Output) -> anyh
     };
     let services = merge::services(source.view(&query).await?);
     if services.is_empty() {
-        bail!("service {service} is in no node's maps. `netctl service ls` shows the names, as NAMESPACE/NAME");
+        bail!(
+            "service {service} is in no node's maps. `netctl service ls` shows the names, as NAMESPACE/NAME"
+        );
     }
     if !output.is_for_people() {
         return output::document(output, &services);

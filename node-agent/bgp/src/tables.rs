@@ -116,10 +116,9 @@ fn note(files: &Files, ids: &BTreeSet<u32>) -> io::Result<()> {
 async fn list(netlink: &Handle) -> Result<BTreeSet<Entry>, rtnetlink::Error> {
     let mut entries = BTreeSet::new();
     for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-        let mut filter = RouteMessage::default();
-        filter.header.address_family = family;
-        filter.header.protocol = RouteProtocol::from(PROTOCOL);
-        let routes: Vec<_> = netlink.route().get(filter).execute().try_collect().await?;
+        let dump = netlink.route().dump().match_family(family);
+        let ours = dump.match_protocol(RouteProtocol::from(PROTOCOL));
+        let routes: Vec<_> = ours.execute().try_collect().await?;
         entries.extend(routes.iter().filter_map(entry_of));
     }
     Ok(entries)

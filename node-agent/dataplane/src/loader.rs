@@ -412,7 +412,9 @@ impl Loaded {
 }
 
 fn possible_cpus() -> Result<usize, Error> {
-    aya::util::nr_cpus().map_err(|(path, error)| files("read", Path::new(path))(error))
+    let cpus =
+        aya::util::nr_cpus().map_err(|(path, error)| files("read", Path::new(path))(error))?;
+    Ok(cpus.get() as usize)
 }
 
 fn create_directory(path: &Path) -> Result<(), Error> {

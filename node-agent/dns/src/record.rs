@@ -37,7 +37,7 @@ pub(crate) fn pointer(target: Name) -> RData {
 }
 
 pub(crate) fn version() -> RData {
-    RData::TXT(TXT::new(vec![SPECIFICATION.to_owned()]))
+    RData::TXT(TXT::try_from(SPECIFICATION.to_owned()).expect("a version is short"))
 }
 
 /// Where a port is served; `count` targets share the clients alike (RFC 2782).

@@ -132,11 +132,11 @@ impl Minute {
         };
         let times = [self.start, self.end].map(|time| time.as_second().to_le_bytes());
         let mut rest = DeflateEncoder::new(times.concat(), Compression::default());
-        let mut body = postcard::to_stdvec(&body).expect(IN_MEMORY);
+        let mut body = postcard::to_vec(&body).expect(IN_MEMORY);
         let is_audited = |index: &usize| self.records[*index].flow.verdict == Verdict::Audited;
         let audited = BTreeSet::from_iter((0..self.records.len()).filter(is_audited));
         if !audited.is_empty() {
-            body.extend(postcard::to_stdvec(&audited).expect(IN_MEMORY));
+            body.extend(postcard::to_vec(&audited).expect(IN_MEMORY));
         }
         rest.write_all(&body).expect(IN_MEMORY);
         let rest = rest.finish().expect(IN_MEMORY);

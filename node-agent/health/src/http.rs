@@ -123,7 +123,7 @@ fn expect_status(check: &HttpCheck, status: u16) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
+    use rustls::pki_types::PrivatePkcs8KeyDer;
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
@@ -138,7 +138,7 @@ mod tests {
             "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3\r\nrea\r\n2\r\ndy\r\n0\r\n\r\n";
         let made = rcgen::generate_simple_self_signed(["other.example".to_owned()]).unwrap();
         let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = fairlead_crypto::server().with_no_client_auth();
         let config = config.with_single_cert(vec![made.cert.der().clone()], key.into());
         let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
         for (reply, statuses, body, expected) in [

@@ -91,10 +91,8 @@ fn answers(address: IpAddr, request: &[u8; MESSAGE_BYTES], received: &[u8]) -> b
 
 /// RFC 1071.
 fn checksum(message: &[u8]) -> u16 {
-    let words = message.chunks_exact(2);
-    let sum: u32 = words
-        .map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])))
-        .sum();
+    let words = message.as_chunks().0.iter();
+    let sum: u32 = words.map(|word| u32::from(u16::from_be_bytes(*word))).sum();
     let folded = (sum & 0xffff) + (sum >> 16);
     !((folded & 0xffff) + (folded >> 16)) as u16
 }

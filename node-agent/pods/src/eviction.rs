@@ -97,7 +97,7 @@ mod tests {
         });
         for first in 0..pods.len() {
             let left = pods[first..].iter().rev().map(|(pod, used)| (pod, *used));
-            let expected = Some(&pods[first].0).filter(|_| first < 5);
+            let expected = (first < 5).then_some(&pods[first].0);
             let chosen = victim(
                 EvictionSignal::Memory,
                 &Vec::from_iter(left),

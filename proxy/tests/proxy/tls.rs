@@ -14,9 +14,8 @@ use rcgen::{
     SanType,
 };
 use rustls::{
-    ClientConfig, HandshakeKind, RootCertStore, ServerConfig,
+    ClientConfig, HandshakeKind, RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    server::WebPkiClientVerifier,
     sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
 };
@@ -64,8 +63,8 @@ fn key(certificate: &Certificate) -> PrivateKeyDer<'static> {
 }
 
 fn connector(protocol: &str, own: Option<&Certificate>) -> TlsConnector {
-    let builder =
-        (ClientConfig::builder().dangerous()).with_custom_certificate_verifier(Arc::new(AnyServer));
+    let builder = (fairlead_crypto::client().dangerous())
+        .with_custom_certificate_verifier(Arc::new(AnyServer));
     let mut config = match own {
         Some(own) => {
             let chain = CertificateDer::pem_slice_iter(own.chain_pem.as_bytes()).flatten();
@@ -109,10 +108,12 @@ async fn tls_pod(own: &Certificate, clients: Option<&Authority>) -> Pod {
         Some(authority) => {
             let mut roots = RootCertStore::empty();
             roots.add(authority.0.der().clone()).unwrap();
-            let verifier = WebPkiClientVerifier::builder(roots.into()).build().unwrap();
-            ServerConfig::builder().with_client_cert_verifier(verifier)
+            let verifier = fairlead_crypto::client_verifier(roots.into())
+                .build()
+                .unwrap();
+            fairlead_crypto::server().with_client_cert_verifier(verifier)
         }
-        None => ServerConfig::builder().with_no_client_auth(),
+        None => fairlead_crypto::server().with_no_client_auth(),
     };
     let config = builder.with_single_cert(vec![leaf(own)], key(own)).unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(config));
@@ -429,7 +430,11 @@ async fn version_1_passes_only_as_invalid_and_refusals_are_logged() {
         };
         proxy.put([item("secure", secure)]).await;
         for version in [&TLS12, &TLS13] {
-            let mut config = (ClientConfig::builder_with_protocol_versions(&[version]).dangerous())
+            let builder = ClientConfig::builder_with_provider(fairlead_crypto::provider().into());
+            let mut config = builder
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .dangerous()
                 .with_custom_certificate_verifier(Arc::new(AnyServer))
                 .with_no_client_auth();
             if let Some((certificate, signer)) = shown {

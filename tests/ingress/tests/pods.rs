@@ -13,9 +13,8 @@ use std::{
 use anyhow::Result;
 use fairlead_pki::{Authority, Leaf};
 use rustls::{
-    RootCertStore, ServerConfig,
+    RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-    server::WebPkiClientVerifier,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
@@ -85,9 +84,9 @@ fn acceptor(authority: &Authority, leaf: &Leaf) -> TlsAcceptor {
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate(authority.certificate_pem())).unwrap();
-    let clients = WebPkiClientVerifier::builder(Arc::new(roots)).allow_unauthenticated();
+    let clients = fairlead_crypto::client_verifier(Arc::new(roots)).allow_unauthenticated();
     let key = PrivateKeyDer::from_pem_slice(leaf.key_pem.as_bytes()).unwrap();
-    let config = ServerConfig::builder()
+    let config = fairlead_crypto::server()
         .with_client_cert_verifier(clients.build().unwrap())
         .with_single_cert(vec![certificate(&leaf.certificate_pem)], key);
     TlsAcceptor::from(Arc::new(config.unwrap()))

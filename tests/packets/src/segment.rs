@@ -24,7 +24,7 @@ impl World {
         };
         self.tables
             .uplinks
-            .insert(UPLINK, entry, 0)
+            .insert(&UPLINK, &entry, 0)
             .expect("write the uplink");
     }
 
@@ -32,7 +32,7 @@ impl World {
     pub fn add_node_v6(&mut self) {
         let mut config = self.tables.config.get(&0, 0).expect("read config");
         config.other_address = NODE_1_V6.into();
-        self.tables.config.set(0, config, 0).expect("write config");
+        self.tables.config.set(0, &config, 0).expect("write config");
     }
 
     /// Routes the node or server in `slot` through the interface `ifindex`, as on a node with several uplinks.

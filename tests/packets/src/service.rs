@@ -74,14 +74,14 @@ impl World {
         }
         self.tables
             .vip_prefixes
-            .insert(&place, prefix, 0)
+            .insert(&place, &prefix, 0)
             .expect("write the prefix");
         let config = self.tables.config.get(&0, 0).expect("read config");
         let config = Config {
             flags: CONFIG_VIP_PREFIXES,
             ..config
         };
-        self.tables.config.set(0, config, 0).expect("write config");
+        self.tables.config.set(0, &config, 0).expect("write config");
         let key = FrontendKey::new(0, network, protocol, port.to_be());
         self.add_frontend(key.at_prefix(&prefix), slot, FRONTEND_EXTERNAL);
     }
@@ -129,7 +129,7 @@ impl World {
         );
         self.tables
             .backend_ids
-            .insert(100 + slot, slot, 0)
+            .insert(&(100 + slot), &slot, 0)
             .expect("write its id");
     }
 
@@ -142,7 +142,7 @@ impl World {
         };
         self.tables
             .source_ranges
-            .insert(&Key::new(32 + bits, range), 0, 0)
+            .insert(&Key::new(32 + bits, range), &0, 0)
             .expect("write the range");
     }
 
@@ -233,7 +233,7 @@ impl World {
             service_share_percent: share_percent,
             ..config
         };
-        self.tables.config.set(0, config, 0).expect("write config");
+        self.tables.config.set(0, &config, 0).expect("write config");
     }
 
     /// The counters of flow entries for the service in `slot`.

@@ -92,7 +92,7 @@ struct Content {
 impl Content {
     /// `None` for a map that no test changes.
     fn of((name, map): (&str, &Map)) -> Option<Self> {
-        let cpus = aya::util::nr_cpus().expect("count the CPUs");
+        let cpus = aya::util::nr_cpus().expect("count the CPUs").get() as usize;
         let size = |map: &MapData| map.info().expect("describe a map").value_size() as usize;
         let (map, element_bytes) = match map {
             Map::Array(_) if name.starts_with(".rodata") => return None,
@@ -171,7 +171,7 @@ impl Content {
 /// Reads all elements of `array` by one system call. Each has a value for each CPU.
 pub(crate) fn read_all<V: Pod + Default>(array: &PerCpuArray<MapData, V>) -> Vec<V> {
     const { assert!(size_of::<V>().is_multiple_of(8), "the kernel pads others") };
-    let cpus = aya::util::nr_cpus().expect("count the CPUs");
+    let cpus = aya::util::nr_cpus().expect("count the CPUs").get() as usize;
     let mut keys = vec![0_u32; array.len() as usize];
     let mut values = vec![V::default(); keys.len() * cpus];
     let mut cursor = 0_u32;

@@ -474,16 +474,16 @@ impl World {
             service_share_percent: 0,
             flags: 0,
         };
-        self.tables.config.set(0, config, 0).expect("write config");
+        self.tables.config.set(0, &config, 0).expect("write config");
         for (slot, address, mac) in [(1, NODE_2, Some(NODE_2_MAC)), (2, NODE_3, None)] {
             let node = NodeEntry::new(slot + 1, address.into(), NODE_1.into(), VETH, MTU, mac);
             self.tables.nodes.set(slot, node).expect("write the node");
             let address = Address::from(address);
             self.tables
                 .node_addresses
-                .insert(address, slot, 0)
+                .insert(&address, &slot, 0)
                 .expect("write its address");
-            let id = self.tables.node_ids.insert(slot + 1, slot, 0);
+            let id = self.tables.node_ids.insert(&(slot + 1), &slot, 0);
             id.expect("write its id");
             self.add_route(address, 32, route(ROUTE_NODE_HOST, slot));
             let pods = Ipv4Addr::new(10, 244, slot as u8 + 1, 0);
@@ -510,7 +510,7 @@ impl World {
         for address in addresses {
             self.tables
                 .endpoints
-                .insert(EndpointKey { address, vpc: 0 }, entry, 0)
+                .insert(&EndpointKey { address, vpc: 0 }, &entry, 0)
                 .expect("write the endpoint");
         }
         let pod = PodEntry {
@@ -519,7 +519,7 @@ impl World {
         };
         self.tables
             .pods
-            .insert(VETH, pod, 0)
+            .insert(&VETH, &pod, 0)
             .expect("write the pod");
 
         let places: [(u32, Address, u32); 6] = [
@@ -546,7 +546,7 @@ impl World {
                 .expect("write the backend");
             self.tables
                 .backend_ids
-                .insert(100 + slot, slot, 0)
+                .insert(&(100 + slot), &slot, 0)
                 .expect("write its id");
         }
         for vip in [VIP.into(), VIP_V6.into()] {
@@ -576,7 +576,7 @@ impl World {
         );
         self.tables
             .routes
-            .insert(&key, entry, 0)
+            .insert(&key, &entry, 0)
             .expect("write the route");
     }
 }

@@ -68,7 +68,7 @@ fn client_keeps_its_backend_while_that_is_fresh_and_takes_connections() {
         world
             .tables
             .affinity
-            .insert(key, remembered, 0)
+            .insert(&key, &remembered, 0)
             .expect("write the entry");
         assert_eq!(named(&mut world, client, 2002), first);
         let short = Service {
@@ -118,7 +118,7 @@ fn affinity_lasts_as_many_seconds_as_the_service_says() {
             world
                 .tables
                 .affinity
-                .insert(key, entry, 0)
+                .insert(&key, &entry, 0)
                 .expect("write the entry");
             world.change(slot, &service(seconds));
             let got = named(&mut world, client, port + 1);

@@ -50,7 +50,7 @@ fn age(world: &mut World, port: u16) {
     let places = [0, 1].map(|half| Mark::of(key, half, CAPACITIES.flows).index);
     let [even, odd] = places.map(|index| recent.get(&index, 0).unwrap());
     for (index, word) in places.into_iter().zip([odd, even]) {
-        recent.set(index, word.wrapping_sub(1 << 56), 0).unwrap();
+        recent.set(index, &word.wrapping_sub(1 << 56), 0).unwrap();
     }
 }
 
@@ -195,10 +195,10 @@ fn flood_takes_only_its_share_of_the_filter() {
         let before = world.counter(Counter::FlowShareFull);
         let written = &mut world.tables.recent_counts;
         written
-            .set(FlowCount::OF_ALL, RecentCount { new, ..none }, 0)
+            .set(FlowCount::OF_ALL, &RecentCount { new, ..none }, 0)
             .unwrap();
         written
-            .set(FlowCount::of_service(flooded), none, 0)
+            .set(FlowCount::of_service(flooded), &none, 0)
             .unwrap();
         for port in 0..100 {
             assert_eq!(send(&mut world, 1_000 * (1 + round) + port), Some(OLD));

@@ -53,15 +53,15 @@ fn world(pod: [IpAddr; 2], vpc: u32) -> Option<World> {
     let floating: [IpAddr; 2] = [FLOATING.into(), FLOATING_V6.into()];
     for (floating, pod) in floating.into_iter().zip(pod) {
         let (outer, inner) = (place(floating, 0), place(pod, vpc));
-        world.tables.floating.insert(outer, inner, 0).unwrap();
-        world.tables.floating.insert(inner, outer, 0).unwrap();
-        world.tables.endpoints.insert(inner, endpoint, 0).unwrap();
+        world.tables.floating.insert(&outer, &inner, 0).unwrap();
+        world.tables.floating.insert(&inner, &outer, 0).unwrap();
+        world.tables.endpoints.insert(&inner, &endpoint, 0).unwrap();
         let key = FrontendKey::of_address(0, floating.into());
         world.add_frontend(key, 0, FRONTEND_TRANSLATED | FRONTEND_ANNOUNCED);
     }
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.flags |= CONFIG_TRANSLATED;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     Some(world)
 }
 
@@ -82,7 +82,7 @@ fn route_in_tenant(world: &mut World, address: IpAddr, kind: u32) {
         vpc: TENANT,
     };
     let key = Key::new(RouteKey::BITS, key);
-    world.tables.routes.insert(&key, route, 0).unwrap();
+    world.tables.routes.insert(&key, &route, 0).unwrap();
 }
 
 /// The packet as `program` redirects it.
@@ -133,7 +133,7 @@ fn other_packets_for_a_floating_address_are_masqueraded() {
     let own = redirected(&mut world, FROM_POD, &from(POD_1));
     let forwarded = world.run_forwarded(OUT, &from(VIP)).frame;
     let router = place(POD_1.into(), 0);
-    world.tables.routers.insert(router, 1, 0).unwrap();
+    world.tables.routers.insert(&router, &1, 0).unwrap();
     let routed = redirected(&mut world, FROM_POD, &from(VIP));
     for (name, frame) in [("own", own), ("forwarded", forwarded), ("routed", routed)] {
         assert_eq!(ends(&frame).0.ip(), IpAddr::from(NODE_1), "{name}");

@@ -53,7 +53,7 @@ fn write(world: &mut World, slot: u32, guard: &Guard, cluster: &str) {
     } else {
         0
     };
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
 }
 
 fn reason(world: &mut World, hook: &'static str, frame: &[u8]) -> Option<DropReason> {

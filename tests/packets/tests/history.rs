@@ -132,7 +132,7 @@ fn set_local_pod(world: &mut World, address: IpAddr, ifindex: u32) {
     let endpoints = &mut world.tables.endpoints;
     let mut endpoint = endpoints.get(&at(POD_1.into()), 0).unwrap();
     endpoint.ifindex = ifindex;
-    endpoints.insert(at(address), endpoint, 0).unwrap();
+    endpoints.insert(&at(address), &endpoint, 0).unwrap();
     world.tables.change(|_| Ok(())).unwrap();
 }
 
@@ -367,7 +367,7 @@ fn known_peers_address_in_another_vpc_does_not_reach_the_pod() {
     let Some(mut world) = world() else {
         return;
     };
-    world.tables.vpcs.insert(7, 1, 0).unwrap();
+    world.tables.vpcs.insert(&7, &1, 0).unwrap();
     let mut frame = tcp((POD_2, 40_000), (POD_1, 80), SYN, b"");
     for vpc in [0, 7, 0, 7] {
         frame[6..12].copy_from_slice(&mac::of_pods(2, vpc).unwrap());
@@ -405,8 +405,8 @@ fn changes_of_a_pod_apply_to_the_next_packet_of_a_known_peer() {
     let gone = [DropReason::Spoofed, DropReason::NoEndpoint];
     expect(&mut world, gone.map(Verdict::Drop));
 
-    world.tables.pods.insert(VETH, pod, 0).unwrap();
-    world.tables.endpoints.insert(at, endpoint, 0).unwrap();
+    world.tables.pods.insert(&VETH, &pod, 0).unwrap();
+    world.tables.endpoints.insert(&at, &endpoint, 0).unwrap();
     world.tables.change(|_| Ok(())).unwrap();
     expect(&mut world, [Verdict::Redirect; 2]);
 

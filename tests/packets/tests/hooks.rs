@@ -33,12 +33,12 @@ fn second_loader_adopts_maps_and_replaces_programs_in_their_links() {
         generation: 7,
         ..Meta::default()
     };
-    first.tables.meta.set(0, meta, 0).unwrap();
+    first.tables.meta.set(0, &meta, 0).unwrap();
     let config = Config {
         node_id: 3,
         ..Config::default()
     };
-    first.tables.config.set(0, config, 0).unwrap();
+    first.tables.config.set(0, &config, 0).unwrap();
     let before = first.attachments().expect("what is attached");
     assert_eq!(before.len(), 3 + 8, "{before:?}");
     drop(first);

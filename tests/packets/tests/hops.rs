@@ -34,7 +34,7 @@ fn lead_everything(world: &mut World, kind: u32, hop: Option<(Ipv4Addr, u32)>) {
         vpc: 0,
     };
     let key = Key::new(RouteKey::prefix_bits(0, true), everything);
-    world.tables.routes.insert(&key, entry, 0).unwrap();
+    world.tables.routes.insert(&key, &entry, 0).unwrap();
     if let Some((address, node)) = hop {
         let hop = NextHop {
             address: address.into(),

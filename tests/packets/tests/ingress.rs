@@ -357,10 +357,10 @@ fn flip_of_the_bank_shows_the_other_table_at_once() {
     };
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.bank = 1;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     assert_eq!(world.run(PROGRAM, &to_vip(82)).verdict, Verdict::Pass);
     config.bank = 0;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let outcome = world.run(PROGRAM, &to_vip(82));
     assert_eq!(outcome.verdict, Verdict::Transmit);
     assert_eq!(

@@ -41,11 +41,11 @@ fn use_ipv6_underlay(world: &mut World) {
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.node_address = NODE_1_V6.into();
     config.other_address = NODE_1_V6.into();
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let (own, peer) = (NODE_1_V6.into(), NODE_2_V6.into());
     let node = NodeEntry::new(2, peer, own, 1, 1500, Some(NODE_2_MAC));
     world.tables.nodes.set(1, node).unwrap();
-    world.tables.node_addresses.insert(peer, 1, 0).unwrap();
+    world.tables.node_addresses.insert(&peer, &1, 0).unwrap();
 }
 
 #[test]
@@ -439,7 +439,7 @@ fn node_is_met_at_both_its_addresses_and_masquerades_as_the_one_of_ipv4() {
     use_ipv6_underlay(&mut world);
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.other_address = NODE_1.into();
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
 
     let inner = frame::tcp((POD_1, 5000), (NODE_1, 8080), SYN, b"");
     let arriving = frame_v6::vxlan(NODE_2_V6, NODE_1_V6, 0, mac::of_node(1), &inner);
@@ -475,7 +475,7 @@ fn pod_without_an_ipv6_address_speaks_none() {
     };
     let mut pod = world.tables.pods.get(&1, 0).unwrap();
     pod.addresses = [POD_1.into(), Default::default()];
-    world.tables.pods.insert(1, pod, 0).unwrap();
+    world.tables.pods.insert(&1, &pod, 0).unwrap();
     let outcome = world.run(POD, &tcp((POD_1_V6, 1), (CLIENT_V6, 2), SYN, b""));
     assert_eq!(
         outcome.verdict,

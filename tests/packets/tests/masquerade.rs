@@ -33,7 +33,7 @@ fn world() -> Option<World> {
 fn set_ports(world: &mut World, own: &str, reserved: &str) {
     let host = LocalPorts::parse(own, reserved).expect("ranges of ports");
     // As on a host that has just begun.
-    let written = world.tables.port_plan.set(0, PortPlan::default(), 0);
+    let written = world.tables.port_plan.set(0, &PortPlan::default(), 0);
     written.expect("forget the plan before");
     let ports = SourcePorts::beside(&host);
     world.tables.set_source_ports(&ports).expect("write ports");
@@ -135,7 +135,7 @@ fn age(world: &mut World, seconds: u64) {
         .unwrap();
     for (key, mut entry) in entries {
         entry.seen_jiffies -= seconds * u64::from(plan.jiffies_per_second);
-        world.tables.snat_in.insert(key, entry, 0).unwrap();
+        world.tables.snat_in.insert(&key, &entry, 0).unwrap();
     }
 }
 
@@ -149,7 +149,7 @@ fn idle_connection_keeps_its_port_until_nobody_else_has_one_to_give() {
     let plan = world.tables.port_plan.get(&0, 0).unwrap();
     assert_eq!(plan.usual + plan.further, 4_536, "the least there is");
     let mut write = |plan| world.tables.port_plan.set(0, plan, 0).unwrap();
-    write(PortPlan {
+    write(&PortPlan {
         usual: 3,
         further: 0,
         ..plan
@@ -219,7 +219,7 @@ fn port_that_a_translated_flow_has_is_not_given_and_the_reverse() {
         host_first: 30_000,
         ..plan
     };
-    world.tables.port_plan.set(0, plan, 0).unwrap();
+    world.tables.port_plan.set(0, &plan, 0).unwrap();
     for port in 10_000..10_050_u16 {
         let reply = FlowKey {
             source: OUTSIDE.into(),
@@ -229,7 +229,7 @@ fn port_that_a_translated_flow_has_is_not_given_and_the_reverse() {
             protocol: protocol::TCP,
             ..FlowKey::default()
         };
-        let taken = world.tables.nat.insert(reply, NatEntry::default(), 0);
+        let taken = world.tables.nat.insert(&reply, &NatEntry::default(), 0);
         taken.unwrap();
     }
     // Half of the free ones: the search is random, and may miss the very last.
@@ -271,8 +271,11 @@ fn connection_of_a_version_without_marks_goes_on() {
         ..FlowEntry::default()
     };
     let tables = &mut world.tables;
-    tables.snat_out.insert(flow, entry(node, port), 0).unwrap();
-    tables.snat_in.insert(back, entry(pod, 5_000), 0).unwrap();
+    tables
+        .snat_out
+        .insert(&flow, &entry(node, port), 0)
+        .unwrap();
+    tables.snat_in.insert(&back, &entry(pod, 5_000), 0).unwrap();
     // The host may have widened its own range since.
     set_ports(&mut world, "10000 65535", "");
     assert_eq!(reply(&mut world, port, ACK), Some((POD_1, 5_000)));
@@ -316,8 +319,8 @@ fn pod_of_a_vpc_does_not_reach_another_nodes_tunnel() {
     };
     let mut entry = world.tables.pods.get(&VETH, 0).unwrap();
     entry.vpc = 7;
-    world.tables.pods.insert(VETH, entry, 0).unwrap();
-    world.tables.vpcs.insert(7, VPC_MASQUERADE, 0).unwrap();
+    world.tables.pods.insert(&VETH, &entry, 0).unwrap();
+    world.tables.vpcs.insert(&7, &VPC_MASQUERADE, 0).unwrap();
     for (to, verdict) in [
         ((NODE_2, 53), Verdict::Redirect),
         ((OUTSIDE, protocol::VXLAN_PORT), Verdict::Redirect),
@@ -337,9 +340,9 @@ pub(crate) fn give_block(world: &mut World, pod: Ipv4Addr, first: u32) {
     let (address, vpc) = (pod.into(), 0);
     let identities = &mut world.tables.identities;
     let key = EndpointKey { address, vpc };
-    identities.insert(key, identity, 0).unwrap();
+    identities.insert(&key, &identity, 0).unwrap();
     let key = tenant_ports::key(identity);
-    identities.insert(key, [0, first], 0).unwrap();
+    identities.insert(&key, &[0, first], 0).unwrap();
     world.tables.use_port_blocks(true).unwrap();
 }
 

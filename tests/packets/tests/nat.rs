@@ -425,7 +425,7 @@ fn node_without_an_address_of_the_family_translates_nothing_of_it() {
     };
     let mut config = world.tables.config.get(&0, 0).expect("read config");
     config.other_address = NODE_1.into();
-    let written = world.tables.config.set(0, config, 0);
+    let written = world.tables.config.set(0, &config, 0);
     written.expect("write config");
     for program in [XDP, IN] {
         let outcome = world.run(program, &V6.request());

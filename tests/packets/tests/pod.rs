@@ -124,7 +124,7 @@ fn only_the_node_reaches_a_pod_at_its_alias() {
     };
     let mut pod = world.tables.pods.get(&VETH, 0).unwrap();
     (pod.vpc, pod.alias) = (7, 1);
-    world.tables.pods.insert(VETH, pod, 0).unwrap();
+    world.tables.pods.insert(&VETH, &pod, 0).unwrap();
     let alias = Ipv4Addr::new(169, 254, 64, 1);
     let from = |source| tcp((source, 5000), (alias, 8080), SYN, b"");
     for outcome in [

@@ -50,7 +50,7 @@ pub(crate) fn isolate(world: &mut World, flags: u32, revision: u32) {
         revision,
         ..SubjectEntry::default()
     };
-    world.tables.subjects.insert(VETH, subject, 0).unwrap();
+    world.tables.subjects.insert(&VETH, &subject, 0).unwrap();
     flag(world);
     let at = |address: IpAddr| EndpointKey {
         address: address.into(),
@@ -59,24 +59,24 @@ pub(crate) fn isolate(world: &mut World, flags: u32, revision: u32) {
     for address in [POD_2.into(), POD_2_V6.into()] {
         let identities = &mut world.tables.identities;
         identities
-            .insert(at(address), identity_words(PEER), 0)
+            .insert(&at(address), &identity_words(PEER), 0)
             .unwrap();
     }
     let block = Key::new(96 + 24, Address::from(Ipv4Addr::new(198, 18, 1, 0)));
     let blocks = &mut world.tables.policy_blocks;
-    blocks.insert(&block, identity_words(CLASS), 0).unwrap();
+    blocks.insert(&block, &identity_words(CLASS), 0).unwrap();
     world.tables.change(|_| Ok(())).unwrap();
 }
 
 fn flag(world: &mut World) {
     let mut pod = world.tables.pods.get(&VETH, 0).unwrap();
     pod.flags = POD_SUBJECT;
-    world.tables.pods.insert(VETH, pod, 0).unwrap();
+    world.tables.pods.insert(&VETH, &pod, 0).unwrap();
     for address in [Address::from(POD_1), POD_1_V6.into()] {
         let key = EndpointKey { address, vpc: 0 };
         let mut endpoint = world.tables.endpoints.get(&key, 0).unwrap();
         endpoint.flags = POD_SUBJECT;
-        world.tables.endpoints.insert(key, endpoint, 0).unwrap();
+        world.tables.endpoints.insert(&key, &endpoint, 0).unwrap();
     }
     world.tables.change(|_| Ok(())).unwrap();
 }
@@ -99,7 +99,7 @@ fn rule(flags: u8, peer: u64, port: Option<u16>) -> Key<PolicyKey> {
 }
 
 fn allow(world: &mut World, rule: &Key<PolicyKey>) {
-    world.tables.policies.insert(rule, [1, 7], 0).unwrap();
+    world.tables.policies.insert(rule, &[1, 7], 0).unwrap();
 }
 
 /// What another node's pod sends, as it arrives.
@@ -361,7 +361,7 @@ fn isolate_without_listeners(world: &mut World) {
     let mut subject = world.tables.subjects.get(&VETH, 0).unwrap();
     // No namespace has this id.
     subject.namespace = 1_000_000;
-    world.tables.subjects.insert(VETH, subject, 0).unwrap();
+    world.tables.subjects.insert(&VETH, &subject, 0).unwrap();
 }
 
 #[test]
@@ -519,7 +519,7 @@ fn node_itself_is_held_to_its_own_policies_and_other_nodes_are_not() {
     world
         .tables
         .subjects
-        .insert(SUBJECT_NODE, subject, 0)
+        .insert(&SUBJECT_NODE, &subject, 0)
         .unwrap();
     check(&mut world, &[("nobody looks", IN, to(22), Pass)]);
     let config = world.tables.config.get(&0, 0).unwrap();
@@ -527,7 +527,7 @@ fn node_itself_is_held_to_its_own_policies_and_other_nodes_are_not() {
     world
         .tables
         .config
-        .set(0, Config { flags, ..config }, 0)
+        .set(0, &Config { flags, ..config }, 0)
         .unwrap();
     allow(&mut world, &rule(POLICY_PEER_ANY, 0, Some(6443)));
     let mut arp = to(22);

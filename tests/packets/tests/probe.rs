@@ -42,7 +42,7 @@ fn world() -> Option<World> {
         nonce: NONCE,
         has_reply: 0,
     };
-    world.tables.probes.insert(OTHER, entry, 0).unwrap();
+    world.tables.probes.insert(&OTHER, &entry, 0).unwrap();
     Some(world)
 }
 

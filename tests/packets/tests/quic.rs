@@ -58,7 +58,7 @@ fn world(flags: u32) -> Option<(World, u32)> {
             slot: backend,
         };
         let key = ServerKey::new(slot + 1, backend.into());
-        world.tables.quic_servers.insert(key, entry, 0).unwrap();
+        world.tables.quic_servers.insert(&key, &entry, 0).unwrap();
     }
     Some((world, slot))
 }

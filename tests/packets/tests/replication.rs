@@ -34,7 +34,7 @@ fn set_flags(world: &mut World, flags: u32) {
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.more_flags = flags;
     config.other_address = NODE_1_V6.into();
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
 }
 
 fn syn(from: Ipv4Addr, port: u16) -> Vec<u8> {

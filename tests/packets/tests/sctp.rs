@@ -53,7 +53,7 @@ fn world(service: &Service<'_>) -> Option<(World, u32)> {
         ..RouteEntry::default()
     };
     let key = Key::new(RouteKey::BITS, RouteKey { vpc_be: 0, address });
-    world.tables.routes.insert(&key, route, 0).unwrap();
+    world.tables.routes.insert(&key, &route, 0).unwrap();
     let key = FrontendKey::new(0, address, SCTP, service.port.to_be());
     world.add_frontend(key, slot, FRONTEND_CLUSTER);
     Some((world, slot))
@@ -338,7 +338,7 @@ fn turned_round_frame_from_the_wire_is_refused_while_encryption_is_in_force() {
     };
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.more_flags |= CONFIG_ENCRYPTION | CONFIG_ENCRYPTED_ONLY;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let init = packet((NODE_1, 5000), (CLUSTER_IP, PORT), Chunk::Init);
     let frame = turned_round(&mut world, &init);
     assert_eq!(

@@ -32,7 +32,7 @@ fn world(is_adjacent: bool) -> Option<World> {
         let endpoints = &mut world.tables.endpoints;
         let mut entry = endpoints.get(&key(own), 0).unwrap();
         entry.ifindex = 2;
-        endpoints.insert(key(address), entry, 0).unwrap();
+        endpoints.insert(&key(address), &entry, 0).unwrap();
     }
     Some(world)
 }
@@ -148,7 +148,7 @@ fn nobody_goes_by_what_is_remembered_of_another_sender() {
         addresses: NEIGHBOUR.map(Into::into),
         ..PodEntry::default()
     };
-    world.tables.pods.insert(uplink, other_pod, 0).unwrap();
+    world.tables.pods.insert(&uplink, &other_pod, 0).unwrap();
     for (from, to) in pairs(OWN, NEIGHBOUR) {
         let packet = dual::tcp(from, to, ACK, b"data");
         assert_eq!(world.run(FROM_POD, &packet).verdict, Verdict::Redirect);

@@ -24,10 +24,10 @@ fn world(flags: u32) -> Option<World> {
         flags: UPLINK_SIDE,
         mtu: 1500,
     };
-    world.tables.uplinks.insert(1, entry, 0).unwrap();
+    world.tables.uplinks.insert(&1, &entry, 0).unwrap();
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.more_flags = flags;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     Some(world)
 }
 
@@ -68,8 +68,8 @@ fn tag_with_the_id_0_hides_no_frame() {
     let Ok(Program::SchedClassifier(program)) = world.programs_mut().get_mut(SIDE_IN) else {
         panic!("{SIDE_IN} does not load");
     };
-    tc::qdisc_add_clsact("lo").unwrap();
-    program.attach("lo", TcAttachType::Ingress).unwrap();
+    tc::qdisc_add_clsact(c"lo").unwrap();
+    program.attach(c"lo", TcAttachType::Ingress).unwrap();
     let loopback = getifaddrs()
         .unwrap()
         .filter(|entry| entry.interface_name == "lo")

@@ -137,11 +137,11 @@ impl Sockets {
         };
         let tables = &mut self.loaded.tables;
         let place = Key::new(prefix.bits(), place);
-        let written = tables.vip_prefixes.insert(&place, prefix, 0);
+        let written = tables.vip_prefixes.insert(&place, &prefix, 0);
         written.expect("write the prefix");
         let mut config = tables.config.get(&0, 0).expect("read config");
         config.flags = CONFIG_VIP_PREFIXES;
-        tables.config.set(0, config, 0).expect("write config");
+        tables.config.set(0, &config, 0).expect("write config");
         let key = FrontendKey::new(0, network, protocol::TCP, PORT.to_be());
         self.add_key(key.at_prefix(&prefix), service, FRONTEND_EXTERNAL);
     }
@@ -184,7 +184,7 @@ impl Sockets {
                 .expect("write the service");
             tables
                 .turns
-                .set(slot, 0, 0)
+                .set(slot, &0, 0)
                 .expect("begin with the first turn");
         }
     }

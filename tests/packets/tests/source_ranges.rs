@@ -14,7 +14,7 @@ fn pod_outside_the_ranges_cannot_hide_behind_its_node() {
     };
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.flags |= CONFIG_SOURCE_RANGES;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let ids = [protocol::TCP, protocol::UDP].map(|protocol| {
         let service = Service {
             protocol,

@@ -699,7 +699,7 @@ fn trace_of_a_quic_packet_names_its_server() {
             slot: 20,
         },
     );
-    world.tables.quic_servers.insert(key, entry, 0).unwrap();
+    world.tables.quic_servers.insert(&key, &entry, 0).unwrap();
     for (id, texts) in [
         (
             "8000000711223344",

@@ -44,7 +44,11 @@ fn world() -> Option<(World, Vec<(u16, &'static str)>)> {
         other_address: NODE_1_V6.into(),
         ..config
     };
-    world.tables.config.set(0, config, 0).expect("write config");
+    world
+        .tables
+        .config
+        .set(0, &config, 0)
+        .expect("write config");
     world.add_backend(POD, 1);
     for (slot, server) in [(V4, IpAddr::from(SERVER)), (V6, SERVER_V6.into())] {
         world.add_server(slot, (server, 7000).into(), Some(SERVER_MAC));

@@ -23,11 +23,11 @@ fn check(table: &[u32], base: &[u32], counter: Counter) {
         let tables = &mut world.tables;
         let mut config = tables.config.get(&0, 0).unwrap();
         config.node_address = underlay;
-        tables.config.set(0, config, 0).unwrap();
+        tables.config.set(0, &config, 0).unwrap();
         let (ifindex, mtu) = (config.uplink_ifindex, NODE_MTU.into());
         let node = NodeEntry::new(MIRROR + 1, underlay, underlay, ifindex, mtu, None);
         tables.nodes.set(MIRROR, node).unwrap();
-        tables.node_addresses.insert(underlay, MIRROR, 0).unwrap();
+        tables.node_addresses.insert(&underlay, &MIRROR, 0).unwrap();
         world.add_backend(OLD, MIRROR);
         world.add_backend(NEW, MIRROR);
         world.add(&Service {

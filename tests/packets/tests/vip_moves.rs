@@ -99,7 +99,7 @@ fn pass_time(world: &mut World) {
     for map in [&mut tables.replies, &mut tables.newcomers] {
         for (key, mut entry) in Vec::from_iter(map.iter().map(Result::unwrap)) {
             entry.seen_jiffies -= 1_000;
-            map.insert(key, entry, 0).unwrap();
+            map.insert(&key, &entry, 0).unwrap();
         }
     }
     let flow = Client::V4.flow(protocol::TCP, FROM, PORT);

@@ -76,7 +76,7 @@ fn world() -> Option<World> {
         ..RouteEntry::default()
     };
     let key = Key::new(RouteKey::prefix_bits(32, true), key);
-    world.tables.routes.insert(&key, route, 0).unwrap();
+    world.tables.routes.insert(&key, &route, 0).unwrap();
     let hop = NextHop {
         address: POD_2.into(),
         node: 1,
@@ -89,7 +89,7 @@ fn world() -> Option<World> {
 fn encrypt(world: &mut World, flags: u32, device: u32) {
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.more_flags = flags;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let node: NodeEntry = world.tables.nodes.get(1).unwrap();
     let node = node.encrypted_by(device);
     world.tables.nodes.set(1, node).unwrap();
@@ -269,7 +269,7 @@ fn client_of_a_vip_cannot_pose_as_a_pod_of_the_backends_vpc() {
             ..RouteEntry::default()
         };
         let key = Key::new(RouteKey::prefix_bits(32, true), key);
-        world.tables.routes.insert(&key, route, 0).unwrap();
+        world.tables.routes.insert(&key, &route, 0).unwrap();
         let bare = tcp((client, 5000), (VIP, PORT), SYN, b"");
         let passed_on = from_node_2(mac::of_backend(130), &bare);
         for flags in [CONFIG_ENCRYPTION, IN_FORCE] {
@@ -357,12 +357,12 @@ fn client_of_a_floating_address_cannot_pose_as_a_pod_or_this_node() {
         address: address.into(),
         vpc: 0,
     });
-    world.tables.floating.insert(outer, inner, 0).unwrap();
+    world.tables.floating.insert(&outer, &inner, 0).unwrap();
     let key = FrontendKey::of_address(0, FLOATING.into());
     world.add_frontend(key, 0, FRONTEND_TRANSLATED | FRONTEND_ANNOUNCED);
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.flags |= CONFIG_TRANSLATED;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let request = |from| tcp((from, 5000), (FLOATING, 8080), SYN, b"");
     for flags in [CONFIG_ENCRYPTION, IN_FORCE] {
         encrypt(&mut world, flags, DEVICE);

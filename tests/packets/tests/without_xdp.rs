@@ -84,7 +84,7 @@ fn tc_takes_in_the_answer_to_this_nodes_probe() {
         nonce: 9,
         has_reply: 0,
     };
-    world.tables.probes.insert(2, entry, 0).unwrap();
+    world.tables.probes.insert(&2, &entry, 0).unwrap();
     let reply = Probe::request(1, 2, OWN_MAC, 9).reply().frame(OWN_MAC);
     assert_eq!(world.run(TC, &reply).verdict, Verdict::TakenIn);
     assert_eq!(world.tables.probes.get(&2, 0).unwrap().has_reply, 1);

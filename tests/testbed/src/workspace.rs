@@ -24,14 +24,12 @@ impl Workspace {
             .expect("tests/testbed is two folders below the root")
             .to_owned();
         let program = std::env::current_exe().context("find the running program's path")?;
-        let mut binaries = program
+        // The binaries are in target/debug, and test programs in target/debug/build/PACKAGE/HASH/out.
+        let is_test = program
             .parent()
-            .expect("a program is in a folder")
-            .to_owned();
-        // Test programs are in target/debug/deps, the binaries in target/debug.
-        if binaries.ends_with("deps") {
-            binaries.pop();
-        }
+            .is_some_and(|folder| folder.ends_with("out"));
+        let binaries = program.ancestors().nth(if is_test { 5 } else { 1 });
+        let binaries = binaries.expect("a program is in a folder").to_owned();
         let target = std::env::var_os("CARGO_TARGET_DIR")
             .map_or_else(|| root.join("target"), |folder| root.join(folder));
         Ok(Self {

@@ -58,9 +58,10 @@ pub(crate) fn restore_into(target: &Path, progress: &Progress) -> Result<()> {
 ///
 /// Cargo must compile the users of a replaced crate again. It would not notice, because the copy is older than they are.
 fn replace(cache: &Path, target: &Path) -> Result<()> {
-    let records = PROFILES.map(|profile| target.join(profile).join(".fingerprint"));
-    for folder in records.iter().filter(|folder| folder.exists()) {
-        fs::remove_dir_all(folder).with_context(|| format!("remove {}", folder.display()))?;
+    let builds = third_party(target, &BTreeSet::new()).into_iter();
+    let records = builds.map(|build| target.join(build).join("fingerprint"));
+    for folder in records.filter(|folder| folder.exists()) {
+        fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
     }
     copy(cache, &third_party(cache, &BTreeSet::new()), target)
 }
@@ -106,30 +107,22 @@ fn local_packages(lock_file: &str) -> impl Iterator<Item = String> {
         .filter_map(|package| Some(package.split('"').nth(1)?.to_owned()))
 }
 
-/// The files and folders in `target` of all packages but `ours`, relative to it.
-///
-/// Each compiled crate has a folder `.fingerprint/PACKAGE-HASH`, and its other files have the same hash in their names.
+/// The builds in `target` of all packages but `ours`, relative to it. Each is a folder `build/PACKAGE/HASH`.
 fn third_party(target: &Path, ours: &BTreeSet<String>) -> BTreeSet<PathBuf> {
-    let mut files = BTreeSet::new();
-    for profile in PROFILES.map(Path::new) {
-        let names = |folder: &str| {
-            let entries = fs::read_dir(target.join(profile).join(folder));
-            let entries = entries.into_iter().flatten().flatten();
-            Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()))
-        };
-        let compiled = names(".fingerprint");
-        let hashes: BTreeSet<&str> = compiled
-            .iter()
-            .filter_map(|name| name.rsplit_once('-'))
-            .filter_map(|(package, hash)| (!ours.contains(package)).then_some(hash))
-            .collect();
-        for folder in [".fingerprint", "build", "deps"] {
-            let names = names(folder).into_iter();
-            let names = names.filter(|name| name.split(['-', '.']).any(|it| hashes.contains(it)));
-            files.extend(names.map(|name| profile.join(folder).join(name)));
-        }
-    }
-    files
+    let below = |folder: PathBuf| {
+        let entries = fs::read_dir(target.join(&folder))
+            .into_iter()
+            .flatten()
+            .flatten();
+        entries.map(move |entry| folder.join(entry.file_name()))
+    };
+    let packages = PROFILES
+        .iter()
+        .flat_map(|profile| below(Path::new(profile).join("build")));
+    packages
+        .filter(|package| !ours.iter().any(|own| package.ends_with(own)))
+        .flat_map(below)
+        .collect()
 }
 
 /// Copies with the modification times, which cargo compares.
@@ -155,14 +148,13 @@ mod tests {
         let lock_file = "version = 4\n\n[[package]]\nname = \"fairlead-api\"\nversion = \"0.2.0\"\n\n\
             [[package]]\nname = \"aya-obj\"\nversion = \"0.3.0\"\nsource = \"registry\"\n";
         let theirs = [
-            "debug/.fingerprint/aya-obj-1a/lib-aya_obj",
-            "debug/.fingerprint/aya-obj-2b/run-build-script",
-            "debug/build/aya-obj-2b/output",
-            "debug/deps/libaya_obj-1a.rlib",
+            "debug/build/aya-obj/1a/fingerprint/lib-aya_obj",
+            "debug/build/aya-obj/1a/out/libaya_obj-1a.rlib",
+            "debug/build/aya-obj/2b/run/stdout",
         ];
         let ours = [
-            "debug/.fingerprint/fairlead-api-3c/lib-fairlead_api",
-            "debug/deps/libfairlead_api-3c.rlib",
+            "debug/build/fairlead-api/3c/fingerprint/lib-fairlead_api",
+            "debug/build/fairlead-api/3c/out/libfairlead_api-3c.rlib",
             "debug/netctl",
         ];
         let (target, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -187,8 +179,8 @@ mod tests {
     fn only_cached_crates_count_as_compiled_after_a_copy() {
         let [cache, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (cached, own) = (
-            "debug/.fingerprint/serde-1a",
-            "debug/.fingerprint/testbed-2b",
+            "debug/build/serde/1a/fingerprint",
+            "debug/build/testbed/2b/fingerprint",
         );
         fs::create_dir_all(cache.path().join(cached)).unwrap();
         fs::create_dir_all(target.path().join(own)).unwrap();

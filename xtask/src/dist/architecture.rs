@@ -21,6 +21,9 @@ const CROSS_VARIABLES: [(&str, &str); 3] = [
     ),
 ];
 
+/// That compiler is older than ours. aya uses this feature of the standard library, which it has only as an unstable one.
+const FEATURE_FOR_AYA: &str = "-Zcrate-attr=feature(result_option_map_or_default)";
+
 /// A kind of processor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Architecture {
@@ -80,7 +83,18 @@ impl Architecture {
         let mut build = cargo::command(workspace, &arguments);
         build.arg(target).args(["--target", &self.triple()]);
         if !self.is_native() {
-            build.arg("-Zbuild-std").envs(CROSS_VARIABLES);
+            build.args([
+                "-Zbuild-std",
+                "-Zprofile-rustflags",
+                "--ignore-rust-version",
+            ]);
+            build.envs(CROSS_VARIABLES);
+            for profile in ["dev", super::PROFILE] {
+                for package in ["aya", "aya-obj"] {
+                    let key = format!("profile.{profile}.package.{package}.rustflags");
+                    build.arg(format!("--config={key}=['{FEATURE_FOR_AYA}']"));
+                }
+            }
         }
         build
     }

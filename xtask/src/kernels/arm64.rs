@@ -157,8 +157,12 @@ fn programs(workspace: &Workspace) -> PathBuf {
 
 /// The program of the packet tests. Cargo puts a hash into its name, and keeps those of earlier compilers.
 fn packet_tests(workspace: &Workspace) -> Result<PathBuf> {
-    let folder = programs(workspace).join("deps");
-    let entries = fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))?;
+    let folder = programs(workspace).join("build/packet-tests");
+    let builds = fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))?;
+    let outputs = builds
+        .flatten()
+        .flat_map(|build| fs::read_dir(build.path().join("out")));
+    let entries = outputs.flatten();
     let programs = entries.flatten().filter(|entry| {
         entry.file_name().to_string_lossy().starts_with("packets-")
             && entry.path().extension().is_none()

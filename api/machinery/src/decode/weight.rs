@@ -60,17 +60,19 @@ fn of_events(text: &str) -> usize {
             break;
         };
         match &event {
-            Event::Alias(anchor) => total += anchors.get(anchor).copied().unwrap_or(VALUE_BYTES),
-            Event::Scalar(text, ..) => {
+            Event::Alias {
+                anchor_id: anchor, ..
+            } => total += anchors.get(anchor).copied().unwrap_or(VALUE_BYTES),
+            Event::Scalar { value: text, .. } => {
                 let weight = of(1, text.len());
                 anchors.extend(event.anchor_id().map(|anchor| (anchor, weight)));
                 total += weight;
             }
-            Event::SequenceStart(..) | Event::MappingStart(..) => {
+            Event::SequenceStart { .. } | Event::MappingStart { .. } => {
                 open.push((event.anchor_id(), total));
                 total += VALUE_BYTES;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 if let Some((Some(anchor), before)) = open.pop() {
                     anchors.insert(anchor, total - before);
                 }

@@ -42,7 +42,11 @@ fn read(body: &[u8]) -> Result<(Value, Document<'_>), String> {
     for event in Parser::new_from_str_with_options(text, options) {
         let (mut event, span) = event.map_err(|error| told(&error))?;
         // A block scalar that the body ends in has no more line breaks than are there.
-        if let Event::Scalar(value, ScalarStyle::Literal | ScalarStyle::Folded, ..) = &mut event
+        if let Event::Scalar { value, style, .. } = &mut event
+            && matches!(
+                style,
+                ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. }
+            )
             && span.end.byte_offset() == Some(text.len())
             && !text.ends_with('\n')
             && value.ends_with('\n')
@@ -53,9 +57,11 @@ fn read(body: &[u8]) -> Result<(Value, Document<'_>), String> {
         if let Some(anchor) = event.anchor_id() {
             document.anchors.insert(anchor, at);
         }
-        if matches!(event, Event::DocumentStart(..)) {
+        if matches!(event, Event::DocumentStart { .. }) {
             starts.push(at);
-        } else if event.is_node() || matches!(event, Event::SequenceEnd | Event::MappingEnd) {
+        } else if event.is_node()
+            || matches!(event, Event::SequenceEnd { .. } | Event::MappingEnd { .. })
+        {
             document.events.push((event, span.start.line()));
         }
     }
@@ -101,8 +107,8 @@ impl<'a> Document<'a> {
         }
         if !self.followed.is_empty() {
             self.aliased_bytes += match &self.events[*at].0 {
-                Event::Scalar(text, ..) => text.len() + 2,
-                Event::Alias(_) => 0,
+                Event::Scalar { value: text, .. } => text.len() + 2,
+                Event::Alias { .. } => 0,
                 _ => 2,
             };
             if self.aliased_bytes > ALIASED_BYTES_MAX {
@@ -119,19 +125,24 @@ impl<'a> Document<'a> {
         let begin = *at;
         *at += 1;
         Ok(match &self.events[begin].0 {
-            &Event::Alias(anchor) => self.follow(anchor, begin, path)?,
-            Event::Scalar(text, style, _, tag) => {
-                scalar(text, *style, tag.as_deref()).map_err(|why| self.error(begin, &why))?
-            }
-            Event::SequenceStart(..) => {
+            &Event::Alias {
+                anchor_id: anchor, ..
+            } => self.follow(anchor, begin, path)?,
+            Event::Scalar {
+                value: text,
+                style,
+                tag,
+                ..
+            } => scalar(text, *style, tag.as_deref()).map_err(|why| self.error(begin, &why))?,
+            Event::SequenceStart { .. } => {
                 let mut items = Vec::new();
-                while !matches!(self.events[*at].0, Event::SequenceEnd) {
+                while !matches!(self.events[*at].0, Event::SequenceEnd { .. }) {
                     items.push(self.value(at, &Path::Index(path, items.len()))?);
                 }
                 *at += 1;
                 Value::Array(items)
             }
-            Event::MappingStart(..) => Value::Object(self.mapping(at, path)?),
+            Event::MappingStart { .. } => Value::Object(self.mapping(at, path)?),
             other => unreachable!("{other:?} begins no value"),
         })
     }
@@ -152,8 +163,8 @@ impl<'a> Document<'a> {
         let mut open = 0_usize;
         for (event, _) in &self.events[begin..at] {
             match event {
-                Event::SequenceStart(..) | Event::MappingStart(..) => open += 1,
-                Event::SequenceEnd | Event::MappingEnd => open -= 1,
+                Event::SequenceStart { .. } | Event::MappingStart { .. } => open += 1,
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => open -= 1,
                 _ => {}
             }
             if open == 0 {
@@ -166,7 +177,7 @@ impl<'a> Document<'a> {
     fn mapping(&mut self, at: &mut usize, path: &Path<'_>) -> Result<Map<String, Value>, String> {
         let mut members = Map::new();
         let mut merged = HashSet::new();
-        while !matches!(self.events[*at].0, Event::MappingEnd) {
+        while !matches!(self.events[*at].0, Event::MappingEnd { .. }) {
             let begin = *at;
             if is_merge(&self.events[begin].0) {
                 *at += 1;
@@ -198,7 +209,7 @@ impl<'a> Document<'a> {
     fn merged(&mut self, at: &mut usize, path: &Path<'_>) -> Result<Map<String, Value>, String> {
         const WANTED: &str = "map merge requires map or sequence of maps as the value";
         let begin = *at;
-        let is_list = matches!(self.events[begin].0, Event::SequenceStart(..));
+        let is_list = matches!(self.events[begin].0, Event::SequenceStart { .. });
         let maps = match self.value(at, path)? {
             Value::Object(members) => return Ok(members),
             Value::Array(maps) if is_list => maps,
@@ -221,10 +232,15 @@ impl<'a> Document<'a> {
 
 fn is_merge(event: &Event<'_>) -> bool {
     match event {
-        Event::Scalar(text, style, _, tag) => {
+        Event::Scalar {
+            value: text,
+            style,
+            tag,
+            ..
+        } => {
             text == "<<"
                 && match tag {
-                    None => *style == ScalarStyle::Plain,
+                    None => matches!(style, ScalarStyle::Plain { .. }),
                     Some(tag) => core_tag(tag) == Some("merge"),
                 }
         }
@@ -254,7 +270,7 @@ fn core_tag(tag: &Tag) -> Option<&str> {
 fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, String> {
     let Some(tag) = tag else {
         return match style {
-            ScalarStyle::Plain => plain(text),
+            ScalarStyle::Plain { .. } => plain(text),
             _ => Ok(text.into()),
         };
     };

@@ -107,10 +107,12 @@ pub(super) fn forget(tables: &mut Tables) -> Result<()> {
         tables.flows.sweep(|_, _| ())?;
     }
     for index in 0..tables.recent.len() {
-        tables.recent.set(index, 0, 0)?;
+        tables.recent.set(index, &0, 0)?;
     }
     for index in 0..tables.recent_counts.len() {
-        tables.recent_counts.set(index, RecentCount::default(), 0)?;
+        tables
+            .recent_counts
+            .set(index, &RecentCount::default(), 0)?;
     }
     let zeros = vec![FlowCount::default(); tables.flow_counts.capacity() as usize];
     Ok(tables.flow_counts.write(0, &zeros)?)

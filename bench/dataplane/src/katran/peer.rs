@@ -72,10 +72,10 @@ impl Katran {
 
 fn fill(ebpf: &mut Ebpf) -> Result<()> {
     let mut control = Array::<_, [u8; 8]>::try_from(map(ebpf, "ctl_array")?)?;
-    control.set(0, padded::<8>(&ROUTER_MAC), 0)?;
+    control.set(0, &padded::<8>(&ROUTER_MAC), 0)?;
     let mut reals = Array::<_, [u8; 20]>::try_from(map(ebpf, "reals")?)?;
     for number in 1..=SERVERS {
-        reals.set(number.into(), padded::<20>(&server(number).octets()), 0)?;
+        reals.set(number.into(), &padded::<20>(&server(number).octets()), 0)?;
     }
     let candidates = Vec::from_iter((1..=SERVERS).map(|number| Candidate {
         id: BackendId(number.into()),
@@ -85,14 +85,14 @@ fn fill(ebpf: &mut Ebpf) -> Result<()> {
     for (number, service) in (0_u32..).zip(SERVICES) {
         let mut rings = Array::<_, u32>::try_from(map(ebpf, "ch_rings")?)?;
         for (slot, real) in (number * RING..).zip(&ring) {
-            rings.set(slot, real.0, 0)?;
+            rings.set(slot, &real.0, 0)?;
         }
         let mut vip = padded::<20>(&service.vip.octets());
         vip[16..18].copy_from_slice(&PORT.to_be_bytes());
         vip[18] = service.protocol;
         let flags = 0;
         let mut vips = HashMap::<_, [u8; 20], [u32; 2]>::try_from(map(ebpf, "vip_map")?)?;
-        vips.insert(vip, [flags, number], 0)?;
+        vips.insert(&vip, &[flags, number], 0)?;
     }
     Ok(())
 }

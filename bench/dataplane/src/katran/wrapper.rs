@@ -82,7 +82,7 @@ impl Wrapper {
         let word = |at: usize| u64::from_ne_bytes(std::array::from_fn(|byte| frame[at + byte]));
         let length = frame.len() as u64;
         let run = [word(0), word(6), length, multiplier, increment, 0];
-        Array::<_, [u64; 6]>::try_from(map(&mut self.ebpf, "runs")?)?.set(0, run, 0)?;
+        Array::<_, [u64; 6]>::try_from(map(&mut self.ebpf, "runs")?)?.set(0, &run, 0)?;
 
         let mut out = vec![0; frame.len() + 256];
         let options = TestRunOptions {

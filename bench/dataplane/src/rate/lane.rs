@@ -153,7 +153,7 @@ fn balance(node: &NetNs, services: u32) -> Result<World> {
     let Program::Xdp(program) = world.programs_mut().get_mut("xdp_ingress")? else {
         anyhow::bail!("xdp_ingress is no XDP program");
     };
-    node.run(|| program.attach("n0", XdpMode::Driver))?
+    node.run(|| program.attach(c"n0", XdpMode::Driver))?
         .context("attach xdp_ingress")?;
     Ok(world)
 }

@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn record_is_found_among_others_of_its_name() {
-        let txt = |value: &str| RData::TXT(TXT::new(vec![value.to_owned()]));
+        let txt = |value: &str| RData::TXT(TXT::try_from(value.to_owned()).unwrap());
         let found = [txt("theirs"), txt("ours")];
         assert!(has_text(&found, "ours"));
         assert!(!has_text(&found, "our"));

@@ -105,7 +105,9 @@ fn instruction(record: &Record, change: Change) -> Result<rr::Record, Failure> {
         Change::Add => (DNSClass::IN, TTL_SECONDS),
         Change::Remove => (DNSClass::NONE, 0),
     };
-    let data = RData::TXT(TXT::new(vec![record.value.clone()]));
+    let data = RData::TXT(
+        TXT::try_from(record.value.clone()).expect("a challenge's digest has 43 characters"),
+    );
     let mut instruction = rr::Record::from_rdata(absolute(&record.name)?, ttl, data);
     instruction.dns_class = class;
     Ok(instruction)

@@ -48,7 +48,7 @@ impl<W: Write> Writer<W> {
     /// # Errors
     /// The output fails.
     pub fn push(&mut self, entry: &Entry) -> io::Result<()> {
-        postcard::to_io(entry, &mut self.objects).map_err(io::Error::other)?;
+        postcard::to_extend(entry, &mut self.objects).map_err(io::Error::other)?;
         if self.objects.len() >= BLOCK_BYTES {
             self.write_objects()?;
         }

@@ -20,12 +20,7 @@ use std::{
 };
 
 use futures::future::OptionFuture;
-use openraft::{
-    Instant as _, RaftState,
-    alias::InstantOf,
-    errors::Fatal,
-    raft::{VoteRequest, VoteResponse},
-};
+use openraft::{Instant as _, RaftState, alias::InstantOf, errors::Fatal, raft::VoteResponse};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -33,6 +28,7 @@ use self::dials::Dials;
 use super::Consensus;
 use crate::{
     Member, Timing,
+    raft::messages::Candidacy,
     raft_types::{TypeConfig, Vote},
 };
 
@@ -105,8 +101,9 @@ impl Consensus {
     /// Tells a candidate whether it would get this member's vote.
     pub(crate) async fn pre_vote(
         &self,
-        request: VoteRequest<TypeConfig>,
+        candidacy: Candidacy,
     ) -> Result<VoteResponse<TypeConfig>, String> {
+        let request = candidacy.request();
         let answer = self.shared.raft.pre_vote(request.clone()).await;
         let mut answer = answer.map_err(|e| e.to_string())?;
         answer.vote_granted |= candidacy::is_fit(&request, &answer) && self.has_given_up().await;
@@ -116,10 +113,14 @@ impl Consensus {
     /// Answers a candidate's request for this member's vote.
     pub(crate) async fn vote(
         &self,
-        mut request: VoteRequest<TypeConfig>,
+        candidacy: Candidacy,
     ) -> Result<VoteResponse<TypeConfig>, String> {
-        // This makes openraft skip its check of the lease, and no other check.
-        request.leadership_transfer |= self.has_given_up().await;
+        let mut request = candidacy.request();
+        if candidacy.is_transfer || self.has_given_up().await {
+            // If the request names this member's own vote, openraft skips its check of the lease, and no other check.
+            let own = self.read_state(|state| *state.vote_ref()).await;
+            request.leadership_transfer_from = Some(own.map_err(|e| e.to_string())?);
+        }
         let answer = self.shared.raft.vote(request).await;
         answer.map_err(|e| e.to_string())
     }

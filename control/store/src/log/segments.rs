@@ -173,7 +173,7 @@ impl Segments {
     fn frame(&mut self, records: &[Record]) -> Vec<u8> {
         let mut payload = Vec::new();
         for record in records {
-            payload = codec::encode_onto(record, payload);
+            codec::encode_onto(record, &mut payload);
             self.preamble.take(record);
             if let Record::Entry(entry) = record {
                 self.current.last_index = self.current.last_index.max(Some(entry.log_id.index));

@@ -14,7 +14,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption, v2::RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -32,6 +32,7 @@ use super::{
     contact::Contacts,
     dial::Dialer,
     link::Link,
+    messages::{Appended, Candidacy},
     wire::{AddMember, Allegiance, LogIndex, NotChanged, NotLeader},
 };
 use crate::{
@@ -397,10 +398,10 @@ impl Follower {
     where
         F: Future<Output = Result<Response<Payload>, Status>>,
     {
-        let peer = self.peer();
+        let (peer, candidacy) = (self.peer(), Candidacy::of(rpc));
         let asked = async {
             loop {
-                let outcome = ask(peer.client()?, peer.ask(rpc, within)).await;
+                let outcome = ask(peer.client()?, peer.ask(&candidacy, within)).await;
                 match outcome {
                     Err(e) if e.code() == Code::Unavailable => sleep(VOTE_RETRY_PAUSE).await,
                     outcome => return outcome,
@@ -418,7 +419,7 @@ impl RaftNetworkV2<TypeConfig> for Follower {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         // openraft allows one heartbeat interval. The peer may need that long just to write a full message to its
         // disk.
         let within = match rpc.entries.is_empty() {
@@ -426,9 +427,10 @@ impl RaftNetworkV2<TypeConfig> for Follower {
             false => option.soft_ttl().max(APPEND_TIMEOUT),
         };
         let peer = self.peer();
-        self.hear(within, peer.append_entries(&rpc, within))
-            .await
-            .map_err(rpc_error)
+        let answer = self.hear(within, peer.append_entries(&rpc, within)).await;
+        let answer: Appended = answer.map_err(rpc_error)?;
+        let unfit = || rpc_error(Status::internal("a conflict before the log's first entry"));
+        answer.result(&rpc).ok_or_else(unfit)
     }
 
     async fn vote(

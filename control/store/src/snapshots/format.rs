@@ -50,7 +50,7 @@ pub(crate) fn write(mut file: NewFile, meta: &SnapshotMeta, state: &State) -> io
     write_block(&mut file, &codec::encode(&head))?;
     let mut block = Vec::new();
     for entry in snapshot.entries() {
-        block = codec::encode_onto(entry, block);
+        codec::encode_onto(entry, &mut block);
         if block.len() >= BLOCK_BYTES {
             write_block(&mut file, &block)?;
             block.clear();

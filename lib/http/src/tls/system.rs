@@ -24,7 +24,7 @@ const PLACES: [&str; 4] = [
 ];
 
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
-    LazyLock::new(|| rustls::crypto::ring::default_provider().signature_verification_algorithms);
+    LazyLock::new(|| fairlead_crypto::provider().signature_verification_algorithms);
 
 type Roots = Arc<[CertificateDer<'static>]>;
 /// A file's inode and size, and the time of its last change in seconds and nanoseconds.

@@ -31,7 +31,7 @@ pub(super) fn for_registry(registry: &RegistrySettings) -> Result<Arc<ClientConf
         Some(path) => system_and(certificates(path)?).map_err(unusable(path))?,
         None => system_and(Vec::new()).expect("no certificate is malformed"),
     };
-    let builder = ClientConfig::builder().dangerous();
+    let builder = fairlead_crypto::client().dangerous();
     let builder = builder.with_custom_certificate_verifier(trusted);
     let Some(path) = &registry.client_certificate else {
         return Ok(Arc::new(builder.with_no_client_auth()));
@@ -55,7 +55,7 @@ pub(super) fn trusting(pem: Option<&str>) -> Result<Arc<ClientConfig>, Error> {
         return Err(malformed());
     }
     let trusted = system_and(found).map_err(|_| malformed())?;
-    let builder = ClientConfig::builder().dangerous();
+    let builder = fairlead_crypto::client().dangerous();
     let builder = builder.with_custom_certificate_verifier(trusted);
     Ok(Arc::new(builder.with_no_client_auth()))
 }

@@ -9,8 +9,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::tc::{
-    TcAttribute, TcBpfFlags, TcFilterBpf, TcFilterBpfOption, TcHandle, TcHeader, TcMessage,
-    TcOption,
+    TcAttribute, TcBpfFlags, TcFilterBpf, TcFilterBpfOption, TcHandle, TcMessage, TcOption,
 };
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 
@@ -36,13 +35,11 @@ pub(crate) enum Side {
 
 impl Side {
     fn parent(self) -> TcHandle {
-        TcHandle {
-            major: TcHandle::CLSACT.major,
-            minor: match self {
-                Self::Ingress => TcHandle::MIN_INGRESS,
-                Self::Egress => TcHandle::MIN_EGRESS,
-            },
-        }
+        let minor = match self {
+            Self::Ingress => TcHandle::MIN_INGRESS,
+            Self::Egress => TcHandle::MIN_EGRESS,
+        };
+        TcHandle::new(TcHandle::CLSACT.major, minor)
     }
 }
 
@@ -119,7 +116,7 @@ pub(crate) fn put(ifindex: u32, side: Side, program: BorrowedFd<'_>, name: &str)
         TcOption::Bpf(TcFilterBpfOption::ProgName(name.to_owned())),
         TcOption::Bpf(TcFilterBpfOption::Flags(TcBpfFlags::DirectAction)),
     ]));
-    netlink.ask(RouteNetlinkMessage::NewTrafficFilter(message), NLM_F_CREATE)?;
+    netlink.ask(RouteNetlinkMessage::NewFilter(message), NLM_F_CREATE)?;
     Ok(())
 }
 
@@ -131,13 +128,13 @@ pub(crate) fn remove(ifindex: u32, side: Side) -> io::Result<()> {
         return Ok(());
     };
     let message = filter(ifindex, side, own.priority);
-    absent_is_fine(netlink.ask(RouteNetlinkMessage::DelTrafficFilter(message), 0))?;
+    absent_is_fine(netlink.ask(RouteNetlinkMessage::DelFilter(message), 0))?;
     for side in [Side::Ingress, Side::Egress] {
         if !filters(&netlink, ifindex, side)?.is_empty() {
             return Ok(());
         }
     }
-    let message = RouteNetlinkMessage::DelQueueDiscipline(clsact(ifindex));
+    let message = RouteNetlinkMessage::DelQdisc(clsact(ifindex));
     absent_is_fine(netlink.ask(message, 0))
 }
 
@@ -156,12 +153,9 @@ pub(crate) fn own_program(ifindex: u32, side: Side) -> io::Result<Option<u32>> {
 
 fn filter(ifindex: u32, side: Side, priority: u16) -> TcMessage {
     let mut message = TcMessage::with_index(ifindex as i32);
-    message.header = TcHeader {
-        parent: side.parent(),
-        handle: HANDLE.into(),
-        info: u32::from(priority) << 16 | u32::from(EVERY_PROTOCOL.to_be()),
-        ..message.header
-    };
+    message.header.parent = side.parent();
+    message.header.handle = HANDLE.into();
+    message.header.info = u32::from(priority) << 16 | u32::from(EVERY_PROTOCOL.to_be());
     let kind = TcAttribute::Kind(TcFilterBpf::KIND.to_owned());
     message.attributes.push(kind);
     message
@@ -169,14 +163,8 @@ fn filter(ifindex: u32, side: Side, priority: u16) -> TcMessage {
 
 fn clsact(ifindex: u32) -> TcMessage {
     let mut message = TcMessage::with_index(ifindex as i32);
-    message.header = TcHeader {
-        parent: TcHandle::CLSACT,
-        handle: TcHandle {
-            major: TcHandle::CLSACT.major,
-            minor: 0,
-        },
-        ..message.header
-    };
+    message.header.parent = TcHandle::CLSACT;
+    message.header.handle = TcHandle::new(TcHandle::CLSACT.major, 0);
     message
         .attributes
         .push(TcAttribute::Kind(CLSACT.to_owned()));
@@ -196,9 +184,9 @@ fn absent_is_fine(done: io::Result<Vec<RouteNetlinkMessage>>) -> io::Result<()> 
 fn filters(netlink: &Requests, ifindex: u32, side: Side) -> io::Result<Vec<Filter>> {
     let mut message = TcMessage::with_index(ifindex as i32);
     message.header.parent = side.parent();
-    let found = netlink.ask(RouteNetlinkMessage::GetTrafficFilter(message), NLM_F_DUMP)?;
+    let found = netlink.ask(RouteNetlinkMessage::GetFilter(message), NLM_F_DUMP)?;
     let filters = found.iter().filter_map(|message| match message {
-        RouteNetlinkMessage::NewTrafficFilter(message) => Some(Filter::read(message)),
+        RouteNetlinkMessage::NewFilter(message) => Some(Filter::read(message)),
         _ => None,
     });
     // The dump also lists each priority itself, as a filter with handle 0.
@@ -207,16 +195,16 @@ fn filters(netlink: &Requests, ifindex: u32, side: Side) -> io::Result<Vec<Filte
 
 /// Creates the `clsact` qdisc if it is missing.
 fn ensure_clsact(netlink: &Requests, ifindex: u32) -> io::Result<()> {
-    let message = RouteNetlinkMessage::NewQueueDiscipline(clsact(ifindex));
+    let message = RouteNetlinkMessage::NewQdisc(clsact(ifindex));
     match netlink.ask(message, NLM_F_CREATE | NLM_F_EXCL) {
         Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {}
         done => return done.map(drop),
     }
     let mut message = clsact(ifindex);
     message.attributes.clear();
-    let found = netlink.ask(RouteNetlinkMessage::GetQueueDiscipline(message), 0)?;
+    let found = netlink.ask(RouteNetlinkMessage::GetQdisc(message), 0)?;
     let attributes = found.iter().flat_map(|message| match message {
-        RouteNetlinkMessage::NewQueueDiscipline(message) => &message.attributes[..],
+        RouteNetlinkMessage::NewQdisc(message) => &message.attributes[..],
         _ => &[],
     });
     let mut others = attributes.filter_map(|attribute| match attribute {

@@ -124,7 +124,7 @@ fn ports(ifindex: u32) -> io::Result<Vec<(u32, String)>> {
         let RouteNetlinkMessage::NewLink(link) = message else {
             return None;
         };
-        Some((link.header.index, name?)).filter(|_| is_port)
+        is_port.then_some((link.header.index, name?))
     });
     Ok(ports.collect())
 }

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::io;
 
 use rtnetlink::MulticastGroup;
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 
 use crate::kernel::netlink::ROUTE_PROTOCOL;
@@ -67,13 +66,13 @@ const MESSAGES_MAX: usize = 32 << 10;
 
 impl Monitor {
     pub(crate) fn open() -> io::Result<Self> {
-        let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
+        let socket = TokioSocket::new(libc::NETLINK_ROUTE)?;
         let groups = GROUPS.map(|group| 1 << (group as u32 - 1));
         let groups = groups.into_iter().fold(0, |all, group: u32| all | group);
-        socket.socket_mut().bind(&SocketAddr::new(0, groups))?;
+        socket.socket_ref().bind(&SocketAddr::new(0, groups))?;
         Ok(Self {
             socket,
-            buffer: Vec::with_capacity(MESSAGES_MAX),
+            buffer: vec![0; MESSAGES_MAX],
         })
     }
 
@@ -81,15 +80,14 @@ impl Monitor {
     pub(crate) async fn next(&mut self) -> io::Result<BTreeSet<Change>> {
         let mut found = BTreeSet::new();
         loop {
-            self.buffer.clear();
             let received = if found.is_empty() {
                 self.socket.recv(&mut self.buffer).await
             } else {
                 let socket = self.socket.socket_ref();
-                socket.recv(&mut self.buffer, libc::MSG_DONTWAIT).map(drop)
+                socket.recv(&mut self.buffer, libc::MSG_DONTWAIT)
             };
             match received {
-                Ok(()) => found.extend(changes(&self.buffer)),
+                Ok(length) => found.extend(changes(&self.buffer[..length])),
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
                     found.insert(Change::Anything);
                 }

@@ -15,12 +15,11 @@ mod vip_routes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use netlink_packet_route::RouteNetlinkMessage;
-use rtnetlink::Handle;
-use rtnetlink::packet_core::{
-    NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
-};
+use rtnetlink::packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use rtnetlink::proto::NetlinkProtoError;
+use rtnetlink::{Handle, MulticastGroup};
 
 pub use addresses::{LinkAddress, address_changes};
 pub use links::{Framing, Link, link_changes};
@@ -29,10 +28,9 @@ pub use routes::{NextHop, ROUTE_PROTOCOL, Route};
 pub use rules::{Rule, Rules};
 pub use tunnel_routes::TunnelRoute;
 
-/// The maximum number of attempts at a consistent dump. After `EBUSY`, the next attempt waits for
-/// [`BUSY_PAUSE`].
+/// The maximum number of attempts at a consistent dump, and the pause between them.
 const LISTINGS_MAX: u32 = 20;
-const BUSY_PAUSE: Duration = Duration::from_millis(2);
+const LISTING_PAUSE: Duration = Duration::from_millis(2);
 
 /// A request the kernel refused, or that could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -83,41 +81,62 @@ impl Netlink {
         message: RouteNetlinkMessage,
     ) -> Result<Vec<RouteNetlinkMessage>, rtnetlink::Error> {
         let _turn = self.listing.lock().await;
-        let mut listings = 0;
-        loop {
-            listings += 1;
-            let mut request = NetlinkMessage::from(message.clone());
-            request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
-            let mut replies = handle.clone().request(request)?;
-            let mut listed = Vec::new();
-            let mut is_whole = true;
-            while let Some(reply) = replies.next().await {
-                is_whole &= reply.header.flags & NLM_F_DUMP_INTR == 0;
-                match reply.payload {
-                    NetlinkPayload::InnerMessage(message) => listed.push(message),
-                    // The kernel has not yet finished a cancelled caller's dump.
-                    NetlinkPayload::Error(error)
-                        if error.raw_code() == -libc::EBUSY && listings < LISTINGS_MAX =>
-                    {
-                        is_whole = false;
-                        tokio::time::sleep(BUSY_PAUSE).await;
-                    }
-                    NetlinkPayload::Error(error) => {
-                        return Err(rtnetlink::Error::NetlinkError(error));
-                    }
-                    // The end marker and other control messages.
-                    _ => {}
-                }
+        for _ in 1..LISTINGS_MAX {
+            match ask(handle, message.clone(), NLM_F_DUMP).await {
+                Err(rtnetlink::Error::IncompleteDump) => {}
+                // The kernel has not yet finished an abandoned dump.
+                Err(error) if is(&error, libc::EBUSY) => {}
+                // A routing table exists only once it has had a route.
+                Err(error) if is(&error, libc::ENOENT) => return Ok(Vec::new()),
+                done => return done,
             }
-            if is_whole || listings >= LISTINGS_MAX {
-                return Ok(listed);
-            }
+            tokio::time::sleep(LISTING_PAUSE).await;
         }
+        ask(handle, message, NLM_F_DUMP).await
     }
 }
 
+/// Sends a request, and returns its replies.
+async fn ask(
+    handle: &Handle,
+    message: RouteNetlinkMessage,
+    flags: u16,
+) -> Result<Vec<RouteNetlinkMessage>, rtnetlink::Error> {
+    let mut request = NetlinkMessage::from(message);
+    request.header.flags = NLM_F_REQUEST | flags;
+    let mut replies = std::pin::pin!(handle.request(request)?);
+    let mut messages = Vec::new();
+    while let Some(reply) = replies.next().await {
+        match reply.map(|reply| reply.payload) {
+            Ok(NetlinkPayload::InnerMessage(message)) => messages.push(message),
+            Ok(NetlinkPayload::Error(error)) => return Err(rtnetlink::Error::NetlinkError(error)),
+            // A control message, or another program's link or route that the library cannot read.
+            Ok(_)
+            | Err(rtnetlink::Error::NetlinkProtoError(NetlinkProtoError::MalformedMessage {
+                ..
+            })) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(messages)
+}
+
+/// The kernel's messages to these groups. Ends only when the socket fails.
+fn subscribe(
+    groups: &[MulticastGroup],
+) -> Result<impl Stream<Item = NetlinkPayload<RouteNetlinkMessage>> + Unpin + use<>, std::io::Error>
+{
+    let (connection, handle, messages) = rtnetlink::new_multicast_connection(groups)?;
+    tokio::spawn(connection);
+    Ok(messages.filter_map(move |received| {
+        // The stream owns the handle, because the connection ends with its last handle.
+        let _open = &handle;
+        std::future::ready(received.ok().map(|(message, _)| message.payload))
+    }))
+}
+
 fn is(error: &rtnetlink::Error, errno: i32) -> bool {
-    matches!(error, rtnetlink::Error::NetlinkError(message) if message.raw_code() == -errno)
+    matches!(error, rtnetlink::Error::NetlinkError(message) if message.code == -errno)
 }
 
 fn absent_is_fine(

@@ -5,9 +5,8 @@ use std::io::{self, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd};
 
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
-use rtnetlink::packet_core::{NLA_HEADER_SIZE, NlasIterator};
+use rtnetlink::packet_core::NlasIterator;
 use rtnetlink::sys::Socket;
-use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -34,7 +33,7 @@ const DATA: u16 = 2;
 
 /// Whether this thread's network namespace has a rule that redirects.
 pub(crate) fn has_redirect() -> io::Result<bool> {
-    let socket = Socket::new(NETLINK_NETFILTER)?;
+    let socket = Socket::new(libc::NETLINK_NETFILTER)?;
     let mut is_found = false;
     let request = (GET_RULE, libc::NLM_F_DUMP);
     messages::ask(socket.as_fd(), request, &PREAMBLE, |rule| {
@@ -53,11 +52,11 @@ pub(crate) struct NewRedirects {
 impl NewRedirects {
     /// Subscribes in this thread's network namespace.
     pub(crate) fn subscribe() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        let socket = Socket::new(libc::NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         socket.set_listen_all_namespaces(true)?;
         socket.add_membership(GROUP)?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         Ok(Self {
             socket: sys::register(socket)?,
             datagram: vec![0; DATAGRAM_MAX],
@@ -113,12 +112,9 @@ fn has_name(attributes: &[u8], name: &[u8]) -> bool {
 
 /// The values of the attributes of one kind.
 fn values(attributes: &[u8], kind: u16) -> impl Iterator<Item = &[u8]> {
-    let all = NlasIterator::new(attributes).map_while(Result::ok);
-    all.filter(move |attribute| attribute.kind() == kind)
-        .map(|attribute| {
-            let length = usize::from(attribute.length());
-            &attribute.into_inner()[NLA_HEADER_SIZE..length]
-        })
+    let all = NlasIterator::new(attributes).into_iter().flatten();
+    all.filter(move |attribute| attribute.kind_bare() == kind)
+        .map(|attribute| attribute.value())
 }
 
 #[cfg(test)]

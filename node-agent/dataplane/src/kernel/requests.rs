@@ -5,9 +5,8 @@ use std::io;
 
 use netlink_packet_route::RouteNetlinkMessage;
 use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
+    Emitable, NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };
-use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{Socket, SocketAddr};
 
 /// A blocking rtnetlink socket in one network namespace.
@@ -16,7 +15,7 @@ pub(crate) struct Requests(Socket);
 impl Requests {
     /// Opens the socket in this thread's network namespace.
     pub(crate) fn open() -> io::Result<Self> {
-        let socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(libc::NETLINK_ROUTE)?;
         socket.connect(&SocketAddr::new(0, 0))?;
         Ok(Self(socket))
     }
@@ -32,10 +31,9 @@ impl Requests {
         if flags & NLM_F_DUMP != NLM_F_DUMP {
             header.flags |= NLM_F_ACK;
         }
-        let mut request = NetlinkMessage::new(header, NetlinkPayload::from(request));
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
+        let request = NetlinkMessage::new(header, NetlinkPayload::from(request));
+        let mut bytes = Vec::new();
+        request.emit(&mut bytes).map_err(io::Error::other)?;
         self.0.send(&bytes, 0)?;
         let mut replies = Vec::new();
         loop {
@@ -47,12 +45,8 @@ impl Requests {
                 let message = NetlinkMessage::<RouteNetlinkMessage>::deserialize(&rest[..length]);
                 match message.map(|message| message.payload) {
                     Ok(NetlinkPayload::Done(_)) => return Ok(replies),
-                    Ok(NetlinkPayload::Error(error)) => {
-                        return match error.code {
-                            None => Ok(replies),
-                            Some(_) => Err(error.to_io()),
-                        };
-                    }
+                    Ok(NetlinkPayload::Error(error)) if error.is_ack() => return Ok(replies),
+                    Ok(NetlinkPayload::Error(error)) => return Err(error.to_io()),
                     Ok(NetlinkPayload::InnerMessage(reply)) => replies.push(reply),
                     _ => {}
                 }

@@ -56,10 +56,8 @@ impl TokenBucket {
     /// With the same handle, the kernel changes a qdisc in place and keeps its packets. A merged packet that exceeds the
     /// new bucket would then block the queue for ever. So each size has a handle of its own, and starts with an empty queue.
     fn handle(self) -> TcHandle {
-        TcHandle {
-            major: (self.burst_bytes / BURST_STEP_BYTES).min(HANDLE_MAX) as u16,
-            minor: 0,
-        }
+        let major = (self.burst_bytes / BURST_STEP_BYTES).min(HANDLE_MAX);
+        TcHandle::new(major as u16, 0)
     }
 
     /// Makes it the root qdisc of an interface. Fails with `ENOENT` if the kernel has no `tbf`.
@@ -83,14 +81,14 @@ impl TokenBucket {
             TcAttribute::Kind(KIND.to_owned()),
             TcAttribute::Options(options.into()),
         ];
-        let request = RouteNetlinkMessage::NewQueueDiscipline(message);
+        let request = RouteNetlinkMessage::NewQdisc(message);
         Requests::open()?.ask(request, NLM_F_CREATE | NLM_F_REPLACE)?;
         Ok(())
     }
 
     /// Removes an interface's root qdisc, if it has one.
     pub(crate) fn remove(ifindex: u32) -> io::Result<()> {
-        let request = RouteNetlinkMessage::DelQueueDiscipline(root(ifindex));
+        let request = RouteNetlinkMessage::DelQdisc(root(ifindex));
         match Requests::open()?.ask(request, 0) {
             Err(error) if error.raw_os_error() != Some(libc::ENOENT) => Err(error),
             Ok(_) | Err(_) => Ok(()),
@@ -100,10 +98,10 @@ impl TokenBucket {
 
 /// The packets that each `tbf` has dropped, by interface.
 pub(crate) fn drops() -> io::Result<HashMap<u32, u32>> {
-    let request = RouteNetlinkMessage::GetQueueDiscipline(TcMessage::default());
+    let request = RouteNetlinkMessage::GetQdisc(TcMessage::default());
     let (kind, mut drops) = (TcAttribute::Kind(KIND.to_owned()), HashMap::new());
     for reply in Requests::open()?.ask(request, NLM_F_DUMP)? {
-        if let RouteNetlinkMessage::NewQueueDiscipline(qdisc) = reply
+        if let RouteNetlinkMessage::NewQdisc(qdisc) = reply
             && qdisc.attributes.contains(&kind)
         {
             for attribute in &qdisc.attributes {

@@ -26,7 +26,7 @@ pub(crate) fn load(object: &[u8], key: &[u64; 2], pins: &Path) -> Result<OwnedFd
         .id_by_type_name_kind(ASSIGN, BtfKind::Func)
         .map_err(unusable)?;
     let mut ebpf = EbpfLoader::new()
-        .btf(Some(&btf))
+        .btf(&btf)
         .override_global(cookie::KEY, key, true)
         .map_pin_path(maps::COUNTERS, pins.join(maps::COUNTERS))
         .load(&link(object, function))

@@ -70,7 +70,7 @@ mod tests {
         if testbed::skip_without_programs(object::embedded().is_ok()) {
             return;
         }
-        let here = nr_cpus().unwrap();
+        let here = nr_cpus().unwrap().get() as usize;
         let is_memlock_exact = KernelVersion::current().unwrap() >= KernelVersion::new(6, 4, 0);
         for (cpus, limit) in [(2, 80 * MIB), (128, 400 * MIB)] {
             let capacities = Capacities::of_machine(cpus, 1 << 40);

@@ -51,6 +51,8 @@ impl Tables {
         self.source_ports
             .write(0, &ports.elements())
             .map_err(files("write map", Path::new(maps::SOURCE_PORTS)))?;
-        self.port_plan.set(0, plan, 0).map_err(map(maps::PORT_PLAN))
+        self.port_plan
+            .set(0, &plan, 0)
+            .map_err(map(maps::PORT_PLAN))
     }
 }

@@ -433,7 +433,7 @@ fn copy_one<V: Pod>(
 ) -> Result<(), Error> {
     let from = Array::<MapData, V>::try_from(Map::Array(from)).map_err(of(name))?;
     let value = from.get(&0, 0).map_err(of(name))?;
-    to.set(0, value, 0).map_err(of(name))
+    to.set(0, &value, 0).map_err(of(name))
 }
 
 fn copy_entries<K: Pod, V: Pod>(
@@ -444,7 +444,7 @@ fn copy_entries<K: Pod, V: Pod>(
     let from = HashMap::<MapData, K, V>::try_from(Map::HashMap(from)).map_err(of(name))?;
     for entry in from.iter() {
         let (key, value) = entry.map_err(of(name))?;
-        to.insert(key, value, 0).map_err(of(name))?;
+        to.insert(&key, &value, 0).map_err(of(name))?;
     }
     Ok(())
 }

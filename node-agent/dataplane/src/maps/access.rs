@@ -33,7 +33,7 @@ pub(super) fn insert<K: Pod, V: Pod>(
     value: V,
 ) -> Result<(), Error> {
     table
-        .insert(key, value, 0)
+        .insert(&key, &value, 0)
         .map_err(Error::of("write", name))
 }
 

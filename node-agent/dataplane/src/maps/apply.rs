@@ -22,7 +22,7 @@ impl Tables {
         let changed = change(self);
         let epoch = self.epochs.get(&0, 0);
         let epoch = epoch.map_err(Error::of("read", names::EPOCHS))?;
-        let written = self.epochs.set(0, epoch.wrapping_add(1), 0);
+        let written = self.epochs.set(0, &epoch.wrapping_add(1), 0);
         written.map_err(Error::of("write", names::EPOCHS))?;
         changed
     }
@@ -86,7 +86,7 @@ impl Tables {
             Action::WriteLoad { slot, load } => self.write_load(*slot, *load),
             Action::AddSourceRange { range } => self
                 .source_ranges
-                .insert(&source_key(range), 0, 0)
+                .insert(&source_key(range), &0, 0)
                 .map_err(Error::of("write", names::SOURCE_RANGES)),
             Action::RemoveSourceRange { range } => absent_is_fine(
                 self.source_ranges.remove(&source_key(range)),
@@ -113,14 +113,14 @@ impl Tables {
             }
             Action::SetRoute { prefix, entry } => self
                 .routes
-                .insert(&trie_key(prefix), *entry, 0)
+                .insert(&trie_key(prefix), entry, 0)
                 .map_err(Error::of("write", names::ROUTES)),
             Action::RemoveRoute { prefix } => {
                 absent_is_fine(self.routes.remove(&trie_key(prefix)), names::ROUTES)
             }
             Action::AddVipPrefix { prefix } => self
                 .vip_prefixes
-                .insert(&trie_key(prefix), prefix.vip(), 0)
+                .insert(&trie_key(prefix), &prefix.vip(), 0)
                 .map_err(Error::of("write", names::VIP_PREFIXES)),
             Action::RemoveVipPrefix { prefix } => absent_is_fine(
                 self.vip_prefixes.remove(&trie_key(prefix)),
@@ -149,7 +149,7 @@ impl Tables {
             Action::Policy(action) => self.execute_policy(action),
             Action::WriteConfig { config } => self
                 .config
-                .set(0, *config, 0)
+                .set(0, config, 0)
                 .map_err(Error::of("write", names::CONFIG)),
             Action::SetGeneration { generation } => {
                 let meta = Meta {
@@ -158,7 +158,7 @@ impl Tables {
                     padding: 0,
                 };
                 self.meta
-                    .set(0, meta, 0)
+                    .set(0, &meta, 0)
                     .map_err(Error::of("write", names::META))
             }
         }

@@ -111,7 +111,9 @@ impl Tables {
 }
 
 fn cpus(name: &'static str) -> Result<usize, Error> {
-    aya::util::nr_cpus().map_err(|(_, source)| Error::of("count CPUs for", name)(source))
+    let cpus =
+        aya::util::nr_cpus().map_err(|(_, source)| Error::of("count CPUs for", name)(source))?;
+    Ok(cpus.get() as usize)
 }
 
 fn write_per_cpu<V: Pod>(

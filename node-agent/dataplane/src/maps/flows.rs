@@ -88,7 +88,7 @@ impl Flows {
         })?;
         for word in self.spills.u64s() {
             let aged = |word| (word != 0).then(|| spill::aged(word));
-            let _ = word.fetch_update(Ordering::AcqRel, Ordering::Acquire, aged);
+            let _ = word.try_update(Ordering::AcqRel, Ordering::Acquire, aged);
         }
         Ok(())
     }

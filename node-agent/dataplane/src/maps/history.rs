@@ -41,7 +41,7 @@ impl HistoryMaps {
         let left = Control(left.map_err(Error::of("read", HISTORY_NOTES))?);
         let next = left.flipped(RandomState::new().hash_one(()));
         tables.change(|_| {
-            let written = self.notes.set(0, next.0, 0);
+            let written = self.notes.set(0, &next.0, 0);
             written.map_err(Error::of("write", HISTORY_NOTES))
         })?;
         Ok(left)

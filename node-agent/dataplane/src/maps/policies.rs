@@ -60,7 +60,7 @@ impl Tables {
             Action::SetBlock { block, class } => {
                 let (Reverse(bits), address) = *block;
                 let key = Key::new(bits, address);
-                let written = self.policy_blocks.insert(&key, identity_words(*class), 0);
+                let written = self.policy_blocks.insert(&key, &identity_words(*class), 0);
                 written.map_err(Error::of("write", names::POLICY_BLOCKS))
             }
             Action::RemoveBlock { block } => {
@@ -71,7 +71,7 @@ impl Tables {
             Action::Allow { prefix, rule } => {
                 let (key, bits) = *prefix;
                 let key = Key::new(bits, key);
-                let written = self.policies.insert(&key, identity_words(*rule), 0);
+                let written = self.policies.insert(&key, &identity_words(*rule), 0);
                 written.map_err(Error::of("write", names::POLICIES))
             }
             Action::Forbid { prefix } => {
@@ -114,7 +114,7 @@ impl Tables {
             next: 1,
             exhausted_jiffies: has_blocks.into(),
         };
-        let written = self.port_turns.set(PortTurn::OF_FURTHER, element, 0);
+        let written = self.port_turns.set(PortTurn::OF_FURTHER, &element, 0);
         written.map_err(Error::of("write", names::PORT_TURNS))
     }
 

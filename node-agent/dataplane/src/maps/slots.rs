@@ -32,7 +32,7 @@ impl<V: Pod> Slots<V> {
 
     /// Writes one element.
     pub fn set(&mut self, index: u32, value: V) -> Result<(), MapError> {
-        self.array.set(index, value, 0)
+        self.array.set(index, &value, 0)
     }
 
     /// Reads `count` elements from `first` on; fewer if the array ends before.

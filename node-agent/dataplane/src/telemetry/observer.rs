@@ -99,7 +99,7 @@ impl Watch {
             self.ring = Some(Map::RingBuf(MapData::from_fd(fd)?).try_into()?);
         }
         self.share = share;
-        self.maps.observing.set(0, share, 0)
+        self.maps.observing.set(0, &share, 0)
     }
 
     /// Moves events from the ring buffer to `events`.

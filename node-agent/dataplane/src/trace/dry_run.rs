@@ -250,7 +250,7 @@ impl DryRun {
         }
         for name in [maps::FLOW_TAGS, maps::FLOW_SPILLS] {
             let mut words: Array<_, u64> = take(&mut ebpf, name)?;
-            let filled = words.set(0, u64::MAX, 0);
+            let filled = words.set(0, &u64::MAX, 0);
             filled.map_err(Error::map("write", name))?;
         }
         Ok(Self {
@@ -305,7 +305,7 @@ impl DryRun {
         let mut copied = self.prepare(live, facts, &slots)?;
         for (key, entry) in known_nat {
             self.nat
-                .insert(*key, *entry, 0)
+                .insert(key, entry, 0)
                 .map_err(Error::map("write", maps::NAT))?;
             copied.nat.push(*key);
         }
@@ -355,7 +355,7 @@ impl DryRun {
         let mut copied = Copied::default();
         let key = facts.key;
         if let Some(flow) = facts.flow {
-            let written = self.flows.insert(facts.flow_key(), flow, 0);
+            let written = self.flows.insert(&facts.flow_key(), &flow, 0);
             written.map_err(Error::map("write", maps::FLOWS))?;
         }
         for even_or_odd in [0, 1] {
@@ -372,7 +372,7 @@ impl DryRun {
                 client: service.affinity_client(&key.source),
                 service: service.id,
             };
-            let written = self.affinity.insert(key, affinity, 0);
+            let written = self.affinity.insert(&key, &affinity, 0);
             written.map_err(Error::map("write", maps::AFFINITY))?;
         }
         if let Some(frontend) = facts.frontend {
@@ -380,7 +380,7 @@ impl DryRun {
             for index in [FlowCount::OF_ALL, FlowCount::of_service(frontend.service)] {
                 let count = live.flow_counts.get(index);
                 let count = count.map_err(Error::map("read", maps::FLOW_COUNTS))?;
-                let written = self.flow_counts.set(index, count, 0);
+                let written = self.flow_counts.set(index, &count, 0);
                 written.map_err(Error::map("write", maps::FLOW_COUNTS))?;
                 let counts = &mut self.recent_counts;
                 copy_element(&live.recent_counts, counts, maps::RECENT_COUNTS, index)?;
@@ -388,7 +388,7 @@ impl DryRun {
         }
         for slot in slots {
             let load = facts::load(live, *slot)?;
-            let written = self.loads.set(*slot, load, 0);
+            let written = self.loads.set(*slot, &load, 0);
             written.map_err(Error::map("write", maps::LOADS))?;
             let Some(backend) = facts::backend(live, *slot)? else {
                 continue;
@@ -533,7 +533,7 @@ fn copy<K: Pod, V: Pod>(
 ) -> Result<Option<V>, Error> {
     let found = absent(from.get(&key, 0), name)?;
     if let Some(value) = found {
-        to.insert(key, value, 0)
+        to.insert(&key, &value, 0)
             .map_err(Error::map("write", name))?;
     }
     Ok(found)
@@ -546,7 +546,7 @@ fn copy_element<V: Pod>(
     index: u32,
 ) -> Result<(), Error> {
     let value = from.get(&index, 0).map_err(Error::map("read", name))?;
-    to.set(index, value, 0).map_err(Error::map("write", name))
+    to.set(index, &value, 0).map_err(Error::map("write", name))
 }
 
 fn entries<K: Pod, V: Pod>(

@@ -165,7 +165,10 @@ fn namespace_with_the_most_answers_gives_way_unless_one_has_expired() {
 fn answer_with_one_huge_record_is_not_kept() {
     for (texts, is_kept) in [(1_000, true), (60_000, false)] {
         let (mut cache, now) = (Cache::default(), Instant::now());
-        let huge = record(30, RData::TXT(TXT::new(vec![String::new(); texts])));
+        let huge = record(
+            30,
+            RData::TXT(TXT::try_new(std::iter::repeat_n([], texts)).unwrap()),
+        );
         let given = reply(ResponseCode::NoError, vec![huge], vec![]);
         cache.insert(&Asker::Agent, key("www.example."), &given, now);
         assert_eq!(cache.get(&key("www.example."), now).is_some(), is_kept);

@@ -54,7 +54,7 @@ impl Map {
             let pattern = identity_words(pattern);
             *slot = Slot { pattern, until };
         }
-        self.0.insert(key(place), value, 0)
+        self.0.insert(&key(place), &value, 0)
     }
 }
 

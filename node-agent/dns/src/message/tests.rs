@@ -154,7 +154,7 @@ fn what_goes_along_is_left_out_before_answers_are() {
 #[test]
 fn record_that_no_datagram_holds_leaves_an_empty_cut_answer() {
     let request = read(&query(RecordType::TXT)).unwrap();
-    let text = TXT::new(vec!["x".repeat(255); 3]);
+    let text = TXT::try_new([[b'x'; 255]; 3].into_iter()).unwrap();
     let name = request.query.name().clone();
     let reply = Reply {
         answers: vec![Record::from_rdata(name, 5, RData::TXT(text))],

@@ -7,8 +7,8 @@ use std::sync::{Arc, LazyLock};
 use fairlead_http::Reply;
 use fairlead_http::tls::AnyServer;
 use k8s_openapi::api::core::v1::HTTPGetAction;
+use rustls::InvalidMessage;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, InvalidMessage};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
@@ -22,10 +22,7 @@ const FOLLOWED: [u16; 5] = [301, 302, 303, 307, 308];
 
 /// A container's certificate is meant for its clients, so the node accepts any.
 static TLS: LazyLock<TlsConnector> = LazyLock::new(|| {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("the provider has what the default versions need")
+    let config = fairlead_crypto::client()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AnyServer))
         .with_no_client_auth();

@@ -27,6 +27,10 @@ fn every_mistake_is_told_with_its_line_and_field() {
     let cases = [
         ("  backends: [{address: 192.0.2.21}]\n", "fine"),
         ("  backends: []\n", "fine"),
+        (
+            "  backends: [{address: 192.0.2.21, weight: \"2\"}]\n",
+            "fine",
+        ),
         ("  backends: []\nmetrics: \"[::]:9646\"\n", "fine"),
         (
             "  backends: []\nmetrics: 192.0.2.11\n",

@@ -6,9 +6,8 @@ use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::*;
 use crate::Deadline;
@@ -115,14 +114,14 @@ async fn tls_tells_the_handler_the_clients_certificate() {
     let key = || PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(chain[0].clone()).unwrap();
-    let clients = WebPkiClientVerifier::builder(Arc::new(roots.clone()));
-    let config = ServerConfig::builder().with_client_cert_verifier(clients.build().unwrap());
+    let clients = fairlead_crypto::client_verifier(Arc::new(roots.clone()));
+    let config = fairlead_crypto::server().with_client_cert_verifier(clients.build().unwrap());
     let config = config.with_single_cert(chain.clone(), key()).unwrap();
     let listener = Listener::loopback().tls(Arc::new(config));
     let server = listener.serve(|_| reply(200, "secret"));
     assert!(server.url().starts_with("https://"));
 
-    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = fairlead_crypto::client().with_root_certificates(roots);
     let config = config.with_client_auth_cert(chain.clone(), key()).unwrap();
     let socket = tokio::net::TcpStream::connect(server.address()).await;
     let name = "a.test".try_into().unwrap();

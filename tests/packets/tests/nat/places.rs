@@ -14,7 +14,7 @@ fn client_on_another_interface_is_answered_by_tc() {
         assert_eq!(entry.place.ifindex, UPLINK);
         let mut elsewhere = entry;
         elsewhere.place.ifindex = UPLINK + 1;
-        let written = world.tables.nat.insert(key, elsewhere, 0);
+        let written = world.tables.nat.insert(&key, &elsewhere, 0);
         written.expect("write the entry");
         let reply = site.reply(port);
         let outcome = world.run(XDP, &reply);

@@ -18,7 +18,7 @@ fn flows_get_ports_of_their_own_until_none_is_left() {
         };
         for port in NAT_PORT_MIN..=NAT_PORT_MAX {
             // The flows above keep their ports.
-            let _ = world.tables.nat.insert(site.key(port), taken, 1);
+            let _ = world.tables.nat.insert(&site.key(port), &taken, 1);
         }
         let one_more = dual::tcp(site.client(30_000), site.vip(), SYN, b"");
         for program in [XDP, IN] {
@@ -46,7 +46,7 @@ fn tracked_flow_keeps_its_port_when_another_becomes_free() {
         let tables = &mut world.tables;
         tables
             .nat
-            .insert(site.key(first), other, 0)
+            .insert(&site.key(first), &other, 0)
             .expect("taken by another");
         let second = site.leaves_by(&mut world, 40_000);
         assert_ne!(first, second);

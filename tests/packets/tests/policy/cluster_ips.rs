@@ -21,7 +21,7 @@ pub(super) fn world() -> Option<World> {
         kind: ROUTE_SERVICES,
         ..RouteEntry::default()
     };
-    world.tables.routes.insert(&key, route, 0).unwrap();
+    world.tables.routes.insert(&key, &route, 0).unwrap();
     world.add_server(21, (NODE_1, 6443).into(), None);
     for (port, backend) in [(ON_NODE_2, 2), (ON_NODE_3, 3), (ON_THIS_HOST, 21)] {
         let slot = world.add_hidden(&[backend]);

@@ -57,7 +57,7 @@ fn isolated(forwards: bool) -> Option<World> {
     world.set_uplink(1500);
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.flags |= CONFIG_NODE_SUBJECT;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     Some(world)
 }
 

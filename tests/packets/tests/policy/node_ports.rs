@@ -143,7 +143,7 @@ fn policy_of_the_node_alone_leaves_node_ports_and_their_replies() {
     let world = &mut planned.world;
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.flags |= CONFIG_NODE_SUBJECT;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     assert_eq!(world.run(IN, &to(STRANGER, LOCAL, SYN)).verdict, Redirect);
     let reply = tcp((NODE_1, LOCAL), (STRANGER, 5000), SYN | ACK, b"");
     assert_eq!(world.run_forwarded(OUT, &reply).verdict, Pass);

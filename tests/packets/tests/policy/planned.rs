@@ -129,7 +129,7 @@ impl Planned {
         self.world
             .tables
             .policy_names
-            .insert(key, value, 0)
+            .insert(&key, &value, 0)
             .unwrap();
     }
 

@@ -25,13 +25,13 @@ fn open() -> Option<Planned> {
         address: address.into(),
         vpc: 0,
     });
-    world.tables.floating.insert(outer, inner, 0).unwrap();
-    world.tables.floating.insert(inner, outer, 0).unwrap();
+    world.tables.floating.insert(&outer, &inner, 0).unwrap();
+    world.tables.floating.insert(&inner, &outer, 0).unwrap();
     let key = FrontendKey::of_address(0, FLOATING.into());
     world.add_frontend(key, 0, FRONTEND_TRANSLATED | FRONTEND_ANNOUNCED);
     let mut config = world.tables.config.get(&0, 0).unwrap();
     config.flags |= CONFIG_TRANSLATED;
-    world.tables.config.set(0, config, 0).unwrap();
+    world.tables.config.set(0, &config, 0).unwrap();
     let mut planned = Planned::of(world);
     planned.set_pod("neighbour", &[NEIGHBOUR.into()], PEER);
     Some(planned)
@@ -120,7 +120,7 @@ fn request_that_nat_sends_to_a_floating_address_needs_a_rule() {
         padding: [0; 3],
     };
     let nat = &mut planned.world.tables.nat;
-    nat.insert(reply, NatEntry::default(), 0).unwrap();
+    nat.insert(&reply, &NatEntry::default(), 0).unwrap();
     let request = tcp((NODE_1, 20_000), (FLOATING, 8080), SYN, b"");
     assert_eq!(planned.world.run_forwarded(IN, &request).verdict, DENIED);
     assert_eq!(send(&mut planned, &request), DENIED, "masqueraded too");

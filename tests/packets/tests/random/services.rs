@@ -122,7 +122,11 @@ impl Services {
             other_address: NODE_1_V6.into(),
             ..config
         };
-        world.tables.config.set(0, config, 0).expect("write config");
+        world
+            .tables
+            .config
+            .set(0, &config, 0)
+            .expect("write config");
         world.limit_tracking(0, 75);
         // Accept tunnels from every source.
         world.allow_source(SourceRangeKey::TUNNELS, Address::UNSPECIFIED, 0);
@@ -163,7 +167,7 @@ impl Services {
         world.add_server(slot, (address, SERVER_PORT).into(), mac);
         world.set_adjacent(slot, is_adjacent);
         let id = 100 + slot;
-        let written = world.tables.backend_ids.insert(id, slot, 0);
+        let written = world.tables.backend_ids.insert(&id, &slot, 0);
         written.expect("write its id");
         let holder = Holder::Server {
             mac: mac.unwrap_or_default(),

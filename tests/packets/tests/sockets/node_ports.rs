@@ -17,7 +17,7 @@ impl Sockets {
             other_address: HOST6.into(),
             ..tables.config.get(&0, 0).expect("read config")
         };
-        tables.config.set(0, config, 0).expect("write config");
+        tables.config.set(0, &config, 0).expect("write config");
         for address in [Address::from(OTHER), OTHER6.into()] {
             let key = Key::new(RouteKey::BITS, RouteKey { vpc_be: 0, address });
             let entry = RouteEntry {
@@ -25,7 +25,7 @@ impl Sockets {
                 node: ELSEWHERE,
                 ..RouteEntry::default()
             };
-            let written = tables.routes.insert(&key, entry, 0);
+            let written = tables.routes.insert(&key, &entry, 0);
             written.expect("write the route");
         }
         for (service, own) in [(1, Address::from(HOST)), (2, HOST6.into())] {

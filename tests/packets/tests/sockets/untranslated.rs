@@ -43,7 +43,7 @@ impl Sockets {
             flags: config_flags,
             ..Config::default()
         };
-        sockets.loaded.tables.config.set(0, config, 0).unwrap();
+        sockets.loaded.tables.config.set(0, &config, 0).unwrap();
         Some(sockets)
     }
 
@@ -62,8 +62,8 @@ impl Sockets {
                         flags,
                         ..PodEntry::default()
                     };
-                    pods.insert(7, pod, 0).unwrap();
-                    netns_pods.insert(own_cookie(), 7, 0).unwrap();
+                    pods.insert(&7, &pod, 0).unwrap();
+                    netns_pods.insert(&own_cookie(), &7, 0).unwrap();
                 }
                 // There may be no route, but the pick comes first.
                 let _ = UdpSocket::bind("0.0.0.0:0").unwrap().connect((name, PORT));
@@ -103,7 +103,7 @@ fn socket_gets_a_backend_at_a_vip_only_inside_the_source_ranges() {
             .loaded
             .tables
             .source_ranges
-            .insert(&range, 0, 0)
+            .insert(&range, &0, 0)
             .unwrap();
         assert_eq!(owners.map(|one| sockets.is_translated(one, VIP)), expected);
         assert_eq!(

@@ -82,10 +82,8 @@ fn address(from: &SockaddrStorage) -> Option<IpAddr> {
 
 /// RFC 1071, of an even number of bytes.
 fn checksum(message: &[u8]) -> [u8; 2] {
-    let words = message.chunks_exact(2);
-    let sum: u32 = words
-        .map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])))
-        .sum();
+    let words = message.as_chunks().0.iter();
+    let sum: u32 = words.map(|word| u32::from(u16::from_be_bytes(*word))).sum();
     let folded = (sum & 0xffff) + (sum >> 16);
     (!(folded as u16)).to_be_bytes()
 }

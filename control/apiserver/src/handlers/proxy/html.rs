@@ -65,7 +65,7 @@ impl<'a> Scanner<'a> {
             return Some((name, self.at, &[]));
         }
         self.take_while(|byte| byte.is_ascii_whitespace());
-        let quote = [b'"', b'\''].into_iter().find(|quote| self.skip(*quote));
+        let quote = b"\"'".iter().copied().find(|quote| self.skip(*quote));
         let start = self.at;
         let value = self.take_while(|byte| match quote {
             Some(quote) => byte != quote,

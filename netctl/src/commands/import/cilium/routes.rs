@@ -53,7 +53,7 @@ pub(super) fn with_path_attributes(
             pool_selector,
             ..base.cloned().unwrap_or_default()
         };
-        Ok(Some(with_attributes(fields, route)?).filter(|_| base.is_some()))
+        Ok(base.is_some().then_some(with_attributes(fields, route)?))
     })?;
     Ok(exported
         .iter()

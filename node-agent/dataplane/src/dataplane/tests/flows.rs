@@ -48,7 +48,7 @@ pub(super) fn count_packets(state: &mut State, backend: u32, times: u64) {
         replies: 5 * times,
         reply_bytes: 500 * times,
     };
-    let cpus = aya::util::nr_cpus().unwrap();
+    let cpus = aya::util::nr_cpus().unwrap().get() as usize;
     let counted = PerCpuValues::try_from(vec![counted; cpus]).unwrap();
     let stats = &mut state.loaded.tables.backend_stats;
     stats.set(slot, counted, 0).unwrap();
@@ -336,7 +336,7 @@ fn figures_of_a_service_keep_what_its_gone_backends_had_seen() {
             let row = &rows(&dataplane, "services")[0];
             ["packets", "bytes", "connections"].map(|name| row[name].as_u64().unwrap())
         };
-        let cpus = aya::util::nr_cpus().unwrap() as u64;
+        let cpus = u64::from(aya::util::nr_cpus().unwrap().get());
         let expected = [60, 6_000, 6].map(|sum| sum * cpus);
         assert_eq!(figures(), expected);
         state.services[0].backends.remove(1);
@@ -368,7 +368,7 @@ fn maps_from_before_there_was_a_plan_of_ports_keep_their_flows() {
     fixture.open(async |dataplane| {
         let mut state = dataplane.state();
         let tables = &mut state.loaded.tables;
-        tables.snat_out.insert(flow, entry, 0).unwrap();
+        tables.snat_out.insert(&flow, &entry, 0).unwrap();
     });
     let pins = fixture.config.place().pins().join("maps");
     for name in [maps::PORT_PLAN, maps::SOURCE_PORTS, maps::PORT_TURNS] {

@@ -16,7 +16,7 @@ fn value(page: &str, series: &str) -> Option<u64> {
 
 /// The values of all CPUs, if only the first has counted.
 fn on_one_cpu<V: aya::Pod + Default>(counted: V) -> PerCpuValues<V> {
-    let mut values = vec![V::default(); aya::util::nr_cpus().unwrap()];
+    let mut values = vec![V::default(); aya::util::nr_cpus().unwrap().get() as usize];
     values[0] = counted;
     PerCpuValues::try_from(values).unwrap()
 }

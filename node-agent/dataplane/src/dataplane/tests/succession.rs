@@ -517,7 +517,7 @@ fn maps_of_another_layout_begin_empty_and_backends_keep_their_slots() {
         tables.flows.insert(KEY, tracked).unwrap();
         tables
             .replies
-            .insert(flow, FlowEntry::default(), 0)
+            .insert(&flow, &FlowEntry::default(), 0)
             .unwrap();
         slot
     });
@@ -621,7 +621,7 @@ fn moving_tables_and_late_flows_of_version_8_are_taken_over() {
             seen_jiffies: dataplane.jiffies.before(0),
             ..TrackEntry::default()
         };
-        flows.insert(KEY, late, 0).unwrap();
+        flows.insert(&KEY, &late, 0).unwrap();
         dataplane
             .apply(whole(&draining), Generation(7))
             .await

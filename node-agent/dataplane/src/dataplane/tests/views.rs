@@ -195,15 +195,15 @@ fn sample_of_a_dropped_packet_comes_decoded_with_its_service() {
         let tables = &mut locked.loaded.tables;
         for service in [slot + 1, 0] {
             let key = DropSampleKey { service, reason };
-            tables.drop_samples.insert(key, sample, 0).unwrap();
+            tables.drop_samples.insert(&key, &sample, 0).unwrap();
         }
         let key = ServiceDropKey {
             service: slot,
             reason,
         };
-        let counts = vec![1; aya::util::nr_cpus().unwrap()];
+        let counts = vec![1; aya::util::nr_cpus().unwrap().get() as usize];
         let counts = PerCpuValues::try_from(counts).unwrap();
-        tables.service_drops.insert(key, counts, 0).unwrap();
+        tables.service_drops.insert(&key, counts, 0).unwrap();
         drop(locked);
 
         let drops = dataplane.view("drops", &json!({})).unwrap();

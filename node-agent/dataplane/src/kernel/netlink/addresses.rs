@@ -7,11 +7,11 @@ use futures::{Stream, StreamExt};
 use ipnetwork::IpNetwork;
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::address::{
-    AddressAttribute, AddressHeaderFlags, AddressMessage, AddressProtocol, AddressScope, CacheInfo,
+    AddressAttribute, AddressHeaderFlags, AddressMessage, AddressProtocol, AddressScope,
 };
-use rtnetlink::MulticastGroup;
+use rtnetlink::{AddressMessageBuilder, MulticastGroup};
 
-use super::{Error, Netlink, absent_is_fine};
+use super::{Error, Netlink, absent_is_fine, subscribe};
 
 /// Marks the addresses of virtual routers, as `IFA_PROTO`. It is VRRP's number among IP's protocols.
 const VIP_PROTOCOL: AddressProtocol = AddressProtocol::Other(112);
@@ -33,14 +33,8 @@ impl Netlink {
     /// Adds an address to a link if it is missing. IPv6 addresses skip duplicate address detection,
     /// so they are usable at once.
     pub async fn add_address(&self, index: u32, address: IpNetwork) -> Result<(), Error> {
-        let mut request = self
-            .handle
-            .address()
-            .add(index, address.ip(), address.prefix());
-        if address.is_ipv6() {
-            request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
-        }
-        let done = request.replace().execute().await;
+        let message = usable_at_once(index, address).build();
+        let done = self.handle.address().replace(message).execute().await;
         done.map_err(Error::of(format!("add address {address} to link {index}")))
     }
 
@@ -48,19 +42,14 @@ impl Netlink {
     /// host's own connections do not come from an address that may move.
     pub async fn add_vip(&self, vip: &LinkAddress) -> Result<(), Error> {
         let LinkAddress { link, address, .. } = *vip;
-        let addresses = self.handle.address();
-        let mut request = addresses.add(link, address.ip(), address.prefix());
-        let message = request.message_mut();
-        let attributes = &mut message.attributes;
-        attributes.push(AddressAttribute::Protocol(VIP_PROTOCOL));
-        attributes.extend(vip.label.clone().map(AddressAttribute::Label));
-        if address.is_ipv6() {
-            let mut lifetimes = CacheInfo::default();
-            lifetimes.ifa_valid = u32::MAX;
-            attributes.push(AddressAttribute::CacheInfo(lifetimes));
-            message.header.flags |= AddressHeaderFlags::Nodad;
+        let mut message = usable_at_once(link, address).protocol(VIP_PROTOCOL);
+        if let Some(label) = &vip.label {
+            message = message.label(label);
         }
-        let done = request.execute().await;
+        if address.is_ipv6() {
+            message = message.lifetimes(0, u32::MAX);
+        }
+        let done = self.handle.address().add(message.build()).execute().await;
         done.map_err(Error::of(format!("add address {address} to link {link}")))
     }
 
@@ -68,8 +57,8 @@ impl Netlink {
     pub async fn remove_address(&self, one: &LinkAddress) -> Result<(), Error> {
         let LinkAddress { link, address, .. } = *one;
         let addresses = self.handle.address();
-        let mut like = addresses.add(link, address.ip(), address.prefix());
-        let done = addresses.del(like.message_mut().clone()).execute().await;
+        let request = addresses.del_ip(link, address.ip(), address.prefix());
+        let done = request.execute().await;
         let operation = format!("remove address {address} from link {link}");
         absent_is_fine(done, libc::EADDRNOTAVAIL).map_err(Error::of(operation))
     }
@@ -116,12 +105,17 @@ impl Netlink {
 /// for links.
 pub fn address_changes() -> Result<impl Stream<Item = ()> + Unpin, std::io::Error> {
     let groups = [MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr];
-    let (connection, handle, messages) = rtnetlink::new_multicast_connection(&groups)?;
-    tokio::spawn(connection);
-    Ok(Box::pin(messages.map(move |_| {
-        // The stream owns the handle, because the connection ends with its last handle.
-        let _open = &handle;
-    })))
+    Ok(subscribe(&groups)?.map(drop))
+}
+
+fn usable_at_once(link: u32, address: IpNetwork) -> AddressMessageBuilder<IpAddr> {
+    let mut message = AddressMessageBuilder::<IpAddr>::new()
+        .ifindex(link)
+        .address(address.ip(), address.prefix());
+    if address.is_ipv6() {
+        message.get_mut().header.flags |= AddressHeaderFlags::NoDad;
+    }
+    message
 }
 
 fn link_address(message: &AddressMessage) -> Option<LinkAddress> {

@@ -1,11 +1,12 @@
 //! The routers that the host's routes name.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use netlink_packet_route::RouteNetlinkMessage;
-use netlink_packet_route::route::{RouteAddress, RouteAttribute};
+use netlink_packet_route::route::{RouteAttribute, RouteNextHop, RouteNextHopAttribute};
 use rtnetlink::RouteMessageBuilder;
 
+use super::routes::ip;
 use super::{Error, Netlink, NextHop, ROUTE_PROTOCOL};
 
 impl Netlink {
@@ -20,7 +21,7 @@ impl Netlink {
                     && route.header.protocol != ROUTE_PROTOCOL
                 {
                     let length = route.header.destination_prefix_length;
-                    let hops = hops(0, &route.attributes).into_iter();
+                    let hops = hops(&route.attributes).into_iter();
                     found.extend(hops.map(|hop| (length, hop)));
                 }
             }
@@ -36,21 +37,31 @@ impl Netlink {
     }
 }
 
-fn hops(mut interface: u32, attributes: &[RouteAttribute]) -> Vec<NextHop> {
-    let (mut found, mut gateway) = (Vec::new(), None);
+fn hops(attributes: &[RouteAttribute]) -> Vec<NextHop> {
+    let (mut found, mut interface, mut gateway) = (Vec::new(), 0, None);
     for attribute in attributes {
         match attribute {
             RouteAttribute::Oif(index) => interface = *index,
-            RouteAttribute::Gateway(RouteAddress::Inet(v4)) => gateway = Some(IpAddr::V4(*v4)),
-            RouteAttribute::Gateway(RouteAddress::Inet6(v6)) => gateway = Some(IpAddr::V6(*v6)),
-            RouteAttribute::MultiPath(all) => {
-                let all = all.iter();
-                found.extend(all.flat_map(|one| hops(one.interface_index, &one.attributes)));
-            }
+            RouteAttribute::Gateway(address) => gateway = ip(address),
+            RouteAttribute::MultiPath(all) => found.extend(all.iter().filter_map(hop_of_path)),
             // The other attributes name no hop.
             _ => {}
         }
     }
     found.extend(gateway.map(|address| NextHop { interface, address }));
     found
+}
+
+fn hop_of_path(path: &RouteNextHop) -> Option<NextHop> {
+    let gateway = path
+        .attributes
+        .iter()
+        .find_map(|attribute| match attribute {
+            RouteNextHopAttribute::Gateway(address) => ip(address),
+            _ => None,
+        });
+    Some(NextHop {
+        interface: path.interface_index,
+        address: gateway?,
+    })
 }

@@ -4,14 +4,14 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::{Duration, Instant};
 
 use fairlead_plan::Mac;
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
     InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType, LinkMessage,
 };
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth, MulticastGroup};
 
-use super::{Error, Netlink, absent_is_fine, is};
+use super::{Error, Netlink, absent_is_fine, ask, is, subscribe};
 
 /// The kernel notices a carrier within a second. After a longer wait, a lost packet is the smaller harm.
 const CARRIER_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -76,23 +76,29 @@ impl Netlink {
 
     /// The link called `name`.
     pub async fn link(&self, name: &str) -> Result<Option<Link>, Error> {
-        let request = self.handle.link().get().match_name(name);
-        let mut found = std::pin::pin!(request.execute());
-        match found.try_next().await {
-            Ok(message) => Ok(message.map(link)),
-            Err(e) if is(&e, libc::ENODEV) => Ok(None),
-            Err(e) => Err(Error::of(format!("look up link {name}"))(e)),
-        }
+        let found = self.find_link(LinkUnspec::new_with_name(name)).await;
+        let found = found.map_err(Error::of(format!("look up link {name}")))?;
+        Ok(found.map(link))
     }
 
     /// The link with this index. Listing all links would cost time for each pod.
     pub(crate) async fn link_at(&self, index: u32) -> Result<Option<Link>, Error> {
-        let request = self.handle.link().get().match_index(index);
-        let mut found = std::pin::pin!(request.execute());
-        match found.try_next().await {
-            Ok(message) => Ok(message.map(link)),
-            Err(e) if is(&e, libc::ENODEV) => Ok(None),
-            Err(e) => Err(Error::of(format!("look up link {index}"))(e)),
+        let found = self.find_link(LinkUnspec::new_with_ifindex(index)).await;
+        let found = found.map_err(Error::of(format!("look up link {index}")))?;
+        Ok(found.map(link))
+    }
+
+    /// Unlike the library's own request, this one also finds a link by an alternative name.
+    async fn find_link(
+        &self,
+        like: LinkMessageBuilder<LinkUnspec>,
+    ) -> Result<Option<LinkMessage>, rtnetlink::Error> {
+        match ask(&self.handle, RouteNetlinkMessage::GetLink(like.build()), 0).await {
+            Err(error) if is(&error, libc::ENODEV) => Ok(None),
+            replies => match replies?.pop() {
+                Some(RouteNetlinkMessage::NewLink(message)) => Ok(Some(message)),
+                _ => Ok(None),
+            },
         }
     }
 
@@ -114,7 +120,7 @@ impl Netlink {
             .name(host.0)
             .address(host.1.to_vec())
             .mtu(mtu)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(far)))
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(far)]))
             .build();
         let done = self.handle.link().add(near).execute().await;
         done.map_err(Error::of(format!("add veth {}", host.0)))
@@ -122,17 +128,17 @@ impl Netlink {
 
     /// Makes a veth pair with both ends here, and down. Each end takes the index, name, MTU and address of a [`Link`].
     pub(crate) async fn add_local_veth(&self, [near, far]: [&Link; 2]) -> Result<(), Error> {
-        let peer = LinkUnspec::new_with_index(far.index)
+        let peer = LinkUnspec::new_with_ifindex(far.index)
             .name(far.name.as_str())
             .address(far.mac.to_vec())
             .mtu(far.mtu)
             .build();
         let pair = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
-            .index(near.index)
+            .ifindex(near.index)
             .name(near.name.as_str())
             .address(near.mac.to_vec())
             .mtu(near.mtu)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
+            .set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))
             .build();
         let done = self.handle.link().add(pair).execute().await;
         done.map_err(Error::of(format!("add veth {}", near.name)))
@@ -156,7 +162,7 @@ impl Netlink {
 
     /// Brings a link up, with this MTU.
     pub async fn raise(&self, index: u32, mtu: Option<u32>) -> Result<(), Error> {
-        let mut change = LinkUnspec::new_with_index(index).up();
+        let mut change = LinkUnspec::new_with_ifindex(index).up();
         if let Some(mtu) = mtu {
             change = change.mtu(mtu);
         }
@@ -166,7 +172,7 @@ impl Netlink {
 
     /// Changes a link's MTU, and leaves it up or down.
     pub async fn set_mtu(&self, index: u32, mtu: u32) -> Result<(), Error> {
-        let change = LinkUnspec::new_with_index(index).mtu(mtu);
+        let change = LinkUnspec::new_with_ifindex(index).mtu(mtu);
         let done = self.handle.link().set(change.build()).execute().await;
         done.map_err(Error::of(format!("set the MTU of link {index}")))
     }
@@ -182,12 +188,13 @@ impl Netlink {
     ) -> Result<(), Error> {
         let deadline = Instant::now() + CARRIER_WAIT_MAX;
         while Instant::now() < deadline {
-            let mut request = self.handle.link().get().match_name(name);
-            let place = namespace.map(|id| LinkAttribute::IfNetnsId(id.cast_signed()));
-            request.message_mut().attributes.extend(place);
-            let flags = match std::pin::pin!(request.execute()).try_next().await {
+            let mut like = LinkUnspec::new_with_name(name);
+            if let Some(id) = namespace {
+                like = like.append_attribute(LinkAttribute::IfNetNsId(id.cast_signed()));
+            }
+            let flags = match self.find_link(like).await {
                 Ok(message) => message.map_or(LinkFlags::empty(), |link| link.header.flags),
-                Err(e) if is(&e, libc::ENODEV) || is(&e, libc::EINVAL) => break,
+                Err(e) if is(&e, libc::EINVAL) => break,
                 Err(e) => return Err(Error::of(format!("look up the pod's link {name}"))(e)),
             };
             if flags.contains(LinkFlags::Running) || !flags.contains(LinkFlags::Up) {
@@ -200,7 +207,7 @@ impl Netlink {
 
     /// Removes a link, if it is there.
     pub async fn delete_link(&self, index: u32) -> Result<(), Error> {
-        let done = self.handle.link().del(index).execute().await;
+        let done = self.handle.link().del_ifindex(index).execute().await;
         absent_is_fine(done, libc::ENODEV).map_err(Error::of(format!("delete link {index}")))
     }
 }
@@ -208,13 +215,7 @@ impl Netlink {
 /// Yields an item whenever a link's address, MTU or state changes. The caller rereads the links to
 /// find the change. Ends only when the socket fails.
 pub fn link_changes() -> Result<impl Stream<Item = ()> + Unpin, std::io::Error> {
-    let (connection, handle, messages) =
-        rtnetlink::new_multicast_connection(&[MulticastGroup::Link])?;
-    tokio::spawn(connection);
-    Ok(Box::pin(messages.map(move |_| {
-        // The stream owns the handle, because the connection ends with its last handle.
-        let _open = &handle;
-    })))
+    Ok(subscribe(&[MulticastGroup::Link])?.map(drop))
 }
 
 fn link(message: LinkMessage) -> Link {

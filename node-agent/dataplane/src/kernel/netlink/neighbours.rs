@@ -10,11 +10,11 @@ use netlink_packet_route::neighbour::{
     NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::MulticastGroup;
 use rtnetlink::packet_core::NetlinkPayload;
+use rtnetlink::{MulticastGroup, NeighbourMessageBuilder};
 
 use super::routes::NextHop;
-use super::{Error, Netlink, absent_is_fine};
+use super::{Error, Netlink, absent_is_fine, subscribe};
 
 /// An entry of the neighbour table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,35 +34,30 @@ pub struct Neighbour {
 impl Netlink {
     /// Adds a permanent neighbour entry, replacing any existing one.
     pub async fn set_neighbour(&self, hop: NextHop, mac: Mac) -> Result<(), Error> {
-        let request = self.handle.neighbours().add(hop.interface, hop.address);
-        let request = request
-            .state(NeighbourState::Permanent)
-            .link_layer_address(&mac)
-            .replace();
-        let done = request.execute().await;
+        let message = entry(hop, NeighbourState::Permanent).link_layer_address(&mac);
+        let done = self
+            .handle
+            .neighbour()
+            .replace(message.build())
+            .execute()
+            .await;
         done.map_err(Error::of(format!("set neighbour {}", hop.address)))
     }
 
     /// Makes the kernel probe a resolved neighbour. The known MAC address stays in use meanwhile.
     pub async fn ask_neighbour(&self, hop: NextHop) -> Result<(), Error> {
-        let request = self.handle.neighbours().add(hop.interface, hop.address);
-        let done = request.state(NeighbourState::Probe).replace().execute();
-        let done = done.await;
+        let message = entry(hop, NeighbourState::Probe).build();
+        let done = self.handle.neighbour().replace(message).execute().await;
         done.map_err(Error::of(format!("ask neighbour {}", hop.address)))
     }
 
     /// Removes a neighbour entry, if there is one.
     pub async fn remove_neighbour(&self, hop: NextHop) -> Result<(), Error> {
-        let mut message = NeighbourMessage::default();
-        message.header.ifindex = hop.interface;
-        let (family, address) = match hop.address {
-            IpAddr::V4(v4) => (AddressFamily::Inet, NeighbourAddress::Inet(v4)),
-            IpAddr::V6(v6) => (AddressFamily::Inet6, NeighbourAddress::Inet6(v6)),
-        };
-        message.header.family = family;
-        let destination = NeighbourAttribute::Destination(address);
-        message.attributes.push(destination);
-        let done = self.handle.neighbours().del(message).execute().await;
+        let neighbours = self.handle.neighbour();
+        let done = neighbours
+            .del_neigh(hop.interface, hop.address)
+            .execute()
+            .await;
         absent_is_fine(done, libc::ENOENT)
             .map_err(Error::of(format!("remove neighbour {}", hop.address)))
     }
@@ -105,13 +100,8 @@ impl Netlink {
 
 /// Follows changes of the neighbour tables. Ends only when the socket fails.
 pub fn neighbour_changes() -> Result<impl Stream<Item = Neighbour> + Unpin, std::io::Error> {
-    let (connection, handle, messages) =
-        rtnetlink::new_multicast_connection(&[MulticastGroup::Neigh])?;
-    tokio::spawn(connection);
-    Ok(Box::pin(messages.filter_map(move |(message, _)| {
-        // The stream owns the handle, because the connection ends with its last handle.
-        let _open = &handle;
-        let change = match message.payload {
+    Ok(subscribe(&[MulticastGroup::Neigh])?.filter_map(|message| {
+        let change = match message {
             NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewNeighbour(message)) => {
                 neighbour(&message)
             }
@@ -125,7 +115,14 @@ pub fn neighbour_changes() -> Result<impl Stream<Item = Neighbour> + Unpin, std:
             _ => None,
         };
         std::future::ready(change)
-    })))
+    }))
+}
+
+fn entry(hop: NextHop, state: NeighbourState) -> NeighbourMessageBuilder {
+    NeighbourMessageBuilder::new()
+        .ifindex(hop.interface)
+        .destination(hop.address)
+        .state(state)
 }
 
 fn neighbour(message: &NeighbourMessage) -> Option<Neighbour> {
@@ -151,7 +148,7 @@ fn neighbour(message: &NeighbourMessage) -> Option<Neighbour> {
     let state = message.header.state;
     let fresh = matches!(
         state,
-        NeighbourState::Reachable | NeighbourState::Permanent | NeighbourState::Noarp
+        NeighbourState::Reachable | NeighbourState::Permanent | NeighbourState::NoArp
     );
     let usable = fresh
         || matches!(
@@ -165,7 +162,7 @@ fn neighbour(message: &NeighbourMessage) -> Option<Neighbour> {
         },
         mac: mac.filter(|_| usable),
         fresh,
-        is_fixed: matches!(state, NeighbourState::Permanent | NeighbourState::Noarp),
+        is_fixed: matches!(state, NeighbourState::Permanent | NeighbourState::NoArp),
         heard_ago,
     })
 }

@@ -17,7 +17,7 @@ impl Netlink {
     pub(crate) async fn set_own_path(&self, route: &Route) -> Result<(), Error> {
         let mut message = route.message();
         message.header.table = TABLE;
-        let done = self.handle.route().add(message).replace().execute().await;
+        let done = self.handle.route().replace(message).execute().await;
         done.map_err(Error::of(format!("add a route to the table {TABLE}")))
     }
 
@@ -41,9 +41,7 @@ impl Netlink {
             message.header.dst_len = bits;
             message.attributes.push(RuleAttribute::Destination(to));
         }
-        let mut request = self.handle.rule().add();
-        *request.message_mut() = message;
-        match request.execute().await {
+        match self.handle.rule().add(message).execute().await {
             Err(error) if is(&error, libc::EEXIST) => Ok(()),
             done => done.map_err(Error::of(format!("add a rule for the packets from {from}"))),
         }

@@ -43,13 +43,7 @@ pub struct Route {
 impl Netlink {
     /// Adds a route of ours, replacing any route to the same prefix.
     pub async fn replace_route(&self, route: &Route) -> Result<(), Error> {
-        let done = self
-            .handle
-            .route()
-            .add(route.message())
-            .replace()
-            .execute()
-            .await;
+        let done = self.handle.route().replace(route.message()).execute().await;
         done.map_err(Error::of(format!("add route to {}", route.destination)))
     }
 
@@ -81,10 +75,10 @@ impl Netlink {
 
     /// Removes the main table's default route of IPv4 by an interface, whoever has made it.
     pub async fn remove_default_route(&self, interface: u32) -> Result<(), Error> {
-        let any = RouteMessageBuilder::<Ipv4Addr>::new()
+        let any = RouteMessageBuilder::<Ipv4Addr>::new_static()
             .output_interface(interface)
             .protocol(RouteProtocol::Unspec)
-            .scope(RouteScope::NoWhere);
+            .scope(RouteScope::Nowhere);
         let done = self.handle.route().del(any.build()).execute().await;
         absent_is_fine(done, libc::ESRCH).map_err(Error::of("remove a default route"))
     }
@@ -130,15 +124,9 @@ impl Netlink {
         let prefix = if address.is_ipv4() { 32 } else { 128 };
         let query = RouteMessageBuilder::<IpAddr>::new()
             .destination_prefix(address, prefix)
-            .expect("the prefix length is the family's own")
             .build();
-        let operation = || format!("look up the route to {address}");
-        let mut found = std::pin::pin!(self.handle.route().get(query).execute());
-        let message = found
-            .try_next()
-            .await
-            .map_err(Error::of(operation()))?
-            .ok_or_else(|| Error::of(operation())(rtnetlink::Error::RequestFailed))?;
+        let found = self.look_up(query).await;
+        let message = found.map_err(Error::of(format!("look up the route to {address}")))?;
         let mut hop = NextHop {
             interface: 0,
             address,
@@ -160,6 +148,18 @@ impl Netlink {
         }
         Ok((hop, mtu))
     }
+
+    /// The route that the kernel chooses for a packet, as by `ip route get`.
+    pub(super) async fn look_up(
+        &self,
+        packet: RouteMessage,
+    ) -> Result<RouteMessage, rtnetlink::Error> {
+        let mut found = std::pin::pin!(self.handle.route().lookup(packet)?.execute());
+        found
+            .try_next()
+            .await?
+            .ok_or(rtnetlink::Error::RequestFailed)
+    }
 }
 
 impl Route {
@@ -169,23 +169,18 @@ impl Route {
         } else {
             RouteScope::Link
         };
-        let mut builder = RouteMessageBuilder::<IpAddr>::new()
+        let mut builder = RouteMessageBuilder::<IpAddr>::new_static()
             .destination_prefix(self.destination.network(), self.destination.prefix())
-            .expect("an IpNetwork's prefix length fits its family")
             .output_interface(self.interface)
             .protocol(ROUTE_PROTOCOL)
             .scope(scope);
         if let Some(gateway) = self.gateway {
-            builder = builder
-                .gateway(gateway)
-                .expect("gateways are of their route's family");
+            builder = builder.gateway(gateway);
             // The gateway is on the link even if no route says so, as with a pod's gateway.
             builder = builder.onlink();
         }
         if let Some(source) = self.source {
-            builder = builder
-                .pref_source(source)
-                .expect("sources are of their route's family");
+            builder = builder.pref_source(source);
         }
         let mut message = builder.build();
         if let Some(mtu) = self.mtu {
@@ -228,7 +223,7 @@ impl Route {
     }
 }
 
-fn ip(address: &RouteAddress) -> Option<IpAddr> {
+pub(super) fn ip(address: &RouteAddress) -> Option<IpAddr> {
     match address {
         RouteAddress::Inet(v4) => Some(IpAddr::V4(*v4)),
         RouteAddress::Inet6(v6) => Some(IpAddr::V6(*v6)),

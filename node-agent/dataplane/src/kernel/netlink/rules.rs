@@ -62,9 +62,7 @@ impl Netlink {
 
     /// Adds a rule, unless it is there.
     pub async fn add_rule(&self, rule: Rule) -> Result<(), Error> {
-        let mut request = self.handle.rule().add();
-        *request.message_mut() = rule.message();
-        match request.execute().await {
+        match self.handle.rule().add(rule.message()).execute().await {
             Err(error) if is(&error, libc::EEXIST) => Ok(()),
             done => done.map_err(Error::of(format!("add a rule for {}", rule.range))),
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use fairlead_plan::local::sources::Source;
-use futures::TryStreamExt;
 use ipnetwork::{IpNetwork, Ipv4Network};
 use netlink_packet_route::route::RouteType;
 use netlink_packet_route::rule::{RuleAttribute, RuleMessage};
@@ -61,8 +60,7 @@ impl Netlink {
         if let Some(interface) = by {
             query = query.output_interface(interface);
         }
-        let mut found = std::pin::pin!(self.handle.route().get(query.build()).execute());
-        let route = Route::read(&found.try_next().await.ok()??)?;
+        let route = Route::read(&self.look_up(query.build()).await.ok()?)?;
         match route.source? {
             IpAddr::V4(address) => Some(Source {
                 address,

@@ -51,7 +51,7 @@ impl Netlink {
         wanted: &BTreeSet<TunnelRoute>,
     ) -> Result<(), Error> {
         for route in wanted.difference(held) {
-            let request = self.handle.route().add(message(*route, source)).replace();
+            let request = self.handle.route().replace(message(*route, source));
             let operation = format!("lead {} into the tunnel", route.0);
             request.execute().await.map_err(Error::of(operation))?;
         }
@@ -59,9 +59,7 @@ impl Netlink {
             let is_of_family = |(address, _): &TunnelRoute| address.is_ipv4() == is_ipv4;
             for rule in rules(ports, is_ipv4) {
                 if wanted.iter().any(is_of_family) {
-                    let mut request = self.handle.rule().add();
-                    *request.message_mut() = rule;
-                    match request.execute().await {
+                    match self.handle.rule().add(rule).execute().await {
                         Err(error) if is(&error, libc::EEXIST) => {}
                         done => done.map_err(Error::of("add a rule for the tunnel"))?,
                     }
@@ -111,10 +109,7 @@ fn message((address, device): TunnelRoute, source: Option<IpAddr>) -> RouteMessa
 
 /// One rule for each end of a connection.
 fn rules(ports: &RangeInclusive<u16>, is_ipv4: bool) -> [RuleMessage; 2] {
-    let range = RulePortRange {
-        start: *ports.start(),
-        end: *ports.end(),
-    };
+    let range = RulePortRange::new(*ports.start(), *ports.end());
     let ends = [
         RuleAttribute::SourcePortRange(range),
         RuleAttribute::DestinationPortRange(range),
@@ -127,7 +122,7 @@ fn rules(ports: &RangeInclusive<u16>, is_ipv4: bool) -> [RuleMessage; 2] {
             RuleAttribute::Priority(PRIORITY),
             RuleAttribute::Table(TABLE),
             RuleAttribute::Protocol(PROTOCOL),
-            RuleAttribute::Iifname("lo".to_owned()),
+            RuleAttribute::IifName("lo".to_owned()),
             RuleAttribute::IpProtocol(IpProtocol::Tcp),
             end,
         ];

@@ -1,13 +1,10 @@
 //! The routes that a virtual router's master has. They never replace another route.
 
-use futures::StreamExt;
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::route::{RouteFlags, RouteMessage, RouteProtocol};
-use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
-};
+use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL};
 
-use super::{Error, Netlink, Route, absent_is_fine};
+use super::{Error, Netlink, Route, absent_is_fine, ask};
 
 /// Marks these routes. It is unassigned in linux/rtnetlink.h. keepalived's routes have 18, or 112 in its release 2.0.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(0xfb);
@@ -21,22 +18,13 @@ impl Netlink {
     /// Adds a route. With interface 0, the kernel finds the gateway's. An IPv4 route takes precedence
     /// over an equal one. An IPv6 route fails then, because the kernel would merge the two.
     pub async fn add_vip_route(&self, route: &Route) -> Result<(), Error> {
-        let mut request = NetlinkMessage::from(RouteNetlinkMessage::NewRoute(message(route)));
-        request.header.flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE;
+        let mut flags = NLM_F_ACK | NLM_F_CREATE;
         if route.destination.is_ipv6() {
-            request.header.flags |= NLM_F_EXCL;
+            flags |= NLM_F_EXCL;
         }
-        let add = async {
-            let mut replies = self.handle.clone().request(request)?;
-            match replies.next().await.map(|reply| reply.payload) {
-                Some(NetlinkPayload::Error(error)) if error.code.is_some() => {
-                    Err(rtnetlink::Error::NetlinkError(error))
-                }
-                _ => Ok(()),
-            }
-        };
-        let operation = format!("add route to {}", route.destination);
-        add.await.map_err(Error::of(operation))
+        let request = RouteNetlinkMessage::NewRoute(message(route));
+        let done = ask(&self.handle, request, flags).await.map(drop);
+        done.map_err(Error::of(format!("add route to {}", route.destination)))
     }
 
     /// Removes one of [`Self::vip_routes`], if it is still there.
@@ -50,6 +38,6 @@ impl Netlink {
 fn message(route: &Route) -> RouteMessage {
     let mut message = route.message();
     message.header.protocol = PROTOCOL;
-    message.header.flags.remove(RouteFlags::Onlink);
+    message.header.flags.remove(RouteFlags::OnLink);
     message
 }

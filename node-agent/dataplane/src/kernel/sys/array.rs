@@ -71,7 +71,7 @@ pub(crate) fn read_per_cpu<V: Pod>(
             "the kernel rounds each CPU's value up to eight bytes"
         );
     }
-    let cpus = aya::util::nr_cpus().map_err(|(_, error)| error)?;
+    let cpus = aya::util::nr_cpus().map_err(|(_, error)| error)?.get() as usize;
     let values = read_elements(map, first, count, cpus)?;
     Ok(PerCpu { values, cpus })
 }

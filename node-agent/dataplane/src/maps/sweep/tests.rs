@@ -201,7 +201,7 @@ fn translated_flow_lives_while_either_side_sends() {
             seen_jiffies: fixture.jiffies.before(seconds),
             ..NatEntry::default()
         };
-        fixture.tables.nat.insert(key, entry, 0).unwrap();
+        fixture.tables.nat.insert(&key, &entry, 0).unwrap();
     };
     // 1: only the server sends. 2: both are idle. 3: untracked and old. 4: untracked but new.
     fixture.track(1, 1, 11, FLOW_ESTABLISHED, 1_000);
@@ -238,7 +238,7 @@ fn translation_of_a_flow_tracked_meanwhile_is_put_back() {
     };
     for (client_port, seen, stays) in [(1, 7, true), (2, 6, true), (2, 7, false)] {
         let key = key(10_000 + client_port);
-        fixture.tables.nat.insert(key, entry, 0).unwrap();
+        fixture.tables.nat.insert(&key, &entry, 0).unwrap();
         let maps = &fixture.tables.swept;
         remove_unless_tracked(maps, &fixture.rules, &flow(client_port), &key, seen).unwrap();
         assert_eq!(
@@ -280,7 +280,7 @@ fn client_is_forgotten_when_its_affinity_ends() {
             backend,
             ..AffinityEntry::default()
         };
-        fixture.tables.affinity.insert(key, entry, 0).unwrap();
+        fixture.tables.affinity.insert(&key, &entry, 0).unwrap();
         expected += usize::from(stays);
     }
     fixture.sweep();
@@ -329,14 +329,14 @@ fn adopted_one_way_flow_keeps_its_port_while_it_sends() {
         seen_jiffies: fixture.jiffies.before(3_600),
         ..FlowEntry::default()
     };
-    fixture.tables.snat_in.insert(reply, back, 0).unwrap();
+    fixture.tables.snat_in.insert(&reply, &back, 0).unwrap();
     for (seconds_since_sent, stays) in [(10, true), (310, false)] {
         let as_node = FlowEntry {
             port_be,
             seen_jiffies: fixture.jiffies.before(seconds_since_sent),
             ..FlowEntry::default()
         };
-        fixture.tables.snat_out.insert(sent, as_node, 0).unwrap();
+        fixture.tables.snat_out.insert(&sent, &as_node, 0).unwrap();
         fixture.sweep();
         assert_eq!(fixture.tables.snat_out.get(&sent, 0).is_ok(), stays);
         assert_eq!(fixture.tables.snat_in.get(&reply, 0).is_ok(), stays);
@@ -380,8 +380,8 @@ fn masqueraded_flow_goes_with_its_end_and_not_for_its_silence() {
             seen_jiffies,
             ..FlowEntry::default()
         };
-        fixture.tables.snat_in.insert(reply, back, 0).unwrap();
-        fixture.tables.snat_out.insert(sent, as_node, 0).unwrap();
+        fixture.tables.snat_in.insert(&reply, &back, 0).unwrap();
+        fixture.tables.snat_out.insert(&sent, &as_node, 0).unwrap();
     }
     assert_eq!(fixture.sweep().masqueraded, cases.len());
     for (port, (marks, seconds, stays)) in (61_000..).zip(cases) {

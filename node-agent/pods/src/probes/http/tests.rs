@@ -1,4 +1,3 @@
-use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::json;
 use testkit::{Listener, Server};
@@ -11,10 +10,7 @@ fn serve(answer: &'static str) -> Server<String> {
     let mut parameters = rcgen::CertificateParams::new(["elsewhere.example".to_owned()]).unwrap();
     parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let certificate = parameters.self_signed(&key).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
+    let config = fairlead_crypto::server()
         .with_no_client_auth()
         .with_single_cert(
             vec![certificate.der().clone()],

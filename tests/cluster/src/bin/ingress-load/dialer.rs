@@ -30,7 +30,7 @@ impl Dialer {
         for file in trusted {
             roots.add(CertificateDer::from_pem_file(file)?)?;
         }
-        let builder = ClientConfig::builder().with_root_certificates(roots);
+        let builder = fairlead_crypto::client().with_root_certificates(roots);
         let mut config = builder.with_no_client_auth();
         // A resumed session would hide a new certificate.
         config.resumption = Resumption::disabled();

@@ -23,7 +23,7 @@ fn missing_secret_has_its_namesake_unless_that_is_a_tenants() {
         let text = said(|facts| {
             for (name, is_tenant) in [("depot", "false"), ("guest", "true")] {
                 let labels = json!({fairlead_api::tenancy::TENANT: is_tenant});
-                let labels = Some(labels).filter(|_| is_tenant == "true");
+                let labels = (is_tenant == "true").then_some(labels);
                 let home = json!({"metadata": {"name": name, "labels": labels}});
                 put(&mut facts.objects.namespaces, patched(home, &[]));
             }

@@ -138,7 +138,7 @@ fn flows_from_before_during_and_after_a_growth_keep_their_backends() {
             let loaded = &mut dataplane.state().loaded;
             assert_eq!(loaded.flow_capacity_max(), 16 * CELLS);
             let recent = &mut loaded.tables.recent;
-            recent.set(mark.index, mark.added_to(0), 0).unwrap();
+            recent.set(mark.index, &mark.added_to(0), 0).unwrap();
             loaded.growth_of_flows(4 * CELLS)
         };
         let enlarged = growth.unwrap().load().unwrap();

@@ -20,7 +20,7 @@ fn history_of_0_2_0_is_drained_and_no_other_pin_is_left() {
     }
     let cells = Map::PerCpuArray(MapData::from_pin(pins.join("history")).unwrap());
     let mut cells = PerCpuArray::<_, [u64; 8]>::try_from(cells).unwrap();
-    let cpus = aya::util::nr_cpus().unwrap();
+    let cpus = aya::util::nr_cpus().unwrap().get() as usize;
     let old = Key::new(7, words_of(&VIP.into()), 6, 443, SERVES);
     // The key, both directions' packets and bytes, and a mark above the claims. The bank's last cell counts the taken ones.
     for (index, words) in [
