@@ -32,7 +32,8 @@
 //! This crate does not know who fills the maps. `dataplane-common` defines their layouts.
 
 #![no_std]
-#![feature(asm_experimental_arch, variant_count)]
+#![feature(variant_count)]
+#![cfg_attr(target_arch = "bpf", feature(asm_experimental_arch))]
 #![warn(missing_docs)]
 
 mod affinity;
