@@ -49,6 +49,7 @@ pub(crate) use constants::Constants;
 pub use error::Error;
 pub(crate) use growth::Growth;
 pub use open_maps::open_object;
+pub(crate) use pins::pinned_capacity;
 pub use programs::Programs;
 pub(crate) use programs::load_program;
 pub use sizes::default_capacities;

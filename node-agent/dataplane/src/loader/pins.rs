@@ -48,6 +48,12 @@ pub(super) fn copy_pins(from: &Path, to: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// The capacity of the map `name` in the directory `pins`, if it exists.
+pub(crate) fn pinned_capacity(pins: &Path, name: &'static str) -> Result<Option<u32>, Error> {
+    let info = open_pinned(pins, name)?.map(|map| map.info()).transpose();
+    Ok(info.map_err(of(name))?.map(|info| info.max_entries()))
+}
+
 /// The map `name` in the directory `pins`, if it exists.
 pub(super) fn open_pinned(pins: &Path, name: &'static str) -> Result<Option<MapData>, Error> {
     let path = pins.join(name);

@@ -7,8 +7,8 @@ use fairlead_dataplane_common::flow_table::{WAYS, spill};
 use fairlead_dataplane_common::{history, maps, recent};
 use fairlead_plan::capacity::{Capacities, TableSizes};
 
-use super::error::{Error, of};
-use super::pins::open_pinned;
+use super::error::Error;
+use super::pins::pinned_capacity;
 
 /// The default capacities on this machine. If its CPUs or memory are unknown, it counts as small.
 pub fn default_capacities() -> Capacities {
@@ -60,10 +60,7 @@ impl Sizes {
 
     /// The sizes of the maps in the directory `pins`. `capacities` applies to those that are missing.
     pub(super) fn pinned(pins: &Path, capacities: Capacities) -> Result<Self, Error> {
-        let pinned = |name| -> Result<Option<u32>, Error> {
-            let info = open_pinned(pins, name)?.map(|map| map.info()).transpose();
-            Ok(info.map_err(of(name))?.map(|info| info.max_entries()))
-        };
+        let pinned = |name| pinned_capacity(pins, name);
         // Schema version 8 has no cells. Its entries, all in `flows`, count against the capacity.
         let flows = pinned(maps::FLOWS)?.unwrap_or(0).max(capacities.flows);
         // A missing map must match the pinned ones that have the same index.

@@ -226,6 +226,10 @@ impl DryRun {
         let mut loader = constants.loader();
         for name in SHARED {
             loader.map_pin_path(name, pins.join(name));
+            // aya refuses a pinned map whose capacity is not the one that it was given.
+            if let Some(entries) = loader::pinned_capacity(pins, name).map_err(Error::Load)? {
+                loader.map_max_entries(name, entries);
+            }
         }
         for (names, entries) in [
             (SMALL, SMALL_ENTRIES),
