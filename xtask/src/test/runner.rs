@@ -103,8 +103,10 @@ impl Runner<'_> {
 /// # Errors
 /// One failed.
 pub(super) fn packet_tests(workspace: &Workspace) -> Result<()> {
-    let mut tests = cargo::command(workspace, "test --workspace --test packets --");
-    tests.arg(threads()).env("CI", "true");
+    // If cargo itself saw `CI`, it would compile everything again, without its incremental caches.
+    let arguments = "test --workspace --test packets --config env.CI='true' --";
+    let mut tests = cargo::command(workspace, arguments);
+    tests.arg(threads());
     cargo::run_to_end(&mut tests, "the packet tests")
 }
 
