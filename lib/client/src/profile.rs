@@ -248,7 +248,6 @@ impl File {
         // Other tools keep their own fields in the file. A snippet in an error could show a private key.
         let options = serde_saphyr::options! {
             budget: None,
-            coerce_quoted_scalars: true,
             duplicate_keys: DuplicateKeyPolicy::LastWins,
             non_finite_float_policy: NonFiniteFloatPolicy::AsString,
             with_snippet: false,

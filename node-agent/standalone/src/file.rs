@@ -316,8 +316,7 @@ impl File {
     /// The text is no YAML, or something in it is unknown, missing or of another type.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Invalid> {
         // The budget is for files of strangers; this one is the administrator's, and may be long.
-        // Templates put numbers in quotes.
-        let options = serde_saphyr::options! { budget: None, coerce_quoted_scalars: true };
+        let options = serde_saphyr::options! { budget: None };
         let mut field = String::new();
         let parsed = serde_saphyr::with_deserializer_from_str_with_options(text, options, |file| {
             serde_path_to_error::deserialize(file).map_err(|at| {

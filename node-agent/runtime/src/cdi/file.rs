@@ -46,11 +46,8 @@ impl File {
             }
             Err(_) => {
                 // `fileMode: 0666` is octal to Go.
-                let options = serde_saphyr::options! {
-                    coerce_quoted_scalars: true,
-                    legacy_octal_numbers: true,
-                    with_snippet: false,
-                };
+                let options =
+                    serde_saphyr::options! { legacy_octal_numbers: true, with_snippet: false };
                 serde_saphyr::from_str_with_options(text, options)
                     .map_err(|error| error.to_string())?
             }

@@ -27,6 +27,7 @@ fn every_mistake_is_told_with_its_line_and_field() {
     let cases = [
         ("  backends: [{address: 192.0.2.21}]\n", "fine"),
         ("  backends: []\n", "fine"),
+        ("  backends:\n  # - address: 192.0.2.21\n", "fine"),
         (
             "  backends: [{address: 192.0.2.21, weight: \"2\"}]\n",
             "fine",
@@ -206,7 +207,7 @@ fn every_mistake_is_told_with_its_line_and_field() {
 #[test]
 fn text_that_is_no_yaml_is_refused_by_its_line() {
     let told = told("node:\n  name: \"lb\nservices: []\n");
-    assert!(told.contains("quoted scalar"), "{told}");
+    assert_eq!(told, "2: node: unclosed quote");
 }
 
 #[test]
