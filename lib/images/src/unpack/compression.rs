@@ -26,17 +26,24 @@ pub(super) fn decompress<'a>(mut blob: impl Read + 'a) -> io::Result<impl Read +
     let source = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(magic.clone()).chain(blob));
     let tar: Box<dyn Read + 'a> = match magic[..] {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
-        [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => Box::new(Zstd {
-            source,
-            frame: FrameDecoder::new(),
-            is_in_frame: false,
-        }),
+        [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => Box::new(Zstd::new(source)),
         _ => Box::new(source),
     };
     Ok(BufReader::with_capacity(BUFFER_BYTES, tar))
 }
 
 impl<R: BufRead> Zstd<R> {
+    fn new(source: R) -> Self {
+        let mut frame = FrameDecoder::new();
+        // The process has a limit on its memory. A small layer fits into it, whatever window it declares.
+        frame.set_max_window_size(u64::MAX);
+        Self {
+            source,
+            frame,
+            is_in_frame: false,
+        }
+    }
+
     fn start_frame(&mut self) -> io::Result<()> {
         match self.frame.reset(&mut self.source) {
             Ok(()) => self.is_in_frame = true,
