@@ -143,11 +143,13 @@ fn bind(root: &Root, one: &Mount, source: &Path, direct: &mut Trees) -> io::Resu
     if path.as_os_str().is_empty() {
         return Err(io::Error::other("that is the container's root"));
     }
+    let mut resolved = one.clone();
+    resolved.set_destination(Path::new("/").join(&path));
     libcontainer::rootfs::Mount::new()
         .check_proc_mount(
             root.path(),
             &root.path().join(&path),
-            one,
+            &resolved,
             Some(tree.as_fd()),
         )
         .map_err(|error| io::Error::other(error.to_string()))?;
