@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use fairlead_ebpf_build::{find_compiler, link_llvm};
 use testbed::{Progress, Workspace};
 
 use crate::cache::crates;
@@ -58,10 +59,14 @@ pub(crate) fn build_release(
     // Since it has this crate, the agent's build compiles the eBPF programs itself.
     let has_ebpf_build = tree.join("ebpf-build").exists() || tree.join("lib/ebpf-build").exists();
     let ebpf = (!has_ebpf_build).then_some("xtask build-ebpf");
+    // Earlier releases let the linker take the LLVM of whichever toolchain builds them.
+    let llvm = link_llvm(&find_compiler()?, workspace.target())?;
     for step in ebpf.into_iter().chain([PROGRAMS]) {
         let mut build = cargo::unwrapped(workspace, step);
         build.current_dir(&tree).env_remove("CARGO_TARGET_DIR");
-        build.env("CARGO_INCREMENTAL", "0");
+        build
+            .env("CARGO_INCREMENTAL", "0")
+            .env("LD_LIBRARY_PATH", &llvm);
         cargo::run_to_end(&mut build, &format!("cargo {step} of {commit}"))?;
     }
     Ok(())

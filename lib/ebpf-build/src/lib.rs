@@ -78,7 +78,7 @@ pub fn build(root: &Path, target: &Path, objects: &[&str]) -> Result<Built> {
         .env("RUSTC", &rustc)
         .env("RUSTFLAGS", RUSTFLAGS)
         .env("CARGO_TARGET_BPFEL_UNKNOWN_NONE_LINKER", &linker)
-        .env("LD_LIBRARY_PATH", link_llvm(&rustc, &target_dir)?)
+        .env("LD_LIBRARY_PATH", link_llvm(&rustc, target)?)
         // `-Zbuild-std` is unstable in cargo and in the compiler, whichever they are.
         .env("RUSTC_BOOTSTRAP", "1")
         // What an outer cargo or clippy set for its own build does not hold for this one.
@@ -162,9 +162,12 @@ fn is_usable(rustc: &Path) -> Option<bool> {
     Some(minor >= MINOR_MIN && sources.exists())
 }
 
-/// Returns a folder that holds only the compiler's own LLVM. The linker loads the first one that it finds, and another
-/// version lays out the stack differently.
-fn link_llvm(rustc: &Path, target_dir: &Path) -> Result<PathBuf> {
+/// Returns a folder below `target` that holds only the compiler's own LLVM, for `LD_LIBRARY_PATH`. The linker loads the
+/// first LLVM that it finds, and another version lays out the stack differently.
+///
+/// # Errors
+/// The compiler has no shared LLVM, or the folder cannot be written.
+pub fn link_llvm(rustc: &Path, target: &Path) -> Result<PathBuf> {
     let mut ldd = Command::new("ldd");
     let listed = ldd.arg(rustc).env_remove("LD_LIBRARY_PATH").output();
     let listed = String::from_utf8_lossy(&listed.context("run ldd")?.stdout).into_owned();
@@ -179,7 +182,7 @@ fn link_llvm(rustc: &Path, target_dir: &Path) -> Result<PathBuf> {
             rustc.display()
         )
     })?;
-    let folder = target_dir.join(name);
+    let folder = target.join("bpf-llvm").join(name);
     fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
     match symlink(library, folder.join(name)) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => {
