@@ -1,5 +1,6 @@
 //! Checks the rules for the source tree that the compiler does not check.
 
+mod chart;
 mod layers;
 mod links;
 mod units;
