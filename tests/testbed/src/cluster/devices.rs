@@ -205,9 +205,13 @@ pub(super) fn set_carrier(interface: &Interface, is_on: bool) -> Plan {
         _ => (Host::Switch, vec![interface.port()], ["down", "up"]),
     };
     let state = if is_on { on } else { off };
-    let lines = devices
-        .iter()
-        .map(|device| format!("link set {device} {state}"));
+    // The kernel acts on a lost carrier up to a second later, or when it is asked for the link.
+    let lines = devices.iter().flat_map(|device| {
+        [
+            format!("link set {device} {state}"),
+            format!("link show {device}"),
+        ]
+    });
     vec![(host, Action::Ip(lines.collect()))]
 }
 
