@@ -21,7 +21,7 @@ const CROSS_VARIABLES: [(&str, &str); 3] = [
     ),
 ];
 
-/// That compiler is older than ours. aya uses this feature of the standard library, which it has only as an unstable one.
+/// aya needs this feature of the standard library. It is still unstable in Debian's compiler.
 const FEATURE_FOR_AYA: &str = "-Zcrate-attr=feature(result_option_map_or_default)";
 
 /// A kind of processor.
