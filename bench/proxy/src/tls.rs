@@ -34,11 +34,12 @@ struct BasePoint;
 
 impl Certificate {
     pub(crate) fn new() -> Result<Self> {
-        let made = rcgen::generate_simple_self_signed([HOST.to_owned()])?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let made = rcgen::CertificateParams::new([HOST.to_owned()])?.self_signed(&key)?;
         Ok(Self {
-            chain_pem: made.cert.pem(),
-            key_pem: made.signing_key.serialize_pem(),
-            der: made.cert.der().clone(),
+            chain_pem: made.pem(),
+            key_pem: key.serialize_pem(),
+            der: made.der().clone(),
         })
     }
 
