@@ -71,7 +71,7 @@ pub(crate) struct Closed;
 
 impl Keys {
     pub(crate) fn new() -> Result<Self> {
-        let key = rcgen::KeyPair::generate()?;
+        let key = fairlead_crypto::generate_key()?;
         let mut params = rcgen::CertificateParams::new(["fairlead-proxy.invalid".to_owned()])?;
         let name = "Fairlead's proxy has no certificate for this name";
         (params.distinguished_name).push(rcgen::DnType::CommonName, name);

@@ -34,7 +34,7 @@ struct BasePoint;
 
 impl Certificate {
     pub(crate) fn new() -> Result<Self> {
-        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = fairlead_crypto::generate_key()?;
         let made = rcgen::CertificateParams::new([HOST.to_owned()])?.self_signed(&key)?;
         Ok(Self {
             chain_pem: made.pem(),

@@ -7,7 +7,7 @@ use fairlead_ingress::{CHALLENGE_NAMESPACE, CHALLENGE_PREFIX};
 use fairlead_objects::{Grace, ObjectName, WriteError, Writer};
 use fairlead_outbound::Outbound;
 use instant_acme::ChallengeHandle;
-use rcgen::{CertificateParams, CustomExtension, KeyPair};
+use rcgen::{CertificateParams, CustomExtension};
 
 use crate::{failure::Failure, plan::Proof, secret};
 
@@ -36,7 +36,7 @@ pub(crate) fn answer(proof: &Proof, challenge: &ChallengeHandle<'_>) -> Result<A
             let mut parameters = CertificateParams::new([proof.host.clone()])?;
             let extension = CustomExtension::new_acme_identifier(authorization.digest().as_ref());
             parameters.custom_extensions.push(extension);
-            let key = KeyPair::generate()?;
+            let key = fairlead_crypto::generate_key()?;
             let certificate = parameters.self_signed(&key)?;
             [
                 ("tls.crt", certificate.pem()),

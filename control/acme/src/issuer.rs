@@ -11,7 +11,7 @@ use instant_acme::{
     ExternalAccountKey, Identifier, Key, NewAccount, NewOrder, OrderStatus, RetryPolicy,
 };
 use jiff::Timestamp;
-use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rcgen::{CertificateParams, DistinguishedName};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::{
@@ -205,7 +205,7 @@ impl Placed<'_> {
 
     /// Returns the chain and its new key, in PEM.
     pub(crate) async fn finalize(mut self) -> Result<(String, String), Failure> {
-        let key = KeyPair::generate()?;
+        let key = fairlead_crypto::generate_key()?;
         let request = {
             let hosts = Vec::from_iter(self.proofs.iter().map(|proof| proof.host.clone()));
             let mut parameters = CertificateParams::new(hosts)?;

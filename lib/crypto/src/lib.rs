@@ -1,7 +1,8 @@
-//! The algorithms of all TLS, and the first step of each configuration.
+//! The algorithms of all TLS and of its keys, and the first step of each configuration.
 
 use std::sync::Arc;
 
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::{
     ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier,
     crypto::CryptoProvider,
@@ -17,6 +18,15 @@ const HAS_BOTH_VERSIONS: &str = "ring has cipher suites for TLS 1.2 and 1.3";
 )]
 pub fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
+}
+
+/// Makes the key of a certificate, for ECDSA with P-256. rcgen's default is P-384, which makes each handshake several
+/// times as costly.
+///
+/// # Errors
+/// The system gives no random numbers.
+pub fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 /// Begins a client's configuration, for TLS 1.2 and 1.3.

@@ -74,7 +74,7 @@ impl Authority {
             subject: common_name.to_owned(),
             source,
         };
-        let key = KeyPair::generate().map_err(make)?;
+        let key = fairlead_crypto::generate_key().map_err(make)?;
         let certificate = authority_params(common_name).self_signed(&key);
         Self::load(&certificate.map_err(make)?.pem(), &key.serialize_pem())
     }
@@ -154,7 +154,7 @@ impl Authority {
             subject: subject.common_name.to_owned(),
             source,
         };
-        let key = KeyPair::generate().map_err(make)?;
+        let key = fairlead_crypto::generate_key().map_err(make)?;
         let mut params = CertificateParams::new(subject.names).map_err(make)?;
         self.fill_leaf(&mut params, subject, usage);
         let certificate = params.signed_by(&key, &self.issuer).map_err(make)?;
@@ -286,7 +286,7 @@ pub fn certificate_request(common_name: &str) -> Result<(String, String), Error>
         subject: common_name.to_owned(),
         source,
     };
-    let key = KeyPair::generate().map_err(make)?;
+    let key = fairlead_crypto::generate_key().map_err(make)?;
     let request = request_for(&key, common_name).map_err(make)?;
     Ok((request, key.serialize_pem()))
 }
@@ -335,4 +335,25 @@ fn set_validity(params: &mut CertificateParams, lifetime: Duration) {
     let now = OffsetDateTime::now_utc();
     params.not_before = now - CLOCK_SKEW_MAX;
     params.not_after = now + lifetime;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authorities_leaves_and_requests_have_keys_of_p256() {
+        let authority = Authority::generate("test").unwrap();
+        let subject = Subject {
+            common_name: "a",
+            organization: None,
+            names: &[],
+        };
+        let leaf = authority.issue(&subject, Usage::Server).unwrap();
+        let (_, requested) = certificate_request("b").unwrap();
+        for pem in [&authority.key_pem, &leaf.key_pem, &requested] {
+            let key = KeyPair::from_pem(pem).unwrap();
+            assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+        }
+    }
 }
