@@ -13,7 +13,7 @@ pub const SERVICE_NAMESPACE: &str = "kube-system";
 pub const SERVICE_NAME: &str = "kube-dns";
 /// Where nodes answer at their own addresses, UDP and TCP. 53 may be somebody else's there.
 pub const NODE_PORT: u16 = 6453;
-/// The place of the ClusterIP in its range, as kubeadm has it. Addresses this low are not given to
+/// The position of the ClusterIP in its range, as kubeadm has it. Addresses this low are not given to
 /// Services that ask for none.
 const ADDRESS_INDEX: u128 = 10;
 

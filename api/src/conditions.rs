@@ -1,7 +1,7 @@
 //! Writing the conditions of a status, for every kind.
 //!
 //! The caller makes the new condition, with the present as its `lastTransitionTime`. Most callers then need only
-//! [`set`]. The others combine a rule for the time with a place in the list.
+//! [`set`]. The others combine a rule for the time with a position in the list.
 
 use k8s_openapi::api::apps::v1::DeploymentCondition;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscalerCondition;

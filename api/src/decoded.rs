@@ -1,11 +1,11 @@
 //! Estimates the memory that an object takes in its Rust type. That can be a hundred times its JSON, because a struct
-//! has room for every field that it might have.
+//! has space for every field that it might have.
 
 use serde_json::Value;
 
 const STRUCT_BYTES: usize = 512;
 const OTHER_BYTES: usize = 64;
-/// A volume has room for each kind of source, and a container for three probes and two hooks.
+/// A volume has space for each kind of source, and a container for three probes and two hooks.
 const LARGE_STRUCT_BYTES: usize = 4096;
 const LISTS_OF_LARGE_STRUCTS: [&str; 4] = [
     "volumes",

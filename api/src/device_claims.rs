@@ -115,10 +115,10 @@ pub fn reserve(claim: &mut ResourceClaim, pod: &Pod) -> bool {
     if is_reserved_for(claim, &uid) {
         return true;
     }
-    let has_room = allocation(claim).is_some()
+    let has_capacity = allocation(claim).is_some()
         && claim.metadata.deletion_timestamp.is_none()
         && consumers(claim).len() < CONSUMERS_MAX;
-    if has_room {
+    if has_capacity {
         let status = claim.status.get_or_insert_default();
         let consumers = status.reserved_for.get_or_insert_default();
         consumers.push(ResourceClaimConsumerReference {
@@ -128,7 +128,7 @@ pub fn reserve(claim: &mut ResourceClaim, pod: &Pod) -> bool {
             uid,
         });
     }
-    has_room
+    has_capacity
 }
 
 /// Whether a node reaches the devices that a claim has.

@@ -15,11 +15,11 @@ macro_rules! at {
     }};
 }
 
-/// An array with the places of several fields, whose types may differ: `each!(spec: ca, webhook.url)`.
+/// An array with the locations of several fields, whose types may differ: `each!(spec: ca, webhook.url)`.
 #[macro_export]
 macro_rules! each {
     ($parent:ident: $($($field:ident).+),+) => {
-        [$($crate::field::at!($parent $(. $field)+).place),+]
+        [$($crate::field::at!($parent $(. $field)+).location),+]
     };
 }
 
@@ -28,19 +28,19 @@ macro_rules! each {
 macro_rules! path_of {
     ($root:ident $(. $field:ident)+) => {{
         let root = $crate::field::Typed::<String, $root>::new(String::new());
-        $crate::field::at!(root $(. $field)+).place
+        $crate::field::at!(root $(. $field)+).location
     }};
 }
 pub use {at, each, path_of};
 
 /// A position within an object.
-pub trait Place {
+pub trait Location {
     /// The position of the member with this name in JSON.
     fn member(&self, name: &str) -> Self;
 }
 
 /// A position that knows the value there.
-pub trait Within<'a>: Place + Sized {
+pub trait Within<'a>: Location + Sized {
     /// The position of a whole object.
     fn root(object: &'a Value) -> Self;
 
@@ -52,34 +52,34 @@ pub trait Within<'a>: Place + Sized {
 }
 
 /// A path such as `spec.bfd`.
-impl Place for String {
+impl Location for String {
     fn member(&self, name: &str) -> Self {
         let dot = if self.is_empty() { "" } else { "." };
         format!("{self}{dot}{name}")
     }
 }
 
-/// A place that holds a `T`, or nothing.
+/// A location that holds a `T`, or nothing.
 pub struct Typed<P, T> {
     /// Where it is.
-    pub place: P,
+    pub location: P,
     holds: PhantomData<T>,
 }
 
 impl<P, T> Typed<P, T> {
-    /// Says that `place` holds a `T`.
-    pub fn new(place: P) -> Self {
+    /// Says that `location` holds a `T`.
+    pub fn new(location: P) -> Self {
         let holds = PhantomData;
-        Self { place, holds }
+        Self { location, holds }
     }
 }
 
-impl<P: Place, T: DeserializeOwned> Typed<P, T> {
+impl<P: Location, T: DeserializeOwned> Typed<P, T> {
     /// For [`at!`]. The function is never called: it proves that `T` has the field, and gives the field's type.
     pub fn field<F>(&self, rust_name: &str, _: fn(&T) -> &F) -> Typed<P, F> {
         let mut names = JsonNames(&[]);
         T::deserialize(&mut names).ok();
-        Typed::new(self.place.member(names.of(rust_name)))
+        Typed::new(self.location.member(names.of(rust_name)))
     }
 }
 
@@ -96,27 +96,27 @@ impl<'a, P: Within<'a>, T: DeserializeOwned> Typed<P, T> {
 
     /// The value, unless it is absent. Decoding has refused a value of another type.
     pub fn read(&self) -> Option<T> {
-        fairlead_codec::from_value(self.place.value()).ok()
+        fairlead_codec::from_value(self.location.value()).ok()
     }
 }
 
 impl<'a, P: Within<'a>, T> Typed<P, Vec<T>> {
     /// The list's items.
     pub fn items(&self) -> Vec<Typed<P, T>> {
-        self.place.items().into_iter().map(Typed::new).collect()
+        self.location.items().into_iter().map(Typed::new).collect()
     }
 }
 
 impl<P, T> Typed<P, Option<T>> {
-    /// For [`at!`]: the same place, with the type inside the option.
+    /// For [`at!`]: the same location, with the type inside the option.
     pub fn without_option(self) -> Typed<P, T> {
-        Typed::new(self.place)
+        Typed::new(self.location)
     }
 }
 
 /// Gives all other types that method too. Rust prefers the inherent method if both apply.
 pub trait NoOption: Sized {
-    /// The same place.
+    /// The same location.
     fn without_option(self) -> Self {
         self
     }
@@ -128,7 +128,7 @@ impl<P, T> Deref for Typed<P, T> {
     type Target = P;
 
     fn deref(&self) -> &P {
-        &self.place
+        &self.location
     }
 }
 

@@ -92,7 +92,7 @@ impl Reports {
         }
     }
 
-    /// The list with `own` as our entries, as far as they fit into `count_max`. They keep their place, because two
+    /// The list with `own` as our entries, as far as they fit into `count_max`. They keep their position, because two
     /// controllers that each put their own entries last would rewrite the list for ever.
     pub fn with(&self, own: impl Iterator<Item = Value>, count_max: usize) -> Vec<Value> {
         let (before, after) = self
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_of_other_controllers_keep_their_places() {
+    fn reports_of_other_controllers_keep_their_positions() {
         let foreign = json!({"controllerName": "example.com/other", "conditions": []});
         let reports = Reports::of(&json!({"ancestors": [{"controllerName": CONTROLLER}, foreign]}));
         let own = [json!(1), json!(2), json!(3)];

@@ -14,7 +14,7 @@ pub struct Question {
     pub location: String,
 }
 
-/// The control plane's answer.
+/// The control plane's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Verdict {

@@ -35,7 +35,7 @@ pub struct Validation {
 
 /// One expression, compiled.
 pub struct Expression {
-    /// Its place, such as `spec.validations[0].expression`.
+    /// Its location, such as `spec.validations[0].expression`.
     pub field: String,
     /// As written.
     pub source: String,

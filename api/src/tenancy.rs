@@ -36,7 +36,7 @@ pub const DAEMON_IDS: std::ops::RangeInclusive<u32> = 65_520..=65_529;
 
 /// Which rules hold for a namespace. Each value has the rules of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum TrustLevel {
     /// The rules of earlier releases.
     Trusted,
     /// It is [separated](is_separated), and no tenant's.
@@ -45,8 +45,8 @@ pub enum Standing {
     Tenant,
 }
 
-impl Standing {
-    /// The standing of a namespace at one revision of the store.
+impl TrustLevel {
+    /// The trust level of a namespace at one revision of the store.
     #[must_use]
     pub fn of(state: &dyn crate::state::State, namespace: &str) -> Self {
         let label = |namespace: &str, key: &str| {

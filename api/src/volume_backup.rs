@@ -129,7 +129,7 @@ pub enum SnapshotUse {
     Never,
 }
 
-/// A place for repositories. Exactly one field is set.
+/// A location for repositories. Exactly one field is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "VolumeBackupDestination", rename_all = "camelCase")]
 pub struct BackupDestination {

@@ -4,8 +4,8 @@ import { HOSTILE, SHELL_IMAGE, TENANT, kubectl } from './cluster';
 
 const RBAC = 'rbac.authorization.k8s.io';
 
-function object(apiVersion: string, kind: string, place: string, rest: object = {}) {
-  const [name, namespace] = place.split('/').reverse();
+function object(apiVersion: string, kind: string, qualifiedName: string, rest: object = {}) {
+  const [name, namespace] = qualifiedName.split('/').reverse();
   const annotations = namespace === 'markup' ? { note: HOSTILE } : undefined;
   return { apiVersion, kind, metadata: { name, namespace, annotations }, ...rest };
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::{DataDir, config::Layout, parse_lifetime};
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
-/// How long a member may give no answer, as during an election or a restart.
+/// How long a member may fail to respond, as during an election or a restart.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// A line of progress names this many nodes at most.
 const NAMED_MAX: usize = 10;
@@ -111,11 +111,11 @@ async fn ask(data_dir: &DataDir, advance: Option<&Advance>) -> anyhow::Result<Pr
         // The member rewrites this file at each step.
         let kubeconfig = Layout::new(&data_dir.data_dir).load_admin()?;
         let client = Client::new(&kubeconfig)?;
-        let answer = match advance {
+        let response = match advance {
             Some(advance) => client.post(AUTHORITIES_PATH, &json!(advance)).await,
             None => client.get(AUTHORITIES_PATH).await,
         };
-        match answer {
+        match response {
             Ok(progress) => return Ok(serde_json::from_value(progress)?),
             Err(_) if Instant::now() < deadline => sleep(POLL_PERIOD).await,
             Err(error) => {

@@ -56,15 +56,15 @@ impl Credentials {
     pub(crate) fn load(layout: &Layout, config: Config) -> anyhow::Result<Arc<Self>> {
         let issued = Issued::load(layout, &config).context("cannot issue the certificates")?;
         let trust = &issued.authorities.trust;
-        let room = crate::descriptors::divide();
+        let connections = crate::descriptors::divide();
         Ok(Arc::new(Self {
             layout: Layout::new(layout.root()),
             config,
             files: Mutex::default(),
             api_gate: Gate::new(&issued.api, &trust.cluster.trusted_pem())?
-                .with_room(room.of_clients),
+                .with_capacity(connections.of_clients),
             peer_gate: Gate::new(&issued.peer, &trust.peers.trusted_pem())?
-                .with_room(room.of_peers),
+                .with_capacity(connections.of_peers),
             trust: watch::Sender::new(Arc::clone(trust)),
             front_proxy: watch::Sender::new(issued.front_proxy_tls()?),
             aggregator: watch::Sender::new(Arc::new(issued.aggregator.clone())),

@@ -209,7 +209,7 @@ impl Enrollment for Enroller {
                 response.certificate_pem = self.certify(&name, &request.csr_pem)?;
                 self.enrol(&name, &response.certificate_pem, &token).await?;
             }
-            // The answer has the authorities' keys, which an agent must not get.
+            // The response has the authorities' keys, which an agent must not get.
             Role::Control if !request.csr_pem.is_empty() => {
                 return Err(Status::permission_denied(
                     "the token is for a member of the control plane: make one of the role node",

@@ -87,9 +87,9 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
             eprintln!("{member} is removed. If it still runs, it stops by itself.");
         }
         Command::HandOver { data_dir, member } => {
-            let answer = change(&client(&data_dir)?, HAND_OVER_PATH, member.as_deref()).await;
-            let answer = answer.context("cannot hand over the leadership")?;
-            eprintln!("{} leads.", answer["leader"].as_str().unwrap_or_default());
+            let response = change(&client(&data_dir)?, HAND_OVER_PATH, member.as_deref()).await;
+            let response = response.context("cannot hand over the leadership")?;
+            eprintln!("{} leads.", response["leader"].as_str().unwrap_or_default());
         }
         Command::ForceNewCluster {
             data_dir,
@@ -119,7 +119,7 @@ async fn change(client: &Client, path: &str, member: Option<&str>) -> anyhow::Re
                 );
                 sleep(RETRY_PAUSE).await;
             }
-            answer => return Ok(answer?),
+            response => return Ok(response?),
         }
     }
 }

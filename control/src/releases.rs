@@ -20,18 +20,18 @@ pub(crate) fn guard(store: &Store, registry: Registry) -> Arc<VersionGate> {
 
 /// The release of the members at `endpoints`, if this member has skipped one after theirs.
 pub(crate) async fn skipped_release(store: &Store, endpoints: Vec<String>) -> Option<Version> {
-    let answers = endpoints.into_iter().map(|endpoint| {
+    let responses = endpoints.into_iter().map(|endpoint| {
         let store = store.clone();
         async move { store.version_at(&endpoint).await?.parse().ok() }
     });
-    all_far_behind(Version::own(), answers.collect()).await
+    all_far_behind(Version::own(), responses.collect()).await
 }
 
 /// One member that fits ends the wait, so that a silent one does not delay the start.
-async fn all_far_behind(own: Version, mut answers: JoinSet<Option<Version>>) -> Option<Version> {
+async fn all_far_behind(own: Version, mut responses: JoinSet<Option<Version>>) -> Option<Version> {
     let mut behind = None;
-    while let Some(answer) = answers.join_next().await {
-        match answer.ok().flatten() {
+    while let Some(response) = responses.join_next().await {
+        match response.ok().flatten() {
             Some(theirs) if theirs.is_far_behind(own) => behind = Some(theirs),
             Some(_) => return None,
             None => {}
@@ -55,13 +55,13 @@ mod tests {
             (&["0.2.0", "0.2.0"], Some("0.2.0")),
             (&["silent", "0.2.0"], Some("0.2.0")),
         ] {
-            let answers = others.iter().map(|&version| async move {
+            let responses = others.iter().map(|&version| async move {
                 if version == "hangs" {
                     std::future::pending::<()>().await;
                 }
                 version.parse().ok()
             });
-            let found = all_far_behind("0.4.0".parse().unwrap(), answers.collect()).await;
+            let found = all_far_behind("0.4.0".parse().unwrap(), responses.collect()).await;
             assert_eq!(found.map(String::from).as_deref(), expected, "{others:?}");
         }
     }

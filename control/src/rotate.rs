@@ -15,10 +15,10 @@ use crate::config::Layout;
 pub(crate) async fn signing_key(data_dir: &Path, revoke: bool) -> anyhow::Result<()> {
     let kubeconfig = Layout::new(data_dir).load_admin()?;
     let (client, body) = (Client::new(&kubeconfig)?, json!({"revoke": revoke}));
-    let answer = client.post(ROTATION_PATH, &body).await;
-    let answer =
-        answer.with_context(|| format!("cannot rotate the key at {}", kubeconfig.server))?;
-    eprintln!("Tokens are now signed by the key {}.", answer["kid"]);
+    let response = client.post(ROTATION_PATH, &body).await;
+    let response =
+        response.with_context(|| format!("cannot rotate the key at {}", kubeconfig.server))?;
+    eprintln!("Tokens are now signed by the key {}.", response["kid"]);
     Ok(())
 }
 

@@ -118,7 +118,7 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
         Arc::clone(&relay),
         Arc::clone(&refusals),
     );
-    store.answer_vitals_with(own_vitals);
+    store.respond_to_vitals_with(own_vitals);
     let registry = Registry::new(&fairlead_rules::RULES);
     let version_gate = releases::guard(&store, registry.clone());
     let informer = Informer::new(store.clone(), registry.clone());
@@ -238,7 +238,7 @@ pub(crate) async fn run(data_dir: &Path, reached: &Path, flags: Options) -> anyh
             doctor.write_metrics(page);
         }),
         informer: Some(informer),
-        findings: Box::new(move |namespace| asked.answer(namespace)),
+        findings: Box::new(move |namespace| asked.respond(namespace)),
         refusals,
         connections_max: fairlead_apiserver::CONNECTIONS_MAX,
         metric_labels,

@@ -29,7 +29,7 @@ pub(crate) fn source(
             backups: backups.vitals(),
             encrypts_store: Some(encrypts_store),
             forbidden: refusals.list(Instant::now()),
-            machine: serde_json::json!(relay.answer()),
+            machine: serde_json::json!(relay.reply()),
             ..Vitals::default()
         };
         vitals.encode(SystemTime::now())

@@ -58,9 +58,9 @@ pub fn mark_query<F: Frame>(frame: &F) {
 /// Turns a SYN of `length` bytes into a SYN-ACK, and returns the XDP action.
 ///
 /// A usual SYN of a flood calls no subprogram, because each call would add a sixth to its cost. The caller must return at
-/// once: its stack has no room for its own values beside these.
+/// once: its stack has no space for its own values beside these.
 #[inline(always)]
-pub fn answer(ctx: &XdpContext, family: Family, length: u32) -> Result<u32, DropReason> {
+pub fn respond(ctx: &XdpContext, family: Family, length: u32) -> Result<u32, DropReason> {
     let transport = family.transport();
     let tcp: Tcp = read!(ctx, transport);
     let header = tcp.header_length();
@@ -123,7 +123,7 @@ fn turn_around(ctx: &XdpContext, family: Family, options: Options) -> Result<(),
     Ok(())
 }
 
-/// A flow with only the frame's addresses. The stack has no room to keep those of the parsed packet.
+/// A flow with only the frame's addresses. The stack has no space to keep those of the parsed packet.
 #[inline(always)]
 fn addresses(ctx: &XdpContext, family: Family) -> Result<FlowKey, DropReason> {
     // SAFETY: `header` checks the bounds.
@@ -164,7 +164,7 @@ fn would_serve(service: &ServiceEntry, client: &Address) -> bool {
             || scratch::current_flow().is_ok_and(is_allowed))
 }
 
-/// Whether the source is a multicast or broadcast address, which must get no answer (RFC 9293 §3.9.2.3).
+/// Whether the source is a multicast or broadcast address, which must get no reply (RFC 9293 §3.9.2.3).
 #[inline(always)]
 fn is_group(family: Family, source: &Address) -> bool {
     match family {

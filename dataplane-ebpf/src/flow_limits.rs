@@ -1,6 +1,6 @@
 //! Limits on new flow entries. See [`fairlead_dataplane_common::flow_limits`].
 
-use fairlead_dataplane_common::flow_limits::{has_room, window};
+use fairlead_dataplane_common::flow_limits::{has_capacity, window};
 use fairlead_dataplane_common::maps::SERVICES_MAX;
 use fairlead_dataplane_common::{Counter, FlowCount, SERVICE_NAT};
 
@@ -30,12 +30,12 @@ fn limit(index: u32) -> Option<Counter> {
     let share = u32::from(config.service_share_percent);
     // SAFETY: both are live map elements. Other CPUs update them, and a momentary value suffices.
     let (all_flows, own_flows) = unsafe { ((*all).flows, (*own).flows) };
-    if share != 0 && !has_room(config::flow_capacity(), all_flows, own_flows, share) {
+    if share != 0 && !has_capacity(config::flow_capacity(), all_flows, own_flows, share) {
         return Some(Counter::FlowShareFull);
     }
     // A table that has grown no longer keeps one service from filling `nat`.
     if share != 0
-        && !has_room(config::nat_capacity(), own_flows, own_flows, share)
+        && !has_capacity(config::nat_capacity(), own_flows, own_flows, share)
         && SERVICES.get(index)?.flags & SERVICE_NAT != 0
     {
         return Some(Counter::FlowShareFull);
@@ -46,7 +46,7 @@ fn limit(index: u32) -> Option<Counter> {
     let now = current_window();
     let (all, own) = (in_window(all, now), in_window(own, now));
     let share = if share == 0 { 100 } else { share };
-    if has_room(config.entries_per_window, all, own, share) {
+    if has_capacity(config.entries_per_window, all, own, share) {
         None
     } else {
         Some(Counter::FlowRateExceeded)

@@ -40,7 +40,7 @@ fn cell_of(home: Home, key: u64) -> Option<*mut FlowCell> {
     if is_compact(flow_capacity()) {
         return holding(tagged, key);
     }
-    // The home cell's place is known without the tags, so the CPU waits for both at once.
+    // The home cell's address is known without the tags, so the CPU waits for both at once.
     holding(home.cell, key).or_else(|| holding(tagged, key))
 }
 
@@ -100,7 +100,7 @@ pub extern "C" fn renew_head(key: u64) -> bool {
 }
 
 /// Inserts an entry for a key that has none, and counts it for the service at `service_index` in
-/// `services`. Returns false if there is no room.
+/// `services`. Returns false if there is no space.
 #[inline(always)]
 pub fn insert(key: &u64, entry: &TrackEntry, service_index: u32) -> bool {
     let cell = claim(*key);
@@ -142,7 +142,7 @@ pub extern "C" fn remove(key: u64) -> bool {
     remove_inline(key)
 }
 
-/// [`remove`] for a caller whose chain has no room for another frame.
+/// [`remove`] for a caller whose chain has no space for another frame.
 #[inline(always)]
 pub fn remove_inline(key: u64) -> bool {
     if let Some(cell) = former_cell_of(key) {
@@ -150,7 +150,7 @@ pub fn remove_inline(key: u64) -> bool {
         unsafe { atomic::replace(&raw mut (*cell).key, key, 0) };
     }
     let home = Home::of(key, flow_capacity());
-    if let Some((place, tags)) = tags_of(home)
+    if let Some((pointer, tags)) = tags_of(home)
         && let Some(index) = home.find(tags)
         && let Some((cell, head)) = cell_and_head(index, key)
     {
@@ -159,7 +159,7 @@ pub fn remove_inline(key: u64) -> bool {
             let is_first = atomic::replace(&raw mut (*cell).key, key, 0);
             if is_first {
                 *head = FlowHead::default();
-                atomic::clear(place, tag_mask(index));
+                atomic::clear(pointer, tag_mask(index));
             }
             return is_first;
         }
@@ -182,22 +182,22 @@ fn cell_and_head(index: u32, key: u64) -> Option<(*mut FlowCell, *mut FlowHead)>
     Some((holding(index, key)?, head_of(index)?))
 }
 
-/// The place and the value of the bucket's tags.
+/// The address and the value of the bucket's tags.
 #[inline(always)]
 fn tags_of(home: Home) -> Option<(*mut u64, u64)> {
-    let place = FLOW_TAGS.get_ptr_mut(home.bucket())?;
+    let pointer = FLOW_TAGS.get_ptr_mut(home.bucket())?;
     // SAFETY: a live map element, which is read whole.
-    Some((place, unsafe { place.read_volatile() }))
+    Some((pointer, unsafe { pointer.read_volatile() }))
 }
 
 /// Takes a free cell for `key`. If another CPU changes the bucket meanwhile, gives up: `flows` has
-/// room, and a retry would need a loop.
+/// space, and a retry would need a loop.
 #[inline(always)]
 fn claim(key: u64) -> Option<*mut FlowCell> {
     let home = Home::of(key, flow_capacity());
-    let (place, tags) = tags_of(home)?;
+    let (pointer, tags) = tags_of(home)?;
     let (index, claimed) = home.claim(tags)?;
     let cell = FLOW_CELLS.get_ptr_mut(index)?;
     // SAFETY: a live map element.
-    unsafe { atomic::replace(place, tags, claimed) }.then_some(cell)
+    unsafe { atomic::replace(pointer, tags, claimed) }.then_some(cell)
 }

@@ -217,7 +217,7 @@ fn judge(
     (!is_exempt).then_some(reason)
 }
 
-/// The place of a guard, in one register: the index of its image, and in the low half that of its words.
+/// The location of a guard, in one register: the index of its image, and in the low half that of its words.
 #[derive(Clone, Copy)]
 struct Record(u64);
 
@@ -315,8 +315,8 @@ impl Pair {
 
     /// CPUs that race may lose a charge, which lets one more packet pass.
     #[inline(always)]
-    fn store(self, Change { place, cell }: Change) {
+    fn store(self, Change { index, cell }: Change) {
         // SAFETY: as above.
-        unsafe { self.0.cast::<u64>().add(place & 1).write_volatile(cell) };
+        unsafe { self.0.cast::<u64>().add(index & 1).write_volatile(cell) };
     }
 }

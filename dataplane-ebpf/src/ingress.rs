@@ -178,7 +178,7 @@ fn dispatch(ctx: &XdpContext, link: Link, packet: &Packet) -> Result<u32, Refusa
             && !link.has_prefix(mac::NODE_PREFIX)
             && cookie::is_due(table.service, frontend.service(), &flow.source)
         {
-            return cookie::answer(ctx, packet.family, packet.frame_length())
+            return cookie::respond(ctx, packet.family, packet.frame_length())
                 .map_err(|reason| Refusal::of_service(reason, frontend.service()));
         }
         pick::prepare_query(ctx, config, frontend, packet, &flow, &table)?;

@@ -130,8 +130,8 @@ impl TableRead {
             }
         }
         // Only a SYN in XDP can get a cookie.
-        let is_answerable = F::IS_XDP && packet.opens;
-        let cleared = if is_answerable {
+        let can_send_cookie = F::IS_XDP && packet.opens;
+        let cleared = if can_send_cookie {
             SERVICE_GUARDED
         } else {
             SERVICE_GUARDED | SERVICE_COOKIES

@@ -38,8 +38,8 @@ impl PrefixQuery {
             return None;
         }
         self.bits = RouteKey::BITS;
-        self.place.vpc_be = self.frontend.vpc.to_be();
-        self.place.address.words = words(&self.frontend.address);
+        self.route_key.vpc_be = self.frontend.vpc.to_be();
+        self.route_key.address.words = words(&self.frontend.address);
         self.other_port_be = FrontendKey::block_port_be(self.frontend.port_be);
         for round in 0..ROUNDS {
             core::mem::swap(&mut self.frontend.port_be, &mut self.other_port_be);
@@ -103,7 +103,7 @@ extern "C" fn find() -> u64 {
 pub fn of_socket(key: &FrontendKey) -> Option<Frontend> {
     let mut query = PrefixQuery {
         bits: 0,
-        place: RouteKey::default(),
+        route_key: RouteKey::default(),
         frontend: *key,
         other_port_be: 0,
     };

@@ -1,7 +1,7 @@
 //! Reads and writes the filter of recent flows. See [`fairlead_dataplane_common::recent`].
 
 use aya_ebpf::Global;
-use fairlead_dataplane_common::flow_limits::has_room;
+use fairlead_dataplane_common::flow_limits::has_capacity;
 use fairlead_dataplane_common::recent::{Mark, period, periods_per_jiffy};
 use fairlead_dataplane_common::{Counter, FlowCount, ServiceEntry};
 
@@ -38,9 +38,9 @@ pub fn mark(key: u64, service_index: u32) -> bool {
 fn try_mark(key: u64, service_index: u32) -> Option<bool> {
     let now = now();
     let mark = Mark::of(key, now, config::flow_capacity());
-    let place = RECENT.get_ptr_mut(mark.index)?;
+    let pointer = RECENT.get_ptr_mut(mark.index)?;
     // SAFETY: a live map element, which is read whole.
-    let word = unsafe { place.read_volatile() };
+    let word = unsafe { pointer.read_volatile() };
     if mark.is_in(word) {
         return None;
     }
@@ -52,14 +52,14 @@ fn try_mark(key: u64, service_index: u32) -> Option<bool> {
     let share = u32::from(config::get().ok()?.service_share_percent);
     // SAFETY: all three are aligned words of live map elements. Momentary counts suffice.
     unsafe {
-        if share != 0 && !has_room(config::flow_capacity(), *all, *own, share) {
+        if share != 0 && !has_capacity(config::flow_capacity(), *all, *own, share) {
             stats::count(Counter::FlowShareFull);
             return None;
         }
         atomic::fetch_add(all, 1);
         atomic::fetch_add(own, 1);
         // If another CPU has changed the word meanwhile, the flow's next datagram tries again.
-        atomic::replace(place, word, marked).then_some(is_new)
+        atomic::replace(pointer, word, marked).then_some(is_new)
     }
 }
 

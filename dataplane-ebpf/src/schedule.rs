@@ -127,11 +127,11 @@ struct Search {
 unsafe extern "C" fn consider(count: u32, search: *mut Search) -> i64 {
     // SAFETY: `least_load` passes its live `Search`.
     let search = unsafe { &mut *search };
-    let mut place = search.first + count;
-    if place >= search.length {
-        place -= search.length;
+    let mut position = search.first + count;
+    if position >= search.length {
+        position -= search.length;
     }
-    let slot = element(search.offset + place);
+    let slot = element(search.offset + position);
     let Some(load) = LOADS.get(slot) else {
         return 0;
     };

@@ -233,7 +233,7 @@ fn is_admitted() -> Result<bool, DropReason> {
     Ok(query.searches <= SEARCHES_PER_WINDOW)
 }
 
-/// The next place to look for a connection.
+/// The next location to look for a connection.
 enum Successor {
     /// A local backend knows it, and the pending delivery now names that backend.
     Here,

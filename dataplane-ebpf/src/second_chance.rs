@@ -170,8 +170,8 @@ fn try_send_to_candidate(ctx: &TcContext, candidate: u32) -> Result<Next, DropRe
 const CANDIDATES_MAX: u32 = 2 + FORMERS_PER_SLOT;
 
 /// The position of a candidate's rank, above its slot. Silent candidates rank after all others.
-const PLACE_SHIFT: u32 = CHANCES_SHIFT;
-const PLACE_OF_SILENT: u32 = CANDIDATES_MAX;
+const RANK_SHIFT: u32 = CHANCES_SHIFT;
+const RANK_OF_SILENT: u32 = CANDIDATES_MAX;
 
 /// The slot of the candidate after the pending delivery's backend, with the chances that then
 /// remain, or [`NO_CANDIDATE`].
@@ -208,21 +208,21 @@ fn find_next() -> Option<u32> {
     } else {
         slot.current
     };
-    let mut places = [NO_CANDIDATE; CANDIDATES_MAX as usize];
+    let mut ranking = [NO_CANDIDATE; CANDIDATES_MAX as usize];
     // The rank of the backend that was tried. It has none if it is gone, or if it only stood in for a dr
     // frame's pick on another node. The first candidate is then next.
     let mut own = u32::MAX;
     let mut others = 0;
-    for (place, ranked) in (0..CANDIDATES_MAX).zip(&mut places) {
-        let candidate = match place {
+    for (rank, ranked) in (0..CANDIDATES_MAX).zip(&mut ranking) {
+        let candidate = match rank {
             0 => first,
             1 => second,
-            _ => track::former(service, hash, place - 2),
+            _ => track::former(service, hash, rank - 2),
         };
-        if place > 0 && candidate == first || place > 1 && candidate == second {
+        if rank > 0 && candidate == first || rank > 1 && candidate == second {
             continue;
         }
-        let seen = classify(candidate, place);
+        let seen = classify(candidate, rank);
         match seen >> ROLE_SHIFT {
             TRIED => own = seen as u32,
             ELSEWHERE => {
@@ -246,7 +246,7 @@ fn find_next() -> Option<u32> {
         return None;
     }
     let (mut after, mut lowest) = (u32::MAX, u32::MAX);
-    for ranked in places {
+    for ranked in ranking {
         if ranked == NO_CANDIDATE {
             continue;
         }
@@ -273,7 +273,7 @@ const KNOWS: u64 = 3;
 /// The role, rank and slot of the backend in slot `candidate`, or 0 if it is ruled out.
 #[inline(never)]
 #[unsafe(export_name = "second_chance_classify")]
-extern "C" fn classify(candidate: u32, place: u32) -> u64 {
+extern "C" fn classify(candidate: u32, rank: u32) -> u64 {
     let (Ok((delivery, tried)), Some(backend)) = (reply::delivery(), BACKENDS.get(candidate))
     else {
         return 0;
@@ -282,10 +282,10 @@ extern "C" fn classify(candidate: u32, place: u32) -> u64 {
     if backend.state == BACKEND_EMPTY || backend.flags & BACKEND_SERVER != 0 {
         return 0;
     }
-    let place = if backend.flags & BACKEND_SILENT != 0 {
-        PLACE_OF_SILENT + place
+    let rank = if backend.flags & BACKEND_SILENT != 0 {
+        RANK_OF_SILENT + rank
     } else {
-        place
+        rank
     };
     let role = if backend.id == tried.id {
         TRIED
@@ -300,5 +300,5 @@ extern "C" fn classify(candidate: u32, place: u32) -> u64 {
     } else {
         return 0;
     };
-    role << ROLE_SHIFT | u64::from(place << PLACE_SHIFT | candidate)
+    role << ROLE_SHIFT | u64::from(rank << RANK_SHIFT | candidate)
 }

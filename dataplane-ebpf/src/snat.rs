@@ -106,7 +106,7 @@ fn source_of(
         }
     }
     if tcp_flags & Tcp::RST != 0 || tcp_flags & (Tcp::SYN | Tcp::ACK) == Tcp::SYN | Tcp::ACK {
-        // A reset or an answer to a SYN opens no flow, and the peer would not recognise a new port.
+        // A reset or a reply to a SYN opens no flow, and the peer would not recognise a new port.
         return Err(DropReason::NotTranslated);
     }
     let port_be = port::allocate(&own, flow, ctx.length()) as u16;

@@ -74,17 +74,17 @@ impl Tags {
 
     /// The tags of a client's recorded location.
     #[inline(always)]
-    pub fn of_place(place: &ClientPath) -> Self {
-        let inner = match place.inner_tag {
+    pub fn of_client_path(client_path: &ClientPath) -> Self {
+        let inner = match client_path.inner_tag {
             0 => 0,
             tag => u64::from(word(ETHERTYPE_VLAN_BE, u16::from_be(tag))),
         };
-        Self(inner << 32 | u64::from(place.tag))
+        Self(inner << 32 | u64::from(client_path.tag))
     }
 
     /// The values for [`ClientPath::tag`] and [`ClientPath::inner_tag`].
     #[inline(always)]
-    pub fn to_place(self) -> (u32, u16) {
+    pub fn to_client_path(self) -> (u32, u16) {
         (self.0 as u32, (self.0 >> 48) as u16)
     }
 

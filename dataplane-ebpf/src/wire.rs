@@ -75,17 +75,17 @@ unsafe fn store<const OFFSET: usize>(header: *mut u8, word: u32) {
 /// Writes a whole header in words, which takes half the stores that the compiler would make. See [`word`].
 ///
 /// # Safety
-/// `place` points into a packet, in bounds.
+/// `pointer` points into a packet, in bounds.
 #[inline(always)]
-pub unsafe fn write<T: OnWire>(place: *mut T, header: T) {
+pub unsafe fn write<T: OnWire>(pointer: *mut T, header: T) {
     const { assert!(size_of::<T>().is_multiple_of(2) && size_of::<T>() <= 72) };
     let from = &raw const header;
     macro_rules! words_at {
         ($($offset:literal)*) => {$(
             if $offset + size_of::<u32>() <= size_of::<T>() {
-                store::<$offset>(place.cast(), from.byte_add($offset).cast::<u32>().read_unaligned());
+                store::<$offset>(pointer.cast(), from.byte_add($offset).cast::<u32>().read_unaligned());
             } else if $offset < size_of::<T>() {
-                *place.byte_add($offset).cast::<u16>() = from.byte_add($offset).cast::<u16>().read_unaligned();
+                *pointer.byte_add($offset).cast::<u16>() = from.byte_add($offset).cast::<u16>().read_unaligned();
             }
         )*};
     }
@@ -96,7 +96,7 @@ pub unsafe fn write<T: OnWire>(place: *mut T, header: T) {
 }
 
 /// `value`, of which the compiler then knows nothing. It must compute the value here, and cannot keep a result that
-/// another place has derived from it. Either may save a place on the stack.
+/// other code has derived from it. Either may save a slot on the stack.
 #[inline(always)]
 pub fn opaque(mut value: u64) -> u64 {
     // It must emit an instruction, because two source lines at one offset make the line information invalid.

@@ -53,11 +53,11 @@ impl<'a> Batch<'a> {
         }
     }
 
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.records == 0 || !self.output.is_full()
     }
 
-    /// Returns whether there is room for another record.
+    /// Returns whether it has capacity for another record.
     pub(crate) fn push(&mut self, origin: &Origin, id: Id, frame: &Frame<'_>) -> bool {
         if self.dropping.drops(frame.text) {
             self.dropped += 1;
@@ -77,7 +77,7 @@ impl<'a> Batch<'a> {
         });
         self.records += 1;
         self.oldest_ns = self.oldest_ns.min(time_ns);
-        self.has_room()
+        self.has_capacity()
     }
 }
 

@@ -1,6 +1,6 @@
-//! The places in claims' files, which pass from one pod to the next.
+//! The positions in claims' files, which pass from one pod to the next.
 //!
-//! Between two pods, the node may have no source, and so no pipeline and no log shipper. These places therefore lie beside
+//! Between two pods, the node may have no source, and so no pipeline and no log shipper. So these positions lie beside
 //! the shipper's own folder, in one file for each pipeline and claim.
 
 use std::{
@@ -16,7 +16,7 @@ use fairlead_files::remove_file_if_any;
 use fairlead_types::shares::sort_in_turns;
 
 use crate::{
-    places::{SavedLog, SavedSource},
+    positions::{SavedLog, SavedSource},
     store,
 };
 
@@ -27,7 +27,7 @@ const BYTES_MAX: usize = 64 << 20;
 /// A smaller file counts as this much, which also bounds their number.
 const FILE_BYTES_MIN: usize = 16 << 10;
 
-/// One pipeline's places.
+/// One pipeline's positions.
 pub(crate) struct Claims {
     folder: PathBuf,
     pipeline: String,
@@ -46,7 +46,7 @@ impl Claims {
         }
     }
 
-    /// The places that the last pod has left.
+    /// The positions that the last pod has left.
     pub(crate) fn load(&self, claim: &str) -> io::Result<Vec<SavedLog>> {
         let path = Some(self.path(claim)).filter(|path| path.exists());
         let path = path.unwrap_or_else(|| self.bare_path(claim));
@@ -56,7 +56,7 @@ impl Claims {
         }
     }
 
-    /// Keeps a source's places for the next pod.
+    /// Keeps a source's positions for the next pod.
     pub(crate) fn save(&self, claim: &str, source: &SavedSource) -> io::Result<()> {
         // The pod may have ended before its volume was mounted.
         if source.logs.is_empty() {
@@ -106,7 +106,7 @@ mod tests {
     use std::time::SystemTime;
 
     use super::*;
-    use crate::places::SavedSegment;
+    use crate::positions::SavedSegment;
 
     fn source() -> SavedSource {
         SavedSource {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn places_belong_to_one_pipeline_and_expire() {
+    fn positions_belong_to_one_pipeline_and_expire() {
         let root = tempfile::tempdir().unwrap();
         let state = root.path().join("state");
         fs::create_dir(folder(&state)).unwrap();

@@ -1,8 +1,8 @@
 //! A node's log shipper: the program `fairlead-follower`.
 //!
 //! One thread obeys the agent (`process`). Each `pipeline` has a thread of its own. A `source` finds its files, a `log`
-//! knows the places in them, `framing` finds the records, and a `batch` hands them to an `output`. After the receiver's
-//! answer, the `places` are saved.
+//! knows the positions in them, `framing` finds the records, and a `batch` hands them to an `output`. After the receiver's
+//! response, the `positions` are saved.
 //!
 //! Refuses to know: Kubernetes' types, the control plane, and which pods a pipeline selects.
 
@@ -16,7 +16,7 @@ mod level;
 mod log;
 mod output;
 mod pipeline;
-mod places;
+mod positions;
 mod process;
 mod record;
 mod source;

@@ -1,4 +1,4 @@
-//! The files of one log, and the two places in it: up to where it is read, and up to where it is answered for.
+//! The files of one log, and the two positions in it: up to where it is read, and up to where it is answered for.
 //!
 //! A log is one run of a container, whose rotated files are read as one stream of bytes, or it is a single text file.
 
@@ -15,7 +15,7 @@ pub(crate) use self::{
 };
 use crate::{
     framing::Taken,
-    places::{SavedCut, SavedLog},
+    positions::{SavedCut, SavedLog},
     record::Origin,
 };
 
@@ -23,7 +23,7 @@ use crate::{
 pub(crate) struct Log {
     /// A run's number, or a file's path before any rotation.
     pub(crate) name: String,
-    /// Oldest first, from the one with the answered place on.
+    /// Oldest first, from the one with the answered position on.
     pub(crate) segments: Vec<Segment>,
     /// The time of the first line in a run's newest file.
     pub(crate) newest_began_ns: i64,
@@ -34,8 +34,8 @@ pub(crate) struct Log {
     /// Made for the first record.
     pub(crate) origin: Option<Rc<Origin>>,
     pub(crate) is_unsaved: bool,
-    read: Place,
-    answered: Place,
+    read: Position,
+    answered: Position,
     /// Saved before their records are sent, so that a second reading ends those records at the same lines.
     cuts: Vec<Cut>,
     hold: Option<reading::Hold>,
@@ -53,7 +53,7 @@ pub(crate) struct Losses {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-struct Place {
+struct Position {
     segment: usize,
     offset: u64,
     taken: Taken,
@@ -76,7 +76,7 @@ impl Log {
 
     /// Its segments have no files yet.
     pub(crate) fn restore(saved: SavedLog) -> Self {
-        let place = Place {
+        let position = Position {
             segment: 0,
             offset: saved.offset,
             taken: [0, 1, 2].map(|stream| saved.taken.get(stream).map_or(0, |end| *end as usize)),
@@ -89,8 +89,8 @@ impl Log {
             name: saved.name,
             segments: saved.segments.iter().map(Segment::restore).collect(),
             newest_began_ns: saved.newest_began_ns,
-            read: place,
-            answered: place,
+            read: position,
+            answered: position,
             cuts: saved.cuts.into_iter().map(cut).collect(),
             line_bytes: saved.line_bytes,
             ..Self::default()
@@ -161,10 +161,10 @@ impl Log {
         if index <= self.read.segment {
             losses.batched_lines += mem::take(&mut self.unanswered_lines);
         }
-        for place in [&mut self.read, &mut self.answered] {
-            match index.cmp(&place.segment) {
-                Ordering::Less => place.segment -= 1,
-                Ordering::Equal => (place.offset, place.taken) = (0, Taken::default()),
+        for position in [&mut self.read, &mut self.answered] {
+            match index.cmp(&position.segment) {
+                Ordering::Less => position.segment -= 1,
+                Ordering::Equal => (position.offset, position.taken) = (0, Taken::default()),
                 Ordering::Greater => {}
             }
         }
@@ -181,16 +181,16 @@ impl Log {
     /// A text file was truncated, and its copy has `length` bytes.
     pub(crate) fn shorten(&mut self, length: u64) {
         (self.segments[0].length, self.segments[0].seal) = (length, None);
-        for place in [&mut self.read, &mut self.answered] {
-            place.offset = place.offset.min(length);
+        for position in [&mut self.read, &mut self.answered] {
+            position.offset = position.offset.min(length);
         }
         self.is_unsaved = true;
     }
 
-    /// For each segment from that of `place` on.
-    fn bytes_after(&self, place: Place) -> impl Iterator<Item = u64> {
-        let mut offset = place.offset;
-        let segments = self.segments[place.segment..].iter();
+    /// For each segment from that of `position` on.
+    fn bytes_after(&self, position: Position) -> impl Iterator<Item = u64> {
+        let mut offset = position.offset;
+        let segments = self.segments[position.segment..].iter();
         segments.map(move |segment| segment.length.saturating_sub(mem::take(&mut offset)))
     }
 }

@@ -41,17 +41,17 @@ pub(crate) trait Output {
     fn is_full(&self) -> bool;
 
     /// Sends the batch and the [`Waiting`] records that are due, and ends within a time limit of its own. After `Ok` the
-    /// batch is empty. After `Err` it holds the records that still need an answer, and `send` is called again before any
+    /// batch is empty. After `Err` it holds the records that still need a response, and `send` is called again before any
     /// `push`. If the future is dropped, so is the output.
-    fn send(&mut self) -> LocalBoxFuture<'_, Result<Answer, Failure>>;
+    fn send(&mut self) -> LocalBoxFuture<'_, Result<Receipt, Failure>>;
 
-    /// Drops the [`Waiting`] records of the chosen sources. The next answer counts them as refused.
+    /// Drops the [`Waiting`] records of the chosen sources. The next receipt counts them as refused.
     fn give_up(&mut self, is_chosen: &dyn Fn(&Origin) -> bool);
 }
 
 /// The receiver has dealt with every record so far, except for those that wait.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Answer {
+pub(crate) struct Receipt {
     /// The records that it has refused for good, in all attempts at this batch.
     pub(crate) refused: u64,
     /// The reason for one of them. If there is none: the reason why a record was shortened, if any was.
@@ -63,12 +63,12 @@ pub(crate) struct Answer {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Waiting {
     pub(crate) sources: Vec<Origin>,
-    /// With those of these sources that a later answer will count as refused.
+    /// With those of these sources that a later receipt will count as refused.
     pub(crate) records: u64,
     pub(crate) oldest_ns: i64,
     /// As that of a [`Failure`].
     pub(crate) reason: String,
-    /// The attempts at them that have failed since the last answer.
+    /// The attempts at them that have failed since the last receipt.
     pub(crate) failures: u64,
     /// When `send` is due, even without a new record.
     pub(crate) retry_at: Instant,
@@ -89,7 +89,7 @@ pub(crate) struct Failure {
 pub(crate) enum Sign {
     /// The receiver has not seen the records.
     Away,
-    /// It has asked for a pause, or cannot reach the place of some records.
+    /// It has asked for a pause, or cannot reach the destination of some records.
     Busy,
     /// It has answered with 429. A rate limit may admit a short notice, and no record.
     Limit,
@@ -99,7 +99,7 @@ pub(crate) enum Sign {
     Silence,
 }
 
-impl Answer {
+impl Receipt {
     fn add(&mut self, other: Self) {
         if other.refused > 0 || self.reason.is_empty() {
             self.reason = other.reason;

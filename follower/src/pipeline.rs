@@ -1,4 +1,4 @@
-//! One pipeline: it looks at its sources, fills a batch, sends it, and saves its places after the answer.
+//! One pipeline: it looks at its sources, fills a batch, sends it, and saves its positions after the response.
 
 mod handle;
 mod seats;
@@ -28,15 +28,15 @@ use crate::{
     claims::Claims,
     dropping::Dropping,
     framing::Joining,
-    output::{Answer, Waiting},
-    places::{Counts, Places, SavedLog},
+    output::{Receipt, Waiting},
+    positions::{Counts, Positions, SavedLog},
     source::Source,
 };
 
 /// The least time between two looks at the files. Lines of that time share a batch.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
-/// How long a pipeline that ends waits for its last answer. Without it, a successor sends that batch again.
-const LAST_ANSWER_WAIT: Duration = Duration::from_secs(3);
+/// How long a pipeline that ends waits for its last response. Without it, a successor sends that batch again.
+const LAST_RESPONSE_WAIT: Duration = Duration::from_secs(3);
 
 /// A pipeline's part of a configuration.
 pub(crate) struct Order {
@@ -49,7 +49,7 @@ pub(crate) struct Order {
 struct Report {
     is_made: bool,
     status: PipelineStatus,
-    /// The time of the oldest record that waits for an answer.
+    /// The time of the oldest record that waits for a response.
     oldest_ns: Option<i64>,
 }
 
@@ -57,10 +57,10 @@ struct Pipeline<'a> {
     order: Arc<Order>,
     sources: Sources,
     sender: Sender,
-    places: Places,
+    positions: Positions,
     claims: &'a Claims,
     counts: Counts,
-    /// The number of records that wait for an answer, and the time of the oldest.
+    /// The number of records that wait for a response, and the time of the oldest.
     batch: Option<(u64, i64)>,
     /// The records of earlier batches that the output still tries to send.
     waiting: Option<Waiting>,
@@ -80,12 +80,12 @@ async fn run(
     orders: &mut watch::Receiver<Arc<Order>>,
     reports: &watch::Sender<Report>,
 ) -> io::Result<()> {
-    let places = Places::lock(folder)?;
+    let positions = Positions::lock(folder)?;
     if orders.has_changed().is_err() {
         return Ok(());
     }
     let (order, now) = (Arc::clone(&orders.borrow_and_update()), Instant::now());
-    let (counts, saved) = places.load().unwrap_or_else(|error| {
+    let (counts, saved) = positions.load().unwrap_or_else(|error| {
         tracing::warn!(pipeline = order.spec.name, %error, "cannot read the saved places; sending all logs again");
         Default::default()
     });
@@ -93,7 +93,7 @@ async fn run(
         order,
         sources: Sources::default(),
         sender: Sender::new(now),
-        places,
+        positions,
         claims,
         counts,
         batch: None,
@@ -134,7 +134,7 @@ async fn run(
     }
     if pipeline.batch.is_some()
         && !pipeline.sender.is_failing()
-        && let Ok(attempt) = timeout(LAST_ANSWER_WAIT, pipeline.sender.attempted()).await
+        && let Ok(attempt) = timeout(LAST_RESPONSE_WAIT, pipeline.sender.attempted()).await
     {
         pipeline.conclude(attempt);
         pipeline.save();
@@ -208,9 +208,9 @@ impl Pipeline<'_> {
         self.sources.commit();
     }
 
-    fn conclude(&mut self, attempt: Result<Answer, String>) {
+    fn conclude(&mut self, attempt: Result<Receipt, String>) {
         match attempt {
-            Ok(Answer {
+            Ok(Receipt {
                 refused,
                 reason,
                 waiting,
@@ -293,7 +293,7 @@ impl Pipeline<'_> {
         self.counts.missed_lines += mem::take(&mut self.sources.losses.missed_lines);
         let changed = Vec::from_iter(self.sources.all.iter_mut().filter_map(Source::unsaved));
         let all = || self.sources.all.iter().map(Source::saved).collect();
-        if let Err(error) = self.places.save(self.counts, changed, all) {
+        if let Err(error) = self.positions.save(self.counts, changed, all) {
             self.note(format!(
                 "cannot save the places: {error}; check the node's disk"
             ));

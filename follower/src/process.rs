@@ -191,7 +191,7 @@ impl Process {
         result
     }
 
-    /// Removes the places of other pipelines, and copies of the configuration that a crash has left.
+    /// Removes the positions of other pipelines, and copies of the configuration that a crash has left.
     fn remove_unused(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;

@@ -20,7 +20,7 @@ use crate::{
     batch::{Batch, Filter},
     framing::Format,
     log::{Log, Losses, Progress, Reader, Turn},
-    places::{SavedLog, SavedSource},
+    positions::{SavedLog, SavedSource},
     record::Origin,
     watches::{Changes, Need, Watch, Watches},
 };
@@ -61,7 +61,7 @@ pub(crate) struct Source {
 impl Source {
     pub(crate) fn new(spec: follower::Source, saved: Vec<SavedLog>) -> Self {
         Self {
-            // The places may be an earlier pod's.
+            // The positions may be an earlier pod's.
             is_unsaved: claim_of(&spec).is_some(),
             spec,
             logs: saved.into_iter().map(Log::restore).collect(),
@@ -297,7 +297,7 @@ impl Source {
         self.logs.iter().map(Log::unanswered_bytes).sum()
     }
 
-    /// Its places, if they have changed since the last call.
+    /// Its positions, if they have changed since the last call.
     pub(crate) fn unsaved(&mut self) -> Option<SavedSource> {
         let mut is_unsaved = mem::take(&mut self.is_unsaved);
         for log in &mut self.logs {
@@ -313,7 +313,7 @@ impl Source {
         }
     }
 
-    /// Its places for the next pod with its claim.
+    /// Its positions for the next pod with its claim.
     pub(crate) fn sealed(&self) -> SavedSource {
         let logs = self.logs.iter().filter_map(|log| {
             let (mut saved, seal) = (log.saved(), log.segments.first()?.newest_seal());

@@ -73,12 +73,12 @@ impl Api {
         })?)
     }
 
-    /// The first member's answer that is no error. If there is none, the first error.
+    /// The first member's response that is no error. If there is none, the first error.
     pub(crate) async fn get(&self, path: &str) -> Result<Value> {
         let mut failure = None;
         for member in &self.members {
             let error = match timeout(TIMEOUT, self.client(*member)?.get(path)).await {
-                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => anyhow::Error::new(error),
                 Err(_) => anyhow!("{member} does not answer on port {}", ports::API),
             };
@@ -107,8 +107,8 @@ pub(crate) async fn version(member: IpAddr, authority_pem: &str) -> Result<Versi
     fs::write(authority, authority_pem)?;
     fs::write(&file, kubeconfig.to_string())?;
     let client = Client::of(Profile::load(&file, None)?)?.within(TIMEOUT);
-    let answer: Value = client.get("/version").await?;
-    Version::of_program(answer["gitVersion"].as_str().unwrap_or_default())
+    let response: Value = client.get("/version").await?;
+    Version::of_program(response["gitVersion"].as_str().unwrap_or_default())
         .map_err(anyhow::Error::msg)
 }
 

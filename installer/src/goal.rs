@@ -23,7 +23,7 @@ pub(crate) enum Goal<'a> {
 }
 
 /// How the cluster knows this machine.
-pub(crate) struct Place {
+pub(crate) struct NodeIdentity {
     pub(crate) name: String,
     /// The first is also the member's. Empty if none was found.
     pub(crate) addresses: Vec<IpAddr>,
@@ -85,7 +85,7 @@ impl<'a> Goal<'a> {
     }
 
     /// What this machine's firewall must admit.
-    pub(crate) fn needs(self, installed: &Installed, place: &Place) -> Needs {
+    pub(crate) fn needs(self, installed: &Installed, identity: &NodeIdentity) -> Needs {
         // In each family, the pods' range comes before that of Services.
         let ranges = self.ranges(installed);
         let pod_ranges = self.families(installed).into_iter().filter_map(|family| {
@@ -96,12 +96,17 @@ impl<'a> Goal<'a> {
             is_member: installed.member.is_some() || self.lacks_member(installed),
             has_pool: installed.has_pool,
             pod_ranges: pod_ranges.collect(),
-            uplinks: place.uplinks.clone(),
+            uplinks: identity.uplinks.clone(),
         }
     }
 
     /// A flag comes first, then an earlier run's choice, then what the machine suggests.
-    pub(crate) fn place(self, installed: &Installed, network: &Network, host_name: &str) -> Place {
+    pub(crate) fn identity(
+        self,
+        installed: &Installed,
+        network: &Network,
+        host_name: &str,
+    ) -> NodeIdentity {
         let (machine, node) = (self.machine(), installed.node.as_ref());
         let name = machine.name.as_deref().or(installed.name());
         let addresses = match node {
@@ -114,7 +119,7 @@ impl<'a> Goal<'a> {
             Some(node) => node.uplinks.clone(),
             None => network.uplinks(&addresses),
         };
-        Place {
+        NodeIdentity {
             name: name.map_or_else(|| host_name.to_lowercase(), str::to_owned),
             addresses,
             uplinks,
@@ -239,7 +244,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn place_comes_from_flags_earlier_runs_or_the_machine() {
+    fn identity_comes_from_flags_earlier_runs_or_the_machine() {
         let network = Network::parse(
             "eth0 has 192.0.2.11/24; eth0 has 2001:db8::11/64; eth1 has 10.0.0.5/24; \
              eth0 to 0.0.0.0/0 via 192.0.2.1; eth0 to ::/0 via fe80::1",
@@ -262,12 +267,12 @@ pub(crate) mod tests {
                 "web-1 192.0.2.11,2001:db8::11 eth0",
             ),
         ] {
-            let place = of_line(line, |goal| {
-                goal.place(&installed(parts), &network, "Web-1")
+            let identity = of_line(line, |goal| {
+                goal.identity(&installed(parts), &network, "Web-1")
             });
-            let (addresses, uplinks) = (commas(place.addresses), commas(place.uplinks));
+            let (addresses, uplinks) = (commas(identity.addresses), commas(identity.uplinks));
             assert_eq!(
-                format!("{} {addresses} {uplinks}", place.name),
+                format!("{} {addresses} {uplinks}", identity.name),
                 expected,
                 "{line}"
             );

@@ -16,7 +16,7 @@ use crate::{
     Init, Join, api,
     checks::{self, Check, Finding},
     firewall,
-    goal::{Goal, Place},
+    goal::{Goal, NodeIdentity},
     installed::Installed,
     network::Network,
     ports::{self, Port},
@@ -24,16 +24,16 @@ use crate::{
     system::System,
 };
 
-/// Returns the machine's place, which has an address, if no fault stops the setup.
-pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<Place> {
+/// Returns the machine's identity, which has an address, if no fault stops the setup.
+pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<NodeIdentity> {
     let network = Network::read().await;
     let network = network.context("cannot read the machine's addresses and routes")?;
     // The other checks would advise flags that the machine refuses.
     let moved = checks::earlier::moved(installed, &network);
     checks::report(Vec::from_iter(moved), &[])?;
     let host_name = nix::unistd::gethostname().context("cannot read the host name")?;
-    let place = goal.place(installed, &network, &host_name.to_string_lossy());
-    let address = place.addresses.first().copied();
+    let identity = goal.identity(installed, &network, &host_name.to_string_lossy());
+    let address = identity.addresses.first().copied();
 
     // A part that is set up holds its own ports, and has its own addresses in the ranges.
     let mut ports = Vec::new();
@@ -46,38 +46,38 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<Place> 
     let mut findings = checks::earlier::check(goal, installed);
     findings.extend(checks::system::check(&System::read()?));
     if !ports.is_empty() || goal.machine().open_firewall {
-        findings.extend(closed(goal, installed, &place));
+        findings.extend(closed(goal, installed, &identity));
     }
-    findings.extend(names::dns_1123_subdomain(&place.name).map(|problem| {
-        let problem = format!("the name {:?}: {problem}", place.name);
+    findings.extend(names::dns_1123_subdomain(&identity.name).map(|problem| {
+        let problem = format!("the name {:?}: {problem}", identity.name);
         Check::Flags.fault(problem, "Choose one with --name.")
     }));
-    findings.extend(checks::network::place(
+    findings.extend(checks::network::addressing(
         &network,
-        &place.addresses,
-        &place.uplinks,
+        &identity.addresses,
+        &identity.uplinks,
         &goal.families(installed),
     ));
     let external = goal.machine().external_address;
-    findings.extend(external.and_then(|ip| checks::network::external(ip, &place.addresses)));
+    findings.extend(external.and_then(|ip| checks::network::external(ip, &identity.addresses)));
     let listen = address.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     findings.extend(ports.iter().filter_map(|port| taken(*port, listen)));
     if installed.node.is_none() {
         findings.extend(ranges(goal, installed, &network));
     }
     findings.extend(match goal {
-        Goal::Init(init) if installed.member.is_none() => try_init(init, &place)?,
+        Goal::Init(init) if installed.member.is_none() => try_init(init, &identity)?,
         Goal::Join(join) if installed.node.is_none() || goal.lacks_member(installed) => {
             reach(join).await
         }
         Goal::Init(_) | Goal::Join(_) => None,
     });
     checks::report(findings, &goal.machine().ignore)?;
-    Ok(place)
+    Ok(identity)
 }
 
 /// Says how to open the firewall, unless this run does that.
-fn closed(goal: Goal, installed: &Installed, place: &Place) -> Option<Finding> {
+fn closed(goal: Goal, installed: &Installed, identity: &NodeIdentity) -> Option<Finding> {
     let machine = goal.machine();
     let Some(found) = Firewall::find() else {
         return machine.open_firewall.then(|| {
@@ -87,7 +87,7 @@ fn closed(goal: Goal, installed: &Installed, place: &Place) -> Option<Finding> {
             )
         });
     };
-    let needs = goal.needs(installed, place);
+    let needs = goal.needs(installed, identity);
     if machine.open_firewall && needs.pod_ranges.is_empty() {
         return Some(Check::Ports.warning(
             "without --ranges, --open-firewall does not admit the pods of other nodes",
@@ -134,11 +134,13 @@ fn ranges(goal: Goal, installed: &Installed, network: &Network) -> Vec<Finding> 
 }
 
 /// Lets `fairlead-control` judge the cluster's flags, by making a cluster in a temporary directory.
-fn try_init(init: &Init, place: &Place) -> Result<Option<Finding>> {
+fn try_init(init: &Init, identity: &NodeIdentity) -> Result<Option<Finding>> {
     // Other checks report it if the name is bad, or one of these is missing.
-    let name = names::dns_1123_subdomain(&place.name).map_or(place.name.as_str(), |_| "a");
-    let (Some(address), Some(_)) = (place.addresses.first(), programs::find(programs::CONTROL))
-    else {
+    let name = names::dns_1123_subdomain(&identity.name).map_or(identity.name.as_str(), |_| "a");
+    let (Some(address), Some(_)) = (
+        identity.addresses.first(),
+        programs::find(programs::CONTROL),
+    ) else {
         return Ok(None);
     };
     let directory = tempfile::tempdir().context("cannot make a temporary directory")?;

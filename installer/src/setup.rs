@@ -13,7 +13,7 @@ use fairlead_ports::Firewall;
 use crate::{
     api::{Api, NODES, is_disowned},
     commas, firewall,
-    goal::{Goal, Place},
+    goal::{Goal, NodeIdentity},
     installed::{ADMIN_KUBECONFIG, Installed, MEMBER_FILE, Member},
     kubeconfig::Home,
     ports, preflight,
@@ -30,18 +30,18 @@ const API_ADDRESS_WAIT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<()> {
     eprintln!("Checking this machine");
-    let place = preflight::run(goal, installed).await?;
+    let identity = preflight::run(goal, installed).await?;
     eprintln!(
         "  name {}, address {}, uplink {}",
-        place.name,
-        commas(&place.addresses),
-        commas(&place.uplinks)
+        identity.name,
+        commas(&identity.addresses),
+        commas(&identity.uplinks)
     );
     if goal.machine().check {
         eprintln!("The machine is fit. Nothing was changed.");
         return Ok(());
     }
-    let done = set_up(goal, installed, &place).await;
+    let done = set_up(goal, installed, &identity).await;
     done.inspect_err(|_| {
         eprintln!(
             "The setup is incomplete. Fix the error below, and run the same command again: it continues here. \
@@ -50,28 +50,28 @@ pub(crate) async fn run(goal: Goal<'_>, installed: &Installed) -> Result<()> {
     })
 }
 
-async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<()> {
+async fn set_up(goal: Goal<'_>, installed: &Installed, identity: &NodeIdentity) -> Result<()> {
     let limit = Duration::from_secs(goal.machine().timeout.into());
     if goal.machine().open_firewall
         && let Some(found) = Firewall::find()
     {
         firewall::refuse_foreign_zone(found)?;
         eprintln!("Opening the firewall {found}");
-        firewall::run(&firewall::opening(found, &goal.needs(installed, place)))?;
+        firewall::run(&firewall::opening(found, &goal.needs(installed, identity)))?;
     }
     if installed.node.is_none() {
         let ranges = goal.ranges(installed).into_iter();
         proxies::keep(&Vec::from_iter(ranges.map(|range| range.network)))?;
     }
     if goal.lacks_member(installed) {
-        make_member(goal, place)?;
+        make_member(goal, identity)?;
     }
     let member: Option<Member> = fairlead_config::load(Path::new(MEMBER_FILE))?;
     if let Some(member) = &member {
         start_member(goal, member, limit).await?;
     }
     if installed.node.is_none() || is_disowned(installed).await {
-        make_node(goal, installed, member.as_ref(), place).await?;
+        make_node(goal, installed, member.as_ref(), identity).await?;
     }
     if systemd::ORDERS.is_installed() {
         systemd::ORDERS.start()?;
@@ -79,8 +79,8 @@ async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<
     eprintln!("Starting the agent");
     systemd::AGENT.start()?;
     let api = Api::as_node(&Installed::read()?.known_members)?;
-    wait::for_node(&api, &place.name, limit).await?;
-    println!("Node {} is Ready.", place.name);
+    wait::for_node(&api, &identity.name, limit).await?;
+    println!("Node {} is Ready.", identity.name);
     match &member {
         Some(member) => welcome(member).await,
         None => {
@@ -92,8 +92,8 @@ async fn set_up(goal: Goal<'_>, installed: &Installed, place: &Place) -> Result<
     }
 }
 
-fn make_member(goal: Goal, place: &Place) -> Result<()> {
-    let (name, address) = (&place.name, place.addresses[0]);
+fn make_member(goal: Goal, identity: &NodeIdentity) -> Result<()> {
+    let (name, address) = (&identity.name, identity.addresses[0]);
     let arguments = match goal {
         Goal::Init(init) => {
             eprintln!("Making the cluster");
@@ -144,11 +144,11 @@ async fn make_node(
     goal: Goal<'_>,
     installed: &Installed,
     member: Option<&Member>,
-    place: &Place,
+    identity: &NodeIdentity,
 ) -> Result<()> {
     eprintln!("Joining as a node");
     let (server, token) = match (member, goal) {
-        (Some(member), _) => (server(member), own_token(member, place).await?),
+        (Some(member), _) => (server(member), own_token(member, identity).await?),
         (None, Goal::Join(join)) => (join.server, join.token.to_string()),
         (None, Goal::Init(_)) => anyhow::bail!("{MEMBER_FILE} has vanished"),
     };
@@ -160,10 +160,15 @@ async fn make_node(
         None => {
             let mut arguments = vec![
                 "join".to_owned(),
-                format!("--node-name={}", place.name),
-                format!("--address={}", commas(&place.addresses)),
+                format!("--node-name={}", identity.name),
+                format!("--address={}", commas(&identity.addresses)),
             ];
-            arguments.extend(place.uplinks.iter().map(|name| format!("--uplink={name}")));
+            arguments.extend(
+                identity
+                    .uplinks
+                    .iter()
+                    .map(|name| format!("--uplink={name}")),
+            );
             let external = goal.machine().external_address;
             arguments.extend(external.map(|ip| format!("--external-address={ip}")));
             arguments
@@ -175,11 +180,11 @@ async fn make_node(
 
 /// The token by which a member's machine becomes a node. It takes over a Node of that name, as after a restore or a new
 /// installation, unless that Node is Ready.
-async fn own_token(member: &Member, place: &Place) -> Result<String> {
+async fn own_token(member: &Member, identity: &NodeIdentity) -> Result<String> {
     let api = Api::as_admin(&[member.own.advertise])?;
-    let node = api.get(&format!("{NODES}/{}", place.name)).await;
+    let node = api.get(&format!("{NODES}/{}", identity.name)).await;
     match node.is_ok_and(|node| wait::check_ready(&node).is_err()) {
-        true => token(&["--node", &place.name], OWN_TOKEN_LIFETIME),
+        true => token(&["--node", &identity.name], OWN_TOKEN_LIFETIME),
         false => token(&["--role", "node"], OWN_TOKEN_LIFETIME),
     }
 }
@@ -234,7 +239,7 @@ async fn reach_api(address: IpAddr) -> Result<()> {
     loop {
         match api.get(&format!("{NODES}?limit=1")).await {
             Err(_) if began.elapsed() < API_ADDRESS_WAIT => tokio::time::sleep(wait::PAUSE).await,
-            answer => return answer.map(drop),
+            response => return response.map(drop),
         }
     }
 }

@@ -32,8 +32,8 @@ fn dump(bytes: &[u8]) -> String {
     for (index, line) in bytes.chunks(LINE).enumerate() {
         let mut digits = String::new();
         let mut characters = String::new();
-        for (place, byte) in line.iter().enumerate() {
-            let gap = if place == LINE / 2 { " " } else { "" };
+        for (column, byte) in line.iter().enumerate() {
+            let gap = if column == LINE / 2 { " " } else { "" };
             digits.push_str(&format!("{gap}{byte:02x} "));
             characters.push(match byte {
                 0x20..=0x7e => char::from(*byte),

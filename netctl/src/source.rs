@@ -216,7 +216,7 @@ impl Source {
         }
     }
 
-    /// Fails for a misspelt `namespace` or `node`, whose empty answer would look like good news. It passes if the
+    /// Fails for a misspelt `namespace` or `node`, whose empty response would look like good news. It passes if the
     /// user may not get the object.
     pub(crate) async fn ensure_exists(&self, kind: &str, name: &str) -> anyhow::Result<()> {
         let Self::Cluster { client, .. } = self else {

@@ -70,13 +70,17 @@ fn look_again_after_an_installation() {
         let own = env::var_os(variable).map(PathBuf::from);
         own.or_else(|| Some(PathBuf::from(env::var_os("HOME")?).join(folder)))
     };
-    let places = [
+    let folders = [
         Some(PathBuf::from("/usr/bin")),
         home("CARGO_HOME", ".cargo").map(|cargo| cargo.join("bin")),
         home("RUSTUP_HOME", ".rustup").map(|rustup| rustup.join("update-hashes")),
     ];
     // Cargo treats a missing path as always changed.
-    for place in places.into_iter().flatten().filter(|place| place.is_dir()) {
-        println!("cargo::rerun-if-changed={}", place.display());
+    for folder in folders
+        .into_iter()
+        .flatten()
+        .filter(|folder| folder.is_dir())
+    {
+        println!("cargo::rerun-if-changed={}", folder.display());
     }
 }

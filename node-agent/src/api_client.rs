@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::{config::Layout, kubelet_port::credentials};
 
 /// After this long, the next member is asked.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// Tells where the members serve the API now.
 pub(crate) type Addresses = Box<dyn Fn() -> Vec<SocketAddr> + Send + Sync>;
@@ -36,7 +36,7 @@ impl ApiClient {
         }
     }
 
-    /// The first answer that is no error, or else the last error.
+    /// The first response that is no error, or else the last error.
     pub(crate) async fn post(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
         let mut failure = anyhow!("control_endpoints is empty");
         let addresses = (self.members)();
@@ -44,9 +44,9 @@ impl ApiClient {
         let first = self.preferred.load(Ordering::Relaxed);
         for (index, member) in members.skip(first).take(addresses.len()) {
             match self.post_to(*member, path, body).await {
-                Ok(answer) => {
+                Ok(response) => {
                     self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(error) => failure = error,
             }
@@ -61,7 +61,7 @@ impl ApiClient {
             authority_pem,
             user,
         })?;
-        let answer = timeout(ANSWER_MAX, client.post(path, body)).await;
-        Ok(answer.with_context(|| format!("{member} does not answer"))??)
+        let response = timeout(RESPONSE_WAIT_MAX, client.post(path, body)).await;
+        Ok(response.with_context(|| format!("{member} does not answer"))??)
     }
 }

@@ -30,7 +30,7 @@ use tokio::{
 pub(crate) use self::wanted::Wanted;
 use self::{
     held::Held,
-    plan::{Plan, Standing, plan},
+    plan::{Plan, Stage, plan},
 };
 
 /// How long routes carry the community `graceful-shutdown` before they are withdrawn.
@@ -96,9 +96,9 @@ impl Bgp {
             let is_stopping = *stopping.borrow_and_update();
             let is_in_use = has_peers(&known);
             if let Some(known) = known {
-                let standing = departure.advance(known.is_drained, is_stopping, begun);
+                let stage = departure.advance(known.is_drained, is_stopping, begun);
                 let backends = judged.borrow_and_update().clone();
-                self.announce(known, standing, Some(backends)).await;
+                self.announce(known, stage, Some(backends)).await;
             }
             sleep((begun.elapsed() * PAUSE_FACTOR).min(NOTICE)).await;
             let notice_end = departure.notice_end.filter(|end| *end > begun);
@@ -117,10 +117,10 @@ impl Bgp {
     async fn announce(
         &self,
         wanted: Arc<Wanted>,
-        standing: Standing,
+        stage: Stage,
         judged: Option<BTreeSet<BackendId>>,
     ) {
-        if let Some(mut plan) = self.plan(wanted, standing, judged).await {
+        if let Some(mut plan) = self.plan(wanted, stage, judged).await {
             plan.settings.addresses = self.addresses.iter().copied().map(octets).collect();
             self.withheld.send_replace(plan.withheld);
             self.speaker.set(plan.settings);
@@ -131,7 +131,7 @@ impl Bgp {
     async fn plan(
         &self,
         wanted: Arc<Wanted>,
-        standing: Standing,
+        stage: Stage,
         judged: Option<BTreeSet<BackendId>>,
     ) -> Option<Plan> {
         if wanted.peers.is_empty() {
@@ -149,7 +149,7 @@ impl Bgp {
                 return None;
             }
             let held = Held::of(&desired, &unhealthy, is_below, &wanted.failover_vips);
-            Some(plan(&wanted, &held, standing))
+            Some(plan(&wanted, &held, stage))
         });
         planning.await.ok().flatten()
     }
@@ -168,9 +168,9 @@ impl Bgp {
         let Some(wanted) = wanted.filter(|it| !it.failover_vips.is_empty()) else {
             return;
         };
-        let standing = Departure::default().advance(wanted.is_drained, false, Instant::now());
+        let stage = Departure::default().advance(wanted.is_drained, false, Instant::now());
         // The checks have ended, so no further backend will be judged.
-        self.announce(wanted, standing, None).await;
+        self.announce(wanted, stage, None).await;
         self.wait_for_speaker().await;
     }
 
@@ -246,10 +246,10 @@ struct Departure {
 }
 
 impl Departure {
-    fn advance(&mut self, is_drained: bool, is_stopping: bool, now: Instant) -> Standing {
+    fn advance(&mut self, is_drained: bool, is_stopping: bool, now: Instant) -> Stage {
         if !is_drained && !is_stopping {
             (self.has_served, self.notice_end) = (true, None);
-            return Standing::Serving;
+            return Stage::Serving;
         }
         // An agent that starts on a drained node must not bring the routes back for a notice.
         let notice = if self.has_served {
@@ -258,9 +258,9 @@ impl Departure {
             Duration::ZERO
         };
         match now < *self.notice_end.get_or_insert(now + notice) {
-            true => Standing::Leaving,
-            false if is_stopping => Standing::Gone,
-            false => Standing::Drained,
+            true => Stage::Leaving,
+            false if is_stopping => Stage::Gone,
+            false => Stage::Drained,
         }
     }
 }
@@ -274,12 +274,12 @@ async fn is_machine_stopping() -> bool {
     let mut command = Command::new("systemctl");
     command.arg("is-system-running").kill_on_drop(true);
     let asked = timeout(CLOSING_MAX, command.output()).await;
-    matches!(asked, Ok(Ok(answer)) if answer.stdout.trim_ascii() == b"stopping")
+    matches!(asked, Ok(Ok(response)) if response.stdout.trim_ascii() == b"stopping")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Standing::*, *};
+    use super::{Stage::*, *};
 
     #[test]
     fn only_a_node_that_has_served_gives_notice() {
@@ -294,8 +294,8 @@ mod tests {
             (5, false, true, Leaving),
             (6, false, true, Gone),
         ] {
-            let standing = departure.advance(is_drained, is_stopping, start + NOTICE * notices);
-            assert_eq!(standing, expected, "after {notices}");
+            let stage = departure.advance(is_drained, is_stopping, start + NOTICE * notices);
+            assert_eq!(stage, expected, "after {notices}");
         }
     }
 }

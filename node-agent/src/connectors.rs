@@ -111,8 +111,8 @@ impl Connectors {
             }
         }
         for (vpc, addresses) in &*wanted {
-            if let Entry::Vacant(place) = kept.entry(*vpc) {
-                place.insert(self.start(*vpc, addresses.clone()).await);
+            if let Entry::Vacant(vacant) = kept.entry(*vpc) {
+                vacant.insert(self.start(*vpc, addresses.clone()).await);
             }
         }
     }

@@ -87,7 +87,7 @@ impl Ports {
 
 async fn serve(at: SocketAddr, said: watch::Receiver<LocalBackends>, tell: Notifier) {
     let listener = bind(at, &said, &tell).await;
-    let answering = move |_request| std::future::ready(answer(&said.borrow()));
+    let answering = move |_request| std::future::ready(respond(&said.borrow()));
     plain_http::serve(listener, answering).await;
 }
 
@@ -119,7 +119,7 @@ async fn bind(
     }
 }
 
-fn answer(said: &LocalBackends) -> Response<Full<Bytes>> {
+fn respond(said: &LocalBackends) -> Response<Full<Bytes>> {
     let (namespace, name) = said.service.split_once('/').unwrap_or(("", &said.service));
     let body = json!({
         "service": {"namespace": namespace, "name": name},
@@ -185,16 +185,16 @@ mod tests {
         stream
             .write_all(b"GET / HTTP/1.1\r\nHost: node\r\n\r\n")
             .await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        Ok(response)
     }
 
     /// Asks until the port is open.
     async fn until_answered(port: u16) -> String {
         let deadline = testbed::Deadline::after(LIMIT).every_ms(1);
-        let answer = deadline.until_seen("an answer", async || ask(port).await, Result::is_ok);
-        answer.await.unwrap().unwrap()
+        let response = deadline.until_seen("an answer", async || ask(port).await, Result::is_ok);
+        response.await.unwrap().unwrap()
     }
 
     #[tokio::test]
@@ -202,16 +202,16 @@ mod tests {
         let (mut ports, told) = ports();
         let port = free_port().await;
         ports.set(BTreeMap::from([(port, backends(2))]));
-        let answer = until_answered(port).await;
-        assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+        let response = until_answered(port).await;
+        assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
         let body: serde_json::Value = serde_json::from_str(body).unwrap();
         assert_eq!(body["service"], json!({"namespace": "shop", "name": "web"}));
         assert_eq!(body["localEndpoints"], 2);
         ports.set(BTreeMap::from([(port, backends(0))]));
-        let answer = ask(port).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
-        assert!(answer.contains("\"localEndpoints\":0"), "{answer}");
+        let response = ask(port).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
+        assert!(response.contains("\"localEndpoints\":0"), "{response}");
         ports.set(BTreeMap::new());
         let closed = async { while ask(port).await.is_ok() {} };
         timeout(LIMIT, closed).await.unwrap();
@@ -233,7 +233,7 @@ mod tests {
         }
         drop(occupant);
         tokio::time::sleep(2 * RETRY_PAUSE).await;
-        let answer = until_answered(port).await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        let response = until_answered(port).await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     }
 }

@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::Context;
 use bytes::Bytes;
-use fairlead_api::shares::{Place, Places};
+use fairlead_api::shares::{Permit, Permits};
 use fairlead_config::read;
 use fairlead_pki::{Clients, Identity, Leaf};
 use fairlead_proto_node::Event;
@@ -145,17 +145,17 @@ pub(crate) fn credentials(layout: &Layout) -> Result<(Leaf, String), fairlead_co
 
 impl Server {
     async fn accept(self: Arc<Self>, listener: TcpListener) {
-        let places = Places::new(CLIENTS_MAX);
+        let permits = Permits::new(CLIENTS_MAX);
         loop {
             match listener.accept().await {
                 Ok((stream, client)) => {
-                    let Some(place) = places.take(client.ip()).map(Arc::new) else {
+                    let Some(permit) = permits.take(client.ip()).map(Arc::new) else {
                         tracing::debug!(%client, "kubelet's port has its {CLIENTS_MAX} connections");
                         continue;
                     };
-                    let conversation = Arc::clone(&self).converse(stream, Arc::clone(&place));
+                    let conversation = Arc::clone(&self).converse(stream, Arc::clone(&permit));
                     tokio::spawn(async move {
-                        if let Some(Err(error)) = place.hold(conversation).await {
+                        if let Some(Err(error)) = permit.hold(conversation).await {
                             tracing::debug!(%client, "a connection to kubelet's port failed: {error:#}");
                         }
                     });
@@ -171,7 +171,7 @@ impl Server {
     async fn converse(
         self: Arc<Self>,
         stream: TcpStream,
-        place: Arc<Place<IpAddr>>,
+        permit: Arc<Permit<IpAddr>>,
     ) -> anyhow::Result<()> {
         let (leaf, authority) = credentials(&self.layout)?;
         let clients = Arc::new(Clients::of_authority(&authority)?);
@@ -190,8 +190,8 @@ impl Server {
         let service = service_fn(move |request: Request<Incoming>| {
             // For each request, because a connection may outlive its certificate, or its authority.
             let (server, peer) = (Arc::clone(&self), self.identify(&chain));
-            let (head, place) = (request.into_parts().0, Arc::clone(&place));
-            async move { Ok::<_, Infallible>(server.answer(peer, &head, &place).await) }
+            let (head, permit) = (request.into_parts().0, Arc::clone(&permit));
+            async move { Ok::<_, Infallible>(server.handle(peer, &head, &permit).await) }
         });
         let connection = hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
@@ -207,11 +207,11 @@ impl Server {
         Clients::of_authority(&authorities).ok()?.identity(chain)
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         peer: Option<Identity>,
         head: &Parts,
-        place: &Place<IpAddr>,
+        permit: &Permit<IpAddr>,
     ) -> Response<Body> {
         let plain = |code, text: String| respond(code, route::PLAIN, whole(text));
         if let Err(Refusal(code, text)) = self.access.check(peer, head).await {
@@ -221,7 +221,7 @@ impl Server {
             refusal.headers_mut().insert(header::CONNECTION, close);
             return refusal;
         }
-        place.secure();
+        permit.secure();
         match Route::of(&head.uri) {
             Err(text) => plain(StatusCode::NOT_FOUND, text),
             Ok(route) if matches!(head.method, Method::GET | Method::HEAD) => {

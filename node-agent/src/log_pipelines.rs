@@ -88,7 +88,7 @@ struct State {
     saved: Vec<u8>,
     /// `None` until the control plane has sent them.
     listed: Option<Arc<Listed>>,
-    /// The shipper's last answer, by uid.
+    /// The shipper's last response, by uid.
     statuses: BTreeMap<String, PipelineStatus>,
     /// The pipelines that must not send, because their connectors' policies leave a followed pod out.
     restrained: BTreeSet<String>,

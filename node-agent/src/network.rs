@@ -1,4 +1,4 @@
-//! The pods' network is the dataplane and the DNS: the one place where the rooms meet.
+//! The pods' network is the dataplane and the DNS: the one place where the subsystems meet.
 
 use std::{net::IpAddr, path::Path, sync::Arc};
 

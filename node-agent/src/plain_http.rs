@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use bytes::Bytes;
-use fairlead_api::shares::Places;
+use fairlead_api::shares::Permits;
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
@@ -18,7 +18,7 @@ use tokio::{
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a client may take for its request.
 const REQUEST_MAX: Duration = Duration::from_secs(5);
-/// How long it may take in all. Otherwise clients that read nothing could hold every place.
+/// How long it may take in all. Otherwise clients that read nothing could hold every permit.
 const CONNECTION_MAX: Duration = Duration::from_secs(30);
 /// Connections of one port. A further one ends the oldest of the address that has the most.
 const CLIENTS_MAX: usize = 128;
@@ -26,12 +26,12 @@ const CLIENTS_MAX: usize = 128;
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Never returns. Dropping the future closes the port and its connections.
-pub(crate) async fn serve<A, F>(listener: TcpListener, answer: A)
+pub(crate) async fn serve<A, F>(listener: TcpListener, respond: A)
 where
     A: Fn(Request<Incoming>) -> F + Clone + Send + 'static,
     F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    let clients = Places::new(CLIENTS_MAX);
+    let clients = Permits::new(CLIENTS_MAX);
     let mut connections = JoinSet::new();
     loop {
         let (stream, client) = match listener.accept().await {
@@ -43,12 +43,12 @@ where
                 continue;
             }
         };
-        let Some(place) = clients.take_anyway(client.ip()) else {
+        let Some(permit) = clients.take_anyway(client.ip()) else {
             continue;
         };
-        let answer = answer.clone();
+        let respond = respond.clone();
         let service = service_fn(move |request| {
-            let response = answer(request);
+            let response = respond(request);
             async move { Ok::<_, Infallible>(response.await) }
         });
         let connection = hyper::server::conn::http1::Builder::new()
@@ -59,7 +59,7 @@ where
             .serve_connection(TokioIo::new(stream), service);
         connections.spawn(async move {
             // A client that went away is its own affair.
-            let _ended = place.hold(timeout(CONNECTION_MAX, connection)).await;
+            let _ended = permit.hold(timeout(CONNECTION_MAX, connection)).await;
         });
         while connections.try_join_next().is_some() {}
     }
@@ -81,10 +81,10 @@ mod tests {
         tokio::spawn(serve(listener, |_| async { Response::default() }));
         let mut client = TcpStream::connect(address).await.unwrap();
         let head = format!("GET / HTTP/1.0\r\nx: {}\r\n\r\n", "x".repeat(128 << 10));
-        let mut answer = String::new();
+        let mut response = String::new();
         let _may_be_reset = client.write_all(head.as_bytes()).await;
-        let _may_be_reset = client.read_to_string(&mut answer).await;
-        assert!(!answer.contains(" 200 "), "{answer}");
+        let _may_be_reset = client.read_to_string(&mut response).await;
+        assert!(!response.contains(" 200 "), "{response}");
     }
 
     #[tokio::test]
@@ -100,9 +100,9 @@ mod tests {
         }
         let mut probe = TcpStream::connect(address).await.unwrap();
         probe.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
-        let mut answer = String::new();
-        let read = timeout(REQUEST_MAX / 2, probe.read_to_string(&mut answer)).await;
+        let mut response = String::new();
+        let read = timeout(REQUEST_MAX / 2, probe.read_to_string(&mut response)).await;
         read.unwrap().unwrap();
-        assert!(answer.contains(" 200 "), "{answer}");
+        assert!(response.contains(" 200 "), "{response}");
     }
 }

@@ -67,9 +67,9 @@ pub(crate) async fn renew(
 ) -> anyhow::Result<Validity> {
     let common_name = format!("system:node:{node}");
     let csr_pem = fairlead_pki::renewal_request(&read(&layout.key())?, &common_name)?;
-    let answer = client.renew(RenewRequest { csr_pem }).await;
-    let answer = answer.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
-    let certificate_pem = answer.into_inner().certificate_pem;
+    let response = client.renew(RenewRequest { csr_pem }).await;
+    let response = response.map_err(|status| anyhow::anyhow!("{}", status.message()))?;
+    let certificate_pem = response.into_inner().certificate_pem;
     let validity = Validity::of_pem(&certificate_pem).context("the answer is no certificate")?;
     ensure!(
         validity.end > SystemTime::now(),

@@ -1,4 +1,4 @@
-//! `fairlead-agent run`: the rooms, wired.
+//! `fairlead-agent run`: the subsystems, wired.
 
 use std::{
     path::Path,

@@ -35,7 +35,7 @@ use crate::{
 
 /// How often the control plane is told how busy backends are, at most.
 const LOADS_PERIOD: Duration = Duration::from_secs(1);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Before a member is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long no member gives a session before the API's own address is asked too. An election takes less.
@@ -186,7 +186,7 @@ impl Session {
             .await
             .context("the session ended at once")?;
         let opened = timeout(
-            ANSWER_TIMEOUT,
+            RESPONSE_TIMEOUT,
             client.session(ReceiverStream::new(receiver)),
         );
         let stream = match opened.await.context("no answer")? {

@@ -24,7 +24,7 @@ use crate::{
 /// The time between two samples is a tenth of the shortest `sleep-after`, within these bounds.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 const PERIOD_MAX: Duration = Duration::from_secs(5);
-/// How long an answer about new pods may take. The control plane waits for 3 s, and then asks again.
+/// How long a response about new pods may take. The control plane waits for 3 s, and then asks again.
 const ARRIVAL_MAX: Duration = Duration::from_millis(2_500);
 /// How long a pod that listens at one port is given for the others. A Service may list a port that nobody serves.
 const OTHER_PORTS_MAX: Duration = Duration::from_millis(250);

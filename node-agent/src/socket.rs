@@ -30,7 +30,7 @@ pub(crate) async fn serve(listener: UnixListener, views: Views) {
         let views = views.clone();
         let service = service_fn(move |request| {
             let views = views.clone();
-            async move { Ok::<_, Infallible>(answer(&views, request).await) }
+            async move { Ok::<_, Infallible>(respond(&views, request).await) }
         });
         tokio::spawn(
             hyper::server::conn::http1::Builder::new()
@@ -39,7 +39,7 @@ pub(crate) async fn serve(listener: UnixListener, views: Views) {
     }
 }
 
-async fn answer(views: &Views, request: Request<Incoming>) -> Response<Full<Bytes>> {
+async fn respond(views: &Views, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let view = request.uri().path().trim_start_matches('/').to_owned();
     let parameters = parameters(request.uri().query());
     let outcome = if request.method() == Method::POST && view == "images" {

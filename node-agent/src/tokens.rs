@@ -8,8 +8,8 @@ use fairlead_proto_node::{self as node, node_client::NodeClient};
 use tokio::{sync::watch, time::timeout};
 use tonic::transport::Channel;
 
-/// How long a request waits for a session and for its answer.
-const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a request waits for a session and for its response.
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The connection to the leader, while there is a session.
 pub(crate) struct SessionTokens(pub(crate) watch::Receiver<Option<Channel>>);
@@ -30,7 +30,7 @@ impl SessionTokens {
             expiration_seconds: request.expiration_seconds,
         };
         match client.token(request).await {
-            Ok(answer) => Ok(answer.into_inner().token),
+            Ok(response) => Ok(response.into_inner().token),
             Err(status) => Err(status.message().to_owned()),
         }
     }
@@ -39,7 +39,7 @@ impl SessionTokens {
 #[async_trait]
 impl TokenIssuer for SessionTokens {
     async fn issue(&self, request: &TokenRequest) -> Result<String, String> {
-        let answer = timeout(ANSWER_WAIT_MAX, self.ask(request.clone())).await;
-        answer.map_err(|_| "the control plane does not answer")?
+        let response = timeout(RESPONSE_WAIT_MAX, self.ask(request.clone())).await;
+        response.map_err(|_| "the control plane does not answer")?
     }
 }

@@ -64,7 +64,7 @@ async fn two_way<R: DeserializeOwned, F: Future<Output = ()>>(
 async fn one_way(node: &Node, open: &OpenTunnel, Stream { sender, receiver }: Stream) {
     drop(receiver);
     tokio::select! {
-        answered = answer(node, open, &sender) => match answered {
+        answered = respond(node, open, &sender) => match answered {
             Ok(()) => sender.finish(),
             Err(reason) => sender.fail(reason),
         },
@@ -72,7 +72,7 @@ async fn one_way(node: &Node, open: &OpenTunnel, Stream { sender, receiver }: St
     }
 }
 
-async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), String> {
+async fn respond(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), String> {
     let whole = match open.kind.as_str() {
         "logs" => {
             let request: LogRequest = parse(open)?;
@@ -109,11 +109,11 @@ async fn answer(node: &Node, open: &OpenTunnel, sender: &Sender) -> Result<(), S
         }
         relay::STREAM => {
             let (relay, request) = (Relay::new(&node.data_dir), parse(open)?);
-            let answer = tokio::task::spawn_blocking(move || {
+            let reply = tokio::task::spawn_blocking(move || {
                 relay.pass(&request);
-                relay.answer()
+                relay.reply()
             });
-            serde_json::json!(answer.await.map_err(|error| error.to_string())?).to_string()
+            serde_json::json!(reply.await.map_err(|error| error.to_string())?).to_string()
         }
         usage::USAGE => serde_json::to_string(&node.pods.usage()).expect("usage is plain data"),
         usage::TRAFFIC => {

@@ -77,12 +77,12 @@ fn describe(names: &[String], links: &[Link], addresses: &BTreeSet<LinkAddress>)
 
 /// The subnet of an address, if a VIP could lie in it.
 fn subnet(address: IpNetwork) -> Option<IpNetwork> {
-    let has_room = match address.ip() {
+    let has_capacity = match address.ip() {
         IpAddr::V4(_) => address.prefix() < 32,
         IpAddr::V6(own) => address.prefix() < 128 && !own.is_unicast_link_local(),
     };
     let subnet = IpNetwork::new(address.network(), address.prefix());
-    subnet.ok().filter(|_| has_room)
+    subnet.ok().filter(|_| has_capacity)
 }
 
 #[cfg(test)]

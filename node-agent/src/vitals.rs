@@ -94,7 +94,7 @@ pub(crate) async fn report(
     }
 }
 
-/// A leader drops a report that is too long, so the least urgent lists make room.
+/// A leader drops a report that is too long, so the least urgent lists are cut.
 fn encode(mut vitals: Vitals, now: SystemTime) -> Vec<u8> {
     let whole = vitals.clone().encode(now);
     if Reading::decode(&whole, now).is_some() {

@@ -12,7 +12,7 @@ use self::passwords::Passwords;
 const MIRRORS_MAX: usize = 1024;
 /// The largest backlog of all mirrors together.
 const MIRROR_BACKLOG_BYTES_MAX: usize = 32 << 20;
-/// Each takes about 350 KiB. Further answers go out as they are.
+/// Each takes about 350 KiB. Further responses go out as they are.
 const COMPRESSORS_MAX: usize = 128;
 
 /// They outlive every state.
@@ -25,7 +25,7 @@ pub(crate) struct Allowances {
     pub(crate) mirrors: Arc<Semaphore>,
     /// A permit for each byte that waits for a mirror.
     pub(crate) mirror_backlog: Arc<Semaphore>,
-    /// A permit for each answer that is being compressed.
+    /// A permit for each response that is being compressed.
     pub(crate) compressors: Arc<Semaphore>,
 }
 

@@ -1,4 +1,4 @@
-//! What the bodies of requests and of answers have in common.
+//! What the bodies of requests and of responses have in common.
 
 use std::task::Poll;
 

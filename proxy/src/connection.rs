@@ -1,6 +1,7 @@
 //! A client's connection, from its first byte to the protocol that serves it.
 
 mod batch;
+mod capacity;
 mod download;
 pub(crate) mod framing;
 mod held;
@@ -8,7 +9,6 @@ mod http1;
 mod http2;
 mod partial_head;
 mod request;
-mod room;
 mod session;
 mod sessions;
 mod wire;
@@ -164,7 +164,7 @@ async fn shake_hands(client: &mut Client, mut stream: Stream) -> Option<(Stream,
     let hello = Hello::read(&mut stream).await?;
     let (state, message) = (client.worker.state_of(&client.port), hello.message());
     if let Some(config) = state.keys.challenge(&client.port.listener, &message) {
-        let mut stream = hello.answer(stream, config).await.ok()?;
+        let mut stream = hello.respond(stream, config).await.ok()?;
         stream.shutdown().await.ok()?;
         return None;
     }
@@ -199,7 +199,7 @@ async fn shake_hands(client: &mut Client, mut stream: Stream) -> Option<(Stream,
     }
     let config = state.keys.handshake(&message, sites, authority.as_deref());
     drop(state);
-    let stream = match hello.answer(stream, config).await {
+    let stream = match hello.respond(stream, config).await {
         Ok(stream) => stream,
         Err(error) => {
             if tls::is_distrust(&error) {

@@ -17,11 +17,11 @@ use self::{
     retries::{Next, Retries},
 };
 use crate::{
-    answer_body::AnswerBody,
     client::Client,
     limits::millis,
     proxy_protocol,
     request_body::RequestBody,
+    response_body::ResponseBody,
     state::State,
     upstream::{Endpoint, Failure, Lease, Miss, Source, Tunnel, Upstream},
 };
@@ -43,8 +43,8 @@ pub(crate) struct Forward<'a> {
 
 /// The result of the last attempt.
 pub(crate) struct Outcome {
-    /// An answer has no hop-by-hop headers, except the `Connection` and `Upgrade` of a 101.
-    pub(crate) answer: Result<Response<AnswerBody>, Failure>,
+    /// A response has no hop-by-hop headers, except the `Connection` and `Upgrade` of a 101.
+    pub(crate) response: Result<Response<ResponseBody>, Failure>,
     pub(crate) endpoint: Option<Arc<Endpoint>>,
     pub(crate) attempts: u32,
 }
@@ -74,7 +74,7 @@ impl<'a> Forward<'a> {
 
 /// Sends a request, of whose URI only the path and the query count. Its `Host` header names the host.
 ///
-/// A request with an `Upgrade` header that gets 101 becomes a tunnel once that answer has reached the client.
+/// A request with an `Upgrade` header that gets 101 becomes a tunnel once that response has reached the client.
 pub(crate) async fn send(
     client: &Client,
     forward: Forward<'_>,
@@ -86,13 +86,13 @@ pub(crate) async fn send(
     let end = millis(forward.timeouts.request_ms).map(|time| Instant::now() + time);
     let mut tried = Vec::new();
     let mut outcome = Outcome {
-        answer: Err(Failure::NoEndpoint),
+        response: Err(Failure::NoEndpoint),
         endpoint: None,
         attempts: 0,
     };
     loop {
         let Some(upstream) = forward.find(client) else {
-            outcome.answer = Err(Failure::Unknown);
+            outcome.response = Err(Failure::Unknown);
             return outcome;
         };
         let untried = upstream.choose(forward.preferred, &tried);
@@ -100,8 +100,8 @@ pub(crate) async fn send(
         let Some(endpoint) = untried.or_else(again) else {
             return outcome;
         };
-        // An answer that is not passed on gives its connection back before the next attempt.
-        outcome.answer = Err(Failure::NoEndpoint);
+        // A response that is not passed on gives its connection back before the next attempt.
+        outcome.response = Err(Failure::NoEndpoint);
         outcome.endpoint = Some(Arc::clone(endpoint));
         outcome.attempts += 1;
         let attempt = Attempt {
@@ -116,7 +116,7 @@ pub(crate) async fn send(
         let result = attempt.run(head, &source).await;
         endpoint.count(result.as_ref().err().copied());
         let status = result.as_ref().map(Response::status).map_err(|miss| *miss);
-        outcome.answer = result.map_err(Miss::failure);
+        outcome.response = result.map_err(Miss::failure);
         let pause = match retries.after(status) {
             Next::Stop => return outcome,
             Next::Repeat => Duration::ZERO,
@@ -129,7 +129,7 @@ pub(crate) async fn send(
             return outcome;
         }
         if end.is_some_and(|end| Instant::now() + pause >= end) {
-            outcome.answer = Err(Failure::TimedOut);
+            outcome.response = Err(Failure::TimedOut);
             return outcome;
         }
         if !pause.is_zero() {

@@ -27,8 +27,8 @@ pub(crate) struct Port {
     vacant: RefCell<Vec<usize>>,
 }
 
-/// A task's place in [`Port::tasks`].
-struct Place<'a>(&'a Port, usize);
+/// A task's slot in [`Port::tasks`].
+struct Slot<'a>(&'a Port, usize);
 
 impl Port {
     pub(crate) fn new(listener: Arc<str>) -> Self {
@@ -80,9 +80,9 @@ impl Port {
 
     /// Runs a connection until it or the port ends. It must be the outermost future of its task.
     pub(crate) async fn run(&self, mut connection: Pin<&mut impl Future<Output = ()>>) {
-        let mut place = None;
+        let mut slot = None;
         poll_fn(|cx| {
-            place.get_or_insert_with(|| self.register(cx.waker()));
+            slot.get_or_insert_with(|| self.register(cx.waker()));
             if self.has_ended.get() {
                 return Poll::Ready(());
             }
@@ -91,14 +91,14 @@ impl Port {
         .await;
     }
 
-    fn register(&self, waker: &Waker) -> Place<'_> {
+    fn register(&self, waker: &Waker) -> Slot<'_> {
         let mut tasks = self.tasks.borrow_mut();
         let at = self.vacant.borrow_mut().pop().unwrap_or_else(|| {
             tasks.push(None);
             tasks.len() - 1
         });
         tasks[at] = Some(waker.clone());
-        Place(self, at)
+        Slot(self, at)
     }
 
     pub(crate) fn wake_all(&self) {
@@ -106,7 +106,7 @@ impl Port {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Slot<'_> {
     fn drop(&mut self) {
         self.0.tasks.borrow_mut()[self.1] = None;
         self.0.vacant.borrow_mut().push(self.1);

@@ -1,4 +1,4 @@
-//! One request, from its parsed head to its answer. `fairlead_routing` decides, and this module acts.
+//! One request, from its parsed head to its response. `fairlead_routing` decides, and this module acts.
 //!
 //! A request whose route has no filters and no authentication takes no lock here, and allocates only if its header
 //! table must grow. Everything rarer lies behind an `Option` or a `Box`.
@@ -13,7 +13,7 @@ mod exchange;
 mod limited;
 mod mirror;
 mod mishaps;
-mod own_answer;
+mod own_response;
 
 use std::rc::Rc;
 
@@ -22,10 +22,10 @@ use http::{Response, request::Parts};
 use self::exchange::Exchange;
 use crate::{
     access_log::Entry,
-    answer_body::AnswerBody,
     client::Client,
     forward::{self, Forward},
     request_body::RequestBody,
+    response_body::ResponseBody,
     state::State,
 };
 
@@ -35,10 +35,10 @@ pub(crate) async fn serve(
     state: &State,
     head: &mut Parts,
     body: &mut RequestBody,
-) -> Response<AnswerBody> {
+) -> Response<ResponseBody> {
     let mut exchange = Exchange::new(client, &state.table, head);
     let prepared = exchange.prepare(head, body).await;
-    let mut answer = match prepared {
+    let mut response = match prepared {
         Ok(forward) => {
             let forward = Forward {
                 routed_by: Some(state),
@@ -49,13 +49,13 @@ pub(crate) async fn serve(
         }
         Err(own) => Err(own),
     };
-    if !answer.as_ref().is_ok_and(|it| it.status().is_success()) {
-        exchange.note_mishap(head, &answer);
+    if !response.as_ref().is_ok_and(|it| it.status().is_success()) {
+        exchange.note_mishap(head, &response);
     }
-    if let Some(page) = exchange.error_page_for(&answer) {
-        answer = Ok(Box::pin(page.fetch(client, answer)).await);
+    if let Some(page) = exchange.error_page_for(&response) {
+        response = Ok(Box::pin(page.fetch(client, response)).await);
     }
-    exchange.finish(head, answer)
+    exchange.finish(head, response)
 }
 
 /// Writes the access log's line for a handshake that failed over the client's certificate.
@@ -69,8 +69,8 @@ pub(crate) fn log_refused_handshake(client: &Client, reason: &str) {
     }
 }
 
-/// Reads and discards a short answer, so that its connection can be used again.
-async fn drain(mut body: AnswerBody) {
+/// Reads and discards a short response, so that its connection can be used again.
+async fn drain(mut body: ResponseBody) {
     use http_body_util::BodyExt as _;
     const BYTES_MAX: usize = 64 << 10;
 

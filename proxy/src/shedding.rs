@@ -9,7 +9,7 @@ use fairlead_routing::client_network;
 /// Estimates of what is buffered, by which connections are ranked.
 const CONNECTION_KIB: u64 = 32;
 const REQUEST_KIB: u64 = 64;
-const WAITING_ANSWER_KIB: u64 = 320;
+const WAITING_RESPONSE_KIB: u64 = 320;
 /// Clients keep this fraction of the limit in any case. Routes or freed pages may be what makes the process large.
 const KEPT_DIVISOR: u64 = 4;
 /// One round ends at most this fraction of what clients hold, and one more connection.
@@ -29,9 +29,9 @@ pub(crate) struct MemoryLimit {
 pub(crate) struct Load {
     pub(crate) peer: IpAddr,
     pub(crate) requests: u32,
-    /// The answers that wait for the client to read.
-    pub(crate) answers_waiting: u32,
-    /// The bytes that h2 holds of these answers, and of complete ones.
+    /// The responses that wait for the client to read.
+    pub(crate) responses_waiting: u32,
+    /// The bytes that h2 holds of these responses, and of complete ones.
     pub(crate) unsent_kib: u64,
 }
 
@@ -95,7 +95,7 @@ impl Load {
     fn kib(&self) -> u64 {
         CONNECTION_KIB
             + u64::from(self.requests) * REQUEST_KIB
-            + (u64::from(self.answers_waiting) * WAITING_ANSWER_KIB).max(self.unsent_kib)
+            + (u64::from(self.responses_waiting) * WAITING_RESPONSE_KIB).max(self.unsent_kib)
     }
 }
 
@@ -105,10 +105,10 @@ mod tests {
 
     #[test]
     fn largest_client_loses_its_largest_connections() {
-        let load = |client: u8, requests, answers_waiting| Load {
+        let load = |client: u8, requests, responses_waiting| Load {
             peer: IpAddr::from([192, 0, 2, client]),
             requests,
-            answers_waiting,
+            responses_waiting,
             unsent_kib: 0,
         };
         let loads = [

@@ -115,7 +115,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// If ACKs are delayed, the answer acknowledges a connection's first request, which saves a packet. `listen` resets this.
+/// If ACKs are delayed, the response acknowledges a connection's first request, which saves a packet. `listen` resets this.
 fn delay_ack(listener: &TcpListener) {
     let _only_speed_depends_on_it = SockRef::from(listener).set_tcp_quickack(false);
 }

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn namespace_at_its_limit_leaves_room_for_the_others() {
+    fn namespace_at_its_limit_leaves_space_for_the_others() {
         let spool = Spool::new(File::open("/").unwrap());
         let [mut first, mut second, mut other] = ["a", "a", "b"].map(|one| spool.space(one));
         assert!(first.grow(BYTES_MAX / 2));

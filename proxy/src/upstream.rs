@@ -1,22 +1,22 @@
 //! The endpoints of upstreams, and the connections to them: balancing, the pool, HTTP/1 and HTTP/2, and time-outs.
 
-mod answer;
 mod clock;
 mod endpoint;
 mod failure;
 pub(crate) mod http1;
 pub(crate) mod http2;
 mod pool;
+mod response;
 mod upload;
 
 use std::time::Duration;
 
 pub(crate) use self::{
-    answer::{Answer, Exchange, Feed},
     clock::{Clock, Limits},
     endpoint::{Endpoint, Lease, Upstream},
     failure::{Failure, Miss},
     pool::Pool,
+    response::{Exchange, Feed, UpstreamBody},
     upload::{Source, Upload},
 };
 use crate::{stream::Stream, tunnel};

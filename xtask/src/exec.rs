@@ -15,7 +15,7 @@ pub(crate) struct Options {
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
     /// The host: client, neighbour, router, switch, control-1…, node-1…; or NAMESPACE/POD
-    place: Place,
+    place: Location,
     /// The command and its arguments.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -26,12 +26,12 @@ const WITH_NAMES_OF: &str = r#"copy=$(mktemp) && cat "$0" >"$copy" && mount --bi
 
 /// Where a command runs.
 #[derive(Clone, Debug)]
-enum Place {
+enum Location {
     Host(Host),
     Pod { namespace: String, name: String },
 }
 
-impl FromStr for Place {
+impl FromStr for Location {
     type Err = <Host as FromStr>::Err;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -45,10 +45,10 @@ impl FromStr for Place {
     }
 }
 
-/// Runs a program of this machine in the place's network and cgroup, with this terminal, and ends as it does.
+/// Runs a program of this machine in the location's network and cgroup, with this terminal, and ends as it does.
 ///
 /// # Errors
-/// There is no such cluster, place or command.
+/// There is no such cluster, location or command.
 pub(crate) fn run(options: &Options, workspace: &Workspace) -> Result<ExitCode> {
     let cluster = Cluster::open(workspace, &options.name)?;
     let (program, arguments) = options
@@ -61,8 +61,8 @@ pub(crate) fn run(options: &Options, workspace: &Workspace) -> Result<ExitCode> 
         .data(Host::Control(1))
         .join("admin.kubeconfig");
     let launch = match &options.place {
-        Place::Host(host) => cluster.launch(*host, program)?,
-        Place::Pod { namespace, name } => {
+        Location::Host(host) => cluster.launch(*host, program)?,
+        Location::Pod { namespace, name } => {
             let pod = cluster.process_of(namespace, name)?;
             let resolv_conf = format!("/proc/{}/root/etc/resolv.conf", pod.process.pid);
             let launch = cluster.launch_in_pod(&pod, "unshare")?;

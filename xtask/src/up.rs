@@ -1,4 +1,4 @@
-//! `cargo xtask up`: from sources to answers.
+//! `cargo xtask up`: from sources to a running cluster.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -109,7 +109,7 @@ fn bring_up(
                 || !report
                     .answers
                     .iter()
-                    .any(|answer| is_foreign(&answer.client)),
+                    .any(|response| is_foreign(&response.client)),
             "a pod saw another address than the client's own, {client}"
         );
         progress.step(format!("up: {} of {requests} answered at {vip}", report.ok));
@@ -167,8 +167,8 @@ fn serve_by_name(
     cluster.kubectl()?.ok(&create)?;
     let vip = cluster.wait_for_ingress("hello", "hello")?;
     let body = cluster.wait_for_https(certificate, &vip, "/")?;
-    let answer: Value = serde_json::from_str(&body).unwrap_or_default();
-    let pod = answer["pod"].as_str();
+    let response: Value = serde_json::from_str(&body).unwrap_or_default();
+    let pod = response["pod"].as_str();
     let pod = pod.with_context(|| format!("https://{HOST}/ answered {body:?}"))?;
     progress.step(format!("up: {pod} answered https://{HOST}/ at {vip}"));
     Ok(vip)
@@ -178,12 +178,12 @@ fn who_answered(report: &Report) -> String {
     let rows: Vec<_> = report
         .answers
         .iter()
-        .map(|answer| {
+        .map(|response| {
             vec![
-                answer.pod.clone(),
-                answer.node.clone(),
-                answer.client.clone(),
-                answer.count.to_string(),
+                response.pod.clone(),
+                response.node.clone(),
+                response.client.clone(),
+                response.count.to_string(),
             ]
         })
         .collect();

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn long_key_above_many_faults_gives_a_short_answer() {
+    fn long_key_above_many_faults_gives_a_short_response() {
         let (key, faults) = ("k".repeat(1 << 20), [r#"{"a":1,"a":1}"#; 5_000].join(","));
         let schema =
             |name: &str| format!(r#"{{"properties":{{"{name}":{{"allOf":[{faults}]}}}}}}"#);

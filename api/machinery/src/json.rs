@@ -59,15 +59,15 @@ pub fn items<'a>(
 
 /// Sets the value at a JSON pointer, making the objects on the way.
 pub fn set_at(object: &mut Value, pointer: &str, value: Value) {
-    let mut place = object;
+    let mut current = object;
     let mut segments = pointer.trim_start_matches('/').split('/').peekable();
     while let Some(segment) = segments.next() {
         if segments.peek().is_none() {
-            place[segment] = value;
+            current[segment] = value;
             return;
         }
-        crate::metadata::member_mut(place, segment);
-        place = &mut place[segment];
+        crate::metadata::member_mut(current, segment);
+        current = &mut current[segment];
     }
 }
 

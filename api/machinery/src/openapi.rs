@@ -20,9 +20,9 @@ pub fn index(catalog: &Catalog, hash: &str) -> Value {
         .group_versions()
         .into_iter()
         .map(|(group, version)| {
-            let place = place(group, version);
-            let address = format!("/openapi/v3/{place}?hash={hash}");
-            (place, json!({ "serverRelativeURL": address }))
+            let prefix = group_version_path(group, version);
+            let address = format!("/openapi/v3/{prefix}?hash={hash}");
+            (prefix, json!({ "serverRelativeURL": address }))
         });
     json!({ "paths": paths.collect::<Map<String, Value>>() })
 }
@@ -46,7 +46,7 @@ pub fn document(catalog: &Catalog, group: &str, version: &str) -> Option<Value> 
 }
 
 /// The path of a group version: `api/v1`, `apis/apps/v1`.
-pub fn place(group: &str, version: &str) -> String {
+pub fn group_version_path(group: &str, version: &str) -> String {
     if group.is_empty() {
         format!("api/{version}")
     } else {
@@ -55,7 +55,10 @@ pub fn place(group: &str, version: &str) -> String {
 }
 
 fn add_paths(paths: &mut Map<String, Value>, resource: &Resource) {
-    let root = format!("/{}", place(&resource.group, &resource.version));
+    let root = format!(
+        "/{}",
+        group_version_path(&resource.group, &resource.version)
+    );
     let mut parameters = vec![path_parameter("name")];
     let collection = if resource.is_namespaced() {
         parameters.push(path_parameter("namespace"));
@@ -93,14 +96,14 @@ fn add_paths(paths: &mut Map<String, Value>, resource: &Resource) {
 fn operation(resource: &Resource, action: &str, body: &str) -> Value {
     let reference =
         json!({ "$ref": format!("#/components/schemas/{}", schemas::name_of(resource)) });
-    let answer = json!({
+    let responses = json!({
         "200": {
             "description": "OK",
             "content": { "application/json": { "schema": reference } },
         },
     });
     let mut operation = json!({
-        "responses": answer,
+        "responses": responses,
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": gvk(resource),
     });

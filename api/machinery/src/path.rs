@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
-/// An answer names this many unknown fields, and as many duplicate ones. Upstream also stops at 100.
+/// A response names this many unknown fields, and as many duplicate ones. Upstream also stops at 100.
 pub const REPORTED_FIELDS_MAX: usize = 100;
 /// Messages cut a longer name. Otherwise one long key would be repeated for every value below it.
 const NAME_BYTES_MAX: usize = 512;

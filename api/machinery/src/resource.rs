@@ -68,8 +68,8 @@ pub struct Definition {
     pub update_needs_revision: bool,
     /// Whether a `PUT` creates an object that is missing.
     pub update_creates: bool,
-    /// Whether the answer to a removal is the object's last state. Otherwise it is a `Status`.
-    pub answers_delete_with_object: bool,
+    /// Whether the response to a removal is the object's last state. Otherwise it is a `Status`.
+    pub responds_to_delete_with_object: bool,
     /// Whether a change increments `metadata.generation`; `None` if the kind has no generation.
     pub generation: Option<fn(before: &Value, after: &Value) -> bool>,
     /// Whether a client's deletion without a `propagationPolicy` keeps the object's dependents.
@@ -194,7 +194,7 @@ impl Definition {
             status_on_create: false,
             update_needs_revision: false,
             update_creates: false,
-            answers_delete_with_object: false,
+            responds_to_delete_with_object: false,
             generation: None,
             orphans_by_default: false,
             columns: Vec::new(),

@@ -30,7 +30,7 @@ pub struct HealthCheck {
     pub path: String,
     /// Between two checks.
     pub interval_milliseconds: u32,
-    /// How long an answer may take.
+    /// How long a response may take.
     pub timeout_milliseconds: u32,
     /// So many successes in a row make it healthy.
     pub rise: u32,

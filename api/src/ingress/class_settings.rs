@@ -44,7 +44,7 @@ pub struct ClassSettings {
     /// For the pods.
     pub request_headers: Vec<HeaderEdit>,
     /// For the clients, without `Strict-Transport-Security`.
-    pub answer_headers: Vec<HeaderEdit>,
+    pub response_headers: Vec<HeaderEdit>,
     /// It replaces that of the profile. If it is empty, the proxy sends none of its own.
     pub strict_transport_security: Option<String>,
     /// The namespace and the name of the Service with the error pages.
@@ -99,9 +99,9 @@ impl ClassSettings {
             }
             _ => {
                 let edit = HeaderEdit::new(name, value, true)?;
-                self.answer_headers
+                self.response_headers
                     .retain(|earlier| earlier.name != edit.name);
-                self.answer_headers.push(edit);
+                self.response_headers.push(edit);
             }
         }
         Ok(())

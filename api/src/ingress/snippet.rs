@@ -1,6 +1,6 @@
 //! Translates the snippets of nginx's configuration in annotations. A snippet is translated whole, or not at all.
 
-mod answer;
+mod auth_response;
 mod condition;
 mod definitions;
 mod directive;
@@ -8,9 +8,9 @@ mod header;
 mod location;
 mod new_path;
 
-pub(super) use self::answer::without_unset;
+pub(super) use self::auth_response::without_unset;
 use self::{
-    answer::Answer,
+    auth_response::AuthVariables,
     definitions::Definitions,
     directive::{Directive, quoted},
 };
@@ -58,12 +58,12 @@ pub(super) enum Context {
 pub struct Snippet {
     /// For the pod.
     pub request_headers: Vec<HeaderEdit>,
-    /// The headers of the authentication server's answer that `request_headers` read as the request's. In lower case.
+    /// The headers of the authentication server's response that `request_headers` read as the request's. In lower case.
     pub copied_headers: Vec<String>,
     /// Whether it has another `auth_request_set` than for a header. It then presumes an authentication server too.
     pub needs_login: bool,
     /// For the client.
-    pub answer_headers: Vec<HeaderEdit>,
+    pub response_headers: Vec<HeaderEdit>,
     /// The first that matches applies.
     pub rewrites: Vec<Rewrite>,
     /// Only a `server-snippet` has any.
@@ -96,21 +96,21 @@ impl Snippet {
             Context::Paths | Context::Server => Definitions::resolve_sets(&mut directives)?,
             Context::Question => Definitions::default(),
         };
-        let mut answer = match context {
-            Context::Paths => Answer::take_from(&mut directives, &sets)?,
-            Context::Server | Context::Question => Answer::default(),
+        let mut auth_variables = match context {
+            Context::Paths => AuthVariables::take_from(&mut directives, &sets)?,
+            Context::Server | Context::Question => AuthVariables::default(),
         };
-        snippet.needs_login = answer.has_others;
-        directives.retain(|one| !is_tuning(one) && !answer.passes_cookies(one));
+        snippet.needs_login = auth_variables.has_others;
+        directives.retain(|one| !is_tuning(one) && !auth_variables.passes_cookies(one));
         for directive in &mut directives {
-            let taken = answer.substitute(directive).and_then(|copied| {
+            let taken = auth_variables.substitute(directive).and_then(|copied| {
                 snippet.copied_headers.extend(copied);
                 snippet.take(directive, context, &mut access)
             });
             taken.map_err(|why| format!("the directive {}: {why}", quoted(&directive.words[0])))?;
             snippet.check_size()?;
         }
-        answer.check_read()?;
+        auth_variables.check_read()?;
         if context == Context::Server {
             snippet.check_new_paths()?;
         }
@@ -133,7 +133,7 @@ impl Snippet {
 
     /// Its edits of both kinds.
     pub fn headers(&self) -> impl Iterator<Item = &HeaderEdit> {
-        self.request_headers.iter().chain(&self.answer_headers)
+        self.request_headers.iter().chain(&self.response_headers)
     }
 
     fn take(
@@ -149,7 +149,7 @@ impl Snippet {
                 if header::is_in_question(name, value) => {}
             // ingress-nginx puts it into the question's own location, where nginx never runs it.
             (Question, ["auth_request_set", ..], None)
-                if answer::definition(directive).is_some() => {}
+                if auth_response::definition(directive).is_some() => {}
             (Question, ..) => return Err(
                 "an authentication server gets only the usual headers; use the query of auth-url"
                     .to_owned(),
@@ -180,16 +180,16 @@ impl Snippet {
             }
             (_, ["more_set_headers" | "more_clear_headers", lines @ ..], None) => {
                 for (name, value) in lines.iter().map(|line| header::split(line)) {
-                    self.answer_headers
+                    self.response_headers
                         .push(HeaderEdit::new(name, value, true)?);
                 }
             }
             // It hides only the pod's header, wherever it stands.
             (_, ["proxy_hide_header", name], None) => self
-                .answer_headers
+                .response_headers
                 .insert(0, HeaderEdit::new(name, "", true)?),
             (_, ["add_header", name, value] | ["add_header", name, value, "always"], None) => {
-                self.answer_headers
+                self.response_headers
                     .push(HeaderEdit::new(name, value, false)?);
             }
             (_, ["if", arguments @ ..], Some(block)) => {
@@ -199,7 +199,7 @@ impl Snippet {
             (_, ["rewrite", arguments @ ..], None) => {
                 self.rewrites.push(Rewrite::of(arguments, context)?);
             }
-            (_, ["return", arguments @ ..], None) => match location::answer(arguments)? {
+            (_, ["return", arguments @ ..], None) => match location::parse_return(arguments)? {
                 (status @ ..400, url) => self.rewrites.push(Rewrite::of_all(status, url)),
                 (403, _) if context == Paths && self.rewrites.is_empty() => {
                     *access = Access {
@@ -257,13 +257,13 @@ impl Snippet {
     /// nginx does that after it has hidden the pod's headers, and before any `add_header`. No other `expires` is
     /// translated, because an edit applies to errors too, and caches would keep those.
     fn forbid_reuse(&mut self) -> Result<(), String> {
-        let edits = self.answer_headers.iter();
+        let edits = self.response_headers.iter();
         let at = edits.take_while(|one| one.value.is_empty()).count();
         for (name, value) in [
             ("cache-control", "no-cache"),
             ("expires", "Thu, 01 Jan 1970 00:00:01 GMT"),
         ] {
-            self.answer_headers
+            self.response_headers
                 .insert(at, HeaderEdit::new(name, value, true)?);
         }
         Ok(())

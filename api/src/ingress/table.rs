@@ -328,7 +328,7 @@ impl Key {
         self.entry().name
     }
 
-    /// Its place in an Ingress, for messages.
+    /// Its location in an Ingress, for messages.
     pub fn field(self) -> String {
         format!("metadata.annotations[{PREFIX}{}]", self.entry().name)
     }

@@ -75,7 +75,7 @@ impl StoragePool {
     }
 
     /// What the pool can promise beyond `promised_bytes`.
-    pub fn room_bytes(&self, promised_bytes: i64) -> i64 {
+    pub fn capacity_bytes(&self, promised_bytes: i64) -> i64 {
         if !self.status.problem.is_empty() {
             return 0;
         }
@@ -170,7 +170,7 @@ mod tests {
             pool.spec.overcommit_percent = percent;
             pool.status.size_bytes = 1000;
             pool.status.problem = problem.to_owned();
-            assert_eq!(pool.room_bytes(600), expected, "{percent:?} {problem}");
+            assert_eq!(pool.capacity_bytes(600), expected, "{percent:?} {problem}");
         }
     }
 

@@ -40,8 +40,8 @@ pub const SCRATCH_DIR: &str = "/tmp";
 
 /// How long [`Work::Hold`] keeps an application quiesced at most.
 pub const HOLD_SECONDS: u64 = 120;
-/// The most [`Line`]s in the answer of [`Work::List`] or [`Work::Browse`].
-pub const ANSWER_LINES_MAX: usize = 10_000;
+/// The most [`Line`]s in the response of [`Work::List`] or [`Work::Browse`].
+pub const RESPONSE_LINES_MAX: usize = 10_000;
 /// The [`Outcome::backup`] of a restore that has left its claim empty, because there is no backup.
 pub const NO_BACKUP: &str = "none";
 
@@ -49,7 +49,7 @@ pub const NO_BACKUP: &str = "none";
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Task {
-    /// The place of all repositories.
+    /// The location of all repositories.
     pub destination: BackupDestination,
     /// The repository's folder in it: `NAMESPACE/CLAIM`.
     pub repository: String,

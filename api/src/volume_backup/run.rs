@@ -27,7 +27,7 @@ pub struct VolumeBackupRunSpec {
     #[serde(skip_serializing_if = "is_default")]
     pub claim_name: String,
     /// `Backup`, `Check`, `Restore`, `List` or `Browse`. Defaults to `Backup`. Restore fills only a new claim whose
-    /// dataSourceRef names the VolumeBackup. List and Browse write their answer to the log of the run's pod.
+    /// dataSourceRef names the VolumeBackup. List and Browse write their response to the log of the run's pod.
     pub operation: BackupOperation,
     /// For Restore, List and Browse: the claim that was saved, as CLAIM or NAMESPACE/CLAIM. Defaults to claimName.
     #[serde(skip_serializing_if = "is_default")]

@@ -71,19 +71,19 @@ impl Connection {
         })
     }
 
-    /// Sends a request, and parses the whole answer.
+    /// Sends a request, and parses the whole response.
     pub async fn json(&mut self, call: Call) -> Result<Value> {
-        let answer = self.begin(call).await?.collect().await?.to_bytes();
-        Ok(serde_json::from_slice(&answer)?)
+        let body = self.begin(call).await?.collect().await?.to_bytes();
+        Ok(serde_json::from_slice(&body)?)
     }
 
-    /// Sends a request, and returns the answer's text.
+    /// Sends a request, and returns the response's text.
     pub async fn text(&mut self, call: Call) -> Result<String> {
-        let answer = self.begin(call).await?.collect().await?.to_bytes();
-        Ok(String::from_utf8(answer.into())?)
+        let body = self.begin(call).await?.collect().await?.to_bytes();
+        Ok(String::from_utf8(body.into())?)
     }
 
-    /// Sends a request, discards the answer, and returns its length in bytes.
+    /// Sends a request, discards the response, and returns its length in bytes.
     pub async fn send(&mut self, call: Call) -> Result<usize> {
         let mut body = self.begin(call).await?;
         let mut length = 0;
@@ -93,7 +93,7 @@ impl Connection {
         Ok(length)
     }
 
-    /// Sends a request, and returns as soon as the answer begins.
+    /// Sends a request, and returns as soon as the response begins.
     pub async fn begin(&mut self, call: Call) -> Result<Incoming> {
         let Call { method, path, .. } = &call;
         let mut request = Request::builder()
@@ -114,10 +114,10 @@ impl Connection {
         let response = response.with_context(|| format!("{method} {path}"))?;
         let code = response.status();
         if !code.is_success() {
-            let answer = response.into_body().collect().await?.to_bytes();
+            let body = response.into_body().collect().await?.to_bytes();
             bail!(
                 "{method} {path}: {code}: {}",
-                String::from_utf8_lossy(&answer)
+                String::from_utf8_lossy(&body)
             );
         }
         Ok(response.into_body())

@@ -18,7 +18,7 @@ pub const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// With its metadata, a ConfigMap with so much data takes about 1 KB.
 pub const SMALL_BYTES: usize = 600;
 /// A request that takes longer has failed.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connections to each member that are opened ahead. A handshake would add to a stall.
 const CONNECTIONS: usize = 32;
 
@@ -73,10 +73,10 @@ impl Clients {
     pub fn text(&self, login: &Login, call: Call) -> Result<String> {
         let login = login.clone();
         let ask = async move { Connection::open(&login).await?.text(call).await };
-        self.run(async move { timeout(ANSWER_MAX, ask).await? })
+        self.run(async move { timeout(RESPONSE_TIMEOUT, ask).await? })
     }
 
-    /// As [`text`](Self::text), and parses the answer.
+    /// As [`text`](Self::text), and parses the response.
     pub fn json(&self, login: &Login, call: Call) -> Result<Value> {
         Ok(serde_json::from_str(&self.text(login, call)?)?)
     }
@@ -166,7 +166,7 @@ impl Pool {
             lock(&self.1).push(connection);
             anyhow::Ok(())
         };
-        let is_acknowledged = matches!(timeout(ANSWER_MAX, write).await, Ok(Ok(())));
+        let is_acknowledged = matches!(timeout(RESPONSE_TIMEOUT, write).await, Ok(Ok(())));
         Write {
             begun,
             ended: Instant::now(),

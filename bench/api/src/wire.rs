@@ -10,7 +10,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{Call, Login};
 
-/// One HTTP/1.1 connection that discards the answers. A response other than 2xx is an error.
+/// One HTTP/1.1 connection that discards the responses. A response other than 2xx is an error.
 pub struct Wire {
     stream: BufReader<TlsStream<TcpStream>>,
     /// The header lines that all requests have.
@@ -34,7 +34,7 @@ impl Wire {
         })
     }
 
-    /// Sends a request, and reads its whole answer. Returns the status code.
+    /// Sends a request, and reads its whole response. Returns the status code.
     pub async fn send(&mut self, call: &Call) -> Result<u16> {
         let Call {
             method,
@@ -52,12 +52,12 @@ impl Wire {
         self.request.extend_from_slice(body);
         self.stream.write_all(&self.request).await?;
         self.stream.flush().await?;
-        let answer = self.read_answer().await;
-        answer.with_context(|| format!("{method} {path}"))
+        let response = self.read_response().await;
+        response.with_context(|| format!("{method} {path}"))
     }
 
     /// RFC 9112 §6.3 and §7.1, without trailers.
-    async fn read_answer(&mut self) -> Result<u16> {
+    async fn read_response(&mut self) -> Result<u16> {
         let code = self.read_line().await?.split(' ').nth(1);
         let code = code.context("the answer has no status")?.parse()?;
         let mut length = None;

@@ -26,7 +26,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 /// These three are the agents'.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const SPARE_DELAY: Duration = Duration::from_secs(10);
 
 /// What the benchmark sees of a node, and how it makes a pod fail.
@@ -174,13 +174,13 @@ impl Node {
 
     async fn open(&self, line: &Line) -> Result<Session> {
         let channel = line.take(self.tls.clone()).await?;
-        let room = json!({"pods": "110", "cpu": "16", "memory": "64Gi"});
+        let capacity = json!({"pods": "110", "cpu": "16", "memory": "64Gi"});
         let node = json!({
             "metadata": {"name": self.name, "labels": {"kubernetes.io/hostname": self.name}},
             "status": {
                 "addresses": [{"type": "InternalIP", "address": self.address}],
-                "capacity": room,
-                "allocatable": room,
+                "capacity": capacity,
+                "allocatable": capacity,
                 "conditions": [{"type": "Ready", "status": "True", "reason": "AgentReady"}],
             },
         });
@@ -196,7 +196,7 @@ impl Node {
         sender.send(message(ToControl::Hello(hello))).await?;
         let mut client = NodeClient::new(channel);
         let opened = timeout(
-            ANSWER_TIMEOUT,
+            RESPONSE_TIMEOUT,
             client.session(ReceiverStream::new(receiver)),
         )
         .await??;

@@ -158,8 +158,8 @@ impl System {
         let url = format!("http://{address}/");
         let flags = "-sS --fail --max-time 5 --noproxy * -HHost:web.example";
         let arguments = Vec::from_iter(flags.split(' ').chain([url.as_str()]));
-        let answer = self.cluster.exec(from, "curl", &arguments)?;
-        ensure!(answer.contains("web-0-"), "{url} answers {answer}");
+        let response = self.cluster.exec(from, "curl", &arguments)?;
+        ensure!(response.contains("web-0-"), "{url} answers {response}");
         Ok(())
     }
 

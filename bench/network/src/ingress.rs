@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const CONNECTIONS: usize = 16;
 const COLLECTION: &str = "/apis/networking.k8s.io/v1/namespaces/hello/ingresses";
 
-/// The times from the API's answer to the last node's first answer by the new route.
+/// The times from the API's response to the last node's first response by the new route.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {

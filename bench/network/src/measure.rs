@@ -106,7 +106,7 @@ pub(crate) fn throughput(pair: &Pair, time: Duration) -> Result<f64> {
 /// Sends requests of one byte, each after the reply to the previous one.
 pub(crate) fn round_trips(pair: &Pair, to: SocketAddr, time: Duration) -> Result<RoundTrips> {
     let listener = listen(pair)?;
-    let answerer = thread::spawn(move || -> std::io::Result<()> {
+    let responder = thread::spawn(move || -> std::io::Result<()> {
         let (mut stream, _) = listener.accept()?;
         stream.set_nodelay(true)?;
         let mut byte = [0];
@@ -127,7 +127,7 @@ pub(crate) fn round_trips(pair: &Pair, to: SocketAddr, time: Duration) -> Result
     }
     let passed = began.elapsed();
     drop(stream);
-    joined(answerer)?.context("answer")?;
+    joined(responder)?.context("answer")?;
     Ok(RoundTrips {
         per_second: times.len() as f64 / passed.as_secs_f64(),
         median_us: median_us(times),

@@ -4,7 +4,7 @@
 //! Both sides get the same rules: half of them name pods, half a block of addresses with exceptions, all some ports.
 //! None but the last is about the two that are measured. The client may send by a thousand of them, and the server
 //! be reached by as many. Fairlead has them as the control plane sends them; nftables as agents write them that
-//! serve policies by it: answers pass first, then each pod has a chain, where pods are sets.
+//! serve policies by it: replies pass first, then each pod has a chain, where pods are sets.
 
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr};

@@ -6,7 +6,7 @@
 //! sends packets; pods' processes, whose statuses are written by the API instead; and for maps that programs alone
 //! fill all nodes have one set.
 //!
-//! One pod is changed at a time. The clock begins with the API's answer, and ends when the last node has applied what
+//! One pod is changed at a time. The clock begins with the API's response, and ends when the last node has applied what
 //! came of it: each then reads its maps to see whether the change is there.
 
 mod node;
@@ -96,14 +96,14 @@ struct Taken {
 
 /// Builds the cluster, measures, and takes it down.
 pub(crate) fn measure(size: Size) -> Result<Outcome> {
-    ensure_room(size)?;
+    ensure_capacity(size)?;
     let control = Control::start(&[])?;
     let token = control.token()?.parse()?;
     let shared = SharedMaps::new()?;
     control.run(async || run(size, &control, &token, &shared).await)
 }
 
-fn ensure_room(size: Size) -> Result<()> {
+fn ensure_capacity(size: Size) -> Result<()> {
     ensure!(
         size.pods / u32::from(size.nodes) < PODS_PER_NODE_MAX,
         "a node has addresses for {PODS_PER_NODE_MAX} pods: choose fewer with --pods"

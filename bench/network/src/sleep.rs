@@ -89,11 +89,11 @@ pub(crate) fn measure(workspace: &Workspace, count: usize) -> Result<Vec<Row>> {
     ])
 }
 
-/// The milliseconds from the SYN to the answer, which is one segment.
+/// The milliseconds from the SYN to the response, which is one segment.
 fn wake(vip: IpAddr) -> Result<f64> {
     let began = Instant::now();
-    let answer = traffic::get(SocketAddr::new(vip, 80), "/", TIMEOUT)?;
-    ensure!(answer.status == 200, "the status is {}", answer.status);
+    let response = traffic::get(SocketAddr::new(vip, 80), "/", TIMEOUT)?;
+    ensure!(response.status == 200, "the status is {}", response.status);
     Ok(began.elapsed().as_secs_f64() * 1e3)
 }
 

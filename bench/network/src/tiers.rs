@@ -149,7 +149,7 @@ fn names(cluster: &Cluster, node: Host) -> Result<Vec<Value>> {
     )?)
 }
 
-/// Whether the server's pod answers a SYN. Nothing listens there yet, so the answer is a reset.
+/// Whether the server's pod answers a SYN. Nothing listens there yet, so the response is a reset.
 fn passes(pair: &Pair) -> Result<bool> {
     let connect = || TcpStream::connect_timeout(&pair.server_at, Duration::from_secs(1));
     let refused = pair.client.run(connect)?.err();

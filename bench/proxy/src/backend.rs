@@ -24,10 +24,10 @@ pub(crate) const LARGE_BYTES: usize = 1 << 20;
 pub(crate) const HUGE_BYTES: usize = 4 << 20;
 /// The body of every POST.
 pub(crate) const UPLOAD_BYTES: usize = 8 << 10;
-/// Their answers have [`LARGE_BYTES`] and [`HUGE_BYTES`]. Those of other paths have [`SMALL_BYTES`].
+/// Their responses have [`LARGE_BYTES`] and [`HUGE_BYTES`]. Those of other paths have [`SMALL_BYTES`].
 pub(crate) const LARGE_PATH: &str = "/large";
 pub(crate) const HUGE_PATH: &str = "/huge";
-/// Slow readers get the huge answer. With the usual buffers, hundreds of them would exhaust the kernel's memory for TCP.
+/// Slow readers get the huge response. With the usual buffers, hundreds of them would exhaust the kernel's memory for TCP.
 const HUGE_BUFFER_BYTES: usize = 128 << 10;
 /// It is answered with 400 unless the request has all of [`FORWARDED`].
 pub(crate) const CHECK_PATH: &str = "/check";
@@ -41,13 +41,14 @@ const FORWARDED: [&str; 5] = [
 ];
 
 pub(crate) static HEAD_END: LazyLock<Finder> = LazyLock::new(|| Finder::new("\r\n\r\n"));
-static SMALL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", SMALL_BYTES));
-/// The whole answer, with its head.
-pub(crate) static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", LARGE_BYTES));
+static SMALL: LazyLock<Vec<u8>> = LazyLock::new(|| encode_response("200 OK", SMALL_BYTES));
+/// The whole response, with its head.
+pub(crate) static LARGE: LazyLock<Vec<u8>> =
+    LazyLock::new(|| encode_response("200 OK", LARGE_BYTES));
 static LARGE_FILE: LazyLock<File> = LazyLock::new(|| file_with(&LARGE));
-static HUGE: LazyLock<Vec<u8>> = LazyLock::new(|| answer("200 OK", HUGE_BYTES));
+static HUGE: LazyLock<Vec<u8>> = LazyLock::new(|| encode_response("200 OK", HUGE_BYTES));
 static HUGE_FILE: LazyLock<File> = LazyLock::new(|| file_with(&HUGE));
-static REFUSAL: LazyLock<Vec<u8>> = LazyLock::new(|| answer("400 Bad Request", 0));
+static REFUSAL: LazyLock<Vec<u8>> = LazyLock::new(|| encode_response("400 Bad Request", 0));
 
 /// Serves in tasks of the current runtime.
 pub(crate) fn start() -> Result<()> {
@@ -68,7 +69,7 @@ async fn serve(mut stream: TcpStream) -> io::Result<()> {
     let mut head = Vec::with_capacity(1024);
     while stream.read_buf(&mut head).await? > 0 {
         if is_whole(&head) {
-            match answer_to(&head) {
+            match response_to(&head) {
                 huge if huge.len() > HUGE_BYTES => {
                     setsockopt(&stream, SndBuf, &HUGE_BUFFER_BYTES)?;
                     send_file(&stream, &HUGE_FILE, huge.len()).await?;
@@ -76,7 +77,7 @@ async fn serve(mut stream: TcpStream) -> io::Result<()> {
                 large if large.len() > LARGE_BYTES => {
                     send_file(&stream, &LARGE_FILE, large.len()).await?
                 }
-                answer => stream.write_all(answer).await?,
+                response => stream.write_all(response).await?,
             }
             // The client puts this field last. Proxies do not pass it on.
             if head.ends_with(b"Connection: close\r\n\r\n") {
@@ -113,7 +114,7 @@ async fn send_file(stream: &TcpStream, file: &File, bytes: usize) -> io::Result<
     Ok(())
 }
 
-fn answer_to(head: &[u8]) -> &'static [u8] {
+fn response_to(head: &[u8]) -> &'static [u8] {
     let path = head.split(|&byte| byte == b' ').nth(1).unwrap_or_default();
     if path == LARGE_PATH.as_bytes() {
         return &LARGE;
@@ -130,7 +131,7 @@ fn answer_to(head: &[u8]) -> &'static [u8] {
     &SMALL
 }
 
-fn answer(status: &str, bytes: usize) -> Vec<u8> {
+fn encode_response(status: &str, bytes: usize) -> Vec<u8> {
     let head = format!(
         "HTTP/1.1 {status}\r\nDate: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
          Content-Type: application/octet-stream\r\nContent-Length: {bytes}\r\n\r\n"
@@ -156,11 +157,11 @@ mod tests {
     fn check_fails_without_any_one_forwarded_header() {
         let head =
             |fields: &[&str]| format!("GET /check HTTP/1.1\r\n{}\r\n\r\n", fields.join("\r\n"));
-        assert_eq!(answer_to(head(&FORWARDED).as_bytes()), *SMALL);
+        assert_eq!(response_to(head(&FORWARDED).as_bytes()), *SMALL);
         for missing in 0..FORWARDED.len() {
             let mut fields = FORWARDED.to_vec();
             fields.remove(missing);
-            assert_eq!(answer_to(head(&fields).as_bytes()), *REFUSAL);
+            assert_eq!(response_to(head(&fields).as_bytes()), *REFUSAL);
         }
     }
 }

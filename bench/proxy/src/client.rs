@@ -1,4 +1,4 @@
-//! The client. It must cost less than any proxy, so it sends prepared bytes, and reads only an answer's status and length.
+//! The client. It must cost less than any proxy, so it sends prepared bytes, and reads only a response's status and length.
 
 mod http1;
 mod http2;
@@ -28,7 +28,7 @@ pub(crate) struct Door {
     pub(crate) trickle: Option<Arc<Trickle>>,
 }
 
-/// A request, and the size of its answer's body.
+/// A request, and the size of its response's body.
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) path: Arc<str>,
@@ -79,7 +79,7 @@ impl Request {
         }
     }
 
-    /// Enough for `count` small answers, and a good step for large ones.
+    /// Enough for `count` small responses, and a good step for large ones.
     fn buffer_bytes(&self, count: usize) -> usize {
         (4 * self.body_bytes * count).min(128 << 10)
     }

@@ -22,7 +22,7 @@ pub(crate) struct Footprint {
     proxy: Kind,
     /// Resident, with the pages of its program and libraries.
     idle_mb: f64,
-    /// The growth of its anonymous memory, for a client that has had one answer. The kernel's sockets do not count.
+    /// The growth of its anonymous memory, for a client that has had one response. The kernel's sockets do not count.
     tls_client_kib: f64,
     http2_client_kib: f64,
 }

@@ -1,7 +1,7 @@
 //! The floor of a download with TLS: the least that a proxy must do, if the kernel does not encrypt for it.
 //!
-//! The relay knows no HTTP. It takes each of a client's records for a request of the large answer, without decrypting it.
-//! It reads the answer straight into the places of its records, encrypts them there, and sends them.
+//! The relay knows no HTTP. It takes each of a client's records for a request of the large response, without decrypting it.
+//! It reads the response straight into its records' buffers, encrypts them there, and sends them.
 
 use std::{
     cell::RefCell,
@@ -100,10 +100,10 @@ async fn pass(backend: &TcpStream, sealer: &mut Sealer, client: &mut TcpStream) 
     backend.readable().await?;
     let spare = SPARE.with_borrow_mut(Vec::pop);
     let mut buffer = spare.unwrap_or_else(|| vec![0; RECORDS * RECORD_BYTES]);
-    let mut places: Vec<_> = (buffer.chunks_mut(RECORD_BYTES))
+    let mut slices: Vec<_> = (buffer.chunks_mut(RECORD_BYTES))
         .map(|record| IoSliceMut::new(&mut record[HEADER_BYTES..][..PAYLOAD_BYTES]))
         .collect();
-    let count = match backend.try_read_vectored(&mut places) {
+    let count = match backend.try_read_vectored(&mut slices) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
         read => {
             ensure!(!matches!(read, Ok(0)), "the backend closed the connection");
@@ -126,17 +126,17 @@ impl Sealer {
         Ok(Self { key, iv, number })
     }
 
-    /// `record` has its payload, and room for the rest.
+    /// `record` has its payload, and space for the rest.
     fn seal(&mut self, record: &mut [u8]) -> Result<()> {
         let (header, rest) = record.split_at_mut(HEADER_BYTES);
         header.copy_from_slice(&cipher::make_tls13_aad(rest.len()));
         let payload_bytes = rest.len() - TRAILER_BYTES;
         rest[payload_bytes] = ContentType::ApplicationData.into();
-        let (inner, place) = rest.split_at_mut(payload_bytes + 1);
+        let (inner, tag_space) = rest.split_at_mut(payload_bytes + 1);
         let nonce = Nonce::assume_unique_for_key(cipher::Nonce::new(&self.iv, self.number).0);
         self.number += 1;
         let tag = (self.key).seal_in_place_separate_tag(nonce, Aad::from(header), inner);
-        place.copy_from_slice(tag.map_err(|_| anyhow!("the record is too long"))?.as_ref());
+        tag_space.copy_from_slice(tag.map_err(|_| anyhow!("the record is too long"))?.as_ref());
         Ok(())
     }
 }

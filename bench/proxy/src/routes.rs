@@ -24,7 +24,7 @@ const PATHS: usize = 10;
 const CHANGES: usize = 200;
 /// A prime. Steps of this size visit all routes, and not in the order in which they lie in memory.
 const STRIDE: usize = 7_919;
-/// A changed route's answer.
+/// A changed route's response.
 const CHANGED_STATUS: u16 = 418;
 
 #[derive(Serialize)]
@@ -37,7 +37,7 @@ pub(crate) struct Routes {
     /// From the update with all routes to its acknowledgement.
     load_ms: f64,
     resident_mb: f64,
-    /// From an update with one route to the first answer by it.
+    /// From an update with one route to the first response by it.
     change_ms_p50: f64,
     change_ms_max: f64,
 }

@@ -22,13 +22,13 @@ use crate::{
     proxies::Proxy,
 };
 
-/// A turn counts once each client has had this many answers, or after [`WARM_UP_MAX`].
-const WARM_UP_ANSWERS: usize = 4;
+/// A turn counts once each client has had this many responses, or after [`WARM_UP_MAX`].
+const WARM_UP_RESPONSES: usize = 4;
 const WARM_UP_MAX: Duration = Duration::from_millis(100);
 const WARM_UP_POLL: Duration = Duration::from_millis(10);
 /// The machine's speed varies from second to second. So a round consists of short turns, and the servers alternate.
 const TURNS: u32 = 10;
-/// How long the last answers may take.
+/// How long the last responses may take.
 const FINISH_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ pub(crate) struct Pace {
     pub(crate) rounds: u32,
 }
 
-/// The clients' load. Each sends its next request as soon as it has an answer.
+/// The clients' load. Each sends its next request as soon as it has a response.
 #[derive(Clone)]
 pub(crate) struct Load {
     pub(crate) door: Door,
@@ -209,12 +209,12 @@ impl Load {
         let goes_on = || !progress.is_over.load(Relaxed);
         let next = || &self.requests[self.begun.fetch_add(1, Relaxed) % self.requests.len()];
         let mut own = 0;
-        let mut count = |answers| {
-            progress.answered.fetch_add(answers, Relaxed);
-            if own < WARM_UP_ANSWERS && own + answers >= WARM_UP_ANSWERS {
+        let mut count = |responses| {
+            progress.answered.fetch_add(responses, Relaxed);
+            if own < WARM_UP_RESPONSES && own + responses >= WARM_UP_RESPONSES {
                 progress.warm_clients.fetch_add(1, Relaxed);
             }
-            own += answers;
+            own += responses;
         };
         match self.manner {
             Manner::Kept => {

@@ -180,7 +180,7 @@ impl<'a> Side<'a> {
         Ok(turn)
     }
 
-    /// The slow clients now finish their requests at full speed, so that their answers are checked too.
+    /// The slow clients now finish their requests at full speed, so that their responses are checked too.
     fn end(&self, fast: Sample) -> Figures {
         self.trickles.iter().for_each(|trickle| trickle.end());
         let [resident, anonymous] =

@@ -1,4 +1,4 @@
-// The user's permissions, as reactive answers of SelfSubjectAccessReviews.
+// The user's permissions, as reactive responses to SelfSubjectAccessReviews.
 
 import { SvelteMap } from 'svelte/reactivity';
 import { api } from './api';
@@ -33,7 +33,7 @@ async function review(key: string, spec: object): Promise<void> {
   }
 }
 
-/** As `can`, but undefined until the answer has come. */
+/** As `can`, but undefined until the response has come. */
 export function allowed(
   verb: string,
   resource: string,
@@ -59,7 +59,7 @@ export function allowed(
 
 /**
  * Whether the user may do something: `can('create', 'v1/pods/exec', namespace)`, `can('get', '/fairlead/v1/status')`.
- * No namespace means all. It is reactive, and false until the answer has come.
+ * No namespace means all. It is reactive, and false until the response has come.
  */
 export function can(verb: string, resource: string, namespace?: string, name?: string): boolean {
   return allowed(verb, resource, namespace, name) === true;

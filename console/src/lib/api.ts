@@ -41,7 +41,7 @@ export interface ApiObject<Spec = unknown, Status = { conditions?: Condition[] }
 }
 
 export class ApiError extends Error {
-  /** The HTTP status, or 0 without an answer. */
+  /** The HTTP status, or 0 without a response. */
   readonly code: number;
 
   constructor(code: number, message: string) {
@@ -64,7 +64,7 @@ export interface Options {
 }
 
 /** Dispatches `refused` when the API answers 401. */
-export const answers = new EventTarget();
+export const responses = new EventTarget();
 
 /** Null before a sign-in, and behind `kubectl proxy`. */
 export function sessionKey(): string | null {
@@ -113,7 +113,8 @@ export async function request(
     throw options.signal?.aborted ? error : new ApiError(0, 'The cluster does not answer.');
   });
   if (response.ok) return response;
-  if (response.status === 401 && key === sessionKey()) answers.dispatchEvent(new Event('refused'));
+  if (response.status === 401 && key === sessionKey())
+    responses.dispatchEvent(new Event('refused'));
   const message = statusMessage(await response.text());
   throw new ApiError(response.status, message || `The API answered ${response.status}.`);
 }

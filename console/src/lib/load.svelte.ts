@@ -10,7 +10,7 @@ import { live } from './session.svelte';
 const RETRY_MS = 3000;
 
 export interface Loaded<T> {
-  /** The last answer. It stays while a repetition fails. */
+  /** The last response. It stays while a repetition fails. */
   readonly value: T | undefined;
   readonly failure: ApiError | undefined;
   reload(): void;
@@ -43,9 +43,9 @@ export function load<T>(
       cancel();
       const { signal } = (stop = new AbortController());
       try {
-        const answer = await read(signal);
+        const response = await read(signal);
         if (signal.aborted) return;
-        [value, failure] = [answer, undefined];
+        [value, failure] = [response, undefined];
         repeat();
       } catch (error) {
         if (signal.aborted) return;

@@ -1,6 +1,6 @@
 // The signed-in user, and the tab's live lists.
 
-import { answers, api, asFailure, keepSessionKey } from './api';
+import { responses, api, asFailure, keepSessionKey } from './api';
 import { Live, browser } from './live';
 
 const PATH = '/console/api/session';
@@ -55,7 +55,7 @@ class Session {
 
 export const session = new Session();
 
-answers.addEventListener('refused', () => session.end());
+responses.addEventListener('refused', () => session.end());
 live.connection.subscribe((connection) => {
   if (connection === 'signed-out') session.end();
 });

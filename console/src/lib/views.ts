@@ -142,7 +142,7 @@ export interface OnNode<T> {
   body: T;
 }
 
-export interface Answers<T> {
+export interface Responses<T> {
   replies: OnNode<T>[];
   /** The nodes that gave no reply. */
   silent: string[];
@@ -188,7 +188,7 @@ export async function askAll<V extends keyof Replies>(
   query: Query,
   signal: AbortSignal,
   nodes?: { node: string; connected: boolean }[],
-): Promise<Answers<Replies[V]>> {
+): Promise<Responses<Replies[V]>> {
   nodes ??= await agents(signal);
   const waiting = nodes.filter((one) => one.connected).map((one) => one.node);
   const bodies = new Map<string, Replies[V]>();

@@ -16,7 +16,7 @@
   const id = $props.id();
   // Live results move, so the mark follows its choice.
   let marked = $state<string>();
-  const place = $derived(
+  const position = $derived(
     Math.max(
       0,
       choices.findIndex((choice) => choice.id === marked),
@@ -34,9 +34,10 @@
   function press(event: KeyboardEvent) {
     if (event.isComposing) return;
     if (event.key === 'Enter') {
-      void pick(choices[place]);
+      void pick(choices[position]);
     } else if (event.key === 'ArrowDown' || event.key === 'ArrowUp') {
-      const next = (place + (event.key === 'ArrowDown' ? 1 : choices.length - 1)) % choices.length;
+      const next =
+        (position + (event.key === 'ArrowDown' ? 1 : choices.length - 1)) % choices.length;
       marked = choices[next]?.id;
       document.getElementById(`${id}-${next}`)?.scrollIntoView({ block: 'nearest' });
     } else return;
@@ -51,7 +52,7 @@
     aria-controls={id}
     aria-expanded={choices.length > 0}
     aria-autocomplete="list"
-    aria-activedescendant={choices.length > 0 ? `${id}-${place}` : undefined}
+    aria-activedescendant={choices.length > 0 ? `${id}-${position}` : undefined}
     autocomplete="off"
     autocapitalize="off"
     spellcheck="false"
@@ -68,7 +69,7 @@
         id="{id}-{index}"
         role="option"
         tabindex="-1"
-        aria-selected={index === place}
+        aria-selected={index === position}
         onclick={() => pick(choice)}
         onpointermove={() => (marked = choice.id)}
       >

@@ -30,7 +30,7 @@
   let pointed = $state<number>();
   const lines = $derived(series.length);
   const data = $derived<uPlot.AlignedData>([times, ...series.map((one) => one.values)]);
-  const place = $derived(pointed ?? times.length - 1);
+  const position = $derived(pointed ?? times.length - 1);
   const clock = (seconds: number) => new Date(seconds * 1000).toTimeString().slice(0, 5);
 
   /** A sample between two gaps has no line, so it gets a dot. */
@@ -102,7 +102,7 @@
     <span class="spacer">{title}</span>
     {#if pointed !== undefined}<span class="muted">{clock(times[pointed] ?? 0)}</span>{/if}
     {#each series as { label, values }, index (index)}
-      {const value = $derived(values[place])}
+      {const value = $derived(values[position])}
       {#if typeof value === 'number'}<span>
           <span class="muted">{label}</span>
           {format(value)}

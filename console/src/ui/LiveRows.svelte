@@ -1,5 +1,5 @@
 <!--
-@component The rows of a `LiveTable`. While they change places, their elements stay and are only drawn elsewhere.
+@component The rows of a `LiveTable`. While they change positions, their elements stay and are only drawn elsewhere.
 The document's order follows when the rows rest, and before the Tab key needs it.
 -->
 <script lang="ts" generics="R extends { uid: string }">
@@ -22,33 +22,33 @@ The document's order follows when the rows rest, and before the Tab key needs it
 
   let group: HTMLElement;
   let focusedUid: string | undefined;
-  let last: Slots<R> = { keys: [], rows: [], places: [] };
+  let last: Slots<R> = { keys: [], rows: [], positions: [] };
   let slots = $derived((last = refilled(last, rows, focusedUid)));
-  const places = $derived(slots.places);
+  const positions = $derived(slots.positions);
   const first = $derived(Math.min(offset, total));
   const shifts = new WeakMap<Element, number>();
 
   // An effect for each row would leave more garbage than the rows' changes.
   $effect(() => {
     // New rows at the top push most others down alike. The padding does that for all at once.
-    const common = places.reduce((most, place, index) => Math.max(most, place - index), 0);
+    const common = positions.reduce((most, position, index) => Math.max(most, position - index), 0);
     group.style.paddingTop = `${(first + common) * ROW_PX}px`;
-    places.forEach((place, index) => {
+    positions.forEach((position, index) => {
       const element = group.children[index] as HTMLElement;
-      const shift = place - index - common;
-      element.setAttribute('aria-rowindex', String(first + place + FIRST_INDEX));
+      const shift = position - index - common;
+      element.setAttribute('aria-rowindex', String(first + position + FIRST_INDEX));
       if (shift === shifts.get(element)) return;
       shifts.set(element, shift);
       // Also at 0: adding or removing a transform costs more than changing it.
       element.style.transform = `translateY(${shift * ROW_PX}px)`;
     });
-    if (isInOrder(places)) return;
+    if (isInOrder(positions)) return;
     const timer = setTimeout(sortElements, REST_MS);
     return () => clearTimeout(timer);
   });
 
   function sortElements() {
-    if (isInOrder(places)) return;
+    if (isInOrder(positions)) return;
     const focused = group.querySelector<HTMLElement>(':focus');
     flushSync(() => (slots = last = inOrder(last)));
     // An element loses the focus if it is moved.

@@ -1,10 +1,10 @@
-<!-- @component The wait for a first answer. -->
+<!-- @component The wait for a first response. -->
 <script lang="ts"></script>
 
 <p class="muted" role="status">Loading…</p>
 
 <style>
-  /* A quick answer shows no flash of text. */
+  /* A quick response shows no flash of text. */
   p {
     padding: 28px 16px;
     text-align: center;

@@ -10,7 +10,7 @@ function fill(before: Named, uids: string, focused?: string): Named {
 }
 
 const uids = ({ rows }: Named) => rows.map((row) => row.uid).join('');
-const abc = () => fill({ keys: [], rows: [], places: [] }, 'abc');
+const abc = () => fill({ keys: [], rows: [], positions: [] }, 'abc');
 
 test.each([
   ['xab', 'abx', [1, 2, 0]],
@@ -18,11 +18,11 @@ test.each([
   ['xyabc', 'abcxy', [2, 3, 4, 0, 1]],
   ['bx', 'xb', [1, 0]],
   ['', '', []],
-])('rows %s stay in their elements as %s', (wanted, elements, places) => {
+])('rows %s stay in their elements as %s', (wanted, elements, positions) => {
   const slots = fill(abc(), wanted);
-  expect([uids(slots), slots.places]).toEqual([elements, places]);
+  expect([uids(slots), slots.positions]).toEqual([elements, positions]);
   expect(uids(inOrder(slots))).toBe(wanted);
-  expect(isInOrder(inOrder(slots).places)).toBe(true);
+  expect(isInOrder(inOrder(slots).positions)).toBe(true);
 });
 
 test('new row takes over an element, but not the focused one', () => {
@@ -39,5 +39,5 @@ test('sorting keeps each row with its element', () => {
 
 test('changes within the rows do not postpone the sorting', () => {
   const before = fill(abc(), 'xab');
-  expect(fill(before, 'xab').places).toBe(before.places);
+  expect(fill(before, 'xab').positions).toBe(before.positions);
 });

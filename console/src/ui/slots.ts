@@ -5,8 +5,8 @@
 export interface Slots<R> {
   keys: number[];
   rows: R[];
-  /** The rows' places in the window. The array keeps its identity while its content stays the same. */
-  places: number[];
+  /** The rows' positions in the window. The array keeps its identity while its content stays the same. */
+  positions: number[];
 }
 
 let lastKey = 0;
@@ -19,31 +19,34 @@ export function refilled<R extends { uid: string }>(
 ): Slots<R> {
   const uids = rows.map(({ uid }) => uid);
   const kept = before.rows.map(({ uid }) => uids.indexOf(uid));
-  const arrivals = rows.map((_, place) => place).filter((place) => !kept.includes(place));
-  const slots: Slots<R> = { keys: [], rows: [], places: [] };
-  const fill = (key: number, place = -1) => {
-    const row = place < 0 ? undefined : rows[place];
+  const arrivals = rows
+    .map((_, position) => position)
+    .filter((position) => !kept.includes(position));
+  const slots: Slots<R> = { keys: [], rows: [], positions: [] };
+  const fill = (key: number, position = -1) => {
+    const row = position < 0 ? undefined : rows[position];
     if (!row) return;
     slots.keys.push(key);
     slots.rows.push(row);
-    slots.places.push(place);
+    slots.positions.push(position);
   };
   before.keys.forEach((key, index) => {
     const isFree = kept[index] === -1 && before.rows[index]?.uid !== focused;
     fill(key, isFree ? arrivals.shift() : kept[index]);
   });
-  for (const place of arrivals) fill(++lastKey, place);
+  for (const position of arrivals) fill(++lastKey, position);
   const isUnmoved =
-    slots.places.length === before.places.length &&
-    slots.places.every((place, index) => place === before.places[index]);
-  return isUnmoved ? { ...slots, places: before.places } : slots;
+    slots.positions.length === before.positions.length &&
+    slots.positions.every((position, index) => position === before.positions[index]);
+  return isUnmoved ? { ...slots, positions: before.positions } : slots;
 }
 
-export function isInOrder(places: number[]): boolean {
-  return places.every((place, index) => place === index);
+export function isInOrder(positions: number[]): boolean {
+  return positions.every((position, index) => position === index);
 }
 
-export function inOrder<R>({ keys, rows, places }: Slots<R>): Slots<R> {
-  const sorted = <V>(values: V[]) => places.map((_, place) => values[places.indexOf(place)] as V);
-  return { keys: sorted(keys), rows: sorted(rows), places: sorted(places) };
+export function inOrder<R>({ keys, rows, positions }: Slots<R>): Slots<R> {
+  const sorted = <V>(values: V[]) =>
+    positions.map((_, position) => values[positions.indexOf(position)] as V);
+  return { keys: sorted(keys), rows: sorted(rows), positions: sorted(positions) };
 }

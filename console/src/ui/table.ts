@@ -25,7 +25,7 @@ export interface TableColumn<T = unknown> {
   width?: Width;
   /** A crowded table cuts the column's text down to this width. */
   keptPx?: number;
-  /** Room beside the text, as for a mark. */
+  /** Space beside the text, as for a mark. */
   extraPx?: number;
   /** A value of `View.sort`. */
   sort?: string;
@@ -67,7 +67,7 @@ function widthOf<T>(
 }
 
 /**
- * The style of each column's cells, or '' if it is left out. Free room is shared in proportion to need, so no text is
+ * The style of each column's cells, or '' if it is left out. Free space is shared in proportion to need, so no text is
  * cut while all fit. A row is no grid, because a changed text in a grid leaves twice the garbage.
  */
 export function stylesOf<T>(

@@ -35,7 +35,7 @@ impl Action<'_> {
         let mut status = match self {
             Self::Path(verb, path) => Status::forbidden_path(&user.name, verb, path),
             Self::Resource(verb, objects) => {
-                let place = match objects.namespace {
+                let scope = match objects.namespace {
                     "" => "at the cluster scope".to_owned(),
                     namespace => format!("in the namespace {namespace:?}"),
                 };
@@ -44,7 +44,7 @@ impl Action<'_> {
                     subresource => format!("{}/{subresource}", objects.resource),
                 };
                 let why = format!(
-                    "User {:?} cannot {verb} resource {resource:?} in API group {:?} {place}",
+                    "User {:?} cannot {verb} resource {resource:?} in API group {:?} {scope}",
                     user.name, objects.group
                 );
                 Status::forbidden(objects.group, objects.resource, objects.name, &why)

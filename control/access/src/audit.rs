@@ -68,8 +68,9 @@ impl AuditLog {
             lost_events,
         } = &*self.counters;
         let bytes = event.size_bytes();
-        let has_room = queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= QUEUE_BYTES_MAX;
-        let queue = self.queue.as_ref().filter(|_| has_room);
+        let has_capacity =
+            queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= QUEUE_BYTES_MAX;
+        let queue = self.queue.as_ref().filter(|_| has_capacity);
         if queue.is_none_or(|queue| queue.send(event).is_err()) {
             queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             lost_events.fetch_add(1, Ordering::Relaxed);

@@ -15,7 +15,9 @@ use fairlead_store::Snapshot;
 
 pub use amounts::{ALWAYS_SMALL_BYTES, SESSION_MANAGER, size_fault, sum_fault};
 pub use namespaces::MirrorConsent;
-pub use own_node::{NODE_RANGES, Way, has_restricted_announcers, restrict_node};
+pub use own_node::{
+    NODE_RANGES, Way, has_refused_address, has_restricted_announcers, restrict_node,
+};
 pub use own_pods::{may_tell_of, restrict_pod_status};
 pub use references::images_of;
 pub use restriction::{restrict_action, restrict_deletion, restrict_token, restrict_write};

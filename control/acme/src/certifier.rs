@@ -25,7 +25,7 @@ use tracing::{debug, info, warn};
 
 use crate::{
     account::Account,
-    challenges::{self, Answer},
+    challenges::{self, ChallengeResponse},
     dns::Zones,
     failure::Failure,
     issuer::Issuer,
@@ -38,7 +38,7 @@ use crate::{
 /// The longest time for which one order, or one round of questions, occupies a worker.
 const ORDER_WAIT: Duration = Duration::from_secs(300);
 const QUESTIONS_WAIT: Duration = Duration::from_secs(30);
-/// The seconds between two questions about a certificate: without an answer, and the bounds of the issuer's own choice
+/// The seconds between two questions about a certificate: without a response, and the bounds of the issuer's own choice
 /// (RFC 9773 §4.3).
 const QUESTION_PAUSE: i64 = 6 * HOUR;
 const QUESTION_PAUSE_MIN: i64 = 60;
@@ -342,10 +342,10 @@ impl Pass<'_> {
             account.save(&certifier.writer, owner).await?;
         }
         let mut placed = self.issuer.place(&account.key, order).await?;
-        let answers = placed.answers().await?;
+        let responses = placed.responses().await?;
         let (zones, mut records) = (self.zones(), Vec::new());
-        for answer in &answers {
-            if let Answer::Text { host, value } = answer {
+        for response in &responses {
+            if let ChallengeResponse::Text { host, value } = response {
                 records.push(zones.record(host, value).await?);
             }
         }
@@ -358,7 +358,7 @@ impl Pass<'_> {
             &certifier.writer,
             &certifier.outbound,
             self.namespace,
-            answers,
+            responses,
         )
         .await?;
         placed.validate().await?;

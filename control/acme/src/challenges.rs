@@ -1,4 +1,4 @@
-//! Hands the answers to challenges to the proxies, as Secrets that the [plan](fairlead_ingress) compiles.
+//! Hands the responses to challenges to the proxies, as Secrets that the [plan](fairlead_ingress) compiles.
 
 use std::time::Duration;
 
@@ -14,19 +14,22 @@ use crate::{failure::Failure, plan::Proof, secret};
 
 const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(45);
 
-pub(crate) enum Answer {
+pub(crate) enum ChallengeResponse {
     /// The entries of the challenge's Secret.
     Secret(Vec<(&'static str, Vec<u8>)>),
     /// The value of the TXT record that proves a host.
     Text { host: String, value: String },
 }
 
-pub(crate) fn answer(proof: &Proof, challenge: &ChallengeHandle<'_>) -> Result<Answer, Failure> {
+pub(crate) fn respond(
+    proof: &Proof,
+    challenge: &ChallengeHandle<'_>,
+) -> Result<ChallengeResponse, Failure> {
     let authorization = challenge.key_authorization();
     let own = match proof.challenge {
         Challenge::Dns01 => {
             let (host, value) = (proof.host.clone(), authorization.dns_value());
-            return Ok(Answer::Text { host, value });
+            return Ok(ChallengeResponse::Text { host, value });
         }
         Challenge::Http01 => [
             ("token", challenge.token.clone()),
@@ -45,26 +48,26 @@ pub(crate) fn answer(proof: &Proof, challenge: &ChallengeHandle<'_>) -> Result<A
             ]
         }
     };
-    let place = [
+    let location = [
         ("hostname", proof.host.clone()),
         ("listener", proof.listener.clone()),
     ];
-    let entries = place.into_iter().chain(own);
+    let entries = location.into_iter().chain(own);
     let entries = entries.map(|(key, text)| (key, text.into_bytes()));
-    Ok(Answer::Secret(entries.collect()))
+    Ok(ChallengeResponse::Secret(entries.collect()))
 }
 
-/// Returns once every living node has acknowledged those `answers` that proxies give.
+/// Returns once every living node has acknowledged those `responses` that proxies give.
 pub(crate) async fn publish(
     writer: &Writer,
     outbound: &Outbound,
     namespace: &str,
-    answers: Vec<Answer>,
+    responses: Vec<ChallengeResponse>,
 ) -> Result<(), Failure> {
     withdraw(writer, Some(namespace)).await?;
     let mut newest = None;
-    for (index, answer) in answers.into_iter().enumerate() {
-        let Answer::Secret(entries) = answer else {
+    for (index, response) in responses.into_iter().enumerate() {
+        let ChallengeResponse::Secret(entries) = response else {
             continue;
         };
         let name = format!("{}{index}", prefix(Some(namespace)));
@@ -79,7 +82,7 @@ pub(crate) async fn publish(
     applied.await.map_err(|why| Failure::new(why).after(advice))
 }
 
-/// Removes the answers of one namespace, or of all.
+/// Removes the responses of one namespace, or of all.
 pub(crate) async fn withdraw(writer: &Writer, namespace: Option<&str>) -> Result<(), WriteError> {
     let names = {
         let start = ObjectName::new(CHALLENGE_NAMESPACE, prefix(namespace)).key(&kinds::SECRET);

@@ -16,7 +16,7 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use crate::{
     account,
-    challenges::{self, Answer},
+    challenges::{self, ChallengeResponse},
     failure::Failure,
     plan::{Order, Proof},
     retry_after::RetryAfter,
@@ -28,7 +28,7 @@ const POLLING: RetryPolicy = RetryPolicy::new()
     .backoff(1.5)
     .timeout(Duration::from_secs(120));
 const CHECK_SETTINGS: &str = "no account at the issuer; check directory, caBundle, email and externalAccount in spec.acme of the ProxySettings";
-/// An issuer's answers for a key that it does not know.
+/// An issuer's responses for a key that it does not know.
 const UNKNOWN_KEY: [&str; 2] = [
     "urn:ietf:params:acme:error:accountDoesNotExist",
     "urn:ietf:params:acme:error:externalAccountRequired",
@@ -163,22 +163,22 @@ impl Issuer<'_> {
 }
 
 impl Placed<'_> {
-    /// The answers for those hosts that the account has not proved yet.
-    pub(crate) async fn answers(&mut self) -> Result<Vec<Answer>, Failure> {
-        let (mut authorizations, mut answers) = (self.order.authorizations(), Vec::new());
+    /// The responses for those hosts that the account has not proved yet.
+    pub(crate) async fn responses(&mut self) -> Result<Vec<ChallengeResponse>, Failure> {
+        let (mut authorizations, mut responses) = (self.order.authorizations(), Vec::new());
         while let Some(authorization) = authorizations.next().await {
             let mut authorization = authorization?;
             if authorization.status == AuthorizationStatus::Pending {
                 let proof = proof_of(self.proofs, &authorization.identifier().to_string())?;
                 let challenge = authorization.challenge(type_of(proof));
                 let challenge = challenge.ok_or_else(|| not_offered(proof))?;
-                answers.push(challenges::answer(proof, &challenge)?);
+                responses.push(challenges::respond(proof, &challenge)?);
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 
-    /// Lets the issuer fetch the answers, and waits for its verdict.
+    /// Lets the issuer fetch the responses, and waits for its verdict.
     pub(crate) async fn validate(&mut self) -> Result<(), Failure> {
         let mut authorizations = self.order.authorizations();
         while let Some(authorization) = authorizations.next().await {

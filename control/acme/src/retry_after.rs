@@ -24,12 +24,12 @@ impl RetryAfter {
     }
 
     /// Reads the header of a refusal. On a success, it only paces the polling.
-    pub(crate) fn note(&self, answer: &Parts, now: i64) {
+    pub(crate) fn note(&self, response: &Parts, now: i64) {
         let is_refusal = matches!(
-            answer.status,
+            response.status,
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
         );
-        let value = answer
+        let value = response
             .headers
             .get(header::RETRY_AFTER)
             .filter(|_| is_refusal);
@@ -62,10 +62,13 @@ mod tests {
             (429, "soon", 0),
             (200, "120", 0),
         ] {
-            let answer = http::Response::builder().status(status);
-            let answer = answer.header(header::RETRY_AFTER, value).body(()).unwrap();
+            let response = http::Response::builder().status(status);
+            let response = response
+                .header(header::RETRY_AFTER, value)
+                .body(())
+                .unwrap();
             let retry_after = RetryAfter::default();
-            retry_after.note(&answer.into_parts().0, 100);
+            retry_after.note(&response.into_parts().0, 100);
             assert_eq!(retry_after.time(), expected, "{status} {value}");
         }
     }

@@ -13,9 +13,9 @@ use tokio::time::timeout;
 
 use crate::retry_after::RetryAfter;
 
-const ANSWER_WAIT: Duration = Duration::from_secs(30);
-/// The longest answer is a chain of certificates.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
+const RESPONSE_WAIT: Duration = Duration::from_secs(30);
+/// The longest response is a chain of certificates.
+const RESPONSE_BYTES_MAX: usize = 256 << 10;
 
 /// It speaks only HTTPS.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl Transport {
         let request = request.map(|body| body.map_err(|never| match never {}).boxed_unsync());
         let (parts, body) = self.outbound.send(&target, request).await?.into_parts();
         self.retry_after.note(&parts, Timestamp::now().as_second());
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?;
         Ok(BytesResponse {
             parts,
             body: Box::new(body.to_bytes()),
@@ -55,7 +55,7 @@ impl HttpClient for Transport {
         let host = request.uri().host().unwrap_or_default().to_owned();
         let exchange = self.clone().exchange(request);
         Box::pin(async move {
-            match timeout(ANSWER_WAIT, exchange).await {
+            match timeout(RESPONSE_WAIT, exchange).await {
                 Ok(outcome) => outcome.map_err(Error::Other),
                 Err(_elapsed) => Err(Error::Other(format!("{host} does not respond").into())),
             }

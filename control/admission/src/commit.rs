@@ -57,7 +57,7 @@ struct Queue {
 }
 
 /// Counts a write in its turn until it is dropped.
-struct Place(&'static Turn);
+struct Permit(&'static Turn);
 
 /// A transaction that is queued for its turn.
 struct Open {
@@ -90,10 +90,10 @@ pub async fn commit(
     {
         return Ok(store.commit(transaction).await);
     }
-    let place = Place::take(context.subject.namespace.unwrap_or_default());
+    let permit = Permit::take(context.subject.namespace.unwrap_or_default());
     let mut attempts = 1;
     loop {
-        let enlisted = enlist(place.0, store, context, decision, &transaction);
+        let enlisted = enlist(permit.0, store, context, decision, &transaction);
         let verdict = enlisted.await?.await;
         let stopped = || CommitError::Unavailable("this member has stopped".to_owned());
         match verdict.unwrap_or_else(|_| Verdict::Final(Err(stopped()))) {
@@ -184,7 +184,7 @@ async fn close(
     }
 }
 
-impl Place {
+impl Permit {
     fn take(namespace: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         namespace.hash(&mut hasher);
@@ -194,7 +194,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.0.writes.fetch_sub(1, Relaxed);
     }

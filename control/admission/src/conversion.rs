@@ -20,7 +20,7 @@ pub async fn convert(
     if let Some((config, review)) = conversion.request(&uid) {
         let target =
             Target::from_client_config(config).map_err(|error| conversion.failure(error))?;
-        // The call's future is large, and every handler's future would otherwise hold room for it.
+        // The call's future is large, and every handler's future would otherwise hold space for it.
         let call = Box::pin(outbound.post_json(&target, review.to_string().into(), TIMEOUT));
         let reply = call.await.map_err(|error| conversion.failure(error))?;
         conversion.accept(&uid, &reply)?;

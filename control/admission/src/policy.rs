@@ -73,7 +73,7 @@ impl Policies {
         Ok(())
     }
 
-    /// Runs all validating policies, so that each can warn and annotate. The first refusal is the answer.
+    /// Runs all validating policies, so that each can warn and annotate. The first refusal is the response.
     pub(crate) async fn validate(
         &self,
         attributes: &Attributes<'_>,

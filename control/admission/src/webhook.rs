@@ -91,7 +91,7 @@ impl Webhooks {
         Ok(())
     }
 
-    /// Calls the validating webhooks. If several refuse, the first in their order gives the answer.
+    /// Calls the validating webhooks. If several refuse, the first in their order gives the response.
     pub(crate) async fn validate(
         &self,
         attributes: &Attributes<'_>,
@@ -198,12 +198,12 @@ impl Webhooks {
         let request = attributes.admission_request(call.matched);
         let [object, old] = [&call.object, &call.old].map(|it| call.as_sent(attributes, it));
         let body = review::request(webhook.version, &uid, request, &object, &old);
-        let answer = attributes
+        let response = attributes
             .outbound
             .post_json(target, body.into(), webhook.timeout)
             .await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        review::verdict(webhook.version, &uid, is_mutating, &answer)
+        let response = response.map_err(|error| error.to_string())?;
+        review::verdict(webhook.version, &uid, is_mutating, &response)
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{Remote, Verdict};
 
 /// How long a server may take for one document.
-const ANSWER_WAIT: Duration = Duration::from_secs(5);
+const RESPONSE_WAIT: Duration = Duration::from_secs(5);
 
 /// An aggregated server's discovery data for one version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,8 +72,8 @@ pub(crate) fn endpoints(
 
 /// Asks the server for its documents. OpenAPI is optional.
 pub(crate) async fn ask(outbound: &Outbound, remote: &Remote) -> Result<Offer, Verdict> {
-    let place = remote.place();
-    let discovery = get(outbound, remote, &format!("/{place}")).await;
+    let version_path = remote.version_path();
+    let discovery = get(outbound, remote, &format!("/{version_path}")).await;
     let discovery = discovery.map_err(|why| {
         let message = format!("failing or missing response: {why}");
         Verdict::failed("FailedDiscoveryCheck", message)
@@ -82,11 +82,11 @@ pub(crate) async fn ask(outbound: &Outbound, remote: &Remote) -> Result<Offer, V
         .await
         .unwrap_or_default();
     // The server chooses only the query, so it cannot point clients at another path.
-    let openapi = index["paths"][&place]["serverRelativeURL"]
+    let openapi = index["paths"][&version_path]["serverRelativeURL"]
         .as_str()
         .map(|url| {
             let query = url.find('?').map_or("", |start| &url[start..]);
-            format!("/openapi/v3/{place}{query}")
+            format!("/openapi/v3/{version_path}{query}")
         });
     Ok(Offer {
         resources: discovery["resources"]
@@ -105,7 +105,7 @@ async fn get(outbound: &Outbound, remote: &Remote, path: &str) -> Result<Value, 
     ];
     let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
     let (target, headers) = (remote.target(path), HeaderMap::from_iter(headers));
-    let body = outbound.fetch(&target, &headers, ANSWER_WAIT).await;
+    let body = outbound.fetch(&target, &headers, RESPONSE_WAIT).await;
     let body = body.map_err(|error| error.to_string())?;
     serde_json::from_slice(&body).map_err(|error| format!("{} is not JSON: {error}", target.url()))
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{Remote, availability::Offer};
 
-/// The versions without a place in the catalog, at one moment. Equal directories give equal documents.
+/// The versions without an entry in the catalog, at one moment. Equal directories give equal documents.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Directory(pub(crate) Vec<Listing>);
 
@@ -88,7 +88,7 @@ impl Directory {
                 .as_ref()
                 .and_then(|offer| offer.openapi.as_ref())
             {
-                index["paths"][openapi::place(&listing.group, &listing.version)] =
+                index["paths"][openapi::group_version_path(&listing.group, &listing.version)] =
                     json!({"serverRelativeURL": url});
             }
         }

@@ -78,7 +78,7 @@ impl Remote {
     }
 
     /// `apis/GROUP/VERSION`.
-    pub(crate) fn place(&self) -> String {
-        fairlead_api::openapi::place(&self.group, &self.version)
+    pub(crate) fn version_path(&self) -> String {
+        fairlead_api::openapi::group_version_path(&self.group, &self.version)
     }
 }

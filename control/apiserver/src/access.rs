@@ -35,7 +35,7 @@ use crate::{
     api::Api,
     audit::Trail,
     authenticator::Unaccepted,
-    connections::Standing,
+    connections::ConnectionState,
     front_proxy::Sender,
     open_session,
     paths::{LINK_PATH, LIVE_PATH, SESSION_PATH},
@@ -102,8 +102,8 @@ pub(crate) async fn check_request(
         trail.identify(sender.as_ref().ok().map(|one| &one.user), &action, target);
     }
     let mut sender = sender?;
-    if let Some(standing) = head.extensions.get::<Standing>() {
-        api.connections.admit(standing, &sender.user)?;
+    if let Some(connection_state) = head.extensions.get::<ConnectionState>() {
+        api.connections.admit(connection_state, &sender.user)?;
     }
     if Impersonation::is_requested(headers) {
         let impersonation = Impersonation::parse(headers)?;

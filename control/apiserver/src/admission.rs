@@ -63,7 +63,7 @@ pub(crate) async fn connect(
         .await
 }
 
-/// Admits a request to `/proxy`, and returns the percent-encoded path to ask for. The answer will be the backend's,
+/// Admits a request to `/proxy`, and returns the percent-encoded path to ask for. The response will be the backend's,
 /// so warnings are dropped.
 pub(crate) async fn proxy<'a>(
     api: &Api,

@@ -84,15 +84,15 @@ impl Aggregation {
         path: &[&str],
     ) -> Result<Response, Status> {
         let Some(documents) = self.documents(path, catalog) else {
-            return own.answer(request, path);
+            return own.respond(request, path);
         };
         let accept = request.header(header::ACCEPT);
         if path == ["apis"] && accept::aggregated_discovery(accept)? {
-            return Ok(documents.aggregated.answer(request, ASK_AGAIN));
+            return Ok(documents.aggregated.respond(request, ASK_AGAIN));
         }
         accept::media(accept, &[JSON])?;
         let document = match path {
-            ["apis"] => return Ok(documents.groups.answer(request, ASK_AGAIN)),
+            ["apis"] => return Ok(documents.groups.respond(request, ASK_AGAIN)),
             ["apis", name] => {
                 let mut groups = documents.list["groups"].as_array().into_iter().flatten();
                 let group = groups.find(|group| group["name"] == *name);
@@ -107,7 +107,7 @@ impl Aggregation {
                 index
             }
         };
-        Ok(Document::json(JSON, &document).answer(request, ASK_AGAIN))
+        Ok(Document::json(JSON, &document).respond(request, ASK_AGAIN))
     }
 
     /// `None` if the document at this path does not list groups.

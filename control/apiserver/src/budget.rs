@@ -1,4 +1,4 @@
-//! Bounds what a sender's open requests hold before, or without, a seat: the memory of their bodies and answers, and
+//! Bounds what a sender's open requests hold before, or without, a seat: the memory of their bodies and responses, and
 //! connections to other servers.
 
 use std::{
@@ -76,13 +76,13 @@ impl Budget {
         Self { limits, held }
     }
 
-    /// Answers 429 if the payer has no room.
+    /// Answers 429 if the payer has no capacity left.
     pub(crate) fn charge(&self, payer: Payer, amount: usize) -> Result<Charge, Status> {
-        self.charge_with_room(payer, amount, 0)
+        self.charge_with_extra(payer, amount, 0)
     }
 
     /// As [`charge`](Self::charge), but the limits of one payer and of all are higher by `extra`.
-    pub(crate) fn charge_with_room(
+    pub(crate) fn charge_with_extra(
         &self,
         payer: Payer,
         amount: usize,
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_senders_give_way_and_a_small_one_always_has_room() {
+    fn large_senders_give_way_and_a_small_one_always_has_capacity() {
         let budget = Budget::new(Limits {
             of_one: 10,
             of_all: 25,

@@ -55,11 +55,11 @@ pub(crate) async fn document(
         true => Some(api.discovery.turn_to_render().await),
         false => None,
     };
-    let answer = step_aside_if(is_openapi, || {
+    let response = step_aside_if(is_openapi, || {
         api.aggregation
             .discover(&api.discovery, api.registry.catalog(), request, path)
     });
-    answer.map_err(|status| match status.code {
+    response.map_err(|status| match status.code {
         404 if !is_current => {
             Status::unavailable("cannot tell whether this group exists: no leader responds")
         }

@@ -9,7 +9,7 @@ use std::{
 
 use fairlead_access::User;
 use fairlead_api::{
-    shares::Places,
+    shares::Permits,
     status::Status,
     tenancy::{TENANT, is_tenant},
 };
@@ -31,16 +31,16 @@ const CONNECTIONS_PER_POD: usize = 2;
 
 /// The connections of one member.
 pub(crate) struct Connections {
-    of_strangers: Places<IpAddr>,
-    /// The requests on those connections that have no answer yet.
-    strangers_requests: Places<IpAddr>,
+    of_strangers: Permits<IpAddr>,
+    /// The requests on those connections that have no response yet.
+    strangers_requests: Permits<IpAddr>,
     of_senders: Budget,
     store: Store,
 }
 
 /// Whether a connection has been admitted with valid credentials. Clones share that.
 #[derive(Clone, Default)]
-pub(crate) struct Standing {
+pub(crate) struct ConnectionState {
     proof: CancellationToken,
     charge: Arc<OnceLock<Charge>>,
 }
@@ -54,8 +54,8 @@ impl Connections {
             describe: |count| format!("{count} connections to a member"),
         };
         Self {
-            of_strangers: Places::new(connections_max),
-            strangers_requests: Places::new(connections_max * 2),
+            of_strangers: Permits::new(connections_max),
+            strangers_requests: Permits::new(connections_max * 2),
             of_senders: Budget::new(limits),
             store,
         }
@@ -63,34 +63,34 @@ impl Connections {
 
     /// Charges a connection to its first user, or answers 429. A refused connection still counts as a stranger's, and
     /// its next request tries again.
-    pub(crate) fn admit(&self, standing: &Standing, user: &User) -> Result<(), Status> {
-        if user.name == ANONYMOUS || standing.proof.is_cancelled() {
+    pub(crate) fn admit(&self, state: &ConnectionState, user: &User) -> Result<(), Status> {
+        if user.name == ANONYMOUS || state.proof.is_cancelled() {
             return Ok(());
         }
         if let Some(charge) = self.charge(user)? {
-            let _another_request_was_first = standing.charge.set(charge);
+            let _another_request_was_first = state.charge.set(charge);
         }
-        standing.proof.cancel();
+        state.proof.cancel();
         Ok(())
     }
 
     /// Completes if a connection has to give way before it is admitted.
-    pub(crate) async fn displaced(&self, standing: &Standing, source: IpAddr) {
-        standing.displaced(&self.of_strangers, source).await;
+    pub(crate) async fn displaced(&self, state: &ConnectionState, source: IpAddr) {
+        state.displaced(&self.of_strangers, source).await;
     }
 
-    /// Awaits a request's answer. Until its connection is admitted, the request may have to give way, with 429.
-    pub(crate) async fn await_answer(
+    /// Awaits a request's response. Until its connection is admitted, the request may have to give way, with 429.
+    pub(crate) async fn await_response(
         &self,
-        standing: Option<Standing>,
+        state: Option<ConnectionState>,
         source: IpAddr,
         answering: impl Future<Output = Result<Response, Status>>,
     ) -> Result<Response, Status> {
-        let Some(standing) = standing else {
+        let Some(state) = state else {
             return answering.await;
         };
         // The box keeps this out of the futures of all other requests.
-        let holding = Box::pin(standing.hold(&self.strangers_requests, source, answering));
+        let holding = Box::pin(state.hold(&self.strangers_requests, source, answering));
         holding.await.unwrap_or_else(|| Err(too_many_requests()))
     }
 
@@ -112,13 +112,13 @@ impl Connections {
         let charged = self.of_senders.charge(payer.clone(), 1).or_else(|_| {
             let pods = snapshot.count(&Key::prefix("", "pods", Some(namespace.as_str())), None);
             let extra = pods * CONNECTIONS_PER_POD;
-            self.of_senders.charge_with_room(payer.clone(), 1, extra)
+            self.of_senders.charge_with_extra(payer.clone(), 1, extra)
         });
         charged.map(Some)
     }
 }
 
-impl Standing {
+impl ConnectionState {
     /// Lets a request vouch for its connection, if none has yet.
     pub(crate) fn attach(&self, request: &mut Extensions) {
         if !self.proof.is_cancelled() {
@@ -126,27 +126,27 @@ impl Standing {
         }
     }
 
-    /// Runs `work`, which takes one of `places` if it has to wait before the proof. `None` if it loses that place.
+    /// Runs `work`, which takes one of `permits` if it has to wait before the proof. `None` if it loses that permit.
     async fn hold<T>(
         &self,
-        places: &Places<IpAddr>,
+        permits: &Permits<IpAddr>,
         source: IpAddr,
         work: impl Future<Output = T>,
     ) -> Option<T> {
         tokio::select! {
             biased;
             done = work => Some(done),
-            () = self.displaced(places, source) => None,
+            () = self.displaced(permits, source) => None,
         }
     }
 
-    /// Holds one of `places` until the proof. Completes if the connection loses that place.
-    async fn displaced(&self, places: &Places<IpAddr>, source: IpAddr) {
+    /// Holds one of `permits` until the proof. Completes if the connection loses that permit.
+    async fn displaced(&self, permits: &Permits<IpAddr>, source: IpAddr) {
         if !self.proof.is_cancelled() {
-            let Some(place) = places.take_anyway(source) else {
+            let Some(permit) = permits.take_anyway(source) else {
                 return;
             };
-            place.hold(self.proof.cancelled()).await;
+            permit.hold(self.proof.cancelled()).await;
             // The proof may have come before the loss, while this task waited for its turn.
             if !self.proof.is_cancelled() {
                 return;
@@ -164,12 +164,12 @@ mod tests {
 
     #[test]
     fn waiting_requests_without_credentials_give_way_even_on_one_connection() {
-        let (places, source) = (Places::new(1), IpAddr::from([192, 0, 2, 1]));
-        let standing = Standing::default();
+        let (permits, source) = (Permits::new(1), IpAddr::from([192, 0, 2, 1]));
+        let state = ConnectionState::default();
         let [mut first, mut second] =
-            [(); 2].map(|()| Box::pin(standing.hold(&places, source, pending::<()>())));
+            [(); 2].map(|()| Box::pin(state.hold(&permits, source, pending::<()>())));
         assert_eq!(first.as_mut().now_or_never(), None);
-        let at_once = standing.hold(&places, source, std::future::ready(()));
+        let at_once = state.hold(&permits, source, std::future::ready(()));
         assert_eq!(at_once.now_or_never(), Some(Some(())));
         assert_eq!(first.as_mut().now_or_never(), None);
 
@@ -179,16 +179,16 @@ mod tests {
 
     #[test]
     fn only_connections_without_credentials_give_way() {
-        let (places, source) = (Places::new(1), IpAddr::from([192, 0, 2, 1]));
-        let [user, first, second] = [(); 3].map(|()| Standing::default());
-        let mut of_user = Box::pin(user.displaced(&places, source));
+        let (permits, source) = (Permits::new(1), IpAddr::from([192, 0, 2, 1]));
+        let [user, first, second] = [(); 3].map(|()| ConnectionState::default());
+        let mut of_user = Box::pin(user.displaced(&permits, source));
         assert!(of_user.as_mut().now_or_never().is_none());
         let mut request = Extensions::new();
         user.attach(&mut request);
-        request.get::<Standing>().unwrap().proof.cancel();
+        request.get::<ConnectionState>().unwrap().proof.cancel();
 
-        let mut of_first = Box::pin(first.displaced(&places, source));
-        let mut of_second = Box::pin(second.displaced(&places, source));
+        let mut of_first = Box::pin(first.displaced(&permits, source));
+        let mut of_second = Box::pin(second.displaced(&permits, source));
         assert!(of_first.as_mut().now_or_never().is_none());
         assert!(of_second.as_mut().now_or_never().is_none());
         assert!(of_first.now_or_never().is_some());

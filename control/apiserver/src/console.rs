@@ -61,7 +61,7 @@ impl<'a> Route<'a> {
     }
 }
 
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     api: &Api,
     peer: Option<Arc<User>>,
     source: IpAddr,
@@ -71,7 +71,7 @@ pub(crate) async fn answer(
 ) -> Result<Response, Status> {
     match route {
         Route::Page(name) => {
-            let mut page = pages::answer(name, &head.headers).map(response::full);
+            let mut page = pages::respond(name, &head.headers).map(response::full);
             page.extensions_mut().insert(OwnPage);
             Ok(page)
         }
@@ -134,7 +134,7 @@ async fn seated(
     let flow = fairness::classify(api, user, &head.method, target, false);
     let records = session::count(&api.store.snapshot(), fairness::OBJECTS_MAX);
     let answered = fairness::over_objects(api, &flow, user, records, pin!(work)).await;
-    fairness::mark(&flow, answered.and_then(|answer| answer))
+    fairness::mark(&flow, answered.and_then(|outcome| outcome))
 }
 
 fn owner(user: &User) -> Owner<'_> {

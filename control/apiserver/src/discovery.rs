@@ -64,8 +64,8 @@ impl Discovery {
     }
 
     /// The document at a path, given by its segments.
-    pub(crate) fn answer(&self, request: &Request, path: &[&str]) -> Result<Response, Status> {
-        self.current().answer(request, path)
+    pub(crate) fn respond(&self, request: &Request, path: &[&str]) -> Result<Response, Status> {
+        self.current().respond(request, path)
     }
 
     /// The content of `/openapi/v3`.
@@ -118,7 +118,7 @@ impl OpenApiV3 {
         let render = |(group, version)| {
             let document = openapi::document(catalog, group, version)?;
             Some((
-                openapi::place(group, version),
+                openapi::group_version_path(group, version),
                 Document::json(JSON, &document),
             ))
         };
@@ -142,7 +142,7 @@ impl Documents {
         let mut resources = BTreeMap::new();
         for (group, version) in catalog.group_versions() {
             let served = "the catalog lists only versions that it serves";
-            let path = openapi::place(group, version);
+            let path = openapi::group_version_path(group, version);
             let list = discovery::resources(&catalog, group, version).expect(served);
             resources.insert(path, json(&list));
         }
@@ -168,17 +168,17 @@ impl Documents {
     }
 
     /// The document at a path, given by its segments.
-    fn answer(&self, request: &Request, path: &[&str]) -> Result<Response, Status> {
+    fn respond(&self, request: &Request, path: &[&str]) -> Result<Response, Status> {
         let accept = request.header(ACCEPT);
         let unknown = Status::unknown_path;
         let plain = |document: &Document| {
             accept::media(accept, &[JSON])?;
-            Ok(document.answer(request, ASK_AGAIN))
+            Ok(document.respond(request, ASK_AGAIN))
         };
         match path {
             ["version"] => plain(&self.version),
             ["api"] if accept::aggregated_discovery(accept)? => {
-                Ok(self.core.answer(request, ASK_AGAIN))
+                Ok(self.core.respond(request, ASK_AGAIN))
             }
             ["api"] => {
                 let address = request.header(HOST).unwrap_or_default();
@@ -186,7 +186,7 @@ impl Documents {
                 Ok(response::json_value(StatusCode::OK, &versions))
             }
             ["apis"] if accept::aggregated_discovery(accept)? => {
-                Ok(self.groups_aggregated.answer(request, ASK_AGAIN))
+                Ok(self.groups_aggregated.respond(request, ASK_AGAIN))
             }
             ["apis"] => plain(&self.groups),
             ["apis", group] => plain(self.group.get(*group).ok_or_else(unknown)?),
@@ -203,7 +203,7 @@ impl Documents {
                 accept::media(accept, &[JSON])?;
                 let current = request.query.get("hash") == Some(self.v3().hash.as_str());
                 let cache = if current { FOR_EVER } else { ASK_AGAIN };
-                Ok(document.answer(request, cache))
+                Ok(document.respond(request, cache))
             }
             ["openapi", "v2"] => self.openapi_v2(request),
             _ => Err(unknown()),
@@ -228,7 +228,7 @@ impl Documents {
                 Document::new(OPENAPI_V2_PROTOBUF, document.into())
             }),
         };
-        Ok(document.answer(request, ASK_AGAIN))
+        Ok(document.respond(request, ASK_AGAIN))
     }
 }
 

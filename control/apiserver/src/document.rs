@@ -42,7 +42,7 @@ impl Document {
     }
 
     /// The document, or 304 if the client has it. `cache` is the `Cache-Control`.
-    pub(crate) fn answer(&self, request: &Request, cache: &'static str) -> Response {
+    pub(crate) fn respond(&self, request: &Request, cache: &'static str) -> Response {
         let has_it = request
             .headers
             .get_all(IF_NONE_MATCH)

@@ -1,6 +1,6 @@
 //! The last step of a response: its media type and its compression.
 //!
-//! Handlers answer in JSON, which is the stored form. This module converts the answer for the clients that ask
+//! Handlers answer in JSON, which is the stored form. This module converts the response for the clients that ask
 //! for YAML, protobuf, indented JSON or gzip.
 
 mod gzip;
@@ -28,9 +28,9 @@ use crate::{
 /// Converting a larger body would hold up the other requests of a thread.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
 
-/// For a sender with limits, an answer of a greater [weight] stays JSON, because a conversion decodes it as a whole.
+/// For a sender with limits, a response of a greater [weight] stays JSON, because a conversion decodes it as a whole.
 const CONVERTED_WEIGHT_MAX: usize = 512 << 20;
-/// So does a large answer that indentation would grow by more than this factor. Only its JSON is charged.
+/// So does a large response that indentation would grow by more than this factor. Only its JSON is charged.
 const GROWTH_MAX: usize = 4;
 
 /// The encoding that a request asks for.
@@ -116,7 +116,7 @@ impl Encoding {
     }
 }
 
-/// Answers 406 before a request has any effect, if its answer cannot have the media type that it asks for.
+/// Answers 406 before a request has any effect, if its response cannot have the media type that it asks for.
 pub(crate) fn check(request: &Request, resource: &Resource, watch: bool) -> Result<(), Status> {
     let is_metadata =
         || accept::preferred(request.header(ACCEPT)).is_ok_and(|one| one.form == Form::Metadata);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_that_would_take_too_much_memory_stays_json() {
+    fn response_that_would_take_too_much_memory_stays_json() {
         let pretty = Encoding {
             media: Media::Json,
             is_pretty: true,

@@ -1,4 +1,4 @@
-//! Applies priority and fairness to requests: their class, their width, and the answer if they are refused.
+//! Applies priority and fairness to requests: their class, their width, and the response if they are refused.
 
 mod aside;
 pub(crate) mod decoding;
@@ -108,7 +108,7 @@ pub(crate) async fn seated(
     .await
 }
 
-/// A namespace's view decodes a node's answer, and a trace also decodes all of the namespace's pods.
+/// A namespace's view decodes a node's response, and a trace also decodes all of the namespace's pods.
 fn is_view(target: Target<'_>) -> bool {
     matches!(target, Target::Path(path) if namespace_views::Route::parse(path).is_some())
 }

@@ -1,6 +1,6 @@
 //! Adds warnings about the effects of a dry run. The `Forecaster` chooses the kinds, and runs on the leader.
 //!
-//! A forecast begins after the request has its answer, so it can neither fail the request nor hold its seats.
+//! A forecast begins after the request has its response, so it can neither fail the request nor hold its seats.
 
 use std::time::Duration;
 
@@ -60,9 +60,9 @@ pub(crate) async fn warnings(
                 .map_err(|status| status.message),
         }
     };
-    let answer = timeout(wait, asking).await;
-    let answer = answer.unwrap_or_else(|_| Err("it took too long".to_owned()));
-    answer.unwrap_or_else(|why| {
+    let response = timeout(wait, asking).await;
+    let response = response.unwrap_or_else(|_| Err("it took too long".to_owned()));
+    response.unwrap_or_else(|why| {
         vec![format!(
             "the effects of this change were not checked: {why}"
         )]
@@ -70,7 +70,7 @@ pub(crate) async fn warnings(
 }
 
 /// Answers another member.
-pub(crate) async fn answer(api: &Api, request: &Request) -> Result<Response, Status> {
+pub(crate) async fn respond(api: &Api, request: &Request) -> Result<Response, Status> {
     // The body names any user, so no role's permission on this path is enough.
     if !request.user.is_administrator() {
         return Err(Status::forbidden_path(&request.user.name, "post", PATH));
@@ -112,11 +112,11 @@ async fn ask_leader(
         .header(REMOTE_GROUP, "system:masters")
         .body(response::full(json!(question).to_string().into()))
         .map_err(|error| failed(&error))?;
-    let answer = fairlead_http::send(socket, request).await;
-    let answer = answer.map_err(|error| failed(&error))?;
-    if answer.status() != StatusCode::OK {
-        return Err(failed(&format!("it responded with {}", answer.status())));
+    let response = fairlead_http::send(socket, request).await;
+    let response = response.map_err(|error| failed(&error))?;
+    if response.status() != StatusCode::OK {
+        return Err(failed(&format!("it responded with {}", response.status())));
     }
-    let body = answer.collect().await.map_err(|error| failed(&error))?;
+    let body = response.collect().await.map_err(|error| failed(&error))?;
     serde_json::from_slice(&body.to_bytes()).map_err(|error| failed(&error))
 }

@@ -51,7 +51,7 @@ const BEARER_SUBPROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// In requests. Each may hold a connection of its own, and so one of the descriptors that the member's ports leave.
-/// One whose answer is not read also holds a tunnel's window and queues, up to 2 MiB.
+/// One whose response is not read also holds a tunnel's window and queues, up to 2 MiB.
 pub(crate) const LIMITS: Limits = Limits {
     of_one: 1024,
     of_all: 2048,
@@ -81,13 +81,13 @@ const FRAME_BYTES: usize = 16 << 10;
 #[derive(Clone)]
 struct Unread(Arc<Claim>, Option<Arc<Charge>>);
 
-/// The charge for a request that another server or a node answers. It lasts as long as the answer, or the upgraded
+/// The charge for a request that another server or a node answers. It lasts as long as the response, or the upgraded
 /// connection.
 #[derive(Clone, Default)]
 pub(crate) struct Passage(Option<Arc<Charge>>);
 
 impl Passage {
-    /// Answers 429 if the [payer](Api::separated_payer) has no room.
+    /// Answers 429 if the [payer](Api::separated_payer) has no capacity left.
     pub(crate) fn charge(api: &Api, payer: Option<Payer>) -> Result<Self, Status> {
         let charge = payer.map(|payer| api.passed_on.charge(payer, 1));
         Ok(Self(charge.transpose()?.map(Arc::new)))
@@ -113,7 +113,7 @@ impl Passage {
         Ok((Request::from_parts(head, body), passage))
     }
 
-    /// Keeps the charge until the answer's body is dropped.
+    /// Keeps the charge until the response's body is dropped.
     pub(crate) fn follow(self, answered: Result<Response, Status>) -> Result<Response, Status> {
         let Some(charge) = self.0 else {
             return answered;
@@ -153,10 +153,10 @@ pub(crate) async fn send(
     let unreachable =
         |why: String| Status::unavailable(format!("error trying to reach service: {why}"));
     let sending = Box::pin(api.outbound.send(target, request));
-    let answer = api.stopping.run_until_cancelled(sending).await;
-    let answer = answer.ok_or_else(|| unreachable("this member is stopping".to_owned()))?;
-    let answer = answer.map_err(|cause| unreachable(cause.to_string()))?;
-    pass_back(answer, upgrade, api.stopping.clone())
+    let response = api.stopping.run_until_cancelled(sending).await;
+    let response = response.ok_or_else(|| unreachable("this member is stopping".to_owned()))?;
+    let response = response.map_err(|cause| unreachable(cause.to_string()))?;
+    pass_back(response, upgrade, api.stopping.clone())
         .ok_or_else(|| unreachable("it switched protocols unasked".to_owned()))
 }
 
@@ -256,21 +256,21 @@ pub(crate) fn named_user(headers: &HeaderMap) -> Option<User> {
     Some(user)
 }
 
-/// Turns another server's answer into the client's. The answer, or the upgraded connection, lasts until
+/// Turns another server's response into the client's. The response, or the upgraded connection, lasts until
 /// either end closes it, or until `stopping`. `None` if the server switched protocols unasked.
 pub(crate) fn pass_back(
-    mut answer: http::Response<Incoming>,
+    mut response: http::Response<Incoming>,
     upgrade: Option<Upgrade>,
     stopping: CancellationToken,
 ) -> Option<Response> {
-    remove_set_cookies(answer.headers_mut());
-    if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
+    remove_set_cookies(response.headers_mut());
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let Upgrade {
             connection,
             session,
             passage,
         } = upgrade?;
-        let copying = copy_upgraded(connection, hyper::upgrade::on(&mut answer));
+        let copying = copy_upgraded(connection, hyper::upgrade::on(&mut response));
         let copying = OpenSession::serve(session, copying);
         tokio::spawn(async move {
             let _passage = passage;
@@ -278,9 +278,9 @@ pub(crate) fn pass_back(
                 tracing::debug!(%error, "an upgraded connection ended early");
             }
         });
-        return Some(answer.map(|_| Default::default()));
+        return Some(response.map(|_| Default::default()));
     }
-    let (mut parts, body) = answer.into_parts();
+    let (mut parts, body) = response.into_parts();
     remove_hop_by_hop(&mut parts.headers);
     // The other server's version says nothing about the client's connection.
     parts.version = http::Version::default();
@@ -426,16 +426,16 @@ mod tests {
     }
 
     #[test]
-    fn passage_is_charged_until_its_answer_is_dropped() {
+    fn passage_is_charged_until_its_response_is_dropped() {
         let budget = crate::budget::Budget::new(Limits {
             of_one: 1,
             ..LIMITS
         });
         let charge = || budget.charge(Payer::User("jane".to_owned()), 1);
         let passage = Passage(Some(Arc::new(charge().unwrap())));
-        let answer = passage.follow(Ok(Response::default()));
+        let response = passage.follow(Ok(Response::default()));
         assert_eq!(charge().err().map(|status| status.code), Some(429));
-        drop(answer);
+        drop(response);
         assert!(charge().is_ok());
     }
 }

@@ -51,8 +51,8 @@ const FORWARDED: [HeaderName; 10] = [
     HeaderName::from_static("x-stream-protocol-version"),
 ];
 
-/// How long the leader may take to begin its answer, counted from the latest piece of the request.
-const ANSWER_WAIT: Duration = Duration::from_secs(30);
+/// How long the leader may take to begin its response, counted from the latest piece of the request.
+const RESPONSE_WAIT: Duration = Duration::from_secs(30);
 
 /// While the leader is unreachable, every forwarded request fails. This is the least time between two warnings.
 const WARNING_PAUSE: Duration = Duration::from_secs(30);
@@ -92,11 +92,11 @@ enum PassError {
         source: io::Error,
     },
     #[error("the connection to {address} broke before it responded: {source}")]
-    Answer {
+    Broken {
         address: SocketAddr,
         source: hyper::Error,
     },
-    #[error("it did not respond at {address} within {ANSWER_WAIT:?}")]
+    #[error("it did not respond at {address} within {RESPONSE_WAIT:?}")]
     Silent { address: SocketAddr },
     #[error("it switched protocols, but the client asked for no upgrade")]
     UnrequestedUpgrade,
@@ -160,13 +160,13 @@ pub(crate) async fn forward(
             "cannot ask the leader, member {leader_name}: {error}"
         ))
     };
-    let answer = exchange(front_proxy, leader, request)
+    let response = exchange(front_proxy, leader, request)
         .await
         .map_err(unreachable)?;
-    pass_back(answer, upgrade, stopping).ok_or_else(|| unreachable(PassError::UnrequestedUpgrade))
+    pass_back(response, upgrade, stopping).ok_or_else(|| unreachable(PassError::UnrequestedUpgrade))
 }
 
-/// Gets `uri` from the leader in the name of `user`, for this member's own use. `None` unless the answer is whole and
+/// Gets `uri` from the leader in the name of `user`, for this member's own use. `None` unless the response is whole and
 /// a success.
 pub(crate) async fn get(
     front_proxy: &FrontProxy,
@@ -179,9 +179,9 @@ pub(crate) async fn get(
     *request.headers_mut() = identity(user).ok()?;
     let host = HeaderValue::from_static(CONTROL_SERVER_NAME);
     request.headers_mut().insert(header::HOST, host);
-    let answer = exchange(front_proxy, leader, request).await.ok()?;
-    let is_success = answer.status().is_success();
-    let body = timeout(ANSWER_WAIT, answer.into_body().collect()).await;
+    let response = exchange(front_proxy, leader, request).await.ok()?;
+    let is_success = response.status().is_success();
+    let body = timeout(RESPONSE_WAIT, response.into_body().collect()).await;
     is_success.then_some(body.ok()?.ok()?.to_bytes())
 }
 
@@ -206,9 +206,9 @@ async fn exchange(
         })
     });
     let answered = fairlead_http::send(stream, request);
-    let silence = async { while timeout(ANSWER_WAIT, progress.notified()).await.is_ok() {} };
+    let silence = async { while timeout(RESPONSE_WAIT, progress.notified()).await.is_ok() {} };
     tokio::select! {
-        answer = answered => answer.map_err(|source| PassError::Answer { address, source }),
+        response = answered => response.map_err(|source| PassError::Broken { address, source }),
         () = silence => Err(PassError::Silent { address }),
     }
 }

@@ -38,7 +38,7 @@ const LABELS: [&str; 8] = ["component", "dry_run", "group", "resource", "scope",
 pub(crate) struct Metrics {
     /// By labels.
     series: Mutex<HashMap<String, Series>>,
-    /// Reading and mutating requests that have no answer yet.
+    /// Reading and mutating requests that have no response yet.
     inflight: [AtomicU64; 2],
 }
 
@@ -48,7 +48,7 @@ struct Series {
     codes: BTreeMap<StatusCode, u64>,
 }
 
-/// A request until its answer begins.
+/// A request until its response begins.
 pub(crate) struct Inflight<'a> {
     metrics: &'a Metrics,
     is_mutating: bool,
@@ -207,7 +207,7 @@ pub(crate) fn describe<B>(catalog: &Catalog, request: &http::Request<B>) -> Stri
     format!("{component},{dry_run},{group},{plural},{scope},{subresource},{verb},{version}")
 }
 
-/// An eviction gets 429 from a disruption budget, and a proxied answer is another server's.
+/// An eviction gets 429 from a disruption budget, and a proxied response is another server's.
 fn is_termination(labels: &[Label<'_>], code: StatusCode) -> bool {
     let is_other =
         |label: &Label<'_>| matches!(label, ("subresource", "eviction") | ("verb", "CONNECT"));

@@ -1,4 +1,4 @@
-//! Bounds the requests that a sender keeps open, such as watches, and the answers that it has not read yet.
+//! Bounds the requests that a sender keeps open, such as watches, and the responses that it has not read yet.
 
 use std::{
     io,
@@ -31,25 +31,25 @@ const REQUESTS: Limits = Limits {
 const REQUESTS_PER_NODE: usize = 32;
 /// A request counts once more for each such part of its query. A watch keeps its selectors, and tests each event with them.
 const QUERY_BYTES_PER_REQUEST: usize = (32 << 10) / SELECTOR_GROWTH;
-/// A request counts once more for each such part of its answer's head.
+/// A request counts once more for each such part of its response's head.
 const HEAD_BYTES_PER_REQUEST: usize = 16 << 10;
-/// In bytes. A sender that is within its limit gets one more answer of any size.
+/// In bytes. A sender that is within its limit gets one more response of any size.
 const UNREAD: Limits = Limits {
     of_one: 256 << 20,
     of_all: 1 << 30,
     assured: 16 << 20,
     describe: |bytes| format!("{} MiB of unread responses", bytes >> 20),
 };
-/// In bytes, for each address: the answers to requests that no user's limit has counted, such as refusals.
+/// In bytes, for each address: the responses to requests that no user's limit has counted, such as refusals.
 const UNCOUNTED: Limits = Limits {
     of_one: 32 << 20,
     of_all: 128 << 20,
     assured: 16 << 10,
     describe: UNREAD.describe,
 };
-/// An estimate, both for the task of an answer and for its stream.
+/// An estimate, both for the task of a response and for its stream.
 const OVERHEAD_BYTES: usize = 4 << 10;
-/// The limit on requests bounds the answers up to this size.
+/// The limit on requests bounds the responses up to this size.
 pub(crate) const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Probes of health come as this user, and nobody must be able to crowd them out.
 pub(crate) const ANONYMOUS: &str = "system:anonymous";
@@ -63,7 +63,7 @@ pub(crate) struct OpenRequests {
     of_addresses: Budget,
 }
 
-/// Counts until it is dropped, and until the connection has sent what it has queued of the answer.
+/// Counts until it is dropped, and until the connection has sent what it has queued of the response.
 pub(crate) struct OpenRequest {
     payer: Payer,
     is_read: bool,
@@ -104,14 +104,14 @@ impl OpenRequests {
         };
         let is_read = matches!(*method, Method::GET | Method::HEAD);
         if !is_read {
-            // A write cannot be refused once it has its answer.
+            // A write cannot be refused once it has its response.
             self.of_writes.check(&payer)?;
         }
         let count = 1 + query.len() / QUERY_BYTES_PER_REQUEST;
         let charge = match self.requests.charge(payer.clone(), count) {
             Err(_) if user.node_name().is_none() => {
                 let extra = count_nodes() * REQUESTS_PER_NODE;
-                self.requests.charge_with_room(payer.clone(), count, extra)
+                self.requests.charge_with_extra(payer.clone(), count, extra)
             }
             charged => charged,
         }?;
@@ -123,7 +123,7 @@ impl OpenRequests {
         }))
     }
 
-    /// Charges an answer before it is encoded. A large answer to a read may become a 429.
+    /// Charges a response before it is encoded. A large response to a read may become a 429.
     pub(crate) fn weigh(
         &self,
         request: &mut OpenRequest,
@@ -145,7 +145,7 @@ impl OpenRequests {
         Ok(())
     }
 
-    /// Makes `value`, which must become one of the answer's headers, keep the request open until the head is sent. A
+    /// Makes `value`, which must become one of the response's headers, keep the request open until the head is sent. A
     /// large `head`, such as a pod's behind a proxy, counts as further requests.
     pub(crate) fn follow_head(
         &self,
@@ -163,8 +163,8 @@ impl OpenRequests {
         }
     }
 
-    /// Charges an answer to its address, if [`admit`](Self::admit) has not counted the request. Beyond the limit, the
-    /// answer is a 429 without a body, but a probe keeps its code.
+    /// Charges a response to its address, if [`admit`](Self::admit) has not counted the request. Beyond the limit, the
+    /// response is a 429 without a body, but a probe keeps its code.
     pub(crate) fn follow_uncounted(
         &self,
         source: IpAddr,
@@ -219,7 +219,7 @@ impl OpenRequest {
         }
     }
 
-    /// Keeps the charges until the answer is sent, or the client has left.
+    /// Keeps the charges until the response is sent, or the client has left.
     pub(crate) fn follow(self, response: Response) -> Response {
         response.map(|body| {
             Followed {
@@ -323,31 +323,31 @@ mod tests {
     #[test]
     fn address_with_many_unread_refusals_gets_no_bodies_and_its_probes_still_pass() {
         let (open, body) = (OpenRequests::default(), Bytes::from(vec![0; 1 << 20]));
-        let answer = |host: u8, path: &str| {
+        let respond = |host: u8, path: &str| {
             let response = Response::new(response::full(body.clone()));
             open.follow_uncounted(IpAddr::from([192, 0, 2, host]), path, response)
         };
         let seen = |it: Response| (it.status().as_u16(), it.body().is_end_stream());
-        let mut unread = Vec::from_iter((0..32).map(|_| answer(1, "/version")));
-        assert_eq!(seen(answer(1, "/version")), (429, true));
-        assert_eq!(seen(answer(1, "/readyz")), (200, true));
-        assert_eq!(seen(answer(2, "/version")), (200, false));
+        let mut unread = Vec::from_iter((0..32).map(|_| respond(1, "/version")));
+        assert_eq!(seen(respond(1, "/version")), (429, true));
+        assert_eq!(seen(respond(1, "/readyz")), (200, true));
+        assert_eq!(seen(respond(2, "/version")), (200, false));
         unread.pop();
-        assert_eq!(seen(answer(1, "/version")), (200, false));
+        assert_eq!(seen(respond(1, "/version")), (200, false));
     }
 
     #[tokio::test]
-    async fn request_counts_while_its_connection_queues_the_answer() {
+    async fn request_counts_while_its_connection_queues_the_response() {
         let (open, user) = (OpenRequests::default(), User::service_account("shop", "r"));
         let admit = || open.admit(&user, &Method::GET, "", || 0).ok().flatten();
         let _others = open.requests.force(Payer::of(&user).unwrap(), 8190);
-        let room = || Vec::from_iter(std::iter::from_fn(admit)).len();
+        let capacity = || Vec::from_iter(std::iter::from_fn(admit)).len();
 
         let response = Response::new(response::full(Bytes::from_static(b"small")));
         let mut body = admit().unwrap().follow(response).into_body();
         let queued = body.frame().await;
         drop(body);
-        assert_eq!(room(), 1);
+        assert_eq!(capacity(), 1);
         drop(queued);
 
         for (bytes, expected) in [(10, 1), (20_000, 0)] {
@@ -355,13 +355,13 @@ mod tests {
             let head = HeaderMap::from_iter([(http::header::WARNING, text)]);
             let id = open.follow_head(&admit().unwrap(), &head, Bytes::from_static(b"id"));
             let _queued = HeaderValue::from_maybe_shared(id).unwrap();
-            assert_eq!(room(), expected);
+            assert_eq!(capacity(), expected);
         }
-        assert_eq!(room(), 2);
+        assert_eq!(capacity(), 2);
     }
 
     #[test]
-    fn long_selectors_leave_room_for_fewer_requests() {
+    fn long_selectors_leave_capacity_for_fewer_requests() {
         let (open, query) = (OpenRequests::default(), "!a,".repeat(20_000));
         let user = User::service_account("shop", "r");
         let admit = |_| open.admit(&user, &Method::GET, &query, || 0).ok();

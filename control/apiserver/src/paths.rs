@@ -31,7 +31,7 @@ pub(crate) const UNGROUPED: [&str; 11] = [
     "/version",
 ];
 
-/// The namespace whose findings a path names. Authorisation and routing must both use this answer.
+/// The namespace whose findings a path names. Authorisation and routing must both use this result.
 pub(crate) fn namespace_of_findings(path: &str) -> Option<&str> {
     let rest = path.strip_prefix("/fairlead/v1/namespaces/")?;
     let namespace = rest.strip_suffix("/findings")?;

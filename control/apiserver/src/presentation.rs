@@ -60,16 +60,16 @@ impl Presentation {
         };
         Ok(match self.form {
             Form::Object => whole(code, "application/json", bytes),
-            Form::Table | Form::Metadata => self.answer(code, resource, decode(&bytes)?),
+            Form::Table | Form::Metadata => self.respond(code, resource, decode(&bytes)?),
         })
     }
 
     /// One object that the store does not hold.
     pub(crate) fn object(self, code: StatusCode, resource: &Resource, object: Value) -> Response {
-        self.answer(code, resource, as_served(resource.served_type(), object))
+        self.respond(code, resource, as_served(resource.served_type(), object))
     }
 
-    fn answer(self, code: StatusCode, resource: &Resource, object: Value) -> Response {
+    fn respond(self, code: StatusCode, resource: &Resource, object: Value) -> Response {
         let value = match self.form {
             Form::Object => object,
             Form::Metadata => self.partial(object),

@@ -1,4 +1,4 @@
-//! Answers: bodies, warnings, and errors as `Status`.
+//! Responses: bodies, warnings, and errors as `Status`.
 
 use std::{convert::Infallible, io};
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 /// What is sent back: whole, or as it comes.
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
-/// A whole answer.
+/// A whole response.
 pub(crate) type Response = http::Response<Body>;
 
 /// Marks the responses that [`crate::encoding`] may convert.
@@ -24,7 +24,7 @@ pub(crate) enum Content {
     Events,
 }
 
-/// An answer with a body that is at hand.
+/// A response with a body that is at hand.
 pub(crate) fn whole(
     code: StatusCode,
     content_type: &'static str,
@@ -47,7 +47,7 @@ pub(crate) fn stream(
     build(StatusCode::OK, content_type, streamed(pieces))
 }
 
-/// The answer to a watch. Every piece is one or more whole lines of JSON.
+/// The response to a watch. Every piece is one or more whole lines of JSON.
 pub(crate) fn events(
     pieces: impl Stream<Item = Result<Bytes, io::Error>> + Send + 'static,
 ) -> Response {

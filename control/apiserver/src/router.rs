@@ -23,7 +23,7 @@ use crate::{
     audit::Trail,
     budget::Payer,
     catalog,
-    connections::Standing,
+    connections::ConnectionState,
     console,
     encoding::{self, Encoding},
     fairness, forecast,
@@ -50,7 +50,7 @@ use crate::{
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 /// Answers one request of a peer whose certificate, if it showed one, was verified.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     api: Arc<Api>,
     peer: Option<Arc<User>>,
     source: IpAddr,
@@ -81,10 +81,10 @@ pub(crate) async fn answer(
         request.extensions_mut().insert(session.clone());
     }
     let encoding = Encoding::of(&request);
-    let standing = request.extensions().get::<Standing>().cloned();
+    let connection_state = request.extensions().get::<ConnectionState>().cloned();
     let (mut open, mut is_exempt) = (None, false);
     let answered = {
-        let answering = pin!(try_answer(
+        let answering = pin!(try_respond(
             &api,
             peer,
             source,
@@ -93,7 +93,9 @@ pub(crate) async fn answer(
             &mut open,
             &mut is_exempt
         ));
-        let answering = api.connections.await_answer(standing, source, answering);
+        let answering = api
+            .connections
+            .await_response(connection_state, source, answering);
         AssertUnwindSafe(one_request(answering))
             .catch_unwind()
             .await
@@ -151,7 +153,7 @@ pub(crate) async fn answer(
 
 /// Each request's future is as large as its largest step, and is copied a few times. All but a get's steps are
 /// therefore boxed, here and below.
-async fn try_answer(
+async fn try_respond(
     api: &Arc<Api>,
     peer: Option<Arc<User>>,
     source: IpAddr,
@@ -162,7 +164,7 @@ async fn try_answer(
 ) -> Result<Response, Status> {
     let (parts, incoming) = request.into_parts();
     if let Some(route) = console::Route::parse(&parts.method, raw_path) {
-        return Box::pin(console::answer(api, peer, source, route, &parts, incoming)).await;
+        return Box::pin(console::respond(api, peer, source, route, &parts, incoming)).await;
     }
     if raw_path == paths::LIVE_PATH {
         return Box::pin(live::open(api, peer, source, parts)).await;
@@ -255,7 +257,7 @@ async fn try_answer(
     let work = pin!(async {
         match target {
             Target::Object(object) if is_usage => {
-                Box::pin(usage::answer(
+                Box::pin(usage::respond(
                     api,
                     &request.method,
                     &request.query,
@@ -313,19 +315,19 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
         return members::hand_over(api, request).await;
     }
     if request.method == Method::POST && path == fairlead_api::peer_review::PATH {
-        return peer_review::answer(api, request).await;
+        return peer_review::respond(api, request).await;
     }
     if request.method == Method::POST && path == join::PATH {
         return join::command(api, request).await;
     }
     if request.method == Method::POST && path == forecast::PATH {
-        return Box::pin(forecast::answer(api, request)).await;
+        return Box::pin(forecast::respond(api, request)).await;
     }
     if let Some(route) = paths::trigger::Route::of_run(path) {
         return Box::pin(trigger::run(api, request, route)).await;
     }
     if path == authorities::AUTHORITIES_PATH {
-        return authorities::answer(api, request).await;
+        return authorities::respond(api, request).await;
     }
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Err(Status::method_not_allowed());
@@ -337,15 +339,15 @@ async fn own_paths(api: &Api, request: &Request, path: &str) -> Result<Response,
         return Box::pin(log_search::search(api, request, route)).await;
     }
     if let Some(route) = paths::namespace_usage::Route::parse(path) {
-        return Box::pin(namespace_usage::answer(api, &request.query, route)).await;
+        return Box::pin(namespace_usage::respond(api, &request.query, route)).await;
     }
     if let Some(route) = paths::namespace_views::Route::parse(path) {
-        return Box::pin(namespace_views::answer(api, &request.query, route)).await;
+        return Box::pin(namespace_views::respond(api, &request.query, route)).await;
     }
     match segments.as_slice() {
         [] => Ok(root::index(api)),
         [endpoint @ ("healthz" | "livez" | "readyz"), check @ ..] if check.len() <= 1 => {
-            health::answer(api, &request.query, endpoint, check.first().copied()).await
+            health::respond(api, &request.query, endpoint, check.first().copied()).await
         }
         ["metrics"] => Ok(scrape::member(api)),
         ["metrics", "state"] => scrape::state(api).await,
@@ -372,11 +374,11 @@ async fn objects(
     let catalog = catalog::for_objects(api, request, path).await?;
     let resource = path.resource(&catalog).filter(|_| !path.has_tail);
     let resource = resource.ok_or_else(Status::unknown_path)?;
-    let answer = of_resource(api, request, resource, path, watch).await;
+    let outcome = of_resource(api, request, resource, path, watch).await;
     let Some(warning) = &resource.deprecation else {
-        return answer;
+        return outcome;
     };
-    let response = answer.unwrap_or_else(|status| response::failure(&status));
+    let response = outcome.unwrap_or_else(|status| response::failure(&status));
     Ok(response::with_warnings(
         response,
         std::slice::from_ref(warning),

@@ -33,7 +33,7 @@ use crate::{
     api::Api,
     authenticator::Authenticator,
     budget::Budget,
-    connections::{Connections, Standing},
+    connections::{ConnectionState, Connections},
     discovery::Discovery,
     fairness::decoding,
     forwarding, live,
@@ -254,11 +254,11 @@ impl Endpoint {
             Arc::new(User::new(identity.user, identity.groups))
         });
 
-        let standing = Standing::default();
+        let connection_state = ConnectionState::default();
         if let Some(user) = &identity {
-            let _its_requests_get_the_refusal = self.api.connections.admit(&standing, user);
+            let _its_requests_get_the_refusal = self.api.connections.admit(&connection_state, user);
         }
-        let to_prove = standing.clone();
+        let to_prove = connection_state.clone();
         // A client behind a balancer, such as the Service `kubernetes`, finds another member only on a new connection.
         let mut cut_off = self.api.store.cut_off();
         let (api, draining) = (Arc::clone(&self.api), self.draining);
@@ -285,8 +285,8 @@ impl Endpoint {
             if version == http::Version::HTTP_2 && !request.body().is_end_stream() {
                 request.extensions_mut().insert(inbox.clone());
             }
-            let answer = router::answer(Arc::clone(&api), identity, peer.ip(), request);
-            answer.map(move |mut response| {
+            let responding = router::respond(Arc::clone(&api), identity, peer.ip(), request);
+            responding.map(move |mut response| {
                 farewell.mark(version, &mut response);
                 Ok::<_, Infallible>(response)
             })
@@ -317,7 +317,7 @@ impl Endpoint {
         };
         let ended = tokio::select! {
             ended = serving => ended,
-            () = self.api.connections.displaced(&standing, peer.ip()) => {
+            () = self.api.connections.displaced(&connection_state, peer.ip()) => {
                 tracing::debug!(%peer, "a connection without credentials had to give way");
                 return;
             }

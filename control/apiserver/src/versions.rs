@@ -13,14 +13,14 @@ use fairlead_api::{
     resource::Resource,
     status::Status,
 };
-use fairlead_outbound::{ANSWER_BYTES_MAX, Outbound};
+use fairlead_outbound::{Outbound, RESPONSE_BYTES_MAX};
 use fairlead_registry::{Context, Decision};
 use fairlead_store::{Check, Entry, Event, Expect, Key, Op, Snapshot, Transaction};
 
 use crate::{response, selection::Selection};
 
 /// A list goes to the webhook in one call up to this size, which leaves room for the reply to grow.
-const CALL_BYTES_MAX: usize = ANSWER_BYTES_MAX / 4;
+const CALL_BYTES_MAX: usize = RESPONSE_BYTES_MAX / 4;
 /// If a field selector leaves a page short, at least this many more objects are converted at once.
 const BATCH_MIN: usize = 500;
 

@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct NewFile {
     file: BulkFile,
-    place: PathBuf,
+    destination: PathBuf,
     unfinished: PathBuf,
 }
 
@@ -31,16 +31,16 @@ impl NewFile {
     /// # Errors
     /// Something is at `path` already, or its directory cannot be written.
     pub fn create(path: &Path) -> io::Result<Self> {
-        let place = path::absolute(path)?;
-        if place.is_symlink() || file_broker::exists(&place) {
+        let destination = path::absolute(path)?;
+        if destination.is_symlink() || file_broker::exists(&destination) {
             let why = "it exists already: choose another name, or remove it";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
-        let mut unfinished = place.clone().into_os_string();
+        let mut unfinished = destination.clone().into_os_string();
         unfinished.push(format!(".{}{UNFINISHED}", std::process::id()));
         Ok(Self {
             file: BulkFile::new(file_broker::create_new(Path::new(&unfinished))?),
-            place,
+            destination,
             unfinished: unfinished.into(),
         })
     }
@@ -60,8 +60,11 @@ impl NewFile {
     /// The disk fails.
     pub fn finish(self) -> io::Result<u64> {
         self.file.file().sync_all()?;
-        file_broker::rename(&self.unfinished, self.place.file_name().unwrap_or_default())?;
-        let directory = self.place.parent().expect("the root is no new file");
+        file_broker::rename(
+            &self.unfinished,
+            self.destination.file_name().unwrap_or_default(),
+        )?;
+        let directory = self.destination.parent().expect("the root is no new file");
         file_broker::sync_folder(directory)?;
         Ok(self.file.file().metadata()?.len())
     }

@@ -26,7 +26,7 @@ const PART_BYTES: u64 = 8 << 20;
 /// Lets a part pass at 0.25 Mbit/s.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// A page of 1,000 keys is far smaller.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Why a backup was not uploaded, or an old one not removed.
 #[derive(Debug, thiserror::Error)]
@@ -259,9 +259,9 @@ impl Session<'_> {
             target.path += &format!("?{query}");
         }
         let exchange = self.exchange(&target, request, payload.into_bytes());
-        let answer = timeout(REQUEST_TIMEOUT, exchange).await;
-        let answer = answer.unwrap_or_else(|_| Err("no answer in time".to_owned()));
-        answer.map_err(|why| UploadError::Request { method, url, why })
+        let response = timeout(REQUEST_TIMEOUT, exchange).await;
+        let response = response.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        response.map_err(|why| UploadError::Request { method, url, why })
     }
 
     async fn exchange(
@@ -274,9 +274,9 @@ impl Session<'_> {
         let body = Full::new(body).map_err(|never| match never {});
         let request = request.body(body.boxed_unsync());
         let request = request.map_err(|error| error.to_string())?;
-        let answer = self.outbound.send(target, request).await;
-        let (head, body) = answer.map_err(|cause| cause.to_string())?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+        let response = self.outbound.send(target, request).await;
+        let (head, body) = response.map_err(|cause| cause.to_string())?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| error_chain(&*error))?.to_bytes();
         let body = String::from_utf8_lossy(&body).into_owned();
         // The completion of an upload can fail after its status 200 was sent.

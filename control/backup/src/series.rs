@@ -11,7 +11,7 @@ const EXTENSION: &str = ".backup";
 const FIRST_WAIT: Duration = Duration::from_mins(10);
 
 /// The scheduled backups of one member, named `NAME-ID-TIME.backup`. A member removes only those of its own series.
-/// So members can share a place, and a restored member, which has a new id, leaves the earlier backups alone.
+/// So members can share a location, and a restored member, which has a new id, leaves the earlier backups alone.
 #[derive(Clone, Debug)]
 pub struct Series {
     prefix: String,

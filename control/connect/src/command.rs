@@ -28,9 +28,8 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
-    Handshake, HandshakeError,
+    Handshake, HandshakeError, capacity,
     link::{self, Link},
-    room,
     spdy::{self, Frame},
     websocket,
 };
@@ -277,7 +276,7 @@ async fn relay_input(mut events: BoxStream<'static, Event>, sender: &Sender) -> 
     while let Some(event) = events.next().await {
         let input = match event {
             Event::Data(STDIN, data) => {
-                for piece in room::copies(&data) {
+                for piece in capacity::copies(&data) {
                     let _process_ended = Input::Stdin(piece).send(sender).await;
                 }
                 continue;

@@ -8,17 +8,17 @@
 
 #![forbid(unsafe_code)]
 
+mod capacity;
 pub mod command;
 mod handshake;
 mod link;
 pub mod messages;
 pub mod output;
 pub mod port_forward;
-mod room;
 mod spdy;
 #[cfg(test)]
 mod test_client;
 mod websocket;
 
+pub use capacity::with_capacity;
 pub use handshake::{Handshake, HandshakeError};
-pub use room::with_room;

@@ -9,7 +9,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::room::Meter;
+use crate::capacity::Meter;
 
 /// An idle connection gets a heartbeat this often. It keeps proxies from closing the connection, and
 /// it reveals a client that left while its input was not being read.

@@ -17,9 +17,8 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    Handshake, HandshakeError,
+    Handshake, HandshakeError, capacity,
     link::{self, Link},
-    room,
     spdy::{self, Frame, Headers},
     websocket,
 };
@@ -114,7 +113,7 @@ async fn over_channels<F: Future<Output = Result<Stream, String>> + Send + 'stat
             if let Some((channel, data)) = websocket::split_channel(message)
                 && let Some(upload) = uploads.get(&channel)
             {
-                for piece in room::copies(&data) {
+                for piece in capacity::copies(&data) {
                     let _pod_closed = upload.send(piece).await;
                 }
             }
@@ -199,7 +198,7 @@ impl Connections {
     fn admit(&mut self, stream: u32, mut headers: Headers) -> Admission {
         let request = headers.remove("requestid");
         let port = headers.get("port").and_then(|port| port.parse().ok());
-        let has_room = self.pending.len() + self.tasks.len() < CONNECTIONS_MAX
+        let has_capacity = self.pending.len() + self.tasks.len() < CONNECTIONS_MAX
             && request
                 .as_ref()
                 .is_none_or(|id| id.len() <= REQUEST_ID_BYTES_MAX);
@@ -207,7 +206,7 @@ impl Connections {
             headers.get("streamtype").map(String::as_str),
             port.map(NonZeroU16::get),
         ) {
-            (Some("error"), Some(_)) if has_room => {
+            (Some("error"), Some(_)) if has_capacity => {
                 self.pending.insert(request, stream);
                 Admission::Pending
             }
@@ -251,7 +250,7 @@ impl Connections {
             return;
         };
         if let Some(upload) = upload {
-            for piece in room::copies(&data) {
+            for piece in capacity::copies(&data) {
                 let _pod_closed = upload.send(piece).await;
             }
         }

@@ -7,8 +7,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::Framed;
 
 use crate::{
+    capacity::Meter,
     link::{self, Link, Received, Wire},
-    room::Meter,
 };
 
 /// Runs a session that exchanges all frames except pings.

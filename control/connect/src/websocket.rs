@@ -13,8 +13,8 @@ use tokio_util::{
 use tokio_websockets::{CloseCode, Limits, Message, ServerBuilder};
 
 use crate::{
+    capacity::Meter,
     link::{self, Link, Received, Wire},
-    room::Meter,
 };
 
 /// kubectl sends at most 32 KiB at once, but scripts often send a whole file as one message.

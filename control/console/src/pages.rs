@@ -39,11 +39,11 @@ pub fn name_of(path: &str) -> Option<&str> {
 }
 
 /// Answers a GET of a file, or of a view's URL.
-pub fn answer(name: &str, headers: &HeaderMap) -> Response<Bytes> {
+pub fn respond(name: &str, headers: &HeaderMap) -> Response<Bytes> {
     let folder = cfg!(debug_assertions).then(|| env::var_os(FOLDER_VARIABLE));
     match folder.flatten() {
-        Some(folder) => respond(name, false, |name| read(folder.as_ref(), name)),
-        None if takes_brotli(headers) => respond(name, true, |name| {
+        Some(folder) => respond_from(name, false, |name| read(folder.as_ref(), name)),
+        None if takes_brotli(headers) => respond_from(name, true, |name| {
             let found = EMBEDDED.iter().find(|(known, _)| *known == name);
             found.map(|&(_, content)| Bytes::from_static(content))
         }),
@@ -54,7 +54,11 @@ pub fn answer(name: &str, headers: &HeaderMap) -> Response<Bytes> {
     }
 }
 
-fn respond(name: &str, is_brotli: bool, find: impl Fn(&str) -> Option<Bytes>) -> Response<Bytes> {
+fn respond_from(
+    name: &str,
+    is_brotli: bool,
+    find: impl Fn(&str) -> Option<Bytes>,
+) -> Response<Bytes> {
     let is_asset = name.starts_with(ASSETS);
     let (name, content) = match find(name) {
         Some(content) => (name, content),
@@ -154,7 +158,7 @@ mod tests {
             ("/console/api/session", None),
             ("/consoles", None),
         ] {
-            let response = name_of(path).map(|name| respond(name, true, find));
+            let response = name_of(path).map(|name| respond_from(name, true, find));
             let found = response.as_ref().map(|response| {
                 let headers = response.headers();
                 assert_eq!(headers["content-security-policy"], POLICY);

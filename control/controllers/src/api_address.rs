@@ -6,7 +6,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use fairlead_objects::{Object, api_address};
-use fairlead_store::{Answer, NamedMember};
+use fairlead_store::{NamedMember, Reply};
 use fairlead_writer::WriteError;
 use k8s_openapi::{
     api::{
@@ -50,14 +50,14 @@ async fn ensure(context: &Context, service: &Service) -> Result<(), WriteError> 
     context.writer.ensure(&wanted, restore).await.map(drop)
 }
 
-fn slice(service: &Service, survey: &[(NamedMember, Answer)]) -> EndpointSlice {
+fn slice(service: &Service, survey: &[(NamedMember, Reply)]) -> EndpointSlice {
     let addresses = api_address::of(service);
     let is_v6 = addresses.first().is_some_and(IpAddr::is_ipv6);
-    let endpoints = survey.iter().filter_map(|(named, answer)| {
+    let endpoints = survey.iter().filter_map(|(named, reply)| {
         let address = host(&named.member.endpoint)?;
         // A member that stops still answers the requests under way, so its connections must stay.
-        let is_stopping = matches!(answer, Answer::Described(it) if it.is_stopping);
-        let is_listed = named.member.voter && (answer.is_serving() || is_stopping);
+        let is_stopping = matches!(reply, Reply::Described(it) if it.is_stopping);
+        let is_listed = named.member.voter && (reply.is_serving() || is_stopping);
         (is_listed && address.is_ipv6() == is_v6).then(|| Endpoint {
             addresses: vec![address.to_string()],
             conditions: Some(EndpointConditions {
@@ -119,7 +119,7 @@ mod tests {
         }});
         let service = serde_json::from_value(service).unwrap();
         let says = |is_cut_off, is_stopping| {
-            Answer::Described(Description {
+            Reply::Described(Description {
                 version: String::new(),
                 is_leader: false,
                 is_cut_off,
@@ -129,11 +129,11 @@ mod tests {
             })
         };
         // The last column: whether it is ready, if it is listed.
-        for (host, voter, answer, expected) in [
+        for (host, voter, reply, expected) in [
             ("192.0.2.11", true, says(false, false), Some(true)),
             ("192.0.2.11", true, says(false, true), Some(false)),
             ("192.0.2.11", true, says(true, false), None),
-            ("192.0.2.11", true, Answer::Silent, None),
+            ("192.0.2.11", true, Reply::Silent, None),
             ("192.0.2.11", false, says(false, false), None),
             ("[2001:db8::11]", true, says(false, false), None),
         ] {
@@ -143,7 +143,7 @@ mod tests {
                 voter,
             };
             let name = "a".to_owned();
-            let survey = [(NamedMember { name, member }, answer)];
+            let survey = [(NamedMember { name, member }, reply)];
             let slice = serde_json::to_value(slice(&service, &survey)).unwrap();
             let ready = slice["endpoints"][0]["conditions"]["ready"].as_bool();
             assert_eq!(ready, expected, "{survey:?}");

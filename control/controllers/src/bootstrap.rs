@@ -216,7 +216,7 @@ async fn members(store: &Store) -> BTreeSet<IpAddr> {
     let survey = store.survey().await;
     survey
         .iter()
-        .filter(|(named, answer)| named.member.voter && answer.is_serving())
+        .filter(|(named, reply)| named.member.voter && reply.is_serving())
         .filter_map(|(named, _)| host(&named.member.endpoint))
         .collect()
 }

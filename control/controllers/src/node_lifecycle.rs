@@ -51,7 +51,7 @@ struct Renewal {
     lease: Option<Timestamp>,
     seen: Instant,
     /// Since when the node has not been unreachable.
-    answers_since: Instant,
+    responds_since: Instant,
 }
 
 impl Controller for NodeLifecycle {
@@ -176,7 +176,7 @@ impl NodeLifecycle {
         let known = renewals.entry(node.to_owned()).or_insert_with(|| Renewal {
             lease: renewed,
             seen: now,
-            answers_since: now,
+            responds_since: now,
         });
         if known.lease != renewed {
             (known.lease, known.seen) = (renewed, now);
@@ -196,9 +196,9 @@ impl NodeLifecycle {
             return Duration::ZERO;
         };
         if health == Health::Unreachable {
-            known.answers_since = Instant::now();
+            known.responds_since = Instant::now();
         }
-        pauses.elapsed(known.answers_since)
+        pauses.elapsed(known.responds_since)
     }
 
     /// Decides whether a node's pods must leave. That begins only once the Node's status says that it is not ready,

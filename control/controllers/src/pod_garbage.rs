@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 
-use fairlead_api::{Revision, kinds, tenancy::Standing};
+use fairlead_api::{Revision, kinds, tenancy::TrustLevel};
 use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, pod_state};
 use fairlead_store::Pauses;
 use fairlead_writer::{Grace, WriteError};
@@ -150,13 +150,13 @@ fn is_stranded(pod: &Pod, cache: &Cache) -> bool {
     pod.is_terminating() && (node().is_some_and(|node| is_out_of_service(node)) || lacks_vpc())
 }
 
-/// Such a pod counts towards no quota, but holds its node's room until it has ended. Its tenant can make every report
+/// Such a pod counts towards no quota, but holds its node's capacity until it has ended. Its tenant can make every report
 /// of that end too large.
 fn is_abandoned(pod: &Pod, cache: &Cache, now: Timestamp, pauses: &Pauses) -> bool {
     let deleted = pod.metadata.deletion_timestamp.as_ref();
     pod.metadata.deletion_grace_period_seconds == Some(0)
         && deleted.is_some_and(|at| now.duration_since(pauses.postpone(at.0)) > LAST_REPORT)
-        && cache.standing_of(&pod.object_name().namespace) == Standing::Tenant
+        && cache.trust_level_of(&pod.object_name().namespace) == TrustLevel::Tenant
 }
 
 fn plan<'a>(

@@ -69,12 +69,12 @@ impl Controller for Signer {
             && is_due(&request)
         {
             let signed = sign(authority, &request.spec);
-            let answer = |stored: &mut Request| {
+            let respond = |stored: &mut Request| {
                 if is_due(stored) {
                     record(stored, &signed, now);
                 }
             };
-            outcome.wrote(writer.update_uncounted(name, uid, answer).await?);
+            outcome.wrote(writer.update_uncounted(name, uid, respond).await?);
         }
         Ok(outcome)
     }

@@ -1,9 +1,9 @@
 //! The TLS side of a member's port.
 
+mod capacity;
 mod connection;
 mod inbox;
 mod newest;
-mod room;
 
 use std::{
     collections::HashMap,
@@ -28,14 +28,14 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
+use self::{
+    capacity::{Limit, Source},
+    connection::Pass,
+    newest::Newest,
+};
 pub use self::{
     connection::Connection,
     inbox::{Claim, Claimed, Inbox},
-};
-use self::{
-    connection::Pass,
-    newest::Newest,
-    room::{Room, Source},
 };
 
 /// A client that does not finish its handshake by then is cut off.
@@ -60,9 +60,9 @@ struct State {
     /// The open connections that have a [`Holder`], by their numbers.
     open: HashMap<u64, Arc<Pass>>,
     count: u64,
-    room: Arc<Room>,
-    handshakes: Arc<Room>,
-    newcomers: Arc<Room>,
+    limit: Arc<Limit>,
+    handshakes: Arc<Limit>,
+    newcomers: Arc<Limit>,
 }
 
 struct Settings {
@@ -106,17 +106,17 @@ impl Gate {
             settings: Settings::new(leaf, authorities_pem)?,
             open: HashMap::new(),
             count: 0,
-            room: Arc::new(Room::new(usize::MAX)),
-            handshakes: Room::of_strangers(HANDSHAKES_MAX),
-            newcomers: Room::of_strangers(NEWCOMERS_MAX),
+            limit: Arc::new(Limit::new(usize::MAX)),
+            handshakes: Limit::of_strangers(HANDSHAKES_MAX),
+            newcomers: Limit::of_strangers(NEWCOMERS_MAX),
         }))))
     }
 
     /// Holds at most so many connections from now on. A further one ends the oldest connection of the source that has
     /// the most. A source is the user of a verified certificate, or else an address.
     #[must_use]
-    pub fn with_room(self, connections_max: usize) -> Self {
-        self.state().room = Arc::new(Room::new(connections_max));
+    pub fn with_capacity(self, connections_max: usize) -> Self {
+        self.state().limit = Arc::new(Limit::new(connections_max));
         self
     }
 
@@ -152,30 +152,30 @@ impl Gate {
     /// # Errors
     /// The handshake has failed or took too long, or the connection had to give way.
     pub fn accept(&self, stream: TcpStream) -> BoxFuture<'static, io::Result<Connection>> {
-        let (gate, room) = (self.clone(), Arc::clone(&self.state().room));
+        let (gate, limit) = (self.clone(), Arc::clone(&self.state().limit));
         let handshakes = Arc::clone(&self.state().handshakes);
         let entered = stream.peer_addr().and_then(|peer| {
             let turn = handshakes.enter(peer.ip())?;
-            let entry = room.enter(peer.ip())?;
+            let entry = limit.enter(peer.ip())?;
             Ok((peer.ip(), turn, entry, stream))
         });
         Box::pin(async move {
             let (address, turn, entry, stream) = entered?;
-            let shaking = Box::pin(entry.place.hold(gate.shake_hands(stream)));
-            let shaken = turn.place.hold(shaking).await;
+            let shaking = Box::pin(entry.permit.hold(gate.shake_hands(stream)));
+            let shaken = turn.permit.hold(shaking).await;
             drop(turn);
             let shaken = shaken.ok_or_else(|| handshakes.overflow(&Source::of(address)))?;
-            let mut connection = shaken.ok_or_else(|| room.overflow(&Source::of(address)))??;
+            let mut connection = shaken.ok_or_else(|| limit.overflow(&Source::of(address)))??;
             let holder = connection.caller().holder();
             let user = holder.map(|holder| holder.identity.user.clone());
             let switch = Arc::clone(&connection.switch);
-            connection.keep(room.stay(entry, address, user, switch)?);
+            connection.keep(limit.stay(entry, address, user, switch)?);
             Ok(connection)
         })
     }
 
     async fn shake_hands(&self, stream: TcpStream) -> io::Result<Connection> {
-        // Small answers must not wait for the peer's delayed acknowledgement.
+        // Small responses must not wait for the peer's delayed acknowledgement.
         stream.set_nodelay(true)?;
         let (peer, own) = (stream.peer_addr()?.ip(), stream.local_addr()?.ip());
         let source = Some(peer.to_canonical()).filter(|it| peer != own && !it.is_loopback());
@@ -237,7 +237,7 @@ impl Gate {
     ) -> (Incoming, Incoming) {
         let mut newest = Newest::new(connections_max);
         let newcomers = Arc::clone(&self.state().newcomers);
-        // That room bounds this queue.
+        // That limit bounds this queue.
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let first = self
             .incoming(listener, |_| true)
@@ -393,8 +393,8 @@ mod tests {
         let trust = &steps(0)[0];
         let trusted = trust.cluster.trusted_pem();
         let gate = Gate::new(&leaf(trust), &trusted).unwrap();
-        gate.state().handshakes = Room::of_strangers(1);
-        gate.state().newcomers = Room::of_strangers(1);
+        gate.state().handshakes = Limit::of_strangers(1);
+        gate.state().newcomers = Limit::of_strangers(1);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (mut owned, mut others) = gate.incoming_apart(listener, |_: &Holder| None, 2);
@@ -428,7 +428,7 @@ mod tests {
     async fn crowd_behind_one_address_displaces_only_itself() {
         let trust = &steps(0)[0];
         let trusted = trust.cluster.trusted_pem();
-        let gate = Gate::new(&leaf(trust), &trusted).unwrap().with_room(4);
+        let gate = Gate::new(&leaf(trust), &trusted).unwrap().with_capacity(4);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let mut incoming = gate.incoming(listener, |_| true);

@@ -46,8 +46,8 @@ impl Doctor {
     }
 
     /// The findings of a namespace or of the cluster, for a person. Passing symptoms are listed as `info`.
-    pub fn answer(&self, namespace: Option<&str>) -> Option<Vec<Finding>> {
-        Some(self.report()?.answer(namespace))
+    pub fn respond(&self, namespace: Option<&str>) -> Option<Vec<Finding>> {
+        Some(self.report()?.respond(namespace))
     }
 
     /// Adds the number of findings by check and severity, and the ends of the served certificates.

@@ -9,7 +9,7 @@ use fairlead_access::Policy;
 use fairlead_api::doctor::Check;
 use fairlead_ingress::Verdicts;
 use fairlead_objects::{Cache, ObjectName};
-use fairlead_store::{Answer, Snapshot};
+use fairlead_store::{Reply, Snapshot};
 use fairlead_views::{
     doctor::Subject,
     status::NodeProgress,
@@ -53,7 +53,7 @@ pub(crate) struct Facts {
 pub(crate) struct MemberFacts {
     pub(crate) name: String,
     pub(crate) is_voter: bool,
-    pub(crate) answer: Answer,
+    pub(crate) reply: Reply,
     /// `None` if the member is silent.
     pub(crate) reading: Option<Reading>,
 }

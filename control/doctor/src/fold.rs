@@ -179,7 +179,7 @@ mod tests {
     }
 
     /// Only the symptoms without a grace count as findings.
-    fn answer(symptoms: &[Symptom], namespace: Option<&str>) -> Vec<String> {
+    fn respond(symptoms: &[Symptom], namespace: Option<&str>) -> Vec<String> {
         let cells = vec![Cell::new(None); symptoms.len()];
         let seen = symptoms
             .iter()
@@ -190,8 +190,8 @@ mod tests {
                 since: Timestamp::UNIX_EPOCH,
                 is_finding: symptom.grace.is_zero(),
             });
-        let answer = report(seen.collect(), Timestamp::UNIX_EPOCH).answer(namespace);
-        Vec::from_iter(answer.iter().map(|one| {
+        let response = report(seen.collect(), Timestamp::UNIX_EPOCH).respond(namespace);
+        Vec::from_iter(response.iter().map(|one| {
             let affects = one.affects.iter();
             let affects = affects.map(|it| format!(" <{} {}>", it.subject.name, it.check));
             let affects = String::from_iter(affects);
@@ -211,8 +211,8 @@ mod tests {
             symptom(ClaimPending, "PersistentVolumeClaim/shop/data"),
         ];
         let expected = "warning ClaimPending <web PodStuck> <front ServiceWithoutPods> <web-1 >";
-        assert_eq!(answer(&symptoms, None), [expected]);
-        assert_eq!(answer(&symptoms, Some("shop")), [expected]);
+        assert_eq!(respond(&symptoms, None), [expected]);
+        assert_eq!(respond(&symptoms, Some("shop")), [expected]);
     }
 
     #[test]
@@ -228,13 +228,13 @@ mod tests {
             stuck("Deployment/bank/api"),
         ];
         assert_eq!(
-            answer(&symptoms, None),
+            respond(&symptoms, None),
             [
                 "warning NodeNotReady <api RolloutStuck> <web RolloutStuck> <secret >",
                 "info ClockSkewed"
             ]
         );
-        assert_eq!(answer(&symptoms, Some("shop")), ["warning RolloutStuck"]);
+        assert_eq!(respond(&symptoms, Some("shop")), ["warning RolloutStuck"]);
     }
 
     #[test]
@@ -246,7 +246,7 @@ mod tests {
             [follower("Pod/bank/a", one), symptom(CrashLoop, one)],
             [follower(other, one), symptom(CrashLoop, one).info_if(true)],
         ] {
-            assert_eq!(answer(&symptoms, None).len(), 2);
+            assert_eq!(respond(&symptoms, None).len(), 2);
         }
     }
 }

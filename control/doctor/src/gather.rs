@@ -14,7 +14,7 @@ use fairlead_api::{
 };
 use fairlead_objects::{Cache, Informer, ObjectName, pod_state};
 use fairlead_pki::Validity;
-use fairlead_store::{Answer, Key, NamedMember, Snapshot, Store};
+use fairlead_store::{Key, NamedMember, Reply, Snapshot, Store};
 use fairlead_views::{
     doctor::Subject,
     vitals::{Certificate, DeafPod, Reading},
@@ -64,7 +64,7 @@ impl Gatherer {
     pub(crate) async fn gather(&mut self, informer: &Informer, nodes: NodeFacts) -> Facts {
         let store = informer.store();
         let survey = store.survey().await.into_iter();
-        let members = join_all(survey.map(|(named, answer)| member(store, named, answer))).await;
+        let members = join_all(survey.map(|(named, reply)| member(store, named, reply))).await;
         let (objects, snapshot) = (informer.cache(), store.snapshot());
         self.memo.forget_unused();
         let mut facts = Facts {
@@ -158,16 +158,16 @@ impl Gatherer {
     }
 }
 
-async fn member(store: &Store, named: NamedMember, answer: Answer) -> MemberFacts {
+async fn member(store: &Store, named: NamedMember, reply: Reply) -> MemberFacts {
     let (asked, begun) = (SystemTime::now(), Instant::now());
-    let json = match answer {
-        Answer::Described(_) => store.vitals_of(&named.member).await,
-        Answer::Silent => None,
+    let json = match reply {
+        Reply::Described(_) => store.vitals_of(&named.member).await,
+        Reply::Silent => None,
     };
     MemberFacts {
         name: named.name,
         is_voter: named.member.voter,
-        answer,
+        reply,
         reading: json.and_then(|json| Reading::decode(&json, asked + begun.elapsed() / 2)),
     }
 }

@@ -161,7 +161,7 @@ mod tests {
         assert!(round(&mut ledger, 200, &down).is_empty());
         assert!(round(&mut ledger, 150, &[]).is_empty());
         assert!(round(&mut ledger, 100, &down).is_empty());
-        let passing = ledger.advance(down.to_vec(), ago(90)).answer(None);
+        let passing = ledger.advance(down.to_vec(), ago(90)).respond(None);
         assert_eq!(passing[0].severity, Severity::Info);
         assert_eq!(round(&mut ledger, 40, &down), [ago(100)]);
         assert!(round(&mut ledger, 30, &[]).is_empty());

@@ -185,7 +185,7 @@ impl Recent {
     }
 }
 
-/// The namespace's list, if that has the key or room for it.
+/// The namespace's list, if that has the key or capacity for it.
 fn entry<'a, K: Ord, V>(
     lists: &'a mut Lists<K, V>,
     namespace: &str,

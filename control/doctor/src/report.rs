@@ -56,7 +56,7 @@ impl Report {
     }
 
     /// The findings and the passing symptoms of a namespace, or of the cluster.
-    pub(crate) fn answer(&self, namespace: Option<&str>) -> Vec<Finding> {
+    pub(crate) fn respond(&self, namespace: Option<&str>) -> Vec<Finding> {
         let all = self.findings.iter().chain(&self.passing);
         let Some(own) = namespace else {
             return bounded(all);
@@ -85,7 +85,7 @@ impl Report {
     }
 }
 
-/// The namespaces and the cluster take turns at a check's places. Harmless findings get those that remain.
+/// The namespaces and the cluster take turns at a check's slots. Harmless findings get those that remain.
 fn bounded<'a>(sorted: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
     let mut by_check: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();
     for finding in sorted {
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn critical_flood_leaves_places_to_the_others() {
+    fn critical_flood_leaves_slots_to_the_others() {
         let mut all = Vec::from_iter((0..30).map(|index| finding("a", index, Severity::Critical)));
         let others = ["", "b"].map(|namespace| finding(namespace, 0, Severity::Warning));
         all.extend(others.clone());
@@ -145,15 +145,15 @@ mod tests {
     }
 
     #[test]
-    fn answer_for_a_namespace_includes_the_namespace_itself() {
+    fn response_for_a_namespace_includes_the_namespace_itself() {
         let about = |namespace: &str| Finding {
             subject: Subject::new("Namespace", namespace, "bank"),
             ..finding("", 0, Severity::Warning)
         };
         // A pod in `shop` can name any owner.
         let report = Report::new(vec![about(""), about("shop")], Vec::new());
-        assert_eq!(report.answer(Some("bank")), [about("")]);
-        assert_eq!(report.answer(Some("shop")), [about("shop")]);
+        assert_eq!(report.respond(Some("bank")), [about("")]);
+        assert_eq!(report.respond(Some("shop")), [about("shop")]);
     }
 
     #[test]
@@ -172,7 +172,7 @@ mod tests {
             "At least 482 more have this finding."
         );
         assert_eq!(
-            report.answer(Some("b")),
+            report.respond(Some("b")),
             [finding("b", 0, Severity::Warning)]
         );
         let mut page = Page::default();

@@ -69,19 +69,19 @@ pub(crate) struct Ticket {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
     Runs(Ticket),
-    Waits(Place),
+    Waits(Slot),
     Rejected(Rejection),
 }
 
 /// Identifies a waiting request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Slot {
     level: Arc<str>,
     queue: u32,
     pub(crate) id: u64,
 }
 
-/// The waiting requests that may run now, by the id of their [`Place`].
+/// The waiting requests that may run now, by the id of their [`Slot`].
 pub(crate) type Started = Vec<(u64, Ticket)>;
 
 /// The state of all levels.
@@ -165,7 +165,7 @@ impl Dispatcher {
         }
         queue.waiting.push_back((self.next_id, width));
         level.waiting += 1;
-        Arrival::Waits(Place {
+        Arrival::Waits(Slot {
             level: Arc::clone(name),
             queue: index,
             id: self.next_id,
@@ -189,12 +189,12 @@ impl Dispatcher {
     }
 
     /// A waiting request gives up.
-    pub(crate) fn leave(&mut self, place: &Place) -> Started {
-        if let Some(level) = self.levels.get_mut(&place.level) {
+    pub(crate) fn leave(&mut self, slot: &Slot) -> Started {
+        if let Some(level) = self.levels.get_mut(&slot.level) {
             let mut removed = 0;
-            level.change_queue(place.queue, |queue| {
+            level.change_queue(slot.queue, |queue| {
                 let before = queue.waiting.len();
-                queue.waiting.retain(|(id, _)| *id != place.id);
+                queue.waiting.retain(|(id, _)| *id != slot.id);
                 removed = before - queue.waiting.len();
             });
             level.waiting -= removed;

@@ -22,7 +22,7 @@ use crate::{
     Rejection,
     configuration::{Configuration, Schema},
     counters::Counters,
-    dispatcher::{Arrival, Dispatcher, Place, Started, Ticket},
+    dispatcher::{Arrival, Dispatcher, Slot, Started, Ticket},
     metrics,
 };
 
@@ -70,7 +70,7 @@ pub struct Seats {
 struct Waiter<'a> {
     state: &'a Shared,
     counters: &'a Counters,
-    place: Place,
+    slot: Slot,
     receiver: oneshot::Receiver<Ticket>,
     /// `None` once it has its seats.
     rejection: Option<Rejection>,
@@ -119,14 +119,14 @@ impl Fairness {
                     counters.rejected[rejection as usize].fetch_add(1, Relaxed);
                     return Err(rejection);
                 }
-                Arrival::Waits(place) => {
+                Arrival::Waits(slot) => {
                     let (sender, receiver) = oneshot::channel();
-                    state.waiters.insert(place.id, sender);
+                    state.waiters.insert(slot.id, sender);
                     counters.waiting.fetch_add(1, Relaxed);
                     Waiter {
                         state: &self.state,
                         counters,
-                        place,
+                        slot,
                         receiver,
                         rejection: Some(Rejection::Cancelled),
                     }
@@ -234,11 +234,11 @@ impl Drop for Waiter<'_> {
         };
         self.counters.rejected[rejection as usize].fetch_add(1, Relaxed);
         let mut state = self.state.lock();
-        state.waiters.remove(&self.place.id);
+        state.waiters.remove(&self.slot.id);
         let started = match self.receiver.try_recv() {
             // Its turn came just as it gave up.
             Ok(ticket) => state.dispatcher.finish(&ticket, Duration::ZERO),
-            Err(_) => state.dispatcher.leave(&self.place),
+            Err(_) => state.dispatcher.leave(&self.slot),
         };
         state.wake(started);
     }

@@ -202,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    /// Each Ingress has a namespace, and its costs in MiB. Its name is its place in the list.
+    /// Each Ingress has a namespace, and its costs in MiB. Its name is its index in the list.
     fn cuts(ingresses: &[(&str, usize, usize)]) -> String {
         let mut budget = Budget::default();
         for (&(namespace, closed, served), created) in ingresses.iter().zip(0_i64..) {

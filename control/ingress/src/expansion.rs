@@ -1,5 +1,5 @@
 //! What the leader and a proxy build from an item, beyond its encoding. Only tenants pay for it: other namespaces
-//! keep the room that they have always had.
+//! keep the capacity that they have always had.
 
 use fairlead_proto_proxy::{
     Filters, Guards, Match, Revocations, Route, Upstream, item::Value, r#match::Path,

@@ -37,7 +37,7 @@ use self::{
     links::Links,
     listener::ListenerName,
     policy::Policies,
-    route::{Direct, Known, Room},
+    route::{Capacity, Direct, Known},
 };
 use crate::{
     IngressServiceName, Notice, Observed, PortUse, Source,
@@ -294,14 +294,14 @@ impl Gateways {
     fn update_routes(&mut self, cache: &Cache, work: &mut Work, draft: &mut Draft) {
         for source in work.of_kinds(&ROUTES) {
             let mut reader = Reader::new(cache, &self.rights);
-            let room = match (self.screen.cut(&source), draft.budget.cut(&source)) {
-                (Some(_), _) => Room::Nothing,
-                (None, Some(_)) => Room::Reading,
-                (None, None) => Room::Serving,
+            let capacity = match (self.screen.cut(&source), draft.budget.cut(&source)) {
+                (Some(_), _) => Capacity::Nothing,
+                (None, Some(_)) => Capacity::Reading,
+                (None, None) => Capacity::Serving,
             };
             let (parents, policies) = (&self.parents, &self.policies);
-            let route = route::compile(&source, &mut reader, Known { parents, policies }, room);
-            draft.set_notices(source.clone(), notices(room != Room::Serving));
+            let route = route::compile(&source, &mut reader, Known { parents, policies }, capacity);
+            draft.set_notices(source.clone(), notices(capacity != Capacity::Serving));
             self.readers.set(&source, reader.inputs);
             self.hold(&source, route.part, draft);
             let listeners = self.attached.set(&source, route.listeners);

@@ -29,7 +29,7 @@ const LAST_SEEN: [&str; 4] = [
     "/eventTime",
 ];
 
-/// An item with its places in the list's tables, but without its texts.
+/// An item with its positions in the list's tables, but without its texts.
 const ITEM_BYTES: usize = 512;
 /// A need with its texts.
 const NEED_BYTES: usize = 192;
@@ -53,7 +53,7 @@ pub(crate) struct Item {
     pub(crate) rank: Rank,
 }
 
-/// An item's place in an order. The item's key breaks a tie.
+/// An item's position in an order. The item's key breaks a tie.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank(pub(crate) i128, pub(crate) Box<str>);
 

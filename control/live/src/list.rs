@@ -391,12 +391,12 @@ impl List {
 
     fn window(&self) -> Vec<&Item> {
         let (sorted, view) = (self.matches.sorted.iter(), &self.view);
-        let places: Vec<_> = if view.descending {
+        let positions: Vec<_> = if view.descending {
             sorted.rev().skip(view.offset).take(view.limit).collect()
         } else {
             sorted.skip(view.offset).take(view.limit).collect()
         };
-        places
+        positions
             .into_iter()
             .filter_map(|(_, key)| self.items.get(key).map(Box::as_ref))
             .collect()

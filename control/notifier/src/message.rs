@@ -72,9 +72,9 @@ pub(crate) enum Blame {
     Receiver,
     /// A 429. It is usual for a rate limit, but a message that exceeds the limit's burst gets it for ever.
     Limit,
-    /// The answer is usual in an outage, but a message can cause it too.
+    /// The response is usual in an outage, but a message can cause it too.
     Unclear,
-    /// The answer is usual for a message's size or content.
+    /// The response is usual for a message's size or content.
     Message,
 }
 

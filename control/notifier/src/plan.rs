@@ -153,7 +153,7 @@ impl Plan {
     }
 
     /// The message that is due, if any. Its findings count as told from now on, because a receiver can get a message
-    /// whose answer is lost. [`end`](Self::end) must follow.
+    /// whose response is lost. [`end`](Self::end) must follow.
     pub(crate) fn begin(&mut self, now: Timestamp) -> Option<Message> {
         let pace = Pace::of(&self.notifier.spec);
         let told = self
@@ -307,7 +307,7 @@ impl Plan {
             .unwrap_or_else(|| Allowance::of(&self.notifier.spec))
     }
 
-    /// Filters the findings, and bounds those of each check. A finding that was told keeps its place.
+    /// Filters the findings, and bounds those of each check. A finding that was told keeps its slot.
     fn select(&self, findings: &[Finding]) -> Vec<Finding> {
         let Some(filter) = &self.notifier.spec.findings else {
             return Vec::new();
@@ -328,7 +328,7 @@ impl Plan {
             let (mut placed, mut rest) = (told, Vec::new());
             wanted.extend(kept.into_iter().map(|one| filter::shortened(filter, one)));
             for one in new {
-                if has_place(&placed, &one.subject.namespace) {
+                if has_slot(&placed, &one.subject.namespace) {
                     placed.push(&one.subject);
                     wanted.push(filter::shortened(filter, one));
                 } else {
@@ -428,9 +428,9 @@ fn notice(message: Message) -> Message {
 
 /// Whether a check that lists `placed` can list one more finding of `namespace`.
 ///
-/// A finding that lost its place would look resolved. So a namespace gets only half of the places that the others leave,
+/// A finding that lost its slot would look resolved. So a namespace gets only half of the slots that the others leave,
 /// and the cluster's own subjects do not depend on those.
-fn has_place(placed: &[&Subject], namespace: &str) -> bool {
+fn has_slot(placed: &[&Subject], namespace: &str) -> bool {
     let own = placed
         .iter()
         .filter(|one| one.namespace == namespace)

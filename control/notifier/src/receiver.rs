@@ -1,4 +1,4 @@
-//! A receiver with the values of its Secrets. No error quotes a URL, a Secret's value or the receiver's answer.
+//! A receiver with the values of its Secrets. No error quotes a URL, a Secret's value or the receiver's response.
 
 use std::time::Duration;
 

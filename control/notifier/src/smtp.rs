@@ -92,9 +92,9 @@ impl Mailer {
                 continue;
             }
             let recipient = Rcpt::new(address.clone(), Vec::new());
-            let answer = session.command(recipient).await;
-            let is_final = answer.as_ref().is_err_and(Error::is_permanent);
-            let Err(error) = step(&format!("spec.email.to[{index}]"), answer) else {
+            let reply = session.command(recipient).await;
+            let is_final = reply.as_ref().is_err_and(Error::is_permanent);
+            let Err(error) = step(&format!("spec.email.to[{index}]"), reply) else {
                 has_recipient = true;
                 continue;
             };
@@ -108,12 +108,12 @@ impl Mailer {
         }
         if has_recipient {
             step("the mail", session.command(Data).await)?;
-            let answer = session.message(&mail).await;
-            let blame = match answer.as_ref().is_err_and(Error::is_permanent) {
+            let reply = session.message(&mail).await;
+            let blame = match reply.as_ref().is_err_and(Error::is_permanent) {
                 true => Blame::Message,
                 false => Blame::Unclear,
             };
-            step("the mail", answer).map_err(|error| Failure {
+            step("the mail", reply).map_err(|error| Failure {
                 blame,
                 ..Failure::from(error)
             })?;
@@ -135,14 +135,14 @@ impl Mailer {
         };
         let mut session = self.greet(Transport::new(socket)).await?;
         if let Some(credentials) = &self.credentials {
-            let answer = session.auth(DEFAULT_MECHANISMS, credentials).await;
-            step("spec.basicAuth", answer)?;
+            let reply = session.auth(DEFAULT_MECHANISMS, credentials).await;
+            step("spec.basicAuth", reply)?;
         }
         if let Some(client) = &self.client {
             let credentials =
                 Credentials::new(self.from.to_string(), client.token(outbound).await?);
-            let answer = session.auth(&[Mechanism::Xoauth2], &credentials).await;
-            step("the token of spec.email.oauth2", answer)?;
+            let reply = session.auth(&[Mechanism::Xoauth2], &credentials).await;
+            step("the token of spec.email.oauth2", reply)?;
         }
         Ok(session)
     }

@@ -20,7 +20,7 @@ use crate::{
 const ALERTS_PATH: &str = "/api/v2/alerts";
 /// The alerts of one request, as in Prometheus.
 const BATCH: usize = 64;
-/// The answers that are often about the message. A web firewall answers 403 to a text that looks like an attack.
+/// The responses that are often about the message. A web firewall answers 403 to a text that looks like an attack.
 const REFUSALS: [StatusCode; 4] = [
     StatusCode::BAD_REQUEST,
     StatusCode::FORBIDDEN,
@@ -196,16 +196,16 @@ impl Webhook {
         Ok(count - failed.len())
     }
 
-    /// No error quotes the answer's body, which may quote the request.
+    /// No error quotes the response's body, which may quote the request.
     async fn post(&self, outbound: &Outbound, body: &Value) -> Result<(), Failure> {
         let body = Full::new(Bytes::from(body.to_string()));
         let mut request = Request::new(body.map_err(|never| match never {}).boxed_unsync());
         *request.method_mut() = Method::POST;
         *request.headers_mut() = self.headers.clone();
         match outbound.send(&self.target, request).await {
-            Ok(answer) if answer.status().is_success() => {
-                let status = answer.status();
-                let body = Limited::new(answer.into_body(), VERDICT_BYTES_MAX).collect();
+            Ok(response) if response.status().is_success() => {
+                let status = response.status();
+                let body = Limited::new(response.into_body(), VERDICT_BYTES_MAX).collect();
                 let Ok(Ok(body)) = timeout(VERDICT_WAIT, body).await else {
                     return Ok(());
                 };
@@ -224,10 +224,10 @@ impl Webhook {
                     ..format!("the receiver responded with {status}, but its body refuses the message with {sign}: use the URL of an incoming webhook, and check spec.webhook.format").into()
                 }))
             }
-            Ok(answer) => {
+            Ok(response) => {
                 let (status, wait) = (
-                    answer.status(),
-                    retry_after(answer.headers(), Timestamp::now()),
+                    response.status(),
+                    retry_after(response.headers(), Timestamp::now()),
                 );
                 Err(Failure {
                     error: format!("the receiver responded with {status}"),
@@ -271,11 +271,11 @@ fn wrapped_status(body: &[u8]) -> Option<StatusCode> {
 /// The member by which a 2xx refuses after all: `ok` in Slack's Web API, `success` in Rocket.Chat, and `errcode` in
 /// DingTalk and WeCom.
 fn refusal_in(body: &[u8]) -> Option<String> {
-    let answer: Value = serde_json::from_slice(body).ok()?;
+    let response: Value = serde_json::from_slice(body).ok()?;
     let denied = ["ok", "success"]
         .into_iter()
-        .find(|key| answer[*key] == false);
-    let code = answer["errcode"].as_i64().filter(|code| *code != 0);
+        .find(|key| response[*key] == false);
+    let code = response["errcode"].as_i64().filter(|code| *code != 0);
     denied
         .map(|key| format!("{key}: false"))
         .or_else(|| Some(format!("errcode: {}", code?)))

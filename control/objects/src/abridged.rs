@@ -37,7 +37,7 @@ impl StoredSpec {
 pub(crate) fn decode<K: Object>(json: &Bytes) -> Result<Arc<K>, DecodeError> {
     let mut object = K::from_json(&without_managed_fields(json))?;
     abridge(&mut object);
-    // A decoded list has room for at least four items. A copy has no spare room.
+    // A decoded list has capacity for at least four items. A copy has no spare capacity.
     Ok(Arc::new(object.clone()))
 }
 

@@ -12,7 +12,7 @@ use fairlead_api::{
         self, DEFAULT_VPC, FloatingIp, PodSelection, SUBNET_LABEL, Subnet, VPC_LABEL, VpcRoute, age,
     },
     selector::LabelSelector,
-    tenancy::{self, Standing},
+    tenancy::{self, TrustLevel},
 };
 use ipnetwork::IpNetwork;
 use k8s_openapi::api::core::v1::Pod;
@@ -86,8 +86,8 @@ impl Cache {
     }
 
     /// Which rules for tenants hold in a namespace.
-    pub fn standing_of(&self, namespace: &str) -> Standing {
-        Standing::by_labels(
+    pub fn trust_level_of(&self, namespace: &str) -> TrustLevel {
+        TrustLevel::by_labels(
             self.namespace_label(namespace, tenancy::TENANT),
             self.namespace_label(tenancy::SETTINGS_NAMESPACE, tenancy::SEPARATION),
         )
@@ -215,7 +215,7 @@ impl Cache {
 }
 
 /// The addresses that a pod's node reported, but only the first of each family. No agent gives a pod more, and each
-/// would take room in the maps of all nodes.
+/// would take space in the maps of all nodes.
 pub fn pod_addresses(pod: &Pod) -> Vec<IpAddr> {
     let status = pod.status.as_ref();
     let listed = status.and_then(|status| status.pod_ips.as_deref());

@@ -26,7 +26,7 @@ pub async fn contain_async<T>(
     result.map_err(|_| report(part, object)).ok()
 }
 
-/// The panic's hook has printed its message and its place.
+/// The panic's hook has printed its message and its location.
 fn report(part: &str, object: &dyn Display) {
     error!(part, %object, "panicked over one object; the others go on. Report this bug");
 }

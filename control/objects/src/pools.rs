@@ -43,10 +43,12 @@ pub fn footprint_bytes(claim: &PersistentVolumeClaim, parameters: Parameters) ->
 }
 
 /// What a node's pool can still promise; 0 without a pool.
-pub fn room_bytes(cache: &Cache, node: &str) -> i64 {
+pub fn capacity_bytes(cache: &Cache, node: &str) -> i64 {
     let records = cache.pool_volumes.iter().map(AsRef::as_ref);
     let found = cache.storage_pools.get(&ObjectName::cluster(node));
-    found.map_or(0, |it| it.room_bytes(pool::promised_bytes(records, node)))
+    found.map_or(0, |it| {
+        it.capacity_bytes(pool::promised_bytes(records, node))
+    })
 }
 
 /// What the pool of each node has promised.
@@ -63,7 +65,7 @@ pub fn promises(cache: &Cache) -> BTreeMap<&str, i64> {
 }
 
 /// What each pool can still promise, once the claims that have selected its node have their records.
-pub fn rooms_after_selected(cache: &Cache) -> BTreeMap<String, i64> {
+pub fn capacities_after_selected(cache: &Cache) -> BTreeMap<String, i64> {
     let mut sums = promises(cache);
     for claim in cache.persistent_volume_claims.iter() {
         if storage::volume_name(claim).is_none()
@@ -78,24 +80,24 @@ pub fn rooms_after_selected(cache: &Cache) -> BTreeMap<String, i64> {
             }
         }
     }
-    rooms(cache, &sums)
+    capacities(cache, &sums)
 }
 
-fn rooms(cache: &Cache, promises: &BTreeMap<&str, i64>) -> BTreeMap<String, i64> {
-    let rooms = cache.storage_pools.iter().map(|found| {
+fn capacities(cache: &Cache, promises: &BTreeMap<&str, i64>) -> BTreeMap<String, i64> {
+    let capacities = cache.storage_pools.iter().map(|found| {
         let node = found.object_name().name;
         let promised = promises.get(node.as_str()).copied().unwrap_or_default();
-        (node, found.room_bytes(promised))
+        (node, found.capacity_bytes(promised))
     });
-    rooms.collect()
+    capacities.collect()
 }
 
 /// Whether a change of a pool can make a volume fit, or no longer fit. Its use changes much more often.
-pub fn changes_room(delta: &Delta<StoragePool>) -> bool {
+pub fn changes_capacity(delta: &Delta<StoragePool>) -> bool {
     let offer = |side: &Option<Arc<StoragePool>>| {
         let found = side.as_ref()?;
-        let room = found.room_bytes(found.status.promised_bytes);
-        Some((room, found.can_replicate()))
+        let capacity = found.capacity_bytes(found.status.promised_bytes);
+        Some((capacity, found.can_replicate()))
     };
     offer(&delta.previous) != offer(&delta.current)
 }
@@ -112,7 +114,7 @@ pub fn second_node(
     nodes.into_iter().next()
 }
 
-/// All nodes that can take such a copy: first those without taints, then those in another zone, then by their room.
+/// All nodes that can take such a copy: first those without taints, then those in another zone, then by their capacity.
 /// A volume that exists is known by its port and `except`, and gets only the nodes that it trusts.
 pub fn second_nodes(
     cache: &Cache,
@@ -129,9 +131,9 @@ pub fn second_nodes(
     let own = same_port.find(|it| it.spec.nodes.iter().all(|node| except.contains(node)));
     let class = class.or_else(|| class_of(own?, cache));
     let mut ranked = Vec::new();
-    for (name, room) in rooms(cache, &promises(cache)) {
+    for (name, capacity) in capacities(cache, &promises(cache)) {
         if let Some(found) = node(&name)
-            && room >= copies::footprint_bytes(bytes, true)
+            && capacity >= copies::footprint_bytes(bytes, true)
             && takes_copies(found)
             && can_replicate(cache, &name)
             && class.is_none_or(|class| volume_matching::allows(class, found))
@@ -142,7 +144,7 @@ pub fn second_nodes(
             let mut taints = found.spec.iter().flat_map(|it| it.taints.iter().flatten());
             let is_tainted = taints.any(|taint| taint.effect != "PreferNoSchedule");
             let is_near = except.iter().any(|other| zone(other) == zone(&name));
-            ranked.push((is_tainted, is_near, Reverse(room), name));
+            ranked.push((is_tainted, is_near, Reverse(capacity), name));
         }
     }
     ranked.sort();

@@ -1,4 +1,4 @@
-//! The nodes that may see a claim's data. Any node can report room and give itself ordinary labels, so only the rules of
+//! The nodes that may see a claim's data. Any node can report capacity and give itself ordinary labels, so only the rules of
 //! pods about labels below `node-restriction.kubernetes.io` count. A node must meet one term, unless there are none.
 
 use fairlead_api::{

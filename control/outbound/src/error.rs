@@ -5,7 +5,7 @@ use std::io;
 
 use fairlead_types::error_chain;
 
-/// Why a request got no usable answer.
+/// Why a request got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A `WebhookClientConfig` names no target.
@@ -57,11 +57,11 @@ pub enum Cause {
     /// The connection broke, or the server does not speak HTTP/1.1.
     #[error("{0}")]
     Exchange(String),
-    /// The answer was not complete in time.
+    /// The response was not complete in time.
     #[error("context deadline exceeded")]
     Deadline,
-    /// The answer is longer than [`ANSWER_BYTES_MAX`](crate::ANSWER_BYTES_MAX).
-    #[error("the response is larger than {} bytes", crate::ANSWER_BYTES_MAX)]
+    /// The response is longer than [`RESPONSE_BYTES_MAX`](crate::RESPONSE_BYTES_MAX).
+    #[error("the response is larger than {} bytes", crate::RESPONSE_BYTES_MAX)]
     TooLarge,
     /// The status code is not 2xx.
     #[error("the server responded with status {code}: {excerpt:?}")]

@@ -9,12 +9,12 @@
 //!        └▶ Endpoint::Pod ─▶ [follower ─ relay ─] leader ─ tunnel ─ agent ─▶ pod
 //! ```
 //!
-//! [`Outbound::post_json`] and [`Outbound::fetch`] read a whole answer within a deadline.
+//! [`Outbound::post_json`] and [`Outbound::fetch`] read a whole response within a deadline.
 //! [`Outbound::send`] streams. [`Outbound::dial`] gives a bare connection, for another protocol.
 //! All of these trust their target, so an administrator must have chosen it. Whatever a namespaced object names
 //! goes through [`Outbound::dial_for`].
 //!
-//! Refuses to know: users, what a request or an answer means.
+//! Refuses to know: users, what a request or a response means.
 
 #![forbid(unsafe_code)]
 
@@ -33,7 +33,7 @@ mod surroundings;
 mod target;
 mod tls;
 
-pub use body::{ANSWER_BYTES_MAX, Body};
+pub use body::{Body, RESPONSE_BYTES_MAX};
 pub use endpoint::{Endpoint, PodPort, Port};
 pub use error::{Cause, Error};
 pub use front_proxy::{FrontProxy, REMOTE_GROUP, REMOTE_USER};

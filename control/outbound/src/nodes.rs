@@ -14,11 +14,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-/// A node that takes longer is left out of the answers.
+/// A node that takes longer is left out of the responses.
 const NODE_WAIT: Duration = Duration::from_secs(3);
 const NODES_AT_ONCE: usize = 64;
-/// The longest answer of a node. The usage of 110 pods has about 20 kB.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+/// The longest response of a node. The usage of 110 pods has about 20 kB.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The agents' connections, which end at the leader.
 #[async_trait]
@@ -83,7 +83,7 @@ async fn ask(nodes: &dyn Nodes, name: &str, kind: &str, request: Value) -> Optio
     let mut json = Vec::new();
     while let Some(chunk) = stream.receiver.recv().await.ok()? {
         json.extend_from_slice(&chunk.data);
-        if json.len() > ANSWER_BYTES_MAX {
+        if json.len() > RESPONSE_BYTES_MAX {
             return None;
         }
     }

@@ -1,4 +1,4 @@
-//! Sends requests: picks an endpoint, takes or makes a connection, and reads the answer.
+//! Sends requests: picks an endpoint, takes or makes a connection, and reads the response.
 
 mod on_behalf;
 
@@ -27,7 +27,7 @@ use tokio::{
 
 use crate::{
     Cause, Destination, Endpoint, Error, FrontProxy, Nodes, PodPort, Port, Target,
-    body::{ANSWER_BYTES_MAX, Body},
+    body::{Body, RESPONSE_BYTES_MAX},
     holding,
     pool::{Key, Pool},
     relay,
@@ -90,12 +90,12 @@ impl Outbound {
         self.config.front_proxy.as_ref()
     }
 
-    /// Calls a webhook, and returns the body of its 2xx answer. The URL tells the webhook its time, as
+    /// Calls a webhook, and returns the body of its 2xx response. The URL tells the webhook its time, as
     /// `?timeout=10s`. A webhook may get the request again, if it closes a connection without answering, or if the
     /// leader changes.
     ///
     /// # Errors
-    /// If there is no complete answer within `timeout`, or it has another status or is too large.
+    /// If there is no complete response within `timeout`, or it has another status or is too large.
     pub fn post_json<'a>(
         &'a self,
         target: &'a Target,
@@ -117,7 +117,7 @@ impl Outbound {
         })
     }
 
-    /// Gets a document, and returns the body of the 2xx answer.
+    /// Gets a document, and returns the body of the 2xx response.
     ///
     /// # Errors
     /// As [`post_json`](Self::post_json).
@@ -130,11 +130,11 @@ impl Outbound {
         Box::pin(self.call(target, headers, None, timeout))
     }
 
-    /// Sends a request to `target`'s path, and returns the answer as soon as its head has arrived. Both
+    /// Sends a request to `target`'s path, and returns the response as soon as its head has arrived. Both
     /// bodies are streamed, the connection can be upgraded, and only connecting has a deadline.
     ///
     /// # Errors
-    /// If no endpoint can be reached, or the connection breaks before the answer begins.
+    /// If no endpoint can be reached, or the connection breaks before the response begins.
     pub fn send<'a>(
         &'a self,
         target: &'a Target,
@@ -254,9 +254,9 @@ impl Outbound {
             let key = (endpoint, target.tls.clone(), own.clone());
             if let Some(mut sender) = self.pool.take(&key) {
                 match sender.try_send_request(request).await {
-                    Ok(answer) => {
+                    Ok(response) => {
                         self.pool.keep(key, sender);
-                        return Ok(answer);
+                        return Ok(response);
                     }
                     Err(mut error) => match error.take_message().or_else(|| spare.take()) {
                         Some(again) => request = addressed(again, target)?,
@@ -267,12 +267,12 @@ impl Outbound {
             let connected = timeout(CONNECT_WAIT, Box::pin(self.connect(&key))).await;
             match connected.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(mut sender) => {
-                    let answer = sender.send_request(request).await?;
+                    let response = sender.send_request(request).await?;
                     // A user may name any number of a pod's ports, and an idle connection is charged to nobody.
                     if !matches!(target.destination, Destination::Endpoint(Endpoint::Pod(_))) {
                         self.pool.keep(key, sender);
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(error) => {
                     let endpoint = key.0.to_string();
@@ -352,9 +352,9 @@ fn addressed(mut request: Request<Body>, target: &Target) -> Result<Request<Body
     Ok(request)
 }
 
-async fn read(answer: Response<Incoming>) -> Result<Bytes, Cause> {
-    let code = answer.status();
-    let limited = Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
+async fn read(response: Response<Incoming>) -> Result<Bytes, Cause> {
+    let code = response.status();
+    let limited = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
     let body = match limited.collect().await {
         Ok(collected) => collected.to_bytes(),
         Err(error) if error.is::<LengthLimitError>() => return Err(Cause::TooLarge),

@@ -42,7 +42,7 @@ impl Pool {
             .find(Sender::is_ready)
     }
 
-    /// Keeps a connection once its current answer has been read, unless it closes or is upgraded.
+    /// Keeps a connection once its current response has been read, unless it closes or is upgraded.
     pub(crate) fn keep(&self, key: Key, mut sender: Sender<Body>) {
         let pool = self.clone();
         tokio::spawn(async move {

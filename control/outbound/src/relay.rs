@@ -44,18 +44,18 @@ pub(crate) async fn open(
         .header(REMOTE_GROUP, "system:masters")
         .body(Full::new(Bytes::from(json!(port).to_string())))
         .map_err(io::Error::other)?;
-    let answer = fairlead_http::send(socket, request).await;
-    let answer = answer.map_err(io::Error::other)?;
-    match answer.status() {
+    let response = fairlead_http::send(socket, request).await;
+    let response = response.map_err(io::Error::other)?;
+    match response.status() {
         StatusCode::SWITCHING_PROTOCOLS => {}
         code => {
-            let body = answer.collect().await.map_err(io::Error::other)?;
+            let body = response.collect().await.map_err(io::Error::other)?;
             let status: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
             let message = status["message"].as_str().unwrap_or(code.as_str());
             return Err(io::Error::other(message.to_owned()));
         }
     }
-    let upgraded = fairlead_http::upgrade(answer)
+    let upgraded = fairlead_http::upgrade(response)
         .await
         .map_err(io::Error::other)?;
     let (near, far) = Stream::pair();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_api::{metadata, network::GROUP, status::Status, tenancy::Standing};
+use fairlead_api::{metadata, network::GROUP, status::Status, tenancy::TrustLevel};
 use serde_json::Value;
 
 use crate::Write;
@@ -104,7 +104,7 @@ pub fn check(write: &Write<'_>, object: &Value) -> Result<(), Status> {
         return Ok(());
     }
     let new = Measure::of(write, object);
-    if new.excesses().next().is_none() || write.standing() != Standing::Tenant {
+    if new.excesses().next().is_none() || write.trust_level() != TrustLevel::Tenant {
         return Ok(());
     }
     let old = write.old.map(|old| Measure::of(write, old));
@@ -297,12 +297,12 @@ mod tests {
     use crate::fixture::{World, kind, reason};
 
     fn refusal(
-        standing: Standing,
+        trust_level: TrustLevel,
         (group, plural): (&str, &str),
         old: Option<&Value>,
         new: &Value,
     ) -> String {
-        let (world, resource) = (World::of(standing), kind(group, plural));
+        let (world, resource) = (World::of(trust_level), kind(group, plural));
         let refused = check(&world.write(&resource, old), new).err();
         refused.map_or_else(String::new, |status| reason(&status.message))
     }
@@ -347,15 +347,15 @@ mod tests {
             ),
         ] {
             let object = json!({"spec": spec});
-            let found = refusal(Standing::Tenant, ("batch", "jobs"), None, &object);
+            let found = refusal(TrustLevel::Tenant, ("batch", "jobs"), None, &object);
             assert!(found.starts_with(expected), "{found}");
             assert_eq!(found.is_empty(), expected.is_empty(), "{found}");
             assert_eq!(
-                refusal(Standing::Separated, ("batch", "jobs"), None, &object),
+                refusal(TrustLevel::Separated, ("batch", "jobs"), None, &object),
                 ""
             );
             assert_eq!(
-                refusal(Standing::Tenant, ("example.com", "jobs"), None, &object),
+                refusal(TrustLevel::Tenant, ("example.com", "jobs"), None, &object),
                 ""
             );
         }
@@ -388,11 +388,11 @@ mod tests {
             ),
         ] {
             let object = json!({"spec": spec});
-            let found = refusal(Standing::Tenant, resource, None, &object);
+            let found = refusal(TrustLevel::Tenant, resource, None, &object);
             let expected = "a tenant's object may name 32 different resources";
             assert_eq!(found.starts_with(expected), is_refused, "{found}");
             assert_eq!(found.is_empty(), !is_refused, "{found}");
-            assert_eq!(refusal(Standing::Separated, resource, None, &object), "");
+            assert_eq!(refusal(TrustLevel::Separated, resource, None, &object), "");
         }
     }
 
@@ -415,12 +415,12 @@ mod tests {
                 "metadata.annotations: a tenant's Ingress may have 4096 bytes",
             ),
         ] {
-            let found = refusal(Standing::Tenant, ingresses, None, &object);
+            let found = refusal(TrustLevel::Tenant, ingresses, None, &object);
             assert!(found.starts_with(expected), "{found}");
             assert_eq!(found.is_empty(), expected.is_empty(), "{found}");
-            assert_eq!(refusal(Standing::Separated, ingresses, None, &object), "");
+            assert_eq!(refusal(TrustLevel::Separated, ingresses, None, &object), "");
             assert_eq!(
-                refusal(Standing::Tenant, ("batch", "jobs"), None, &object),
+                refusal(TrustLevel::Tenant, ("batch", "jobs"), None, &object),
                 ""
             );
         }
@@ -442,21 +442,29 @@ mod tests {
                 "net.fairlead.io/weights": text,
                 "example.com/note": text,
             }}});
-            let found = refusal(Standing::Tenant, services, None, &object);
+            let found = refusal(TrustLevel::Tenant, services, None, &object);
             assert!(found.starts_with(expected), "{found}");
             assert_eq!(found.is_empty(), expected.is_empty(), "{found}");
-            assert_eq!(refusal(Standing::Separated, services, None, &object), "");
-            assert_eq!(refusal(Standing::Tenant, ("", "pods"), None, &object), "");
+            assert_eq!(refusal(TrustLevel::Separated, services, None, &object), "");
+            assert_eq!(refusal(TrustLevel::Tenant, ("", "pods"), None, &object), "");
         }
     }
 
     #[test]
     fn data_is_exempt_and_a_large_object_changes_without_growing() {
         let data = json!({"data": {"a": "x".repeat(1 << 20)}});
-        assert_eq!(refusal(Standing::Tenant, ("", "secrets"), None, &data), "");
+        assert_eq!(
+            refusal(TrustLevel::Tenant, ("", "secrets"), None, &data),
+            ""
+        );
         let pod = |count: usize| json!({"spec": {"volumes": vec![0; count]}});
         for (count, is_admitted) in [(299, true), (300, true), (301, false)] {
-            let found = refusal(Standing::Tenant, ("", "pods"), Some(&pod(300)), &pod(count));
+            let found = refusal(
+                TrustLevel::Tenant,
+                ("", "pods"),
+                Some(&pod(300)),
+                &pod(count),
+            );
             assert_eq!(found.is_empty(), is_admitted, "{count}");
         }
     }

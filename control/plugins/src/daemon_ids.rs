@@ -2,7 +2,7 @@
 
 use fairlead_api::{
     json::list,
-    tenancy::{DAEMON_IDS, Standing},
+    tenancy::{DAEMON_IDS, TrustLevel},
 };
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
         return Ok(());
     };
     // A user namespace maps the ids to others.
-    if pod["spec"]["hostUsers"] == false || write.standing() == Standing::Trusted {
+    if pod["spec"]["hostUsers"] == false || write.trust_level() == TrustLevel::Trusted {
         return Ok(());
     }
     let (first, last) = DAEMON_IDS.into_inner();
@@ -53,7 +53,7 @@ fn reserved(pod: &Value) -> Vec<(String, u32)> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::tenancy::Standing;
+    use fairlead_api::tenancy::TrustLevel;
     use fairlead_rules::kinds::POD;
     use fairlead_rules::kinds::pod::EPHEMERAL_CONTAINERS;
     use serde_json::json;
@@ -88,7 +88,7 @@ mod tests {
             ),
         ] {
             assert!(World::default().create_pod(spec.clone()).is_ok());
-            let why = World::of(Standing::Separated).create_pod(spec).err();
+            let why = World::of(TrustLevel::Separated).create_pod(spec).err();
             assert_eq!(why.is_some(), refused.is_some(), "{why:?}");
             if let Some((why, field)) = why.zip(refused) {
                 assert!(why.contains(&format!("{field}: the ids 65520")), "{why}");
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn ephemeral_container_is_checked_and_the_stored_pod_is_not() {
-        let world = World::of(Standing::Tenant);
+        let world = World::of(TrustLevel::Tenant);
         let old = pod(json!({"securityContext": {"fsGroup": 65_521}}));
         let write = Write {
             section: Some(EPHEMERAL_CONTAINERS),

@@ -4,7 +4,7 @@ use fairlead_api::{
     Revision, metadata, patch,
     resource::{Resource, Schema},
     state::{State, Stored},
-    tenancy::{SEPARATION, SETTINGS_NAMESPACE, STRICT, Standing, TENANT},
+    tenancy::{SEPARATION, SETTINGS_NAMESPACE, STRICT, TENANT, TrustLevel},
 };
 use fairlead_rules::kinds;
 use serde_json::{Value, json};
@@ -18,13 +18,13 @@ pub(crate) const NOW: &str = "2026-01-01T00:10:00Z";
 pub(crate) struct World(Vec<(String, String, Vec<u8>)>);
 
 impl World {
-    /// A world in which `shop` has this standing.
-    pub(crate) fn of(standing: Standing) -> Self {
-        let (namespace, labels) = match standing {
-            Standing::Trusted => ("shop", json!({})),
-            Standing::Separated => (SETTINGS_NAMESPACE, json!({SEPARATION: STRICT})),
+    /// A world in which `shop` has this trust level.
+    pub(crate) fn of(trust_level: TrustLevel) -> Self {
+        let (namespace, labels) = match trust_level {
+            TrustLevel::Trusted => ("shop", json!({})),
+            TrustLevel::Separated => (SETTINGS_NAMESPACE, json!({SEPARATION: STRICT})),
             // Pod Security would refuse the plain pods of the tests.
-            Standing::Tenant => (
+            TrustLevel::Tenant => (
                 "shop",
                 json!({TENANT: "true", "pod-security.kubernetes.io/enforce": "privileged"}),
             ),

@@ -1,7 +1,7 @@
 //! Keeps a tenant's ResourceClaim while it holds devices. Without the claim, its pods would go on using devices that
 //! no quota counts, and that the scheduler gives to another namespace.
 
-use fairlead_api::{device_claims::FINALIZER, json::list, tenancy::Standing};
+use fairlead_api::{device_claims::FINALIZER, json::list, tenancy::TrustLevel};
 use serde_json::Value;
 
 use crate::Write;
@@ -13,7 +13,7 @@ pub(crate) fn validate(write: &Write<'_>, old: &Value, new: &Value) -> Result<()
     };
     let is_exposed =
         old["status"]["allocation"].is_object() && is_protected(old) && !is_protected(new);
-    if is_exposed && write.standing() == Standing::Tenant {
+    if is_exposed && write.trust_level() == TrustLevel::Tenant {
         return Err(format!(
             "in a tenant's namespace, the finalizer {FINALIZER} stays while the claim has devices; delete its pods instead"
         ));
@@ -31,16 +31,16 @@ mod tests {
 
     #[test]
     fn tenant_cannot_expose_an_allocated_claim_to_deletion() {
-        for (standing, allocation, left, is_refused) in [
-            (Standing::Tenant, json!({}), json!([]), true),
-            (Standing::Tenant, json!({}), json!([FINALIZER]), false),
-            (Standing::Tenant, Value::Null, json!([]), false),
-            (Standing::Trusted, json!({}), json!([]), false),
+        for (trust_level, allocation, left, is_refused) in [
+            (TrustLevel::Tenant, json!({}), json!([]), true),
+            (TrustLevel::Tenant, json!({}), json!([FINALIZER]), false),
+            (TrustLevel::Tenant, Value::Null, json!([]), false),
+            (TrustLevel::Trusted, json!({}), json!([]), false),
         ] {
             let claim = |finalizers: Value| json!({"metadata": {"finalizers": finalizers}, "status": {"allocation": allocation}});
             let old = claim(json!([FINALIZER, "example.com/own"]));
-            let answer = World::of(standing).admit(&RESOURCE_CLAIM, Some(&old), claim(left));
-            assert_eq!(answer.is_err(), is_refused, "{answer:?}");
+            let outcome = World::of(trust_level).admit(&RESOURCE_CLAIM, Some(&old), claim(left));
+            assert_eq!(outcome.is_err(), is_refused, "{outcome:?}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The scheduler applies a running pod's terms to each new pod that they select. One pod on each node could thus keep
 //! another namespace off the whole cluster.
 
-use fairlead_api::{json::list, tenancy::Standing};
+use fairlead_api::{json::list, tenancy::TrustLevel};
 use serde_json::Value;
 
 use crate::Write;
@@ -20,7 +20,7 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
         let preferred = list(affinity, "/preferredDuringSchedulingIgnoredDuringExecution");
         let preferred = preferred.iter().map(|term| &term["podAffinityTerm"]);
         let mut terms = required.iter().chain(preferred);
-        if terms.any(looks_elsewhere) && write.standing() == Standing::Tenant {
+        if terms.any(looks_elsewhere) && write.trust_level() == TrustLevel::Tenant {
             return Err(format!(
                 "spec.affinity.{key}: a tenant's terms can select only pods of its own namespace: remove namespaces \
                  and namespaceSelector"
@@ -32,7 +32,7 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::tenancy::Standing;
+    use fairlead_api::tenancy::TrustLevel;
     use serde_json::json;
 
     use crate::fixture::World;
@@ -50,12 +50,12 @@ mod tests {
                 json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}),
                 json!({"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}}),
             ] {
-                let admits = |standing| {
-                    let created = World::of(standing).create_pod(json!({"affinity": affinity}));
+                let admits = |trust_level| {
+                    let created = World::of(trust_level).create_pod(json!({"affinity": affinity}));
                     created.is_ok()
                 };
-                assert_eq!(admits(Standing::Tenant), is_allowed, "{affinity}");
-                assert!(admits(Standing::Separated));
+                assert_eq!(admits(TrustLevel::Tenant), is_allowed, "{affinity}");
+                assert!(admits(TrustLevel::Separated));
             }
         }
     }

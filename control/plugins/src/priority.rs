@@ -4,7 +4,7 @@ use fairlead_api::{
     json::{number, set, text},
     kinds::{pod::mirror, priority_class::SYSTEM_CLASSES},
     metadata,
-    tenancy::Standing,
+    tenancy::TrustLevel,
 };
 use serde_json::Value;
 
@@ -54,7 +54,7 @@ pub(crate) fn mutate(write: &Write<'_>, pod: &mut Value) -> Result<(), String> {
 }
 
 /// Checks a new pod's priority. A node never evicts a pod with one of the system's priorities, and admits it without
-/// room, so no pod gets those without their class. Who may name a class is the API server's decision.
+/// capacity, so no pod gets those without their class. Who may name a class is the API server's decision.
 pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
     let (class, priority) = (
         text(pod, "/spec/priorityClassName"),
@@ -67,7 +67,7 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
     let mut system = SYSTEM_CLASSES.iter();
     let is_critical = system.any(|(_, value)| priority >= i64::from(*value));
     if !class.is_empty() {
-        if is_critical && write.standing() == Standing::Tenant {
+        if is_critical && write.trust_level() == TrustLevel::Tenant {
             return Err(format!(
                 "spec.priorityClassName: a tenant's pods cannot have the class {class}: name another, or none"
             ));
@@ -75,7 +75,7 @@ pub(crate) fn validate(write: &Write<'_>, pod: &Value) -> Result<(), String> {
         return Ok(());
     }
     let default = default_class(write).map_or(0, |class| number(&class, "/value"));
-    if priority > default && (is_critical || write.standing() != Standing::Trusted) {
+    if priority > default && (is_critical || write.trust_level() != TrustLevel::Trusted) {
         return Err(format!(
             "spec.priority: {priority} is above the default priority {default}: remove the field, and name a \
              PriorityClass in spec.priorityClassName"
@@ -124,7 +124,7 @@ fn default_class(write: &Write<'_>) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    use fairlead_api::tenancy::Standing;
+    use fairlead_api::tenancy::TrustLevel;
     use fairlead_rules::kinds::{POD, PRIORITY_CLASS};
     use serde_json::json;
 
@@ -188,29 +188,29 @@ mod tests {
         const CRITICAL: &str = "system-node-critical";
         let own = |priority: i32| json!({"priority": priority});
         let named = || json!({"priorityClassName": CRITICAL});
-        for (standing, spec, refused) in [
-            (Standing::Trusted, own(1_000_000_000), None),
+        for (trust_level, spec, refused) in [
+            (TrustLevel::Trusted, own(1_000_000_000), None),
             (
-                Standing::Trusted,
+                TrustLevel::Trusted,
                 own(2_000_000_000),
                 Some("spec.priority:"),
             ),
             (
-                Standing::Separated,
+                TrustLevel::Separated,
                 own(6),
                 Some("spec.priority: 6 is above the default priority 5"),
             ),
-            (Standing::Separated, named(), None),
-            (Standing::Tenant, own(5), None),
-            (Standing::Tenant, own(-1), None),
-            (Standing::Tenant, named(), Some("spec.priorityClassName:")),
+            (TrustLevel::Separated, named(), None),
+            (TrustLevel::Tenant, own(5), None),
+            (TrustLevel::Tenant, own(-1), None),
+            (TrustLevel::Tenant, named(), Some("spec.priorityClassName:")),
         ] {
             let usual = json!({"value": 5, "globalDefault": true});
-            let world = World::of(standing)
+            let world = World::of(trust_level)
                 .with("priorityclasses", "usual", usual)
                 .with("priorityclasses", CRITICAL, json!({"value": 2_000_001_000}));
             let why = world.create_pod(spec).err();
-            assert_eq!(why.is_some(), refused.is_some(), "{standing:?}: {why:?}");
+            assert_eq!(why.is_some(), refused.is_some(), "{trust_level:?}: {why:?}");
             assert!(why.zip(refused).is_none_or(|(why, it)| why.starts_with(it)));
         }
     }

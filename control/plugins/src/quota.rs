@@ -13,7 +13,7 @@ use fairlead_api::{
     quantity::Quantity,
     state::{State, Stored},
     status::Status,
-    tenancy::Standing,
+    tenancy::TrustLevel,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -153,7 +153,7 @@ fn require_limits(write: &Write<'_>, pod: &Value, hard: &Amounts) -> Result<(), 
         let before = usage::escaped_limits(old, hard);
         escaped.retain(|name| !before.contains(name));
     }
-    if escaped.is_empty() || write.standing() != Standing::Tenant {
+    if escaped.is_empty() || write.trust_level() != TrustLevel::Tenant {
         return Ok(());
     }
     Err(format!(

@@ -1,6 +1,6 @@
 //! Limits the Triggers of a namespace. The leader has a task for each.
 
-use fairlead_api::{network::GROUP, tenancy::Standing};
+use fairlead_api::{network::GROUP, tenancy::TrustLevel};
 
 use crate::Write;
 
@@ -9,7 +9,9 @@ const TRIGGERS_MAX: usize = 200;
 /// Checks a new Trigger.
 pub(crate) fn validate(write: &Write<'_>) -> Result<(), String> {
     let stored = write.state.objects(GROUP, "triggers", write.namespace);
-    if stored.take(TRIGGERS_MAX).count() < TRIGGERS_MAX || write.standing() == Standing::Trusted {
+    if stored.take(TRIGGERS_MAX).count() < TRIGGERS_MAX
+        || write.trust_level() == TrustLevel::Trusted
+    {
         return Ok(());
     }
     Err(format!(

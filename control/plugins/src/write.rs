@@ -5,7 +5,7 @@ use fairlead_api::{
     resource::{Resource, Section},
     state::{State, Stored},
     status::Status,
-    tenancy::Standing,
+    tenancy::TrustLevel,
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -39,8 +39,8 @@ impl Write<'_> {
     }
 
     /// Which rules for tenants hold in the object's namespace.
-    pub(crate) fn standing(&self) -> Standing {
-        Standing::of(self.state, self.namespace.unwrap_or_default())
+    pub(crate) fn trust_level(&self) -> TrustLevel {
+        TrustLevel::of(self.state, self.namespace.unwrap_or_default())
     }
 
     /// One object of another kind.

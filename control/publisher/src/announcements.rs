@@ -39,7 +39,7 @@ pub(crate) use self::{
     plan::{Move, Vip},
     segments::{Reaches, Segments},
 };
-use crate::{addresses::is_usable, balancing::has_other_proxy, liveness::Standing};
+use crate::{addresses::is_usable, balancing::has_other_proxy, liveness::NodeLiveness};
 
 const NAMESPACE: &str = "kube-system";
 /// Upstream's way to keep load balancers away from a node.
@@ -199,7 +199,7 @@ impl Announcer {
         cache: &Cache,
         vips: &BTreeMap<IpAddr, Vip>,
         reaches: &Reaches,
-        nodes: &BTreeMap<String, Standing>,
+        nodes: &BTreeMap<String, NodeLiveness>,
     ) -> (Option<Revision>, bool) {
         let mut moves = plan(vips, reaches, nodes, &holders(cache));
         moves.extend(renamed(cache, vips, &moves));

@@ -12,7 +12,7 @@ pub const STREAMS_MAX: u32 = 10_240;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
-    /// Any call until its answer begins.
+    /// Any call until its response begins.
     Unanswered,
     /// A replaced session counts until its reports are written.
     Session,

@@ -1,4 +1,4 @@
-//! Writes the statuses of the pods that their nodes' states have no room for. No agent knows these pods, so none reports
+//! Writes the statuses of the pods that their nodes' states have no capacity for. No agent knows these pods, so none reports
 //! on them or confirms their deletion.
 
 use std::{collections::HashMap, time::Duration};
@@ -110,7 +110,7 @@ async fn write(writer: &Writer, pod: &Pod, problem: &Problem) -> Result<(), Writ
 /// A new pod waits. One that has begun fails, because its node stops it and gives its addresses to others.
 fn status(pod: &Pod, problem: &Problem) -> PodStatus {
     let mut status = pod.status.clone().unwrap_or_default();
-    // A waiting pod may have found room since `problem` was recorded.
+    // A waiting pod may have found capacity since `problem` was recorded.
     if has_ended(pod) || has_begun(pod) != (problem.reason == EVICTED) {
         return status;
     }

@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn namespace_with_all_ids_gives_way_until_there_is_room() {
+    fn namespace_with_all_ids_gives_way_until_there_is_capacity() {
         let mut all = wanted(&[]);
         for service in 0..255 {
             let ports = (0..257).map(|number| PortKey {

@@ -50,7 +50,7 @@ pub(crate) struct Limits {
 
 /// A node's liveness, as this leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum NodeLiveness {
     /// It was heard just now.
     Live,
     /// This leader is new and has not heard of it yet.
@@ -248,20 +248,20 @@ impl Liveness {
 
     /// The liveness of these nodes. The end of a session does not count: only the time until a restarted agent is
     /// back does.
-    pub(crate) fn standings<'a>(
+    pub(crate) fn node_states<'a>(
         &self,
         nodes: impl Iterator<Item = &'a String>,
-    ) -> BTreeMap<String, Standing> {
+    ) -> BTreeMap<String, NodeLiveness> {
         let heard = self.heard();
         let (is_new, silence_max) = (heard.is_new(&self.limits), heard.silence_max(&self.limits));
         nodes
             .map(|node| {
-                let standing = match heard.nodes.get(node) {
-                    Some(run) if run.last.elapsed() <= silence_max => Standing::Live,
-                    None if is_new => Standing::Unheard,
-                    Some(_) | None => Standing::Silent,
+                let node_liveness = match heard.nodes.get(node) {
+                    Some(run) if run.last.elapsed() <= silence_max => NodeLiveness::Live,
+                    None if is_new => NodeLiveness::Unheard,
+                    Some(_) | None => NodeLiveness::Silent,
                 };
-                (node.clone(), standing)
+                (node.clone(), node_liveness)
             })
             .collect()
     }
@@ -353,8 +353,8 @@ mod tests {
         steady_min: Duration::from_secs(5),
     };
 
-    fn standing(liveness: &Liveness) -> Standing {
-        liveness.standings([&"n1".to_owned()].into_iter())["n1"]
+    fn node_liveness(liveness: &Liveness) -> NodeLiveness {
+        liveness.node_states([&"n1".to_owned()].into_iter())["n1"]
     }
 
     async fn beat(liveness: &Liveness, times: u32) {
@@ -369,11 +369,11 @@ mod tests {
         let liveness = Liveness::new(LIMITS, Pauses::default());
         for _ in 0..40 {
             beat(&liveness, 1).await;
-            assert_eq!(standing(&liveness), Standing::Live);
+            assert_eq!(node_liveness(&liveness), NodeLiveness::Live);
         }
         assert_eq!(liveness.contact("n1"), Contact::Steady);
         let (fell_silent, mut noticed) = (Instant::now(), Duration::ZERO);
-        while standing(&liveness) != Standing::Silent {
+        while node_liveness(&liveness) != NodeLiveness::Silent {
             advance(LOOK_PERIOD).await;
             noticed = fell_silent.elapsed();
         }
@@ -383,7 +383,7 @@ mod tests {
         advance(LIMITS.restart_max).await;
         assert!(!liveness.may_live("n1"));
         liveness.heard_of("n1");
-        assert_eq!(standing(&liveness), Standing::Live);
+        assert_eq!(node_liveness(&liveness), NodeLiveness::Live);
     }
 
     #[tokio::test(start_paused = true)]
@@ -395,7 +395,7 @@ mod tests {
         beat(&liveness, 40).await;
         assert_eq!(next_look() - Instant::now(), LIMITS.silence_max - BEAT);
         let last_word = Instant::now() - BEAT;
-        while standing(&liveness) != Standing::Silent {
+        while node_liveness(&liveness) != NodeLiveness::Silent {
             tokio::time::sleep_until(next_look()).await;
         }
         assert!(last_word.elapsed() <= LIMITS.silence_max + LOOK_PERIOD);
@@ -424,20 +424,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn new_leader_waits_for_nodes_it_has_not_heard() {
         let liveness = Liveness::new(LIMITS, Pauses::default());
-        let both = || (standing(&liveness), liveness.contact("n1"));
+        let both = || (node_liveness(&liveness), liveness.contact("n1"));
         advance(LIMITS.grace * 3).await;
         liveness.heard_of("n1");
         advance(Duration::from_secs(60)).await;
         liveness.begin(None);
-        assert_eq!(both(), (Standing::Unheard, Contact::Unsure));
+        assert_eq!(both(), (NodeLiveness::Unheard, Contact::Unsure));
         advance(LIMITS.grace - Duration::from_millis(1)).await;
-        assert_eq!(both(), (Standing::Unheard, Contact::Unsure));
+        assert_eq!(both(), (NodeLiveness::Unheard, Contact::Unsure));
         advance(Duration::from_millis(1)).await;
-        assert_eq!(both(), (Standing::Silent, Contact::Lost));
+        assert_eq!(both(), (NodeLiveness::Silent, Contact::Lost));
         liveness.begin(None);
         liveness.heard_of("n1");
         advance(LIMITS.silence_max + Duration::from_millis(1)).await;
-        assert_eq!(both(), (Standing::Silent, Contact::Lost));
+        assert_eq!(both(), (NodeLiveness::Silent, Contact::Lost));
     }
 
     #[tokio::test(start_paused = true)]
@@ -458,13 +458,17 @@ mod tests {
             first.iter().for_each(|node| liveness.heard_of(node));
             liveness.expect(NODES.map(str::to_owned).into());
             rest.iter().for_each(|node| liveness.heard_of(node));
-            let missing = || (standing(&liveness), liveness.contact("n1"));
+            let missing = || (node_liveness(&liveness), liveness.contact("n1"));
             advance(waits - Duration::from_millis(1)).await;
-            assert_eq!(missing(), (Standing::Unheard, Contact::Unsure), "{back}");
+            assert_eq!(
+                missing(),
+                (NodeLiveness::Unheard, Contact::Unsure),
+                "{back}"
+            );
             advance(Duration::from_millis(1)).await;
-            assert_eq!(missing(), (Standing::Silent, Contact::Lost), "{back}");
+            assert_eq!(missing(), (NodeLiveness::Silent, Contact::Lost), "{back}");
             liveness.heard_of("n1");
-            assert_eq!(missing(), (Standing::Live, Contact::Unsure), "{back}");
+            assert_eq!(missing(), (NodeLiveness::Live, Contact::Unsure), "{back}");
         }
     }
 
@@ -475,15 +479,15 @@ mod tests {
         liveness.expect(["n1", "n2", "n3"].map(str::to_owned).into());
         liveness.heard_of("n2");
         advance(LIMITS.return_max * 3).await;
-        assert_eq!(standing(&liveness), Standing::Unheard);
+        assert_eq!(node_liveness(&liveness), NodeLiveness::Unheard);
         liveness.heard_of("n3");
         advance(LIMITS.return_max / 2).await;
-        assert_eq!(standing(&liveness), Standing::Unheard);
+        assert_eq!(node_liveness(&liveness), NodeLiveness::Unheard);
         advance(LIMITS.return_max / 2).await;
-        assert_eq!(standing(&liveness), Standing::Silent);
+        assert_eq!(node_liveness(&liveness), NodeLiveness::Silent);
         // Another lead begins anew.
         liveness.begin(None);
-        assert_eq!(standing(&liveness), Standing::Unheard);
+        assert_eq!(node_liveness(&liveness), NodeLiveness::Unheard);
     }
 
     #[tokio::test(start_paused = true)]
@@ -510,7 +514,7 @@ mod tests {
                 returned.for_each(|node| liveness.heard_of(node));
                 let is_dead = || {
                     let is_lost = liveness.contact("n1") == Contact::Lost;
-                    (standing(&liveness) == Standing::Silent, is_lost)
+                    (node_liveness(&liveness) == NodeLiveness::Silent, is_lost)
                 };
                 advance(ms(waits - 1)).await;
                 assert_eq!(is_dead(), (false, false), "{count} {election} {is_back}");
@@ -557,7 +561,7 @@ mod tests {
             liveness.heard_of("n1");
             let case = format!("{late} of {count}, {pause:?}, {restarts}");
             advance(waits - ms(1)).await;
-            assert_eq!(standing(&liveness), Standing::Live, "{case}");
+            assert_eq!(node_liveness(&liveness), NodeLiveness::Live, "{case}");
             assert_ne!(liveness.contact("n1"), Contact::Lost, "{case}");
             advance(ms(2)).await;
             assert_eq!(liveness.contact("n1"), Contact::Lost, "{case}");
@@ -579,15 +583,15 @@ mod tests {
             beat(&liveness, 60).await;
             liveness.heard_of("n1");
             advance(pause).await;
-            let both = || (standing(&liveness), liveness.contact("n1"));
-            assert_eq!(both(), (Standing::Live, Contact::Steady), "{pause:?}");
+            let both = || (node_liveness(&liveness), liveness.contact("n1"));
+            assert_eq!(both(), (NodeLiveness::Live, Contact::Steady), "{pause:?}");
             assert_eq!(liveness.contact("dead"), Contact::Lost, "{pause:?}");
             // A heartbeat that has waited in a socket does not show that the node is back.
             liveness.heard_of("n1");
             tokio::time::sleep(waits - BEAT).await;
-            assert_eq!(both(), (Standing::Live, Contact::Steady), "{pause:?}");
+            assert_eq!(both(), (NodeLiveness::Live, Contact::Steady), "{pause:?}");
             tokio::time::sleep(BEAT * 2).await;
-            assert_eq!(both(), (Standing::Silent, Contact::Lost), "{pause:?}");
+            assert_eq!(both(), (NodeLiveness::Silent, Contact::Lost), "{pause:?}");
         }
     }
 
@@ -611,7 +615,7 @@ mod tests {
         beat(&liveness, 40).await;
         liveness.left("n1");
         advance(LIMITS.restart_max - BEAT).await;
-        assert_eq!(standing(&liveness), Standing::Silent);
+        assert_eq!(node_liveness(&liveness), NodeLiveness::Silent);
         assert_eq!(liveness.contact("n1"), Contact::Unsure);
         advance(BEAT).await;
         assert_eq!(liveness.contact("n1"), Contact::Lost);

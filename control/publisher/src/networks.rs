@@ -189,7 +189,7 @@ impl Networks {
 
     /// The VPCs whose pods reach a Service by its name and its ClusterIP. That is its own VPC, or every VPC for the
     /// Services of the DNS and of the API.
-    pub(crate) fn places(&self, service: &ObjectName, home: u32) -> Vec<u32> {
+    pub(crate) fn known_in(&self, service: &ObjectName, home: u32) -> Vec<u32> {
         if is_for_all(&service.namespace, &service.name) {
             self.ids.iter().copied().collect()
         } else {

@@ -68,7 +68,7 @@ const NODE_PORTS: u64 = u64::MAX;
 /// The memory for the rules of all of a tenant's groups. Each group with other policies needs a copy of its own.
 const TENANT_BYTES_MAX: usize = 32 << 20;
 
-/// Takes the place of the rules that a node's state, or a tenant's share of the memory, has no room for.
+/// Takes the place of the rules that a node's state, or a tenant's share of the memory, has no capacity for.
 static NOTHING_ALLOWED: LazyLock<Arc<Rules>> = LazyLock::new(|| {
     Arc::new(Rules::new(node::SubjectPolicy {
         isolates_ingress: true,
@@ -271,7 +271,7 @@ impl Memory {
         rules.is_some_and(|rules| Arc::ptr_eq(rules, &NOTHING_ALLOWED))
     }
 
-    /// The identities among a node's `subjects` whose rules find no room in its state.
+    /// The identities among a node's `subjects` whose rules find no capacity in its state.
     fn too_large(&self, subjects: &BTreeMap<u64, Arc<Rules>>) -> BTreeSet<u64> {
         if subjects.values().map(|rules| rules.bytes).sum::<usize>() <= POLICIES_BYTES_MAX {
             return BTreeSet::new();
@@ -426,7 +426,7 @@ impl Memory {
             }
         }
         let same = known.filter(|known| **known == endpoint);
-        // A copy has no spare room in its lists and texts.
+        // A copy has no spare capacity in its lists and texts.
         let endpoint = same.unwrap_or_else(|| Arc::new(endpoint.clone()));
         self.endpoints.insert(key, endpoint);
     }

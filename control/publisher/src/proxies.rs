@@ -165,7 +165,7 @@ impl Memory {
         if !cache.namespaces.is_same(&earlier.namespaces) {
             let due = plan.upstreams.iter().filter(|(_, port)| {
                 let namespace = &port.service.namespace;
-                cache.standing_of(namespace) != earlier.standing_of(namespace)
+                cache.trust_level_of(namespace) != earlier.trust_level_of(namespace)
             });
             keys.extend(due.map(|(key, _)| key));
         }

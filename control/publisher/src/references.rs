@@ -62,7 +62,7 @@ pub(crate) fn of_spec(namespace: &str, spec: &PodSpec) -> BTreeSet<ObjectKey> {
         .collect()
 }
 
-/// The place of a referenced object in the store.
+/// The key of a referenced object in the store.
 pub(crate) fn store_key((kind, namespace, name): &ObjectKey) -> Key {
     let (group, plural) = match kind.as_str() {
         "Secret" => (&*SECRET.group, &*SECRET.plural),

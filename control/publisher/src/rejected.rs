@@ -125,7 +125,7 @@ impl Rejected {
     }
 }
 
-/// Describes the first of `addresses` that is not usable. `field` names their place in the object.
+/// Describes the first of `addresses` that is not usable. `field` names their path in the object.
 pub(crate) fn first_unusable(
     field: &str,
     addresses: impl IntoIterator<Item = IpAddr>,

@@ -11,7 +11,9 @@ mod uplinks;
 
 use std::collections::{BTreeMap, HashSet};
 
-use fairlead_access::node::{Way, may_tell_of, restrict_node, restrict_pod_status};
+use fairlead_access::node::{
+    Way, has_refused_address, may_tell_of, restrict_node, restrict_pod_status,
+};
 use fairlead_api::{
     attachment, codec,
     conditions::keep_time_or_none,
@@ -241,7 +243,8 @@ impl Reports {
         let written = self
             .writer
             .update::<Node>(&ObjectName::cluster(&self.node), None, |node| {
-                if is_declared_dead(node) {
+                // An agent reports its status only when it changes, but the rule that refused it may change too.
+                if is_declared_dead(node) || has_refused_address(node) {
                     self.change_node(node, |node| set_node_status(node, &status));
                 } else if let Some(stored) = &mut node.status {
                     offer_advertised(stored, &status);

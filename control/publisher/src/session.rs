@@ -227,7 +227,7 @@ async fn take(
                 shared.progress.acknowledged(node, generation, ack.error);
                 Ok(())
             }
-            // A write's future is large, and an idle session must not hold room for it.
+            // A write's future is large, and an idle session must not hold space for it.
             report => {
                 let written = Box::pin(write(&mut reports, shared, report)).await;
                 // A report that changes nothing waits for nothing, so a queue of them would keep the thread.

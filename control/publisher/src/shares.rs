@@ -11,7 +11,7 @@ pub(crate) const POLICIES_BYTES_MAX: usize = 32 << 20;
 /// The bytes of a node's LogPipelines, with their Secrets.
 pub(crate) const PIPELINES_BYTES_MAX: usize = 16 << 20;
 
-/// Returns those of `items` that find no room within `most`, if their namespaces take turns. `share` returns an item's
+/// Returns those of `items` that find no capacity within `most`, if their namespaces take turns. `share` returns an item's
 /// namespace and its amount. Each namespace keeps its earlier items rather than its later ones.
 pub(crate) fn beyond<'a, T>(
     most: usize,
@@ -19,10 +19,10 @@ pub(crate) fn beyond<'a, T>(
     share: impl Fn(&T) -> (&'a str, usize),
 ) -> Vec<T> {
     sort_in_turns(&mut items, &share);
-    let mut room = most;
+    let mut capacity = most;
     items.retain(|item| {
-        let rest = room.checked_sub(share(item).1);
-        room = rest.unwrap_or(room);
+        let rest = capacity.checked_sub(share(item).1);
+        capacity = rest.unwrap_or(capacity);
         rest.is_none()
     });
     items

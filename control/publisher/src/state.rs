@@ -105,7 +105,7 @@ pub(crate) struct Compiled {
     pub(crate) departures: BTreeMap<PodKey, BTreeSet<PodAddress>>,
     /// The objects that this state lacks, in whole or in part.
     pub(crate) rejected: Rejected,
-    /// The pods that their nodes' states have no room for, or for whose policies.
+    /// The pods that their nodes' states have no capacity for, or for whose policies.
     pub(crate) crowded_out: Rejected,
 }
 

@@ -128,8 +128,8 @@ impl Term<'_> {
                 continue;
             };
             let next_change = self.shared.liveness.next_look(state.announcers.iter());
-            let standings = self.shared.liveness.standings(state.announcers.iter());
-            let now = (state.generation, standings);
+            let node_states = self.shared.liveness.node_states(state.announcers.iter());
+            let now = (state.generation, node_states);
             if before.as_ref() == Some(&now) {
                 look = next_change;
                 continue;

@@ -18,7 +18,7 @@ pub(crate) async fn issue(
     let name = ObjectName::new(&request.namespace, &request.name);
     let pod = writer.get::<Pod>(&name);
     let pod = pod.map_err(|error| Status::internal(error.to_string()))?;
-    // One answer for all cases, so that a node learns nothing about the pods of others.
+    // One response for all cases, so that a node learns nothing about the pods of others.
     let account = pod.as_ref().and_then(|pod| account(pod, node, request));
     let account = account.ok_or_else(|| {
         Status::permission_denied(format!("node {node} has no pod {name} with such a token"))

@@ -263,7 +263,7 @@ impl Decision {
         }
     }
 
-    /// The object with its `managedFields`, for an answer that does not come from the store.
+    /// The object with its `managedFields`, for a response that does not come from the store.
     pub fn whole_object(&self, context: &Context<'_>) -> Value {
         let mut object = self.as_stored().into_owned();
         let list = serde_json::from_str(self.managed_fields(context)).ok();

@@ -18,7 +18,7 @@ pub struct Draft<'a> {
     pub(crate) is_replaced: bool,
     /// The stored object in Go's spelling, if that differs. The write is judged against it.
     pub(crate) respelled: Option<Value>,
-    /// A refusal that must wait for the answer of admission.
+    /// A refusal that must wait for the response of admission.
     pub(crate) late_refusal: Option<Status>,
 }
 

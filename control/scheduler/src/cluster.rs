@@ -31,7 +31,7 @@ pub(crate) struct Cluster {
     /// Where the pods of each controller are, by its uid.
     pub(crate) owned: HashMap<String, Counts>,
     /// Where each pod counts.
-    places: HashMap<String, NodeId>,
+    pod_nodes: HashMap<String, NodeId>,
     /// How many pods have each priority.
     priorities: BTreeMap<i32, usize>,
     /// The pods that wait for their victims to leave a node, by uid.
@@ -97,7 +97,7 @@ impl Cluster {
                 others.any(|other| {
                     other.claims.contains(claim)
                         && !other.is_mover
-                        && other.standing.uid != pod_info.standing.uid
+                        && other.precedence.uid != pod_info.precedence.uid
                 })
             });
         let obstacle = needs.obstacle.as_deref().or(is_in_use.then_some(IN_USE));
@@ -108,7 +108,7 @@ impl Cluster {
                 .into_iter()
                 .flat_map(NodeInfo::pod_infos);
             others.any(|other| {
-                other.claims.contains(claim) && other.standing.uid != pod_info.standing.uid
+                other.claims.contains(claim) && other.precedence.uid != pod_info.precedence.uid
             })
         });
         move |info: &'a NodeInfo| {
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     pub(crate) fn is_placed(&self, uid: &str) -> bool {
-        self.places.contains_key(uid)
+        self.pod_nodes.contains_key(uid)
     }
 
     /// The node that a pod has made room on.
@@ -162,18 +162,18 @@ impl Cluster {
         pending_pod: &PendingPod<'_>,
         decide: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let own = &pending_pod.pod_info.standing;
+        let own = &pending_pod.pod_info.precedence;
         let ahead = self.nominees.values().filter(|(_, nominee)| {
-            nominee.standing.priority >= own.priority && nominee.standing.uid != own.uid
+            nominee.precedence.priority >= own.priority && nominee.precedence.uid != own.uid
         });
         let ahead: Vec<_> = ahead.cloned().collect();
         for (node, nominee) in &ahead {
-            self.set(&nominee.standing.uid, node, nominee.clone());
+            self.set(&nominee.precedence.uid, node, nominee.clone());
         }
         // The nominees leave again even after a panic, or they would count as placed for ever.
         let decided = catch_unwind(AssertUnwindSafe(|| decide(self)));
         for (_, nominee) in &ahead {
-            self.remove(&nominee.standing.uid);
+            self.remove(&nominee.precedence.uid);
         }
         decided.unwrap_or_else(|panic| resume_unwind(panic))
     }
@@ -190,20 +190,20 @@ impl Cluster {
     pub(crate) fn set(&mut self, uid: &str, node: &str, mut pod_info: PodInfo) {
         self.remove(uid);
         let id = self.nodes.number(node);
-        self.places.insert(uid.to_owned(), id);
+        self.pod_nodes.insert(uid.to_owned(), id);
         pod_info.peer = self.peers.insert(&pod_info.peer, id);
         if let Some(owner) = &pod_info.owner {
             self.owned.entry(owner.clone()).or_default().add(id, 1);
         }
         *self
             .priorities
-            .entry(pod_info.standing.priority)
+            .entry(pod_info.precedence.priority)
             .or_default() += 1;
         self.nodes[id].insert(uid, pod_info);
     }
 
     pub(crate) fn remove(&mut self, uid: &str) {
-        let Some(id) = self.places.remove(uid) else {
+        let Some(id) = self.pod_nodes.remove(uid) else {
             return;
         };
         let pod_info = self.nodes[id]
@@ -218,7 +218,7 @@ impl Cluster {
                 self.owned.remove(owner);
             }
         }
-        if let Entry::Occupied(mut count) = self.priorities.entry(pod_info.standing.priority) {
+        if let Entry::Occupied(mut count) = self.priorities.entry(pod_info.precedence.priority) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();

@@ -35,7 +35,7 @@ impl Refusal<'_> {
         match self {
             Self::Plain(cause, _) => cause,
             Self::Taint(_) => Causes::NODES,
-            Self::Resources => Causes::ROOM,
+            Self::Resources => Causes::CAPACITY,
         }
     }
 
@@ -77,7 +77,7 @@ pub(crate) fn refusal<'a>(pod: &Pod, wanted: &PodInfo, info: &'a NodeInfo) -> Op
         .iter()
         .any(|port| taken().any(|taken| port.excludes(taken)))
     {
-        return Some(Refusal::Plain(Causes::ROOM, host_ports::REASON));
+        return Some(Refusal::Plain(Causes::CAPACITY, host_ports::REASON));
     }
     (is_full(info) || lacking(wanted, info).next().is_some()).then_some(Refusal::Resources)
 }

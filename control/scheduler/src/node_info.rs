@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use crate::{
     host_ports::{self, HostPort},
     peer::Peer,
+    precedence::Precedence,
     requests::{self, Amounts},
-    standing::Standing,
 };
 
 /// The most pods on a node, whatever it reports. The dataplane's maps hold as many. A node can delete its pods and never
@@ -33,7 +33,7 @@ pub(crate) struct PodInfo {
     /// Its namespace, if it has an address of its own.
     addressed_in: Option<String>,
     pub(crate) peer: Arc<Peer>,
-    pub(crate) standing: Standing,
+    pub(crate) precedence: Precedence,
 }
 
 impl PodInfo {
@@ -51,7 +51,7 @@ impl PodInfo {
             owner: any_controller(pod).map(|owner| owner.uid.clone()),
             addressed_in: has_own_address(pod).then(|| pod.object_name().namespace),
             peer: Arc::new(Peer::new(pod)),
-            standing: Standing::of(pod),
+            precedence: Precedence::of(pod),
         }
     }
 }

@@ -39,11 +39,11 @@ impl Peer {
     }
 }
 
-/// One rule: it is about some pods, and about what counts as the same place.
+/// One rule: it is about some pods, and about what counts as the same domain.
 #[derive(Debug)]
 pub(crate) struct Term {
-    /// The label of nodes whose value names a place.
-    pub(crate) place: String,
+    /// The label of nodes whose value names a domain.
+    pub(crate) topology_key: String,
     namespaces: BTreeSet<String>,
     /// Further namespaces, by their labels.
     namespace_selector: Option<LabelSelector>,
@@ -63,7 +63,7 @@ impl Term {
             with_label_keys(&alike, pod, term.mismatch_label_keys.as_deref(), "NotIn")
         });
         Self {
-            place: term.topology_key.clone(),
+            topology_key: term.topology_key.clone(),
             namespaces,
             namespace_selector: term.namespace_selector.as_ref().and_then(read),
             selector: selector.as_ref().and_then(read),

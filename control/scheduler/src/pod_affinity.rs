@@ -21,16 +21,16 @@ const REQUIRED_WEIGHT: i64 = 1;
 
 /// Where rules have an effect: a tally for each label that they name.
 #[derive(Default)]
-struct Places<'a>(BTreeMap<&'a str, Tally>);
+struct Domains<'a>(BTreeMap<&'a str, Tally>);
 
-impl<'a> Places<'a> {
+impl<'a> Domains<'a> {
     fn of(&mut self, nodes: &Nodes, term: &'a Term) -> &mut Tally {
-        let entry = self.0.entry(term.place.as_str());
-        entry.or_insert_with(|| Tally::new(nodes, &term.place))
+        let entry = self.0.entry(term.topology_key.as_str());
+        entry.or_insert_with(|| Tally::new(nodes, &term.topology_key))
     }
 
     fn add(&mut self, nodes: &Nodes, term: &'a Term, group: &Group, weight: i64) {
-        if nodes.has_label(&term.place) {
+        if nodes.has_label(&term.topology_key) {
             self.of(nodes, term).add(group.nodes.iter(), weight);
         }
     }
@@ -49,10 +49,10 @@ impl<'a> Places<'a> {
 #[derive(Default)]
 pub(crate) struct PodAffinity<'a> {
     /// Where pods are that the pod must be near, and where those are that it must not.
-    near: Places<'a>,
-    apart: Places<'a>,
+    near: Domains<'a>,
+    apart: Domains<'a>,
     /// Where pods are that must not be near this one.
-    repelled_by: Places<'a>,
+    repelled_by: Domains<'a>,
     /// The first of several pods that must be near each other may go anywhere.
     is_first_of_its_kind: bool,
 }
@@ -124,7 +124,7 @@ pub(crate) fn scores(
     nodes: &Nodes,
     namespaces: &Table<Namespace>,
 ) -> Vec<f64> {
-    let mut weights = Places::default();
+    let mut weights = Domains::default();
     for (weight, term) in &pod.rules.preferred {
         for group in selected(term, peers, namespaces) {
             weights.add(nodes, term, group, *weight);

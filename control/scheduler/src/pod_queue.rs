@@ -26,7 +26,7 @@ impl Causes {
     /// The nodes' labels and taints, or a lack of nodes.
     pub(crate) const NODES: Self = Self(1);
     /// Resources and host ports.
-    pub(crate) const ROOM: Self = Self(2);
+    pub(crate) const CAPACITY: Self = Self(2);
     /// Affinity between pods, and topology spread.
     pub(crate) const PEERS: Self = Self(4);
     pub(crate) const STORAGE: Self = Self(8);
@@ -89,7 +89,7 @@ struct Waiting {
     backing_off: BTreeMap<(Instant, u64), (ObjectName, i32)>,
     /// With the end of each pod's back-off, and its priority.
     parked: HashMap<Causes, HashMap<ObjectName, (Instant, i32)>>,
-    places: HashMap<ObjectName, Place>,
+    positions: HashMap<ObjectName, Position>,
     refusals: HashMap<ObjectName, Refusals>,
     /// The serial of the latest change of each kind.
     changes: HashMap<Causes, u64>,
@@ -97,7 +97,7 @@ struct Waiting {
 }
 
 /// A pod's key in one of the three lists.
-enum Place {
+enum Position {
     Active(Rank),
     BackingOff((Instant, u64)),
     Parked(Causes),
@@ -139,7 +139,7 @@ impl PodQueue {
                 state.promote(Instant::now());
                 if let Some(((Reverse(priority), round, _), name)) = state.active.pop_first() {
                     state.round = round;
-                    state.places.remove(&name);
+                    state.positions.remove(&name);
                     return Turn {
                         name,
                         priority,
@@ -168,7 +168,7 @@ impl PodQueue {
         } = turn;
         let mut state = self.state();
         // The pod itself has changed meanwhile, and has another turn.
-        if state.places.contains_key(&name) {
+        if state.positions.contains_key(&name) {
             return;
         }
         let refusals = state.refusals.entry(name.clone()).or_default();
@@ -182,7 +182,9 @@ impl PodQueue {
             state.back_off(name, priority, until);
             self.wake.notify_one();
         } else {
-            state.places.insert(name.clone(), Place::Parked(causes));
+            state
+                .positions
+                .insert(name.clone(), Position::Parked(causes));
             state
                 .parked
                 .entry(causes)
@@ -232,10 +234,10 @@ impl Waiting {
     }
 
     fn take_out(&mut self, name: &ObjectName) {
-        match self.places.remove(name) {
-            Some(Place::Active(key)) => drop(self.active.remove(&key)),
-            Some(Place::BackingOff(key)) => drop(self.backing_off.remove(&key)),
-            Some(Place::Parked(causes)) => {
+        match self.positions.remove(name) {
+            Some(Position::Active(key)) => drop(self.active.remove(&key)),
+            Some(Position::BackingOff(key)) => drop(self.backing_off.remove(&key)),
+            Some(Position::Parked(causes)) => {
                 self.parked.entry(causes).or_default().remove(name);
             }
             None => {}
@@ -243,20 +245,21 @@ impl Waiting {
     }
 
     fn activate(&mut self, name: ObjectName, priority: i32) {
-        if matches!(self.places.get(&name), Some(Place::Active(_))) {
+        if matches!(self.positions.get(&name), Some(Position::Active(_))) {
             return;
         }
         self.take_out(&name);
         let last = &mut self.last_rounds[usize::from(self.refusals.contains_key(&name))];
         *last = self.round.max(*last) + 1;
         let key = (Reverse(priority), *last, self.next_serial());
-        self.places.insert(name.clone(), Place::Active(key));
+        self.positions.insert(name.clone(), Position::Active(key));
         self.active.insert(key, name);
     }
 
     fn back_off(&mut self, name: ObjectName, priority: i32, until: Instant) {
         let key = (until, self.next_serial());
-        self.places.insert(name.clone(), Place::BackingOff(key));
+        self.positions
+            .insert(name.clone(), Position::BackingOff(key));
         self.backing_off.insert(key, (name, priority));
     }
 
@@ -305,9 +308,9 @@ mod tests {
     async fn new_pods_take_turns_with_woken_ones() {
         let queue = queue(&[("old-1", 0), ("old-2", 0), ("old-3", 0), ("old-4", 0)]);
         for _ in 0..4 {
-            queue.park(queue.next().await, Causes::ROOM);
+            queue.park(queue.next().await, Causes::CAPACITY);
         }
-        queue.wake(Causes::ROOM);
+        queue.wake(Causes::CAPACITY);
         let mut order = vec![queue.next().await.name.name];
         for name in ["new-1", "new-2"] {
             queue.add(ObjectName::new("shop", name), 0);
@@ -322,7 +325,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn known_refusal_is_reported_only_as_a_reminder() {
         let (queue, name) = (queue(&[("a", 0)]), ObjectName::new("shop", "a"));
-        queue.park(queue.next().await, Causes::ROOM);
+        queue.park(queue.next().await, Causes::CAPACITY);
         for (after_s, is_known, is_reported) in [
             (0, true, true),
             (30, true, false),
@@ -338,8 +341,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_change_that_could_help_wakes_a_pod() {
         for (changed, is_early, is_woken) in [
-            (Causes::ROOM, false, true),
-            (Causes::ROOM, true, true),
+            (Causes::CAPACITY, false, true),
+            (Causes::CAPACITY, true, true),
             (Causes::OTHER_PODS, false, true),
             (Causes::PEERS, false, false),
             (Causes::STORAGE, true, false),
@@ -349,7 +352,7 @@ mod tests {
             if is_early {
                 queue.wake(changed);
             }
-            queue.park(turn, Causes::NODES | Causes::ROOM);
+            queue.park(turn, Causes::NODES | Causes::CAPACITY);
             if !is_early {
                 queue.wake(changed);
             }
@@ -367,7 +370,7 @@ mod tests {
         for expected_s in [0, 1, 2, 4, 8, 10, 10] {
             let (waited_s, turn) = wait(&queue).await.unwrap();
             assert_eq!(waited_s, expected_s);
-            queue.park(turn, Causes::ROOM);
+            queue.park(turn, Causes::CAPACITY);
             queue.wake(Causes::ALL);
         }
         queue.remove(&ObjectName::new("shop", "a"));

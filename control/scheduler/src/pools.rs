@@ -1,4 +1,4 @@
-//! Where the nodes' pools allow a pod to run: room for its new volumes, and current copies of those that it has.
+//! Where the nodes' pools allow a pod to run: space for its new volumes, and current copies of those that it has.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ pub(crate) struct PoolNeeds {
     /// The claims that have neither a volume nor a node, by uid.
     new: BTreeMap<String, NewVolume>,
     /// By node.
-    rooms: BTreeMap<String, i64>,
+    capacities: BTreeMap<String, i64>,
 }
 
 struct NewVolume {
@@ -61,7 +61,7 @@ impl PoolNeeds {
         let source = pools::source(claim, cache)
             .map_err(|why| format!("persistentvolumeclaim {name:?}: {why}"))?;
         if self.new.is_empty() {
-            self.rooms = pools::rooms_after_selected(cache);
+            self.capacities = pools::capacities_after_selected(cache);
         }
         let bytes = storage::requested_bytes(claim);
         let seconds = || {
@@ -102,16 +102,18 @@ impl PoolNeeds {
                 choices.push(seconds);
             }
         }
-        let takes_all = |(other, room): (&String, &i64)| {
-            other != node && *room >= second_bytes && choices.iter().all(|it| it.contains(other))
+        let takes_all = |(other, capacity): (&String, &i64)| {
+            other != node
+                && *capacity >= second_bytes
+                && choices.iter().all(|it| it.contains(other))
         };
-        if *self.rooms.get(node).ok_or(NO_POOL)? < all_bytes {
+        if *self.capacities.get(node).ok_or(NO_POOL)? < all_bytes {
             Err(NO_SPACE)
         } else if choices.is_empty() {
             Ok(())
         } else if !pools::can_replicate(cache, node) {
             Err(NO_REPLICATION)
-        } else if self.rooms.iter().any(takes_all) {
+        } else if self.capacities.iter().any(takes_all) {
             Ok(())
         } else {
             Err(NO_SECOND)

@@ -13,7 +13,7 @@ use self::search::Search;
 use crate::{
     cluster::{Cluster, PendingPod},
     node_info::{NodeInfo, PodInfo},
-    standing::Standing,
+    precedence::Precedence,
 };
 
 /// The search ends after this many possible nodes, if one of them breaks no budget.
@@ -31,7 +31,7 @@ pub(crate) struct Budget {
 pub(crate) struct Preemption {
     pub(crate) node: String,
     /// The most important one first. Empty while earlier victims are leaving.
-    pub(crate) victims: Vec<Standing>,
+    pub(crate) victims: Vec<Precedence>,
     /// How many of the victims a budget protects.
     violations: usize,
 }
@@ -63,7 +63,7 @@ pub(crate) fn plan(
 ) -> Option<Preemption> {
     let policy = pending_pod.pod.spec.as_ref()?.preemption_policy.as_deref();
     if policy != Some("PreemptLowerPriority")
-        || !cluster.has_lower(pending_pod.pod_info.standing.priority)
+        || !cluster.has_lower(pending_pod.pod_info.precedence.priority)
     {
         return None;
     }
@@ -74,7 +74,7 @@ pub(crate) fn plan(
     };
     let nominated = cluster
         .nominated(pending_pod.pod.uid())
-        .filter(|info| lower(info, pending_pod).any(|pod_info| pod_info.standing.is_preempted));
+        .filter(|info| lower(info, pending_pod).any(|pod_info| pod_info.precedence.is_preempted));
     // Unless the node has become useless, a second set of victims would be one too many.
     if let Some(node) = nominated.map(|info| info.name.clone())
         && let Some(awaited) = search.on_node(cluster, node)
@@ -99,9 +99,9 @@ fn lower<'a>(
     info: &'a NodeInfo,
     pending_pod: &PendingPod<'_>,
 ) -> impl Iterator<Item = &'a PodInfo> + use<'a> {
-    let priority = pending_pod.pod_info.standing.priority;
+    let priority = pending_pod.pod_info.precedence.priority;
     info.pod_infos()
-        .filter(move |pod_info| pod_info.standing.priority < priority)
+        .filter(move |pod_info| pod_info.precedence.priority < priority)
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::standing::CONDITION;
+    use crate::precedence::CONDITION;
     use crate::state::State;
 
     /// The node, the name, the priority and the CPUs of a pod.
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_kept_for_the_pod_that_made_it() {
+    fn capacity_is_kept_for_the_pod_that_made_it() {
         let victim = ("n1", "a", 1, "4");
         let state = state(&[victim, ("n2", "b", 2, "4")]);
         let urgent = pod(URGENT, &json!({}));

@@ -114,7 +114,7 @@ impl Scheduler {
             let permit = Arc::clone(&permits).acquire_owned().await;
             let turn = self.queue.next().await;
             self.context.informer.listed().await;
-            // This pod must not take the room of a more urgent one.
+            // This pod must not take the capacity of a more urgent one.
             while let Some(urgent) = undecided
                 .last_entry()
                 .filter(|entry| *entry.key() > turn.priority)
@@ -154,7 +154,7 @@ impl Scheduler {
         }
     }
 
-    /// Frees the room that a pod took in an attempt that has panicked. The pod backs off, as after a refusal.
+    /// Frees the capacity that a pod took in an attempt that has panicked. The pod backs off, as after a refusal.
     fn retry_later(&self, turn: Turn) {
         let cache = self.context.cache();
         if let Some(pod) = cache.pods.get(&turn.name).filter(|pod| wants_node(pod)) {
@@ -203,7 +203,7 @@ impl Scheduler {
             return None;
         }
         if plan.is_none() && nominated_node(pod).is_some() {
-            // Other pods may fit into the room that was reserved.
+            // Other pods may fit into the capacity that was reserved.
             self.queue.wake(Causes::OTHER_PODS);
         }
         plan

@@ -39,7 +39,7 @@ impl State {
         self.inner().is_placed(uid)
     }
 
-    /// Reserves room for a pod on a node, or ends the reservation. Returns whether one has ended.
+    /// Reserves capacity for a pod on a node, or ends the reservation. Returns whether one has ended.
     pub(crate) fn nominate(&self, pod: &Pod, node: Option<&str>) -> bool {
         self.inner().nominate(pod, node)
     }
@@ -53,7 +53,7 @@ impl State {
         Ok(node)
     }
 
-    /// For a pod that fits nowhere: the pods that must leave so that it does. The room is reserved for it.
+    /// For a pod that fits nowhere: the pods that must leave so that it does. The capacity is reserved for it.
     pub(crate) fn preempt(
         &self,
         pending_pod: &PendingPod<'_>,

@@ -27,7 +27,7 @@ struct Blocks {
     held: BTreeMap<String, u64>,
     /// How many there are.
     total: u64,
-    /// How many pods each has room for.
+    /// How many pods each has capacity for.
     size: u64,
 }
 
@@ -130,8 +130,8 @@ impl Blocks {
     /// The node has `now` pods, and all nodes together have `needed` blocks so far.
     fn reach(&self, node: &str, now: u64, needed: u64) -> bool {
         let wanted = self.needed(node, now + 1);
-        let has_room = now > 0 && wanted <= self.held(node);
-        has_room || needed - self.needed(node, now) + wanted <= self.total
+        let has_capacity = now > 0 && wanted <= self.held(node);
+        has_capacity || needed - self.needed(node, now) + wanted <= self.total
     }
 
     /// How many blocks a node has or will get with `pods` pods. A node without pods gives up its blocks.
@@ -151,7 +151,7 @@ impl Blocks {
 mod tests {
     use super::*;
 
-    /// Which of the nodes a, b and c another pod can go to, in a range whose blocks have room for two.
+    /// Which of the nodes a, b and c another pod can go to, in a range whose blocks have capacity for two.
     fn reached(held: &[(&str, u64)], total: u64, pods: &[(&str, u64)]) -> String {
         let held = held
             .iter()
@@ -172,10 +172,10 @@ mod tests {
     }
 
     #[test]
-    fn pod_goes_where_there_is_room_or_can_be() {
+    fn pod_goes_where_there_is_capacity_or_can_be() {
         for (held, total, pods, expected) in [
             (&[][..], 4, &[][..], "abc"),
-            // Only nodes that have room left.
+            // Only nodes that have capacity left.
             (&[("a", 1), ("b", 1)], 2, &[("a", 1), ("b", 2)], "a"),
             (&[("a", 1)], 2, &[("a", 2)], "abc"),
             // One block is left, and b has been given a pod that needs it.

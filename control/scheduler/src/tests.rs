@@ -95,8 +95,8 @@ fn rule(kind: &str, mut term: Value, more: Value) -> Value {
     json!({"affinity": {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}})
 }
 
-fn about(place: &str, app: &str) -> Value {
-    json!({"topologyKey": place, "labelSelector": {"matchLabels": {"app": app}}})
+fn about(topology_key: &str, app: &str) -> Value {
+    json!({"topologyKey": topology_key, "labelSelector": {"matchLabels": {"app": app}}})
 }
 
 #[test]
@@ -356,8 +356,8 @@ fn pod_that_stops_counts_for_affinity_but_not_for_spread() {
 
 #[test]
 fn preferences_rank_the_nodes() {
-    let preference = |kind: &str, place: &str| {
-        let term = json!({"weight": 10, "podAffinityTerm": about(place, "web")});
+    let preference = |kind: &str, topology_key: &str| {
+        let term = json!({"weight": 10, "podAffinityTerm": about(topology_key, "web")});
         json!({"affinity": {kind: {"preferredDuringSchedulingIgnoredDuringExecution": [term]}}})
     };
     let world = World::with(&[("a1", "shop", web())]);

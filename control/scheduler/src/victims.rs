@@ -9,8 +9,8 @@ use tracing::warn;
 
 use crate::{
     context::Context,
+    precedence::{CONDITION, Precedence},
     preemption::{Budget, Preemption},
-    standing::{CONDITION, Standing},
 };
 
 /// The PodDisruptionBudgets of all namespaces.
@@ -47,7 +47,7 @@ pub(crate) async fn evict(context: &Context, preemptor: &Pod, plan: &Preemption)
 async fn evict_one(
     context: &Context,
     scheduler: &str,
-    victim: &Standing,
+    victim: &Precedence,
     message: &str,
 ) -> Result<(), WriteError> {
     let (writer, uid) = (&context.writer, Some(victim.uid.as_str()));

@@ -13,7 +13,7 @@ use crate::{
     volumes::{Choice, Needs},
 };
 
-/// How long a pod keeps its room on a node while its volumes are provisioned.
+/// How long a pod keeps its capacity on a node while its volumes are provisioned.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// How soon a wait notices that its pod or its node is gone.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);

@@ -278,11 +278,11 @@ mod tests {
         for node in cache.nodes.iter() {
             state.set_node(&node.object_name().name, Some(node.clone()));
         }
-        let places = names.iter().map(|name| {
+        let placements = names.iter().map(|name| {
             let pod = user(name, spec(json!({"nodeName": null})));
             state.try_place_in(&pod, cache).unwrap_or_else(|why| why)
         });
-        places.collect::<Vec<_>>().join(" ")
+        placements.collect::<Vec<_>>().join(" ")
     }
 
     fn in_zone(zone: &str) -> Value {
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn new_volume_goes_to_a_pool_with_room() {
+    fn new_volume_goes_to_a_pool_with_capacity() {
         for (sizes, class, expected) in [
             (&[][..], "pool", "had no pool (see `fairlead disk add`)."),
             (&[0, 1][..], "pool", "n2"),

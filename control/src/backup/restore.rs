@@ -31,7 +31,7 @@ pub(super) async fn restore(restore: Restore) -> anyhow::Result<()> {
         Some(rotated) => Authorities::of(Trust::decode(&rotated.value, Trust::KEY)?)?,
         None => kit.authorities()?,
     };
-    let is_occupied = check_place(&layout, data_dir, &kit.config, restore.replace)?;
+    let is_occupied = check_destination(&layout, data_dir, &kit.config, restore.replace)?;
     let keys = kit.config.options.encryption_keys(&layout.store());
     let keys = keys.context("the member encrypted its store: supply its key file, or a new one")?;
     let _lock = layout.store().exists().then(|| lock(&layout)).transpose()?;
@@ -108,7 +108,7 @@ fn cancel_upgrades(entries: &mut Vec<Entry>) {
 }
 
 /// Returns whether a member's files are in the way, if they may be replaced.
-fn check_place(
+fn check_destination(
     layout: &Layout,
     data_dir: &Path,
     backup: &Config,

@@ -24,7 +24,7 @@ use super::{
 
 /// The pause after a failure.
 const RETRY_AFTER: Duration = Duration::from_mins(5);
-/// What a backup leaves free for the store's log, beside room for a snapshot. A full disk stops the member.
+/// What a backup leaves free for the store's log, beside space for a snapshot. A full disk stops the member.
 const SPARE_BYTES: u64 = 256 << 20;
 
 pub(super) async fn run(service: Arc<Service>, outbound: Outbound) {

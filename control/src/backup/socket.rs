@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use fairlead_backup::in_background;
-use fairlead_privileges::file_broker::{self, Answer, Grant};
+use fairlead_privileges::file_broker::{self, Grant, Response};
 use fairlead_store::Keys;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::net::UnixListener;
@@ -48,19 +48,19 @@ pub(super) fn ask(data_dir: &Path, stale: bool) -> anyhow::Result<(Offer, impl B
         let mut stream = BufReader::new(stream);
         Ok((receive(&mut stream)?, stream))
     };
-    let (answer, stream) = exchange().with_context(|| {
+    let (response, stream) = exchange().with_context(|| {
         let path = data_dir.join(NAME);
         let path = path.display();
         format!("no answer at {path}: does the member run, with this --data-dir and this version?")
     })?;
-    Ok((answer.map_err(|why| anyhow!(why))?, stream))
+    Ok((response.map_err(|why| anyhow!(why))?, stream))
 }
 
 /// Lets the file broker bind the socket, which only root may then use.
 pub(super) fn grant(data_dir: &Path) -> Grant {
     let data_dir = data_dir.to_owned();
     Grant::task(NAME, move |_| {
-        at_socket(&data_dir, fairlead_config::bind_private).map(Answer::with_descriptor)
+        at_socket(&data_dir, fairlead_config::bind_private).map(Response::with_descriptor)
     })
 }
 
@@ -68,7 +68,7 @@ pub(super) fn grant(data_dir: &Path) -> Grant {
 pub(super) fn bind(data_dir: &Path) -> anyhow::Result<UnixListener> {
     file_broker::run(NAME, &[])
         .context("the member has no file broker")?
-        .and_then(|answer| UnixListener::from_std(answer.into_descriptor()?.into()))
+        .and_then(|response| UnixListener::from_std(response.into_descriptor()?.into()))
         .with_context(|| format!("cannot listen on {}", data_dir.join(NAME).display()))
 }
 
@@ -83,14 +83,14 @@ pub(super) async fn serve(listener: UnixListener, service: Arc<Service>) {
         let service = Arc::clone(&service);
         tokio::spawn(async move {
             // The command reports the failure to its user.
-            if let Err(error) = answer(stream, service).await {
+            if let Err(error) = respond(stream, service).await {
                 tracing::debug!(%error, "a backup was not sent");
             }
         });
     }
 }
 
-async fn answer(stream: UnixStream, service: Arc<Service>) -> io::Result<()> {
+async fn respond(stream: UnixStream, service: Arc<Service>) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(STALL_MAX))?;
     stream.set_write_timeout(Some(STALL_MAX))?;

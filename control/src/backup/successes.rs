@@ -15,7 +15,7 @@ use super::settings::Schedule;
 pub(super) struct Successes {
     pub(super) written: AtomicI64,
     pub(super) uploaded: AtomicI64,
-    /// Why the last write or upload failed. Empty once a backup has reached all its places.
+    /// Why the last write or upload failed. Empty once a backup has reached all its destinations.
     error: Mutex<String>,
 }
 

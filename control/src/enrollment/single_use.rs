@@ -1,5 +1,5 @@
 //! Ties a token for one use to the first name that joins with it. That name can repeat its join until the machine has
-//! arrived in the cluster, because an answer can be lost.
+//! arrived in the cluster, because a response can be lost.
 
 use fairlead_api::k8s_openapi::{ByteString, api::core::v1::Secret};
 use fairlead_apiserver::TOKEN_NAMESPACE;

@@ -21,11 +21,11 @@ type Pods<'a> = &'a [&'a Arc<Pod>];
 
 /// The pods' series of the last scrape. They take a little more memory than the page has bytes.
 #[derive(Debug, Default)]
-pub struct Kept(Mutex<Vec<Place>>);
+pub struct Kept(Mutex<Vec<Location>>);
 
 /// Where a pod's series are.
 #[derive(Debug)]
-struct Place {
+struct Location {
     /// A changed pod is a new allocation, and a weak pointer keeps the old address from being used again.
     pod: Weak<Pod>,
     section: Arc<Section>,
@@ -48,29 +48,29 @@ impl Kept {
     fn update(
         &self,
         all: Pods<'_>,
-        encode: impl FnOnce(Pods<'_>) -> Vec<Place>,
+        encode: impl FnOnce(Pods<'_>) -> Vec<Location>,
     ) -> Vec<Arc<Section>> {
         let mut kept = self.lock();
-        let by_pod = |place: Place| (place.pod.as_ptr(), place);
-        let mut places: HashMap<_, _> = kept.drain(..).map(by_pod).collect();
+        let by_pod = |location: Location| (location.pod.as_ptr(), location);
+        let mut locations: HashMap<_, _> = kept.drain(..).map(by_pod).collect();
         let mut changed = all.to_vec();
-        changed.retain(|pod| !places.contains_key(&Arc::as_ptr(pod)));
-        places.extend(encode(&changed).into_iter().map(by_pod));
+        changed.retain(|pod| !locations.contains_key(&Arc::as_ptr(pod)));
+        locations.extend(encode(&changed).into_iter().map(by_pod));
         kept.extend(
             all.iter()
-                .filter_map(|pod| places.remove(&Arc::as_ptr(pod))),
+                .filter_map(|pod| locations.remove(&Arc::as_ptr(pod))),
         );
         // Without the former pods, an old section is freed as soon as it has been copied.
-        drop(places);
+        drop(locations);
         kept.chunks_mut(SECTION_PODS).map(unite).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Place>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<Location>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn encode(pods: Pods<'_>) -> Vec<Place> {
+fn encode(pods: Pods<'_>) -> Vec<Location> {
     let chunks = Vec::from_iter(pods.chunks(SECTION_PODS));
     let parts = fairlead_threads::in_parts(&chunks, THREAD_SECTIONS, |chunks| {
         Vec::from_iter(chunks.iter().copied().flat_map(encode_section))
@@ -78,9 +78,9 @@ fn encode(pods: Pods<'_>) -> Vec<Place> {
     parts.into_iter().flatten().collect()
 }
 
-fn encode_section(pods: Pods<'_>) -> impl Iterator<Item = Place> {
+fn encode_section(pods: Pods<'_>) -> impl Iterator<Item = Location> {
     let section = Arc::new(Section::new(pods.len(), |page| pods::write(pods, page)));
-    pods.iter().enumerate().map(move |(number, pod)| Place {
+    pods.iter().enumerate().map(move |(number, pod)| Location {
         pod: Arc::downgrade(pod),
         section: Arc::clone(&section),
         number,
@@ -88,18 +88,19 @@ fn encode_section(pods: Pods<'_>) -> impl Iterator<Item = Place> {
 }
 
 /// Moves these pods to a section of their own, unless they have one. Copying takes far less time than encoding.
-fn unite(places: &mut [Place]) -> Arc<Section> {
-    let first = &places[0].section;
-    let stays = |(number, it): (_, &Place)| it.number == number && Arc::ptr_eq(&it.section, first);
-    if first.objects() == places.len() && places.iter().enumerate().all(stays) {
+fn unite(locations: &mut [Location]) -> Arc<Section> {
+    let first = &locations[0].section;
+    let stays =
+        |(number, it): (_, &Location)| it.number == number && Arc::ptr_eq(&it.section, first);
+    if first.objects() == locations.len() && locations.iter().enumerate().all(stays) {
         return Arc::clone(first);
     }
     // For the same reason as in `objects::walk`.
     thread::yield_now();
-    let objects = Vec::from_iter(places.iter().map(|it| (&*it.section, it.number)));
+    let objects = Vec::from_iter(locations.iter().map(|it| (&*it.section, it.number)));
     let section = Arc::new(Section::gather(&objects));
-    for (number, place) in places.iter_mut().enumerate() {
-        (place.section, place.number) = (Arc::clone(&section), number);
+    for (number, location) in locations.iter_mut().enumerate() {
+        (location.section, location.number) = (Arc::clone(&section), number);
     }
     section
 }
@@ -136,25 +137,25 @@ mod tests {
         type Change = fn(&mut Vec<Arc<Pod>>, usize);
         #[rustfmt::skip]
         let changes: [(Change, usize); 5] = [
-            (|all, place| all.insert(place, pod(1_000)), 1),
-            (|all, place| all[place] = pod(1_001), 1),
-            (|all, place| Arc::make_mut(&mut all[place]).metadata.uid = Some("edited".into()), 1),
-            (|all, place| drop(all.remove(place)), 0),
+            (|all, location| all.insert(location, pod(1_000)), 1),
+            (|all, location| all[location] = pod(1_001), 1),
+            (|all, location| Arc::make_mut(&mut all[location]).metadata.uid = Some("edited".into()), 1),
+            (|all, location| drop(all.remove(location)), 0),
             (|_, _| (), 0),
         ];
         let mut all = Vec::from_iter((0..2 * SECTION_PODS + 5).map(pod));
         let kept = Kept::default();
         kept.update(&Vec::from_iter(&all), encode);
-        for place in [0, 1, 50, SECTION_PODS - 1, SECTION_PODS, all.len()] {
+        for location in [0, 1, 50, SECTION_PODS - 1, SECTION_PODS, all.len()] {
             for (change, encoded) in changes {
-                change(&mut all, place);
+                change(&mut all, location);
                 let all = Vec::from_iter(&all);
                 kept.update(&all, |changed| {
-                    assert_eq!(changed.len(), encoded, "at {place}");
+                    assert_eq!(changed.len(), encoded, "at {location}");
                     encode(changed)
                 });
                 assert_eq!(kept.lock().len(), all.len());
-                assert!(is_whole(&kept, &all), "at {place}");
+                assert!(is_whole(&kept, &all), "at {location}");
             }
         }
     }

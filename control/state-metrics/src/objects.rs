@@ -20,7 +20,7 @@ pub(crate) struct Objects<'a, K> {
     has_uid: bool,
     /// Every metric reads them, so they lie together. In the objects, each would miss the processor's caches.
     names: String,
-    /// The places of an object's namespace, name and uid in `names`, the object, and its number among all.
+    /// The indexes of an object's namespace, name and uid in `names`, the object, and its number among all.
     rows: Vec<([Range<usize>; 3], &'a K, usize)>,
 }
 

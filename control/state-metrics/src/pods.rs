@@ -231,7 +231,7 @@ fn unschedulable(pod: &Pod, series: &mut Series<'_, '_>) {
     }
 }
 
-/// `last` has an entry for each place in a pod's list of containers.
+/// `last` has an entry for each index in a pod's list of containers.
 fn resources<'a>(
     pod: &'a Pod,
     series: &mut Series<'_, '_>,
@@ -240,13 +240,13 @@ fn resources<'a>(
 ) {
     let Some(spec) = &pod.spec else { return };
     last.resize_with(last.len().max(spec.containers.len()), LastAmounts::default);
-    let mut room = AMOUNTS_MAX;
+    let mut capacity = AMOUNTS_MAX;
     for (container, last) in spec.containers.iter().zip(last) {
         for (resource, unit, amount) in last.of(container.resources.as_ref().and_then(read)) {
-            if room == 0 {
+            if capacity == 0 {
                 return;
             }
-            room -= 1;
+            capacity -= 1;
             let labels = [
                 ("container", container.name.as_str()),
                 ("node", text(&spec.node_name)),

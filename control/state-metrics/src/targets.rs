@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::objects::{list, text};
 
-/// The answer to Prometheus' [HTTP service discovery](https://prometheus.io/docs/prometheus/latest/http_sd/). It lists
+/// The response to Prometheus' [HTTP service discovery](https://prometheus.io/docs/prometheus/latest/http_sd/). It lists
 /// the members of the Service `kubernetes`, and every node that has kubelet's port, even if it is not ready.
 /// `None` until the cache has that Service's endpoints.
 pub fn targets(cache: &Cache) -> Option<Value> {

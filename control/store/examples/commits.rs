@@ -56,7 +56,7 @@ async fn start(size: u64, dir: &Path) -> Result<Vec<Store>, Box<dyn std::error::
         let data_dir = dir.join(id.to_string());
         let store = Store::open(config(data_dir, MemberId(id), endpoint.clone())).await?;
         let serve = Server::builder().add_service(store.raft_service());
-        // Without it Nagle's algorithm holds answers back for 40 ms.
+        // Without it Nagle's algorithm holds responses back for 40 ms.
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         tokio::spawn(serve.serve_with_incoming(store.serve_links(incoming)));
         if id == 1 {

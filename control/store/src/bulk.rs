@@ -45,8 +45,8 @@ impl Write for BulkFile {
         if self.unsynced_bytes == WRITE_STEP_BYTES {
             self.flush()?;
         }
-        let room = WRITE_STEP_BYTES - self.unsynced_bytes;
-        let written = self.file.write(&bytes[..bytes.len().min(room)])?;
+        let budget = WRITE_STEP_BYTES - self.unsynced_bytes;
+        let written = self.file.write(&bytes[..bytes.len().min(budget)])?;
         self.unsynced_bytes += written;
         Ok(written)
     }

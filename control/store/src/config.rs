@@ -80,7 +80,7 @@ pub struct Limits {
     pub history_events: usize,
     /// Bytes of objects those mutations may hold.
     pub history_bytes: usize,
-    /// Age at which a mutation is forgotten even if there is room.
+    /// Age at which a mutation is forgotten even if there is capacity left.
     pub history_age: Duration,
     /// The [size](crate::Store::bytes) beyond which callers should refuse growth. The store itself refuses nothing.
     pub quota_bytes: u64,

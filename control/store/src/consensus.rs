@@ -336,10 +336,10 @@ impl Consensus {
         &self,
         read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
     ) -> Result<T, Fatal<TypeConfig>> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let request = move |state: &RaftState<TypeConfig>| drop(sender.send(read(state)));
         self.shared.raft.external_request(request).await?;
-        answer.await.map_err(|_| Fatal::Stopped)
+        response.await.map_err(|_| Fatal::Stopped)
     }
 
     async fn wait_applied(&self, index: LogIndex) {
@@ -370,9 +370,9 @@ fn remaining(deadline: Instant) -> Duration {
 }
 
 fn forwarded(
-    answer: Result<Result<LogIndex, NotLeader>, tonic::Status>,
+    response: Result<Result<LogIndex, NotLeader>, tonic::Status>,
 ) -> Result<LogIndex, Failure> {
-    match answer {
+    match response {
         Ok(Ok(index)) => Ok(index),
         Ok(Err(NotLeader { leader })) => Err(Failure::Again(match leader {
             Some(leader) => format!("the member at {} leads now", leader.endpoint),

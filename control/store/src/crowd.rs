@@ -1,6 +1,6 @@
 //! Lets the clients of a busy cluster share one batch of writes, or of reads.
 //!
-//! A client sends its next request when it has the last answer. If each batch leaves at once, such clients split into
+//! A client sends its next request when it has the last response. If each batch leaves at once, such clients split into
 //! two or three groups that take turns, and the members pay for each group's messages and syncs.
 
 use std::time::Duration;

@@ -123,13 +123,13 @@ impl Seal {
         let mut piece = Vec::with_capacity(content.len() + OVERHEAD_BYTES);
         piece.extend_from_slice(&nonce);
         piece.extend_from_slice(content);
-        let (nonce, place) = (
+        let (nonce, aad) = (
             Nonce::assume_unique_for_key(nonce),
             Aad::from(offset.to_le_bytes()),
         );
         let tag = self
             .key
-            .seal_in_place_separate_tag(nonce, place, &mut piece[NONCE_LEN..]);
+            .seal_in_place_separate_tag(nonce, aad, &mut piece[NONCE_LEN..]);
         piece.extend_from_slice(tag.expect("a piece is far below AES-GCM's limit").as_ref());
         piece
     }
@@ -138,12 +138,12 @@ impl Seal {
     pub fn open(&self, offset: u64, piece: &[u8]) -> io::Result<Vec<u8>> {
         let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it cannot be decrypted");
         let (nonce, rest) = piece.split_first_chunk().ok_or_else(damaged)?;
-        let (nonce, place) = (
+        let (nonce, aad) = (
             Nonce::assume_unique_for_key(*nonce),
             Aad::from(offset.to_le_bytes()),
         );
         let mut content = rest.to_vec();
-        let opened = self.key.open_in_place(nonce, place, &mut content);
+        let opened = self.key.open_in_place(nonce, aad, &mut content);
         let length = opened.map_err(|_| damaged())?.len();
         content.truncate(length);
         Ok(content)
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn piece_opens_only_unchanged_in_its_own_file_and_place() {
+    fn piece_opens_only_unchanged_in_its_own_file_at_its_own_offset() {
         let keys = Keys::parse(&Keys::generate_line()).unwrap();
         let [seal, other] = [(); 2].map(|()| keys.new_seal().unwrap());
         let mut piece = seal.seal(7, b"secret");

@@ -61,7 +61,7 @@ pub use error::{JoinError, OpenError, RevisionError, WatchError};
 pub use fairlead_types::RevisionedBytes;
 pub use key::Key;
 pub use member::{
-    Answer, ChangeError, Description, Leadership, Member, MemberId, NamedMember, NewcomerCheck,
+    ChangeError, Description, Leadership, Member, MemberId, NamedMember, NewcomerCheck, Reply,
     VitalsSource,
 };
 pub use merging::Merge;

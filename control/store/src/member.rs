@@ -58,16 +58,16 @@ impl NamedMember {
     }
 }
 
-/// A member's answer to the question of how it is.
+/// A member's reply to the question of how it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Reply {
     /// None came in time.
     Silent,
     /// It runs.
     Described(Description),
 }
 
-impl Answer {
+impl Reply {
     /// Whether clients can use the member, now and for the next moments.
     pub fn is_serving(&self) -> bool {
         match self {

@@ -77,7 +77,7 @@ impl Service {
         Ok(())
     }
 
-    fn answer(&self, body: &impl Serialize) -> Response<Payload> {
+    fn respond(&self, body: &impl Serialize) -> Response<Payload> {
         Response::new(Payload {
             cluster_id: self.consensus.cluster_id().to_owned(),
             sender: self.consensus.member().0,
@@ -91,8 +91,10 @@ impl Service {
         request: Request<Payload>,
     ) -> Result<Result<LogIndex, NotLeader>, Status> {
         let command = self.open(request)?;
-        let answer = self.consensus.propose_as_leader(command).await;
-        Ok(answer.map_err(Status::unavailable)?.map(|(index, _)| index))
+        let outcome = self.consensus.propose_as_leader(command).await;
+        Ok(outcome
+            .map_err(Status::unavailable)?
+            .map(|(index, _)| index))
     }
 
     async fn receive_snapshot(
@@ -128,20 +130,20 @@ impl Service {
 impl raft_server::Raft for Service {
     async fn append_entries(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let append = self.open(request)?;
-        let answer = self.consensus.raft().append_entries(append).await;
-        Ok(self.answer(&Appended::of(answer.map_err(stopped)?)))
+        let outcome = self.consensus.raft().append_entries(append).await;
+        Ok(self.respond(&Appended::of(outcome.map_err(stopped)?)))
     }
 
     async fn vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let vote = self.open(request)?;
-        let answer = self.consensus.vote(vote).await;
-        Ok(self.answer(&answer.map_err(stopped)?))
+        let outcome = self.consensus.vote(vote).await;
+        Ok(self.respond(&outcome.map_err(stopped)?))
     }
 
     async fn pre_vote(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let vote = self.open(request)?;
-        let answer = self.consensus.pre_vote(vote).await;
-        Ok(self.answer(&answer.map_err(stopped)?))
+        let outcome = self.consensus.pre_vote(vote).await;
+        Ok(self.respond(&outcome.map_err(stopped)?))
     }
 
     async fn transfer_leader(
@@ -149,8 +151,8 @@ impl raft_server::Raft for Service {
         request: Request<Payload>,
     ) -> Result<Response<Payload>, Status> {
         let transfer = self.open(request)?;
-        let answer = self.consensus.raft().handle_transfer_leader(transfer).await;
-        Ok(self.answer(&answer.map_err(stopped)?))
+        let outcome = self.consensus.raft().handle_transfer_leader(transfer).await;
+        Ok(self.respond(&outcome.map_err(stopped)?))
     }
 
     async fn install_snapshot(
@@ -177,47 +179,47 @@ impl raft_server::Raft for Service {
             ));
         }
         let snapshot = RaftSnapshot { meta, snapshot };
-        let answer = self.consensus.raft().install_full_snapshot(vote, snapshot);
-        Ok(self.answer(&answer.await.map_err(stopped)?))
+        let outcome = self.consensus.raft().install_full_snapshot(vote, snapshot);
+        Ok(self.respond(&outcome.await.map_err(stopped)?))
     }
 
     async fn read_index(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let () = self.open(request)?;
-        let answer = self.consensus.read_index_as_leader(None).await;
-        Ok(self.answer(&answer.map_err(Status::unavailable)?))
+        let outcome = self.consensus.read_index_as_leader(None).await;
+        Ok(self.respond(&outcome.map_err(Status::unavailable)?))
     }
 
     async fn forward(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
-        Ok(self.answer(&self.propose(request).await?))
+        Ok(self.respond(&self.propose(request).await?))
     }
 
     async fn add_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let member = self.open(request)?;
-        Ok(self.answer(&self.consensus.add_member_as_leader(member, None).await))
+        Ok(self.respond(&self.consensus.add_member_as_leader(member, None).await))
     }
 
     async fn replace_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let (member, old) = self.open(request)?;
-        Ok(self.answer(&self.consensus.add_member_as_leader(member, Some(old)).await))
+        Ok(self.respond(&self.consensus.add_member_as_leader(member, Some(old)).await))
     }
 
     async fn describe(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let () = self.open(request)?;
-        Ok(self.answer(&self.consensus.describe().await))
+        Ok(self.respond(&self.consensus.describe().await))
     }
 
     async fn vitals(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let () = self.open(request)?;
-        Ok(self.answer(&self.consensus.own_vitals().await))
+        Ok(self.respond(&self.consensus.own_vitals().await))
     }
 
     async fn remove_member(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let id = self.open(request)?;
-        Ok(self.answer(&self.consensus.remove_member_as_leader(id).await))
+        Ok(self.respond(&self.consensus.remove_member_as_leader(id).await))
     }
 }
 
-/// A file that is removed unless it has been moved to its place.
+/// A file that is removed unless it has been moved to its final path.
 struct Unfinished(PathBuf);
 
 impl Drop for Unfinished {

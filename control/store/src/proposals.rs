@@ -28,7 +28,7 @@ struct Sequences {
     in_flight: BTreeSet<u64>,
 }
 
-/// A proposal whose answer is awaited. Dropping it gives up the answer.
+/// A proposal whose response is awaited. Dropping it gives up the response.
 #[derive(Debug)]
 pub(crate) struct Proposal<'a> {
     proposals: &'a Proposals,

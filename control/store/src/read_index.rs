@@ -36,15 +36,15 @@ impl ReadIndex {
                 tokio::task::yield_now().await;
                 batch.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
                 crowd.gather(&mut batch, &mut arrivals, |_| 1).await;
-                let answer = consensus.wait_read_index().await;
+                let response = consensus.wait_read_index().await;
                 crowd.expect(batch.len() + arrivals.len());
-                let answer = answer.map_err(|e| match e {
+                let response = response.map_err(|e| match e {
                     CommitError::Unavailable(reason) => reason,
                     e @ CommitError::Conflict { .. } => e.to_string(),
                 });
                 for reader in batch.drain(..) {
-                    // A reader that has gone needs no answer.
-                    let _ = reader.send(answer.clone());
+                    // A reader that has gone needs no response.
+                    let _ = reader.send(response.clone());
                 }
             }
         });
@@ -54,9 +54,9 @@ impl ReadIndex {
     /// Waits until this member has applied everything that was acknowledged before the call.
     pub(crate) async fn wait(&self) -> Result<(), CommitError> {
         let stopped = || CommitError::Unavailable("this member has stopped".to_owned());
-        let (reader, answer) = oneshot::channel();
+        let (reader, response) = oneshot::channel();
         self.waiting.send(reader).map_err(|_| stopped())?;
-        let answer = answer.await.map_err(|_| stopped())?;
-        answer.map_err(CommitError::Unavailable)
+        let response = response.await.map_err(|_| stopped())?;
+        response.map_err(CommitError::Unavailable)
     }
 }

@@ -1,6 +1,6 @@
 //! Snapshot files under `<data-dir>/snapshots/`, named by the last log entry they contain.
 //!
-//! A file is written beside its place, made durable, renamed, and then its directory is made
+//! A file is written beside its final path, made durable, renamed, and then its directory is made
 //! durable: a crash leaves the old file or the new one, never half of either. The two newest are
 //! kept.
 
@@ -137,14 +137,14 @@ impl Snapshots {
         self.dir.join(format!("{n}.tmp"))
     }
 
-    /// Puts a finished and durable file in its place and forgets the oldest ones.
+    /// Moves a finished and durable file to its final path and forgets the oldest ones.
     pub(crate) fn keep(&self, path: &Path, last: Option<LogId>) -> io::Result<SnapshotFile> {
         let index = last.map_or(0, |last| last.index);
-        let place = self.dir.join(format!("{index:020}.snap"));
-        fs::rename(path, &place)?;
+        let destination = self.dir.join(format!("{index:020}.snap"));
+        fs::rename(path, &destination)?;
         File::open(&self.dir)?.sync_all()?;
-        info!(snapshot = %place.display(), "snapshot kept");
-        let kept = self.file(&place)?;
+        info!(snapshot = %destination.display(), "snapshot kept");
+        let kept = self.file(&destination)?;
         let mut all = self.list().map_err(io::Error::other)?;
         all.truncate(all.len().saturating_sub(KEPT));
         for old in all {

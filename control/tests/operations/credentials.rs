@@ -24,7 +24,7 @@ const WATCH: &str = "/api/v1/namespaces/quiet/configmaps?watch=true";
 
 type Connection = StreamOwned<ClientConnection, TcpStream>;
 
-/// Sends a GET to a member that must have the name `host`, and reads the answer's status code.
+/// Sends a GET to a member that must have the name `host`, and reads the response's status code.
 fn open(user: &Kubeconfig, host: &str, path: &str) -> anyhow::Result<(u16, Connection)> {
     fairlead_pki::install_crypto_provider();
     let tls = fairlead_pki::client_config(Some(&user.user), &user.authority_pem)?;
@@ -308,8 +308,11 @@ async fn rotation_fails_no_write_and_retires_a_leaked_kubeconfig() {
     for name in ["a", "b", "c"] {
         cluster.stop(name, SIGKILL);
     }
-    let place = format!("--name r --advertise {}", cluster.address(1));
-    cluster.ok("r", &format!("backup restore {} {place}", backup.display()));
+    let member_flags = format!("--name r --advertise {}", cluster.address(1));
+    cluster.ok(
+        "r",
+        &format!("backup restore {} {member_flags}", backup.display()),
+    );
     assert_eq!(cluster.kubeconfig("r").authority_pem, admin.authority_pem);
     cluster.run("r");
     cluster.serves("r").await;

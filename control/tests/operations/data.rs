@@ -93,10 +93,10 @@ async fn backup_of_a_member_without_quorum_restores_all_members() {
     cluster.stop("a", SIGKILL);
     fs::remove_dir_all(cluster.data("a")).unwrap();
     // The earlier token and kubeconfig are still valid.
-    let place = format!("--name a --advertise {}", cluster.address(1));
+    let member_flags = format!("--name a --advertise {}", cluster.address(1));
     cluster.ok(
         "a",
-        &format!("join {place} --token {token} --server {own}:6444"),
+        &format!("join {member_flags} --token {token} --server {own}:6444"),
     );
     cluster.run("a");
     cluster.lists("a", "a ready, b ready");

@@ -39,9 +39,12 @@ impl Load {
             match written.await {
                 Ok(_) => {}
                 Err(Error::Dial { .. }) if restarts => {
-                    let answers =
+                    let responds =
                         async || self.is_over.get() || client.get("/version").await.is_ok();
-                    deadline().until_async("its return", answers).await.unwrap();
+                    deadline()
+                        .until_async("its return", responds)
+                        .await
+                        .unwrap();
                 }
                 Err(error) => panic!("{name}: {error:?}"),
             }

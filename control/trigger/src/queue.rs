@@ -23,7 +23,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// Whether a user or a script has asked for the run. A forge or a registry only reports what has happened.
-    pub fn awaits_answer(&self) -> bool {
+    pub fn awaits_response(&self) -> bool {
         matches!(self.cause.as_str(), "Manual" | "Plain")
     }
 }

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use crate::choice::{Choice, choose};
 
-/// For all requests of one question. A registry could otherwise trickle its answers.
-const ANSWER_WAIT: Duration = Duration::from_secs(60);
+/// For all requests of one question. A registry could otherwise trickle its responses.
+const RESPONSE_WAIT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Registry {
     remote: Remote,
@@ -135,10 +135,10 @@ fn advised(error: Error, advice: &str) -> Error {
 async fn in_time<T>(question: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let late = |_| {
         Error::Connection(format!(
-            "the registry did not respond within {ANSWER_WAIT:?}"
+            "the registry did not respond within {RESPONSE_WAIT:?}"
         ))
     };
-    timeout(ANSWER_WAIT, question).await.map_err(late)?
+    timeout(RESPONSE_WAIT, question).await.map_err(late)?
 }
 
 /// A registry names further hosts in redirects and challenges. The Trigger's writer was authorised only for `service`.

@@ -24,12 +24,12 @@ impl Turns {
     pub(crate) async fn take<T>(&self, namespace: &str, question: impl Future<Output = T>) -> T {
         let turn = self.of(namespace).acquire_owned().await;
         let end = Instant::now() + TURN_MIN;
-        let answer = question.await;
+        let response = question.await;
         tokio::spawn(async move {
             sleep_until(end).await;
             drop(turn);
         });
-        answer
+        response
     }
 
     fn of(&self, namespace: &str) -> Arc<Semaphore> {
@@ -48,13 +48,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn busy_namespace_waits_and_delays_no_other() {
-        for (answer_s, last_s) in [(0, 2), (60, 120)] {
+        for (response_s, last_s) in [(0, 2), (60, 120)] {
             let (turns, start) = (Turns::default(), Instant::now());
             let namespaces = ["busy"; 11].into_iter().chain(["quiet"]);
             let asked = namespaces.map(|namespace| {
                 turns.take(namespace, async move {
                     let waited = start.elapsed().as_secs();
-                    tokio::time::sleep(Duration::from_secs(answer_s)).await;
+                    tokio::time::sleep(Duration::from_secs(response_s)).await;
                     waited
                 })
             });

@@ -8,7 +8,7 @@ use std::{
 
 use fairlead_api::upgrade::UpgradeMachine;
 use fairlead_objects::{Cache, ObjectName, nodes};
-use fairlead_upgrade::{Version, relay::Answer};
+use fairlead_upgrade::{Version, relay::Reply};
 use fairlead_views::doctor::Finding;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
@@ -25,14 +25,14 @@ pub(crate) struct Facts {
     /// The nodes that have a session, and accept their state.
     pub(crate) connected: BTreeSet<String>,
     /// By the machine's name. It lacks those that were not asked, and those that are silent.
-    pub(crate) answers: BTreeMap<String, Answer>,
-    /// While a turn is checked, the answers of the members that the Upgrade leaves out, by their names.
-    pub(crate) unchosen: BTreeMap<String, Answer>,
+    pub(crate) replies: BTreeMap<String, Reply>,
+    /// While a turn is checked, the replies of the members that the Upgrade leaves out, by their names.
+    pub(crate) unchosen: BTreeMap<String, Reply>,
     /// Empty until the doctor has examined the cluster: a broken doctor must not keep its own repair away.
     pub(crate) findings: Arc<Vec<Finding>>,
     /// Why a check of the user's does not hold, or why an eviction or the hand-over was refused.
     pub(crate) refusal: Option<String>,
-    /// The place of the backup that this round has written, or the error.
+    /// The location of the backup that this round has written, or the error.
     pub(crate) backup: Option<Result<String, String>>,
 }
 

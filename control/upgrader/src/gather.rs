@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use fairlead_api::upgrade::UpgradeMachine;
 use fairlead_outbound::{Nodes, ask_each};
-use fairlead_store::{Answer as Survey, NamedMember, Store};
-use fairlead_upgrade::relay::{self, Answer, Request};
+use fairlead_store::{NamedMember, Reply as Survey, Store};
+use fairlead_upgrade::relay::{self, Reply, Request};
 use fairlead_views::vitals::Vitals;
 use futures::future::join_all;
 use serde_json::json;
@@ -18,18 +18,18 @@ const LAG_MAX: u64 = 1000;
 pub(crate) async fn members(store: &Store) -> Vec<Member> {
     let survey = store.survey().await;
     let leader = store.leadership().borrow().leader.as_ref().map(|it| it.id);
-    let applied = survey.iter().filter_map(|(_, answer)| match answer {
+    let applied = survey.iter().filter_map(|(_, reply)| match reply {
         Survey::Described(description) => Some(description.applied),
         Survey::Silent => None,
     });
     let newest = applied.max().unwrap_or_default();
-    let describe = |(NamedMember { name, member }, answer): (NamedMember, Survey)| {
-        let description = match &answer {
+    let describe = |(NamedMember { name, member }, reply): (NamedMember, Survey)| {
+        let description = match &reply {
             Survey::Described(description) => Some(description),
             Survey::Silent => None,
         };
         let trouble = match description {
-            _ if !answer.is_serving() => Some("is down or cut off"),
+            _ if !reply.is_serving() => Some("is down or cut off"),
             _ if !member.voter => Some("does not vote yet"),
             Some(it) if newest - it.applied > LAG_MAX => Some("is behind"),
             Some(_) | None => None,
@@ -46,12 +46,12 @@ pub(crate) async fn members(store: &Store) -> Vec<Member> {
     survey.into_iter().map(describe).collect()
 }
 
-/// The answers by the machines' names. Only agents are sent their requests, because a member reads its own from the store.
-pub(crate) async fn answers(
+/// The replies by the machines' names. Only agents are sent their requests, because a member reads its own from the store.
+pub(crate) async fn replies(
     store: &Store,
     nodes: &dyn Nodes,
     requests: &[(&UpgradeMachine, Request)],
-) -> BTreeMap<String, Answer> {
+) -> BTreeMap<String, Reply> {
     let mut of_agents = Vec::new();
     let mut of_members = Vec::new();
     for (machine, request) in requests {
@@ -60,27 +60,27 @@ pub(crate) async fn answers(
             false => of_members.push(of_member(store, &machine.member, &machine.name)),
         }
     }
-    let mut answers = ask_each(nodes, of_agents, relay::STREAM).await;
-    answers.extend(join_all(of_members).await.into_iter().flatten());
-    answers
+    let mut replies = ask_each(nodes, of_agents, relay::STREAM).await;
+    replies.extend(join_all(of_members).await.into_iter().flatten());
+    replies
 }
 
-/// The answers of the members that are on none of `chosen`, by their names.
+/// The replies of the members that are on none of `chosen`, by their names.
 pub(crate) async fn unchosen(
     store: &Store,
     members: &[Member],
     chosen: &[UpgradeMachine],
-) -> BTreeMap<String, Answer> {
+) -> BTreeMap<String, Reply> {
     let names = members.iter().map(|it| &it.name);
     let others = names.filter(|name| !chosen.iter().any(|it| it.member == **name));
     let asked = Vec::from_iter(others.map(|name| of_member(store, name, name)));
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-async fn of_member(store: &Store, member: &str, machine: &str) -> Option<(String, Answer)> {
+async fn of_member(store: &Store, member: &str, machine: &str) -> Option<(String, Reply)> {
     let members = store.named_members();
     let named = NamedMember::find(&members, member).ok()?;
     let vitals: Vitals = serde_json::from_slice(&store.vitals_of(&named.member).await?).ok()?;
-    let answer = serde_json::from_value(vitals.machine).ok()?;
-    Some((machine.to_owned(), answer))
+    let reply = serde_json::from_value(vitals.machine).ok()?;
+    Some((machine.to_owned(), reply))
 }

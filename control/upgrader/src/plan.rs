@@ -91,14 +91,14 @@ impl Plan<'_> {
         choice::check_versions(spec, &self.status.machines, facts)?;
         let pods_max = DOWN_PODS_MAX / self.status.machines.len().max(1);
         for machine in &mut self.status.machines {
-            let Some(answer) = facts.answers.get(&machine.name) else {
+            let Some(reply) = facts.replies.get(&machine.name) else {
                 continue;
             };
-            machine.from_version = cut(&answer.version, 32).to_owned();
+            machine.from_version = cut(&reply.version, 32).to_owned();
             machine.reboots =
-                spec.reboot == ALWAYS || (spec.reboot == IF_REQUIRED && answer.facts.needs_reboot);
+                spec.reboot == ALWAYS || (spec.reboot == IF_REQUIRED && reply.facts.needs_reboot);
             if machine.reboots {
-                machine.boot_id = cut(&answer.facts.boot_id, 64).to_owned();
+                machine.boot_id = cut(&reply.facts.boot_id, 64).to_owned();
             }
             if machine.reboots && machine.is_node {
                 machine.down_pods = pods::down(&facts.objects, spec, &machine.name);
@@ -144,7 +144,7 @@ impl Plan<'_> {
 
     fn back_up(&mut self) -> Outcome {
         match &self.facts.backup {
-            Some(Ok(place)) => self.status.backup.clone_from(place),
+            Some(Ok(location)) => self.status.backup.clone_from(location),
             Some(Err(why)) => {
                 return Err(format!(
                     "the backup has failed: {why}. Repair that, or make a backup yourself and set spec.skipBackup"

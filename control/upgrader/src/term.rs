@@ -13,7 +13,7 @@ use fairlead_api::{
 };
 use fairlead_objects::{Informer, Object, panic::contain_async};
 use fairlead_outbound::ask_nodes;
-use fairlead_upgrade::relay::{self, Answer};
+use fairlead_upgrade::relay::{self, Reply};
 use fairlead_writer::Writer;
 use jiff::Timestamp;
 use serde_json::json;
@@ -89,7 +89,7 @@ impl Term {
             ordered.extend(agents.filter(has_order).map(|it| it.name.clone()));
         }
         let former = Vec::from_iter(self.ordered.difference(&ordered).cloned());
-        ask_nodes::<Answer>(&*self.config.nodes, former, relay::STREAM).await;
+        ask_nodes::<Reply>(&*self.config.nodes, former, relay::STREAM).await;
         self.ordered = ordered;
     }
 
@@ -153,7 +153,7 @@ impl Term {
         let machines = upgrade.status.machines.iter();
         let requests = machines.filter_map(|it| Some((it, work::request(upgrade, it)?)));
         let requests = Vec::from_iter(requests);
-        let answers = gather::answers(store, &*self.config.nodes, &requests).await;
+        let replies = gather::replies(store, &*self.config.nodes, &requests).await;
         let sessions = (self.config.sessions)().into_iter();
         let connected = sessions.filter(|it| it.connected && it.error.is_empty());
         let findings = self.config.findings.borrow().clone();
@@ -164,7 +164,7 @@ impl Term {
             objects: self.informer.cache(),
             members,
             connected: connected.map(|it| it.node).collect(),
-            answers,
+            replies,
             unchosen,
             findings: findings.unwrap_or_default(),
             refusal,

@@ -42,7 +42,7 @@ pub(crate) fn hold(spec: &UpgradeSpec, now: Timestamp) -> Option<String> {
     Some(format!("waits for the window, {closed}"))
 }
 
-/// The request for a machine whose answer the plan needs.
+/// The request for a machine whose reply the plan needs.
 pub(crate) fn request(upgrade: &Upgrade, machine: &UpgradeMachine) -> Option<Request> {
     use MachineStep::*;
     let step = match machine.step {

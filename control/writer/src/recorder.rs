@@ -170,7 +170,7 @@ impl Recorder {
         Ok(())
     }
 
-    /// Charges an event to its host's budget. Returns whether that had room.
+    /// Charges an event to its host's budget. Returns whether that had capacity.
     fn charge(&self, key: &Key) -> bool {
         let Some(host) = &self.host else {
             return true;

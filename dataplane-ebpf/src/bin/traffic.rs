@@ -85,9 +85,9 @@ fn try_generate(ctx: &XdpContext) -> Option<u32> {
     }
     // SAFETY: the bounds were just checked, and packet memory may hold any bytes.
     unsafe { *(start as *mut Headers) = headers };
-    let place = last::<Stamp>(start, end)?;
+    let pointer = last::<Stamp>(start, end)?;
     // SAFETY: `last` checked the bounds.
-    unsafe { *place = stamp };
+    unsafe { *pointer = stamp };
     Some(XDP_TX)
 }
 
@@ -135,11 +135,11 @@ fn last<T>(start: usize, end: usize) -> Option<*mut T> {
     /// Exceeds every frame's length, and gives the verifier a bound.
     const LONGEST: usize = 0x3fff;
     let offset = (end - start).wrapping_sub(mem::size_of::<T>()) & LONGEST;
-    let place = start + offset;
-    if place + mem::size_of::<T>() > end {
+    let pointer = start + offset;
+    if pointer + mem::size_of::<T>() > end {
         return None;
     }
-    Some(place as *mut T)
+    Some(pointer as *mut T)
 }
 
 #[cfg(not(test))]

@@ -131,7 +131,7 @@ fn bytes_at(ctx: &XdpContext, offset: u32) -> Option<[u8; 2]> {
     const OFFSET_MASK: usize = 0x7f;
     const { assert!(TRANSPORT_V6 + 60 <= OFFSET_MASK) };
     // The verifier checks bounds only for this very sum, so the compiler must not form it again in another order.
-    let place = opaque((ctx.start() + (offset as usize & OFFSET_MASK)) as u64) as usize;
+    let pointer = opaque((ctx.start() + (offset as usize & OFFSET_MASK)) as u64) as usize;
     // SAFETY: the bounds were just checked.
-    (place + 2 <= ctx.end()).then(|| unsafe { *(place as *const [u8; 2]) })
+    (pointer + 2 <= ctx.end()).then(|| unsafe { *(pointer as *const [u8; 2]) })
 }

@@ -95,7 +95,7 @@ impl Ends {
         self.consult(server, higher, is_own_higher)
     }
 
-    /// Whether the higher port is the server's. Reads and updates `server`, the place of its tag `higher`.
+    /// Whether the higher port is the server's. Reads and updates `server`, the address of its tag `higher`.
     #[inline(always)]
     fn consult(&self, server: &mut u64, higher: u64, is_own_higher: bool) -> bool {
         let (high, low) = match is_own_higher {
@@ -138,8 +138,8 @@ impl Ends {
             return !is_from_higher;
         }
         let is_server = noted == tag | 1;
-        let is_answer = is_from_higher && self.shape != Shape::Error;
-        if is_server && is_answer && !has_flags && high != low {
+        let is_reply = is_from_higher && self.shape != Shape::Error;
+        if is_server && is_reply && !has_flags && high != low {
             *server = higher;
         }
         is_server
@@ -177,7 +177,7 @@ fn is_well_known(low: u16, high: u16) -> bool {
         || low < SOURCE_PORT_MIN && SOURCE_PORT_MIN <= high
 }
 
-/// The place of `tag` in a table.
+/// The address of `tag` in a table.
 #[inline(always)]
 fn note(table: u32, tag: u64) -> Option<&'static mut u64> {
     let note = HISTORY_NOTES.get_ptr_mut(table + (tag >> 48) as u32 % NOTES)?;

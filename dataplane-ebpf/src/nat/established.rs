@@ -85,7 +85,7 @@ fn try_fast_request(ctx: &XdpContext) -> Option<u32> {
     // A local backend has no node entry and takes the slow path.
     let node = lookup::node(backend.node)?;
     let translation = translation().ok()?;
-    if !node.takes_from(|| query.ifindex) || !is_at(ctx, &tracked.place, translation.tags)? {
+    if !node.takes_from(|| query.ifindex) || !is_at(ctx, &tracked.client_path, translation.tags)? {
         return None;
     }
     let (overhead, mac) = if node.flags & NODE_SERVER != 0 {
@@ -144,10 +144,10 @@ fn try_fast_reply(ctx: &XdpContext) -> Option<u32> {
     };
     // SAFETY: as in `try_fast_request`.
     let tracked = unsafe { &*entry };
-    if tracked.place.ifindex != ctx.ifindex() {
+    if tracked.client_path.ifindex != ctx.ifindex() {
         return Some(XDP_PASS);
     }
-    if Tags::of_place(&tracked.place) != Tags::NONE {
+    if Tags::of_client_path(&tracked.client_path) != Tags::NONE {
         return None;
     }
     let new = Ends {
@@ -159,7 +159,7 @@ fn try_fast_reply(ctx: &XdpContext) -> Option<u32> {
     change(ctx, family(ctx)?, flow, &new)?;
     // SAFETY: as above.
     unsafe { port::record_reply(entry, ctx.length(), 0) };
-    ctx.address_to(tracked.place.mac).ok()?;
+    ctx.address_to(tracked.client_path.mac).ok()?;
     Some(FORWARDED)
 }
 
@@ -179,15 +179,15 @@ fn family(ctx: &XdpContext) -> Option<Family> {
 
 /// Whether the frame, which had `tags`, came from the client's recorded location.
 #[inline(always)]
-fn is_at(ctx: &XdpContext, place: &ClientPath, tags: Tags) -> Option<bool> {
+fn is_at(ctx: &XdpContext, client_path: &ClientPath, tags: Tags) -> Option<bool> {
     let ethernet: Ethernet = read!(ctx, 0, else return None);
-    let (tag, inner_tag) = tags.to_place();
+    let (tag, inner_tag) = tags.to_client_path();
     let mac = ethernet.source;
     Some(
-        mac == place.mac
-            && tag == place.tag
-            && inner_tag == place.inner_tag
-            && ctx.ifindex() == place.ifindex,
+        mac == client_path.mac
+            && tag == client_path.tag
+            && inner_tag == client_path.inner_tag
+            && ctx.ifindex() == client_path.ifindex,
     )
 }
 

@@ -118,8 +118,8 @@ fn try_search(is_error: bool, may_begin: bool) -> Result<bool, DropReason> {
     let plan = PORT_PLAN.get(0).ok_or(DropReason::NatExhausted)?;
     let translation = translation()?;
     translation.reply.destination_port_be = 0;
-    let place = hash::wide(&config::get()?.seed, &translation.reply);
-    let turns = Turns::of(place).ok_or(DropReason::NatExhausted)?;
+    let flow_hash = hash::wide(&config::get()?.seed, &translation.reply);
+    let turns = Turns::of(flow_hash).ok_or(DropReason::NatExhausted)?;
     let now = translation.entry.seen_jiffies;
     let part = if plan.translated == 0 {
         // The host's ephemeral range covers all nat ports. Sharing them is better than having none.
@@ -269,11 +269,11 @@ extern "C" fn save_in_flow_entry(port_be: u32) -> bool {
     if tracked.flow.difference(&translation.old) != 0 {
         return false;
     }
-    // The fast path knows only the node's own address as a source. Without a place, it leaves the flow alone.
+    // The fast path knows only the node's own address as a source. Without a client path, it leaves the flow alone.
     if config::get().is_ok_and(|config| config.is_own(&translation.reply.destination)) {
-        tracked.place = translation.entry.place;
+        tracked.client_path = translation.entry.client_path;
     } else {
-        tracked.place = ClientPath::default();
+        tracked.client_path = ClientPath::default();
     }
     tracked.nat_port_be = port_be as u16;
     true
@@ -377,7 +377,7 @@ impl Translation {
                 && (*entry).vip_port_be == own.vip_port_be;
             if is_own && !is_error {
                 (*entry).seen_jiffies = own.seen_jiffies;
-                (*entry).place = own.place;
+                (*entry).client_path = own.client_path;
                 (*entry).marks = after_request((*entry).marks, self.tcp_flags as u8);
             }
             is_own

@@ -27,7 +27,10 @@ pub fn reply_xdp(ctx: &XdpContext) -> Result<u32, DropReason> {
     }
     change::translate(ctx.ctx).unpack()?;
     let entry = &translation()?.entry;
-    let (mac, tags) = (entry.place.mac, Tags::of_place(&entry.place));
+    let (mac, tags) = (
+        entry.client_path.mac,
+        Tags::of_client_path(&entry.client_path),
+    );
     ctx.address_to(mac)?;
     if tags != Tags::NONE && !vlan::restore(ctx.ctx, tags) {
         return Err(DropReason::RewriteFailed);
@@ -51,7 +54,7 @@ fn try_find_reply(ctx: &XdpContext) -> Result<u32, DropReason> {
     // SAFETY: the kernel keeps a removed element readable until the program has ended. A race
     // between CPUs can only lose a count.
     unsafe {
-        if (*entry).place.ifindex != ctx.ifindex() {
+        if (*entry).client_path.ifindex != ctx.ifindex() {
             return Ok(0);
         }
         translation.address_to_client(&*entry);
@@ -136,18 +139,18 @@ fn return_to_client(
     config: &Config,
     entry: &NatEntry,
 ) -> Result<Next, DropReason> {
-    let Some(uplink) = lookup::uplink(&entry.place.ifindex) else {
+    let Some(uplink) = lookup::uplink(&entry.client_path.ifindex) else {
         // The interface no longer exists.
         return Ok(kernel::redirect_by_route(config.uplink_ifindex));
     };
     const { assert!(mem::offset_of!(Ethernet, source) == 6) };
-    ctx.store(0, &entry.place.mac, 0)
+    ctx.store(0, &entry.client_path.mac, 0)
         .and_then(|()| ctx.store(6, &uplink.mac, 0))
         .map_err(|_| DropReason::RewriteFailed)?;
-    if !Tags::of_place(&entry.place).put_on(ctx) {
+    if !Tags::of_client_path(&entry.client_path).put_on(ctx) {
         return Err(DropReason::RewriteFailed);
     }
-    Ok(kernel::redirect(entry.place.ifindex))
+    Ok(kernel::redirect(entry.client_path.ifindex))
 }
 
 impl Translation {
@@ -162,6 +165,6 @@ impl Translation {
         new.destination_port_be = entry.client_port_be;
         new.protocol = old.protocol;
         new.padding = [0; 3];
-        self.entry.place = entry.place;
+        self.entry.client_path = entry.client_path;
     }
 }

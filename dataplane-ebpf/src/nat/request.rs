@@ -179,8 +179,8 @@ fn record_client<F: Frame>(
 ) -> Result<(), DropReason> {
     let ethernet: Ethernet = read!(frame, 0);
     let entry = &mut translation.entry;
-    let (tag, inner_tag) = tags.to_place();
-    entry.place = ClientPath {
+    let (tag, inner_tag) = tags.to_client_path();
+    entry.client_path = ClientPath {
         mac: ethernet.source,
         inner_tag,
         ifindex: frame.ifindex(),

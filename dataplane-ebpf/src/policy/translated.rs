@@ -10,7 +10,7 @@ use crate::maps::{NAT, SNAT_IN};
 use crate::packed::Unpack;
 use crate::{border, config, reply, scratch};
 
-/// Checks a packet that an uplink has received for a subject. Only `tc_admit` has room for the maps that this takes.
+/// Checks a packet that an uplink has received for a subject. Only `tc_admit` has space for the maps that this takes.
 #[inline(always)]
 pub(super) fn check(skb: *mut __sk_buff, subject_id: u32) -> Result<(), DropReason> {
     let request = recognize(skb, subject_id, false).unpack()?;

@@ -72,23 +72,23 @@ fn prepare(own: &Address, flow: &FlowKey) -> u64 {
 /// It is a global function, because Linux 6.18 would otherwise check the search again for every path that leads to it.
 #[inline(never)]
 #[unsafe(export_name = "snat_find_port")]
-extern "C" fn find(place: u64) -> u32 {
-    try_find(place).is_some().into()
+extern "C" fn find(destination_hash: u64) -> u32 {
+    try_find(destination_hash).is_some().into()
 }
 
 #[inline(always)]
-fn try_find(place: u64) -> Option<()> {
+fn try_find(destination_hash: u64) -> Option<()> {
     let block = block::of_saved_flow();
     let plan = PORT_PLAN.get(0)?;
     let search = search()?;
     search.block = block;
     // A tenant that finds no port must not shorten the others' searches.
-    let turns = Turns::of(place ^ hash::mix(block.into()))?;
+    let turns = Turns::of(destination_hash ^ hash::mix(block.into()))?;
     (search.now, search.random) = (kernel::jiffies(), kernel::random());
     search.turn = turns.next();
     search.turn = if search.flow.protocol == protocol::TCP {
         // A secret offset per destination keeps ports unpredictable (RFC 6056 §3.3.4).
-        ((place >> 40) as u32).wrapping_add(search.turn)
+        ((destination_hash >> 40) as u32).wrapping_add(search.turn)
     } else {
         search.random
     };
@@ -193,8 +193,8 @@ pub struct Turns(*mut PortTurn);
 
 impl Turns {
     #[inline(always)]
-    pub fn of(place: u64) -> Option<Self> {
-        let index = 1 + hash::reduce(hash::narrow(place), PORT_TURNS_MAX - 1);
+    pub fn of(destination_hash: u64) -> Option<Self> {
+        let index = 1 + hash::reduce(hash::narrow(destination_hash), PORT_TURNS_MAX - 1);
         PORT_TURNS.get_ptr_mut(index).map(Self)
     }
 
@@ -224,15 +224,15 @@ unsafe extern "C" fn try_port(count: u32, _: *mut c_void) -> i64 {
     let Some(search) = search() else {
         return 1;
     };
-    let place = if count < IN_TURN || search.block != COMMON {
+    let position = if count < IN_TURN || search.block != COMMON {
         search.turn.wrapping_add(count).checked_rem(search.length)
     } else {
         let mixed = hash::mix(u64::from(search.random) << 32 | u64::from(count));
         Some(hash::reduce(mixed as u32, search.length))
     };
-    let port = place.and_then(|place| match search.block {
-        COMMON => SOURCE_PORTS.get(search.offset + place).copied(),
-        first => Some(first + place),
+    let port = position.and_then(|position| match search.block {
+        COMMON => SOURCE_PORTS.get(search.offset + position).copied(),
+        first => Some(first + position),
     });
     let Some(port) = port else {
         return 1;

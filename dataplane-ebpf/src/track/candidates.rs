@@ -78,8 +78,8 @@ pub extern "C" fn candidate(hash: u32, step: u32) -> u32 {
 #[inline(always)]
 fn owner(service: &ServiceEntry, hash: u32, step: u32) -> Option<u32> {
     if step >= FOLLOWING {
-        let place = hash::reduce(hash, service.lut_length) + step - FOLLOWING + 1;
-        let index = service.lut_offset + place.checked_rem(service.lut_length)?;
+        let position = hash::reduce(hash, service.lut_length) + step - FOLLOWING + 1;
+        let index = service.lut_offset + position.checked_rem(service.lut_length)?;
         return Some(lookup::element(index)? & LUT_SLOT_MASK);
     }
     let slot = table_slot(service, hash, false)?;

@@ -218,7 +218,7 @@ pub(super) fn insert(
         seen_jiffies: kernel::jiffies(),
         packets: is_counted.into(),
         bytes: if is_counted { query.bytes.into() } else { 0 },
-        place: ClientPath::default(),
+        client_path: ClientPath::default(),
         flow: FlowKey::default(),
         search: 0,
     };

@@ -66,7 +66,7 @@ impl Follower {
         self.process.id().expect("the log shipper runs")
     }
 
-    /// The folder of its places and its configuration.
+    /// The folder of its positions and its configuration.
     pub fn state(&self) -> PathBuf {
         self.folder.path().join("state")
     }

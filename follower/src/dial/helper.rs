@@ -1,7 +1,7 @@
 //! The process that makes sockets in other network namespaces. Entering one takes `CAP_SYS_ADMIN`, which the log shipper
 //! must not have, because it reads tenants' files and receivers' replies.
 //!
-//! A request is one byte for the kind of socket, and one that carries the namespace's descriptor. The answer is a byte
+//! A request is one byte for the kind of socket, and one that carries the namespace's descriptor. The response is a byte
 //! that carries the socket, and an error's number in four bytes, which is 0 with a socket.
 
 use std::{

@@ -18,8 +18,8 @@ use tokio::net::{UdpSocket, lookup_host};
 use super::{CONNECT_MAX, Sockets, within};
 
 const PORT: u16 = 53;
-/// The time for one server's answer, as in resolv.conf(5).
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// The time for one server's reply, as in resolv.conf(5).
+const REPLY_MAX: Duration = Duration::from_secs(5);
 /// How often each server is asked.
 const ROUNDS: usize = 2;
 /// A name with this many dots is tried before the search domains, like a pod's with `ndots:5`.
@@ -81,8 +81,8 @@ impl Resolver {
         let mut failure = String::new();
         let turns = self.servers.len() * ROUNDS;
         for &server in self.servers.iter().cycle().take(turns) {
-            failure = match within(ANSWER_MAX, exchange(sockets, server, &query)).await {
-                Ok(message) if is_answer(message.response_code) => {
+            failure = match within(REPLY_MAX, exchange(sockets, server, &query)).await {
+                Ok(message) if is_conclusive(message.response_code) => {
                     let records = message.answers.iter();
                     return Ok(records.filter_map(|one| one.data.ip_addr()).collect());
                 }
@@ -94,7 +94,7 @@ impl Resolver {
     }
 }
 
-fn is_answer(code: ResponseCode) -> bool {
+fn is_conclusive(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::NoError | ResponseCode::NXDomain)
 }
 
@@ -106,8 +106,8 @@ pub(super) fn candidates(host: &str, domains: &[String]) -> Vec<String> {
     let completed = |domain: &String| format!("{host}.{}.", domain.trim_end_matches('.'));
     let mut names = Vec::from_iter(domains.iter().map(completed));
     let is_complete = host.matches('.').count() >= COMPLETE_DOTS;
-    let place = if is_complete { 0 } else { names.len() };
-    names.insert(place, format!("{host}."));
+    let index = if is_complete { 0 } else { names.len() };
+    names.insert(index, format!("{host}."));
     names
 }
 
@@ -120,9 +120,9 @@ async fn exchange(sockets: &Sockets, server: SocketAddr, query: &Query) -> io::R
     message.add_query(query.clone());
     let question = message.to_vec().map_err(io::Error::other)?;
     let socket = sockets.udp(server)?;
-    let answer = over_udp(&UdpSocket::from_std(socket)?, &question, id, query).await?;
-    if !answer.truncation {
-        return Ok(answer);
+    let reply = over_udp(&UdpSocket::from_std(socket)?, &question, id, query).await?;
+    if !reply.truncation {
+        return Ok(reply);
     }
     over_tcp(sockets.tcp(server).await?, &question, id, query).await
 }

@@ -43,7 +43,7 @@ pub(crate) enum End {
     Failed(io::Error),
 }
 
-/// Waits up to `time_limit` for the end of a connection on which no answer is due. Any byte that arrives fails it.
+/// Waits up to `time_limit` for the end of a connection on which no response is due. Any byte that arrives fails it.
 pub(crate) async fn has_ended(stream: &mut dyn Stream, time_limit: Duration) -> Option<End> {
     // The runtime learns of the socket's events only when its task gives way.
     yield_now().await;

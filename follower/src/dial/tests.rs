@@ -26,8 +26,8 @@ async fn serve_names(socket: tokio::net::UdpSocket, known: &str) {
             let record = Record::from_rdata(query.name, 5, data);
             message.answers.push(record);
         }
-        let answer = message.to_vec().unwrap();
-        socket.send_to(&answer, from).await.unwrap();
+        let reply = message.to_vec().unwrap();
+        socket.send_to(&reply, from).await.unwrap();
     }
 }
 

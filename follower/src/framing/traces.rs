@@ -194,8 +194,8 @@ fn exception(text: &[u8]) -> Option<&[u8]> {
 fn reports_trouble(line: &[u8]) -> bool {
     let start = &line[..line.len().min(512)];
     let says = |word: &str| {
-        let mut places = start.windows(word.len());
-        places.any(|place| place.eq_ignore_ascii_case(word.as_bytes()))
+        let mut windows = start.windows(word.len());
+        windows.any(|window| window.eq_ignore_ascii_case(word.as_bytes()))
     };
     match Level::of(line) {
         Some(level) => level >= Level::Warning,

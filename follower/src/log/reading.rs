@@ -9,7 +9,7 @@ use std::{
 use super::{Cut, Log, segment::OFFSET_MASK};
 use crate::{
     framing::{Format, Frame, Framer, Step},
-    places::SavedCut,
+    positions::SavedCut,
     record::{Id, SPAN_BYTES_MAX},
 };
 
@@ -86,7 +86,7 @@ impl Log {
         }
     }
 
-    /// Reads up to `size` bytes from the place on, and returns their number.
+    /// Reads up to `size` bytes from the position on, and returns their number.
     fn fill(&mut self, reader: &mut Reader, size: usize) -> io::Result<usize> {
         if reader.window.len() < size {
             reader.window.resize(size, 0);
@@ -126,14 +126,14 @@ impl Log {
         emit: &mut impl FnMut(Id, &Frame<'_>) -> bool,
     ) -> Progress {
         let mut borders = reader.borders.iter().peekable();
-        let (mut at, mut lines, mut has_room) = (0_usize, 0, true);
+        let (mut at, mut lines, mut has_capacity) = (0_usize, 0, true);
         let progress = loop {
             while let Some(border) = borders.next_if(|border| **border <= at) {
                 self.read.segment += 1;
                 self.read.offset = (at - border) as u64;
             }
-            if !has_room || at == filled {
-                let is_done = has_room && is_at_end;
+            if !has_capacity || at == filled {
+                let is_done = has_capacity && is_at_end;
                 break if is_done {
                     Progress::Waiting(None)
                 } else {
@@ -151,7 +151,7 @@ impl Log {
                     if let Some(cut) = cut {
                         cut.is_used = true;
                     }
-                    has_room = emit(id, &frame);
+                    has_capacity = emit(id, &frame);
                     lines += 1;
                     self.unanswered_lines += frame.lines;
                     self.read.taken[frame.stream as usize] = frame.end;

@@ -9,7 +9,7 @@ use std::{
 use nix::unistd::{Whence, lseek};
 
 use super::Seal;
-use crate::places::SavedSegment;
+use crate::positions::SavedSegment;
 
 /// A file is recognised by so many of its first bytes.
 pub(crate) const HEAD_BYTES_MAX: usize = 1024;

@@ -90,7 +90,7 @@ fn record_ended_by_the_clock_ends_there_again() {
     let sent = read(&mut log, Format::Text, now + Duration::from_secs(1), 9);
     assert_eq!(texts(&sent), ["error\n at one"]);
 
-    // The log shipper dies before the answer, and the trace goes on.
+    // The log shipper dies before the response, and the trace goes on.
     (&files[0]).write_all(b" at two\n{}\nhalf").unwrap();
     let again = read(&mut log_of(log.saved(), &files), Format::Text, now, 9);
     assert_eq!(texts(&again), ["error\n at one", " at two", "{}"]);

@@ -1,8 +1,8 @@
-//! Encoded records that wait for an answer, and the share of them that one request carries.
+//! Encoded records that wait for a response, and the share of them that one request carries.
 
 use std::{mem, ops::Range, time::Duration};
 
-use super::Answer;
+use super::Receipt;
 use crate::record::{Origin, Record};
 
 /// After this long, an attempt that is still searching for refused records ends, so that the status shows the reason.
@@ -18,7 +18,7 @@ pub(super) struct Batch {
     pub(super) portion: Portion,
     /// Whether a part of the items is sent to learn if the receiver takes it.
     pub(super) is_searched: bool,
-    answer: Answer,
+    receipt: Receipt,
 }
 
 /// An encoded record.
@@ -168,27 +168,27 @@ impl Batch {
 
     /// Counts records that the receiver has refused for good.
     pub(super) fn refuse(&mut self, count: usize, reason: String) {
-        self.answer.refused += count as u64;
-        self.answer.reason = reason;
+        self.receipt.refused += count as u64;
+        self.receipt.reason = reason;
     }
 
-    /// The items, and the refusals that no answer has had yet.
+    /// The items, and the refusals that no receipt has had yet.
     pub(super) fn uncounted(&self) -> u64 {
-        self.items.len() as u64 + self.answer.refused
+        self.items.len() as u64 + self.receipt.refused
     }
 
     /// Notes why a record has lost a part, unless one was lost whole.
     pub(super) fn note_shortened(&mut self, reason: String) {
-        if self.answer.refused == 0 {
-            self.answer.reason = reason;
+        if self.receipt.refused == 0 {
+            self.receipt.reason = reason;
         }
     }
 
     /// Begins the next batch, after the last item has been removed.
-    pub(super) fn finish(&mut self) -> Answer {
+    pub(super) fn finish(&mut self) -> Receipt {
         self.bytes.clear();
         self.sources.clear();
-        mem::take(&mut self.answer)
+        mem::take(&mut self.receipt)
     }
 }
 

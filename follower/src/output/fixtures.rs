@@ -21,7 +21,7 @@ use testkit::{Listener, Reply};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::{Answer, Failure, Output};
+use super::{Failure, Output, Receipt};
 use crate::{
     dial::Stream as Connection,
     record::{Id, Origin, Record, Stream},
@@ -78,7 +78,7 @@ pub(super) fn refusal(settings: &log_output::Output) -> String {
 pub(super) async fn send(
     output: &mut Box<dyn Output>,
     messages: &[impl AsRef<str>],
-) -> Result<Answer, Failure> {
+) -> Result<Receipt, Failure> {
     let origin = origin("web");
     for (number, message) in messages.iter().enumerate() {
         output.push(&record(&origin, number, message.as_ref()));
@@ -87,7 +87,7 @@ pub(super) async fn send(
 }
 
 /// As [`send`], with a few more attempts.
-pub(super) async fn send_patiently(output: &mut Box<dyn Output>, messages: &[&str]) -> Answer {
+pub(super) async fn send_patiently(output: &mut Box<dyn Output>, messages: &[&str]) -> Receipt {
     let mut outcome = send(output, messages).await;
     for _ in 0..10 {
         if outcome.is_err() {

@@ -163,8 +163,8 @@ impl Kafka {
         }
         let broker = match self.brokers.entry(leader) {
             Entry::Occupied(kept) => kept.into_mut(),
-            Entry::Vacant(place) => {
-                place.insert(Broker::connect(&self.dialer, address, self.login.as_ref()).await?)
+            Entry::Vacant(vacant) => {
+                vacant.insert(Broker::connect(&self.dialer, address, self.login.as_ref()).await?)
             }
         };
         let produced = broker.produce(&self.topic, batch, shares).await;

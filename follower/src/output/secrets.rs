@@ -2,7 +2,7 @@
 
 /// The characters of an excerpt, before escaping.
 const EXCERPT_MAX: usize = 200;
-/// The bytes of an answer that are searched for credentials. They reach far beyond the excerpt's end.
+/// The bytes of a response that are searched for credentials. They reach far beyond the excerpt's end.
 const SEARCHED_MAX: usize = 64 << 10;
 
 /// The credentials of an output, in each form in which they are sent.
@@ -18,9 +18,9 @@ impl Secrets {
         }
     }
 
-    /// The start of `answer` in quotes, on one line.
-    pub(super) fn excerpt(&self, answer: &[u8]) -> String {
-        let searched = &answer[..answer.len().min(SEARCHED_MAX)];
+    /// The start of `response` in quotes, on one line.
+    pub(super) fn excerpt(&self, response: &[u8]) -> String {
+        let searched = &response[..response.len().min(SEARCHED_MAX)];
         let mut text = String::from_utf8_lossy(searched).into_owned();
         for secret in &self.0 {
             text = text.replace(secret.as_str(), "***");

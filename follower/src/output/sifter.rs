@@ -10,7 +10,7 @@ use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
 
 use self::{aside::Aside, queue::Queue};
-use super::{Answer, Failure, Output, Sign, batch::Batch};
+use super::{Failure, Output, Receipt, Sign, batch::Batch};
 use crate::record::{Id, Origin, Record, Stream};
 
 /// The text of the record that tests a receiver.
@@ -49,7 +49,7 @@ impl<C: Carrier> Sifter<C> {
         })
     }
 
-    async fn attempt(&mut self) -> Result<Answer, Failure> {
+    async fn attempt(&mut self) -> Result<Receipt, Failure> {
         let earlier = self.failing.take();
         if let Some((since, reason)) = &earlier
             && C::SETS_ASIDE
@@ -59,13 +59,13 @@ impl<C: Carrier> Sifter<C> {
         }
         self.aside.retry(&mut self.carrier).await;
         let attempted = self.queue.attempt(&mut self.carrier).await;
-        let mut answer = attempted.inspect_err(|failure| {
+        let mut receipt = attempted.inspect_err(|failure| {
             let since = earlier.map_or_else(Instant::now, |(since, _)| since);
             let has_answered = !matches!(failure.sign, Sign::Away | Sign::Silence);
             self.failing = has_answered.then(|| (since, failure.reason.clone()));
         })?;
-        self.aside.complete(&mut answer);
-        Ok(answer)
+        self.aside.complete(&mut receipt);
+        Ok(receipt)
     }
 }
 
@@ -78,7 +78,7 @@ impl<C: Carrier> Output for Sifter<C> {
         self.queue.batch.size() >= C::BATCH_BYTES
     }
 
-    fn send(&mut self) -> LocalBoxFuture<'_, Result<Answer, Failure>> {
+    fn send(&mut self) -> LocalBoxFuture<'_, Result<Receipt, Failure>> {
         Box::pin(self.attempt())
     }
 

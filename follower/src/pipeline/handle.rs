@@ -31,7 +31,7 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
-    /// `folder` is for the pipeline's places.
+    /// `folder` is for the pipeline's positions.
     pub(crate) fn start(folder: PathBuf, claims: Claims, order: Order) -> io::Result<Self> {
         let (orders, ordered) = watch::channel(Arc::new(order));
         let (reporter, reports) = watch::channel(Report::default());
@@ -55,7 +55,7 @@ impl Handle {
         })
     }
 
-    /// Ends the pipeline at once. The result waits until it has saved its places.
+    /// Ends the pipeline at once. The result waits until it has saved its positions.
     pub(crate) fn stop(self) -> impl Future<Output = ()> {
         let Self {
             orders,

@@ -11,15 +11,15 @@ use fairlead_proto_follower::NO_LOG_OUTPUT;
 use fairlead_types::BackOff;
 use futures::future::LocalBoxFuture;
 
-use crate::output::{self, Answer, Failure, Output, RETRY_AFTER_MAX};
+use crate::output::{self, Failure, Output, RETRY_AFTER_MAX, Receipt};
 
 const PAUSE: BackOff = BackOff::from_millis(100, 10_000);
 
-type Attempt = LocalBoxFuture<'static, (Box<dyn Output>, Result<Answer, Failure>)>;
+type Attempt = LocalBoxFuture<'static, (Box<dyn Output>, Result<Receipt, Failure>)>;
 
 pub(super) struct Sender {
     state: State,
-    /// Since the last answer.
+    /// Since the last receipt.
     failures: u32,
 }
 
@@ -82,14 +82,14 @@ impl Sender {
     }
 
     /// Waits for the end of an attempt. After a failure the next is under way. The wait may be cancelled.
-    pub(super) async fn attempted(&mut self) -> Result<Answer, String> {
+    pub(super) async fn attempted(&mut self) -> Result<Receipt, String> {
         let State::Sending(current) = &mut self.state else {
             return pending().await;
         };
         match current.await {
-            (output, Ok(answer)) => {
+            (output, Ok(receipt)) => {
                 (self.state, self.failures) = (State::Idle(output), 0);
-                Ok(answer)
+                Ok(receipt)
             }
             (output, Err(failure)) => {
                 self.failures += 1;

@@ -10,7 +10,7 @@ use crate::{
     claims::Claims,
     log::{Log, Losses, Reader},
     output::Waiting,
-    places::SavedLog,
+    positions::SavedLog,
     source::{Source, claim_of},
     watches::Watches,
 };
@@ -38,7 +38,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    /// A source that is new begins at its `saved` places, or else at those of its claim.
+    /// A source that is new begins at its `saved` positions, or else at those of its claim.
     pub(super) fn configure(
         &mut self,
         pipeline: &follower::Pipeline,
@@ -86,7 +86,7 @@ impl Sources {
         self.remove_unused_watches();
     }
 
-    /// Keeps the places of the chosen sources for the next pods with their claims.
+    /// Keeps the positions of the chosen sources for the next pods with their claims.
     pub(super) fn save_claims(
         &mut self,
         claims: &Claims,
@@ -139,7 +139,7 @@ impl Sources {
     /// Lets the sources take turns, until the batch is full or none has more.
     pub(super) fn fill(&mut self, node: &str, batch: &mut Batch<'_>, now: Instant) {
         let (count, mut turns, mut passed) = (self.all.len(), 0, 0);
-        while passed < count && turns < TURNS_MAX && batch.has_room() {
+        while passed < count && turns < TURNS_MAX && batch.has_capacity() {
             let index = self.next % count;
             self.next = (self.next + 1) % count;
             if !self.all[index].is_due(now) {

@@ -1,7 +1,7 @@
 //! Finds the files of a container's runs.
 //!
 //! A file is known by its first line, which holds a time in nanoseconds. Its records therefore keep their ids when it
-//! is renamed, and even if the saved places are lost.
+//! is renamed, and even if the saved positions are lost.
 
 use std::{fs, io, path::Path};
 
@@ -37,7 +37,7 @@ pub(super) fn scan(
     let Some(folder) = open_if_any(folder)? else {
         scan.miss_folder(logs);
         for log in logs {
-            // Without a file, the place is kept for the folder's return.
+            // Without a file, the position is kept for the folder's return.
             if log.segments.iter().all(|segment| segment.file.is_some()) {
                 log.unlisted_since.get_or_insert(scan.now);
             }

@@ -103,7 +103,7 @@ async fn five_hundred_containers_are_followed_in_order() {
 }
 
 #[tokio::test]
-async fn follower_takes_over_an_earlier_users_places_and_only_its_helper_enters_namespaces() {
+async fn follower_takes_over_an_earlier_users_positions_and_only_its_helper_enters_namespaces() {
     if testbed::skip_without_root() {
         return;
     }

@@ -21,7 +21,7 @@ pub(crate) struct Range {
 }
 
 /// `families` are those of the cluster's ranges.
-pub(crate) fn place(
+pub(crate) fn addressing(
     network: &Network,
     addresses: &[IpAddr],
     uplinks: &[String],
@@ -200,7 +200,7 @@ mod tests {
     const PLAIN: &str = "eth0 has 192.0.2.11/24; eth0 to 0.0.0.0/0 via 192.0.2.1";
 
     #[test]
-    fn place_must_be_on_an_uplink_with_a_route() {
+    fn address_must_be_on_an_uplink_with_a_route() {
         let several = format!(
             "{PLAIN}; wg0 has 10.9.0.2/32; ib0 has 10.8.0.2/24; eth1 has 10.0.0.5/24 down leased"
         );
@@ -245,7 +245,7 @@ mod tests {
         for (network, addresses, uplinks, expected) in cases {
             let addresses = Vec::from_iter(addresses.split(',').flat_map(str::parse::<IpAddr>));
             let uplinks = Vec::from_iter(uplinks.split(',').map(str::to_owned));
-            let found = place(
+            let found = addressing(
                 &Network::parse(network),
                 &addresses,
                 &uplinks,

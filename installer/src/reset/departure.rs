@@ -19,7 +19,7 @@ use crate::{
 const ELECTION_WAIT: Duration = Duration::from_secs(20);
 
 pub(super) struct Departure {
-    standing: Standing,
+    membership: Membership,
     /// With the administrator's credentials, which outlast their file.
     api: Option<Api>,
     /// The cluster's other nodes, as far as a member has named them.
@@ -29,7 +29,7 @@ pub(super) struct Departure {
 }
 
 #[derive(Debug, PartialEq)]
-enum Standing {
+enum Membership {
     NoMember,
     /// The cluster ends with this member.
     Last,
@@ -42,7 +42,7 @@ enum Standing {
     Unknown,
 }
 
-impl Standing {
+impl Membership {
     /// `members` is the list that any member has given.
     fn plan(installed: &Installed, members: Option<&[MemberRow]>) -> Self {
         let Some(own) = installed.member.as_ref().map(|member| &member.own) else {
@@ -82,15 +82,15 @@ impl Departure {
             Some(api) => api.members().await.ok(),
             None => None,
         };
-        let standing = Standing::plan(installed, members.as_deref());
-        if standing == Standing::Unknown && !force {
+        let membership = Membership::plan(installed, members.as_deref());
+        if membership == Membership::Unknown && !force {
             bail!(
                 "no member answers, so this one cannot leave its cluster, and nothing was changed. Start it with \
                  `systemctl start fairlead-control`. If the cluster is gone or has no other member, add --force"
             );
         }
         let mut other_nodes = Vec::new();
-        if let (Standing::Last, Some(api)) = (&standing, &api) {
+        if let (Membership::Last, Some(api)) = (&membership, &api) {
             let nodes = api.get(NODES).await.unwrap_or_default();
             let nodes = nodes["items"].as_array().into_iter().flatten();
             let names = nodes.filter_map(|node| node["metadata"]["name"].as_str());
@@ -101,7 +101,7 @@ impl Departure {
             );
         }
         Ok(Self {
-            standing,
+            membership,
             api,
             other_nodes,
             is_disowned: is_disowned(installed).await,
@@ -110,15 +110,15 @@ impl Departure {
 
     /// Each completes the sentence "This will …".
     pub(super) fn consequences(&self) -> Vec<String> {
-        let of_member = match self.standing {
-            Standing::NoMember => None,
-            Standing::Last => {
+        let of_member = match self.membership {
+            Membership::NoMember => None,
+            Membership::Last => {
                 Some("END THE CLUSTER and delete all its objects, because this is its only member")
             }
-            Standing::OneOfSeveral { .. } => Some(
+            Membership::OneOfSeveral { .. } => Some(
                 "remove this member and its Node from the cluster, which goes on with the other members",
             ),
-            Standing::Unknown => Some(
+            Membership::Unknown => Some(
                 "drop this member without telling the others. If there are none, that ENDS THE CLUSTER. Otherwise, run \
                  `fairlead-control member remove` on one of them",
             ),
@@ -135,12 +135,12 @@ impl Departure {
     /// Asks another member for the removal, because this one exits as soon as it is removed.
     pub(super) async fn leave(&self, force: bool) -> Result<()> {
         let (
-            Standing::OneOfSeveral {
+            Membership::OneOfSeveral {
                 id: Some(id),
                 through,
             },
             Some(api),
-        ) = (&self.standing, &self.api)
+        ) = (&self.membership, &self.api)
         else {
             return Ok(());
         };
@@ -157,7 +157,7 @@ impl Departure {
                 {
                     tokio::time::sleep(wait::PAUSE).await;
                 }
-                answer => break answer.map(drop).map_err(anyhow::Error::new),
+                response => break response.map(drop).map_err(anyhow::Error::new),
             }
         };
         match removed {
@@ -176,10 +176,10 @@ impl Departure {
     /// Returns the Node's name if it is left for an administrator to delete. A node may not delete itself.
     pub(super) async fn delete_node<'a>(&self, installed: &'a Installed) -> Option<&'a str> {
         let name = installed.node.as_ref()?.name.as_str();
-        match (&self.standing, &self.api) {
+        match (&self.membership, &self.api) {
             _ if self.is_disowned => None,
-            (Standing::Last, _) => None,
-            (Standing::OneOfSeveral { through, .. }, Some(api)) => {
+            (Membership::Last, _) => None,
+            (Membership::OneOfSeveral { through, .. }, Some(api)) => {
                 let Ok(client) = api.client(*through) else {
                     return Some(name);
                 };
@@ -189,7 +189,7 @@ impl Departure {
                     Err(_) => Some(name),
                 }
             }
-            (Standing::NoMember | Standing::Unknown | Standing::OneOfSeveral { .. }, _) => {
+            (Membership::NoMember | Membership::Unknown | Membership::OneOfSeveral { .. }, _) => {
                 Some(name)
             }
         }
@@ -210,23 +210,23 @@ mod tests {
             role: role.to_owned(),
             state: state.to_owned(),
         };
-        let several = |id, through| Standing::OneOfSeveral {
+        let several = |id, through| Membership::OneOfSeveral {
             id,
             through: ip(through),
         };
         let own = || row(1, "leader", "ready");
         for (parts, known, members, expected) in [
-            ("node", 1, None, Standing::NoMember),
-            ("member", 1, None, Standing::Last),
-            ("member store", 1, None, Standing::Unknown),
-            ("member store node", 1, None, Standing::Last),
-            ("member store node", 2, None, Standing::Unknown),
-            ("member store", 2, Some(vec![own()]), Standing::Last),
+            ("node", 1, None, Membership::NoMember),
+            ("member", 1, None, Membership::Last),
+            ("member store", 1, None, Membership::Unknown),
+            ("member store node", 1, None, Membership::Last),
+            ("member store node", 2, None, Membership::Unknown),
+            ("member store", 2, Some(vec![own()]), Membership::Last),
             (
                 "member store",
                 1,
                 Some(vec![own(), row(2, "learner", "ready")]),
-                Standing::Last,
+                Membership::Last,
             ),
             (
                 "member store",
@@ -247,7 +247,7 @@ mod tests {
         ] {
             let mut installed = installed(parts);
             installed.known_members = (1..=known).map(ip).collect();
-            let found = Standing::plan(&installed, members.as_deref());
+            let found = Membership::plan(&installed, members.as_deref());
             assert_eq!(found, expected, "{parts}, {known} known, {members:?}");
         }
     }

@@ -165,7 +165,7 @@ pub(super) struct Disk {
     pub(super) free_bytes: u64,
 }
 
-/// Checks that each disk has room for so many copies of the installed files.
+/// Checks that each disk has space for so many copies of the installed files.
 pub(super) fn check_space(installed_bytes: u64, copies: &[(Disk, u64)]) -> Result<()> {
     for (disk, _) in copies {
         let here = copies.iter().filter(|(it, _)| it.device == disk.device);

@@ -7,7 +7,7 @@ pub struct CompileError(pub(crate) String);
 
 /// One problem of an expression.
 pub(crate) struct Issue {
-    /// Counted from 1; 0 if the problem has no place.
+    /// Counted from 1; 0 if the problem has no position.
     pub line: usize,
     /// In characters, counted from 1.
     pub column: usize,

@@ -49,7 +49,7 @@ fn issue(error: cel::ParseError) -> Issue {
     Issue {
         line: usize::try_from(error.pos.0).unwrap_or(0),
         column: usize::try_from(error.pos.1).unwrap_or(0),
-        // Without a place, the message is a placeholder for its cause.
+        // Without a position, the message is a placeholder for its cause.
         message: match error.source {
             Some(cause) if error.pos.0 <= 0 => cause.to_string(),
             _ => error.msg,

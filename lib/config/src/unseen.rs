@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-/// One such character, and its place.
+/// One such character, and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unseen {
     /// Counted from 1.
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn character_that_nobody_sees_is_named_with_its_place() {
+    fn character_that_nobody_sees_is_named_with_its_position() {
         let cases = [
             (
                 "a: 1\nbc\u{a0}: 2\n",

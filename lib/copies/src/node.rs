@@ -32,7 +32,7 @@ pub struct Kernel {
     pub is_peer_primary: bool,
     /// The connection.
     pub link: Link,
-    /// Whether writes wait for the answer to a call.
+    /// Whether writes wait for the response to a call.
     pub is_frozen: bool,
 }
 
@@ -81,7 +81,7 @@ pub enum Step {
     /// Draw a new [`View::call`].
     DrawCall,
     /// End the calls that the view has counted.
-    Answer {
+    Respond {
         /// Whether the kernel may go on without its peer.
         may_go_on: bool,
     },
@@ -140,7 +140,7 @@ pub fn next(view: &View<'_>) -> Step {
     }
     let spec = &view.volume.spec;
     let is_kept = !spec.is_deleted && spec.nodes.iter().any(|node| node == view.node);
-    if let Some(step) = answer(view) {
+    if let Some(step) = respond(view) {
         return step;
     }
     let Some(kernel) = view.kernel else {
@@ -190,22 +190,22 @@ pub fn may_mount(view: &View<'_>) -> Result<(), String> {
 }
 
 /// Works towards the end of the waiting calls.
-fn answer(view: &View<'_>) -> Option<Step> {
+fn respond(view: &View<'_>) -> Option<Step> {
     if !view.has_calls {
         return None;
     }
     let Some(kernel) = view.kernel.filter(Kernel::is_good) else {
-        return Some(Step::Answer { may_go_on: false });
+        return Some(Step::Respond { may_go_on: false });
     };
     if !view.is_chosen() {
         // The record may yet return to a deposed primary, and only its call can release its writes then.
-        return (!kernel.is_primary).then_some(Step::Answer { may_go_on: false });
+        return (!kernel.is_primary).then_some(Step::Respond { may_go_on: false });
     }
     let is_granted = view.call == Some(view.volume.status.call.as_str()) && !view.is_peer_current();
     Some(if kernel.is_primary && !view.volume.is_settled() {
         promoted(view)
     } else if is_granted {
-        Step::Answer { may_go_on: true }
+        Step::Respond { may_go_on: true }
     } else {
         ask_alone(view)
     })

@@ -110,7 +110,7 @@ mod tests {
     fn fold_is_the_remainder_by_65535_and_zero_only_for_zero() {
         let edges = [0, 1, 0x7fff, 0x8000, 0xfffe, 0xffff_u64];
         for digits in 0..edges.len().pow(4) {
-            let word = |place| edges[digits / edges.len().pow(place) % edges.len()] << (16 * place);
+            let word = |index| edges[digits / edges.len().pow(index) % edges.len()] << (16 * index);
             let sum: u64 = (0..4).map(word).sum();
             let expected = if sum == 0 { 0 } else { (sum - 1) % 0xffff + 1 };
             assert_eq!(u64::from(fold(sum)), expected, "{sum:#x}");

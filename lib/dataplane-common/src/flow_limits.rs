@@ -39,7 +39,7 @@ pub const fn per_window(per_second: u32) -> u32 {
 ///
 /// `all` and `own` are counted separately and may disagree slightly.
 #[inline(always)]
-pub const fn has_room(capacity: u32, all: u32, own: u32, percent: u32) -> bool {
+pub const fn has_capacity(capacity: u32, all: u32, own: u32, percent: u32) -> bool {
     let others = all.saturating_sub(own);
     let left = capacity.saturating_sub(others);
     (own as u64) * 100 < left as u64 * percent as u64
@@ -55,7 +55,7 @@ mod tests {
         loop {
             let before = held;
             for index in 0..COUNT {
-                if has_room(capacity, held.iter().sum(), held[index], percent) {
+                if has_capacity(capacity, held.iter().sum(), held[index], percent) {
                     held[index] += 1;
                 }
             }
@@ -66,23 +66,23 @@ mod tests {
     }
 
     #[test]
-    fn flooded_services_share_evenly_and_leave_room_for_another() {
+    fn flooded_services_share_evenly_and_leave_capacity_for_another() {
         assert_eq!(flooded(1_000, 75), [750]);
         assert_eq!(flooded(1_000, 75), [429, 429], "three sevenths each");
         assert_eq!(flooded(1_000, 50), [334, 333], "a third each");
         assert_eq!(flooded(1_000, 100), [500, 500]);
         for held in [&flooded::<1>(1_000, 75)[..], &flooded::<5>(1_000, 75)] {
             let all = held.iter().sum();
-            assert!(has_room(1_000, all, 0, 75), "{all} are taken");
+            assert!(has_capacity(1_000, all, 0, 75), "{all} are taken");
         }
     }
 
     #[test]
     fn nothing_is_let_in_beyond_the_capacity() {
-        assert!(!has_room(10, 10, 0, 100));
-        assert!(!has_room(10, 12, 1, 100));
-        assert!(!has_room(10, 3, 10, 100), "counted out of step");
-        assert!(has_room(10, 3, 9, 100), "counted out of step");
+        assert!(!has_capacity(10, 10, 0, 100));
+        assert!(!has_capacity(10, 12, 1, 100));
+        assert!(!has_capacity(10, 3, 10, 100), "counted out of step");
+        assert!(has_capacity(10, 3, 9, 100), "counted out of step");
     }
 
     #[test]

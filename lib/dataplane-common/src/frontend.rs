@@ -168,8 +168,8 @@ impl FrontendKey {
         let words = &self.address.words;
         let high = (words[0] as u64) << 32 | words[1] as u64;
         let low = (words[2] as u64) << 32 | words[3] as u64;
-        let place = (self.prefix as u64) << 24 | (self.port_be as u64) << 8 | self.protocol as u64;
-        let rest = (self.vpc as u64) << 32 | place;
+        let packed = (self.prefix as u64) << 24 | (self.port_be as u64) << 8 | self.protocol as u64;
+        let rest = (self.vpc as u64) << 32 | packed;
         let mixed = hash::mix(low ^ high.rotate_left(29) ^ rest.rotate_left(40));
         let mixed = hash::mix(mixed ^ rest);
         [
@@ -206,11 +206,11 @@ impl FrontendEntry {
     #[inline(always)]
     fn matches(&self, key: &FrontendKey) -> bool {
         let (own, other) = (&self.key.address.words, &key.address.words);
-        let place = |key: &FrontendKey| {
+        let packed = |key: &FrontendKey| {
             u32::from(key.port_be) | u32::from(key.protocol) << 16 | u32::from(key.prefix) << 24
         };
         own[3] == other[3]
-            && place(&self.key) == place(key)
+            && packed(&self.key) == packed(key)
             && own[2] == other[2]
             && (own[1] ^ other[1]) | (own[0] ^ other[0]) == 0
             && self.key.vpc == key.vpc

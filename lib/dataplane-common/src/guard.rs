@@ -67,7 +67,7 @@ impl Costs {
     }
 }
 
-/// The place of a guard's lists, and their number in each [`Role`]. They are stored in the order of the roles.
+/// The offset of a guard's lists, and their number in each [`Role`]. They are stored in the order of the roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lists(pub u64);
 

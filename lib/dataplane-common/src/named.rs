@@ -19,7 +19,7 @@ pub struct Slot {
 
 /// The value of `policy_names`. The used slots come first.
 ///
-/// A writer replaces the whole element, and keeps expired slots as long as it has room: they still
+/// A writer replaces the whole element, and keeps expired slots as long as it has capacity: they still
 /// match a TCP connection whose entry in `policy_flows` was evicted.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]

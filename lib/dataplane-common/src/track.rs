@@ -45,9 +45,9 @@ pub struct TrackEntry {
     pub packets: u64,
     /// Their bytes, with the Ethernet header.
     pub bytes: u64,
-    /// A copy of [`NatEntry::place`]. Zero if [`Self::nat_port_be`] is zero, or if the flow is
+    /// A copy of [`NatEntry::client_path`]. Zero if [`Self::nat_port_be`] is zero, or if the flow is
     /// translated to a secondary address of the node.
-    pub place: ClientPath,
+    pub client_path: ClientPath,
     /// The flow as the client sends it. While this entry exists, another flow with the same hash
     /// stays untracked.
     pub flow: FlowKey,
@@ -103,7 +103,7 @@ pub struct NatEntry {
     /// Their bytes, with the Ethernet header.
     pub bytes: u64,
     /// The path that replies take.
-    pub place: ClientPath,
+    pub client_path: ClientPath,
 }
 map_struct!(NatEntry, 88);
 

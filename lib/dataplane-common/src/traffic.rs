@@ -6,7 +6,7 @@ pub const HEADER_BYTES: usize = 42;
 pub const STAMP: u32 = 0xfa1e_1ead;
 /// Bytes of a frame's stamp: [`STAMP`], its flow, and nanoseconds of `CLOCK_MONOTONIC` or zero.
 pub const STAMP_BYTES: usize = 16;
-/// The shortest frame that has room for headers and stamp: Ethernet's own minimum, less its checksum.
+/// The shortest frame that has space for headers and stamp: Ethernet's own minimum, less its checksum.
 pub const FRAME_BYTES_MIN: usize = 60;
 
 /// Receive queues with a counter of their own. Higher queues share the last counter.

@@ -16,13 +16,13 @@ pub(super) struct Function {
     /// Bytes of its own frame.
     pub(super) frame: u32,
     /// The functions that it calls, or has the kernel call back.
-    pub(super) calls: Vec<Place>,
+    pub(super) calls: Vec<Location>,
     /// The names of the maps that its own instructions refer to.
     pub(super) maps: BTreeSet<String>,
 }
 
 /// Where a function stands in its object: section and offset.
-pub(super) type Place = (usize, u64);
+pub(super) type Location = (usize, u64);
 
 /// The register that holds the frame's upper end.
 const FRAME_POINTER: usize = 10;
@@ -75,11 +75,11 @@ impl Instruction {
     }
 }
 
-/// The functions of an object, by place.
+/// The functions of an object, by location.
 ///
 /// # Errors
 /// It is no object, or not whole.
-pub(super) fn read(object: &[u8]) -> Result<BTreeMap<Place, Function>> {
+pub(super) fn read(object: &[u8]) -> Result<BTreeMap<Location, Function>> {
     let file = object::File::parse(object).context("parse the eBPF object")?;
     let mut functions = BTreeMap::new();
     for symbol in file
@@ -93,21 +93,21 @@ pub(super) fn read(object: &[u8]) -> Result<BTreeMap<Place, Function>> {
         let code = section
             .data_range(symbol.address(), symbol.size())?
             .with_context(|| format!("{name} is not whole"))?;
-        let place = (section.index().0, symbol.address());
+        let location = (section.index().0, symbol.address());
         let targets = targets(&file, &section);
         let range = symbol.address()..symbol.address() + symbol.size();
         let function = Function {
             name: readable(name),
             is_program: section.name()? != ".text",
             frame: frame(code),
-            calls: calls(code, place, &targets),
+            calls: calls(code, location, &targets),
             maps: section
                 .relocations()
                 .filter(|(offset, _)| range.contains(offset))
                 .filter_map(|(_, relocation)| map_of(&file, &relocation))
                 .collect(),
         };
-        functions.insert(place, function);
+        functions.insert(location, function);
     }
     Ok(functions)
 }
@@ -127,21 +127,21 @@ fn map_of(file: &object::File<'_>, relocation: &object::Relocation) -> Option<St
     }
 }
 
-/// What the instructions of a section refer to, by their offsets: a symbol's place, and whether it is a
+/// What the instructions of a section refer to, by their offsets: a symbol's location, and whether it is a
 /// function or a whole section, into which the instruction then says how far.
 fn targets(
     file: &object::File<'_>,
     section: &object::Section<'_, '_>,
-) -> BTreeMap<u64, (Place, bool)> {
+) -> BTreeMap<u64, (Location, bool)> {
     let of_symbol = |(offset, relocation): (u64, object::Relocation)| {
         let RelocationTarget::Symbol(index) = relocation.target() else {
             return None;
         };
         let symbol = file.symbol_by_index(index).ok()?;
-        let place = (symbol.section_index()?.0, symbol.address());
+        let location = (symbol.section_index()?.0, symbol.address());
         match symbol.kind() {
-            SymbolKind::Text => Some((offset, (place, true))),
-            SymbolKind::Section => Some((offset, (place, false))),
+            SymbolKind::Text => Some((offset, (location, true))),
+            SymbolKind::Section => Some((offset, (location, false))),
             _ => None,
         }
     };
@@ -203,10 +203,14 @@ fn frame(code: &[u8]) -> u32 {
     u32::try_from(-lowest).unwrap_or(u32::MAX)
 }
 
-/// The functions that one at `place` calls, and those whose address it takes: nothing is done with an
+/// The functions that one at `location` calls, and those whose address it takes: nothing is done with an
 /// address but to give it to a helper, which calls back.
-fn calls(code: &[u8], place: Place, targets: &BTreeMap<u64, (Place, bool)>) -> Vec<Place> {
-    let (section, begin) = place;
+fn calls(
+    code: &[u8],
+    location: Location,
+    targets: &BTreeMap<u64, (Location, bool)>,
+) -> Vec<Location> {
+    let (section, begin) = location;
     let callee = |(offset, instruction): (u64, Instruction)| {
         let is_call = instruction.code == CALL && instruction.source == PSEUDO_CALL;
         let addend = if is_call {
@@ -216,7 +220,7 @@ fn calls(code: &[u8], place: Place, targets: &BTreeMap<u64, (Place, bool)>) -> V
         };
         let target = targets.get(&(begin + offset));
         match (instruction.code, target) {
-            (CALL | LOAD_IMMEDIATE_64, Some((place, true))) => Some(*place),
+            (CALL | LOAD_IMMEDIATE_64, Some((location, true))) => Some(*location),
             (CALL | LOAD_IMMEDIATE_64, Some(((section, base), false))) => {
                 Some((*section, base.checked_add_signed(addend)?))
             }
@@ -289,7 +293,7 @@ mod tests {
         let code = [address, upper].concat();
         let targets = BTreeMap::from([(0, ((4, 0), false))]);
         assert_eq!(calls(&code, (3, 0), &targets), [(4, 48)]);
-        // A map has no place among functions.
+        // A map has no location among functions.
         assert_eq!(calls(&code, (3, 0), &BTreeMap::new()), []);
     }
 

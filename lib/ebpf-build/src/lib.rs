@@ -172,8 +172,8 @@ fn link_llvm(rustc: &Path, target: &Path) -> Result<PathBuf> {
     let listed = ldd.arg(rustc).env_remove("LD_LIBRARY_PATH").output();
     let listed = String::from_utf8_lossy(&listed.context("run ldd")?.stdout).into_owned();
     let library = listed.lines().find_map(|line| {
-        let (name, place) = line.trim().split_once(" => ")?;
-        let (library, _address) = place.rsplit_once(" (")?;
+        let (name, location) = line.trim().split_once(" => ")?;
+        let (library, _address) = location.rsplit_once(" (")?;
         name.starts_with("libLLVM").then_some((name, library))
     });
     let (name, library) = library.with_context(|| {

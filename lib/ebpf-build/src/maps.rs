@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::functions::{Function, Place};
+use super::functions::{Function, Location};
 
 /// The maps that one program may use. The kernel allows 64 (`MAX_USED_MAPS` of
 /// linux/bpf_verifier.h), and the rest is a reserve.
@@ -14,7 +14,7 @@ const MAPS_MAX: usize = 44;
 ///
 /// # Errors
 /// A program uses more than [`MAPS_MAX`].
-pub(super) fn check(functions: &BTreeMap<Place, Function>) -> Result<BTreeMap<String, usize>> {
+pub(super) fn check(functions: &BTreeMap<Location, Function>) -> Result<BTreeMap<String, usize>> {
     let programs = functions.values().filter(|function| function.is_program);
     let count = |program: &Function| {
         let maps = Vec::from_iter(used_by(functions, program));
@@ -33,13 +33,13 @@ pub(super) fn check(functions: &BTreeMap<Place, Function>) -> Result<BTreeMap<St
 
 /// The maps of `function` and of all that it calls.
 fn used_by<'a>(
-    functions: &'a BTreeMap<Place, Function>,
+    functions: &'a BTreeMap<Location, Function>,
     function: &'a Function,
 ) -> BTreeSet<&'a str> {
     let callees = function
         .calls
         .iter()
-        .filter_map(|place| functions.get(place));
+        .filter_map(|location| functions.get(location));
     let theirs = callees.flat_map(|callee| used_by(functions, callee));
     theirs
         .chain(function.maps.iter().map(String::as_str))

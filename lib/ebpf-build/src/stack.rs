@@ -6,7 +6,7 @@ use std::fmt;
 
 use anyhow::{Context, Result, ensure};
 
-use super::functions::{Function, Place};
+use super::functions::{Function, Location};
 
 /// Bytes that a chain of calls may take. The kernel grants 512 (`MAX_BPF_STACK` of linux/filter.h).
 /// The rest is a reserve: frames grow and shrink with the compiler's version.
@@ -48,7 +48,7 @@ fn counted(frame: u32) -> u32 {
 ///
 /// # Errors
 /// It takes more than [`CHAIN_MAX`].
-pub(super) fn check(functions: &BTreeMap<Place, Function>) -> Result<Chain> {
+pub(super) fn check(functions: &BTreeMap<Location, Function>) -> Result<Chain> {
     let deepest = deepest(functions).context("the eBPF object has no function")?;
     ensure!(
         deepest.depth() <= CHAIN_MAX,
@@ -59,13 +59,13 @@ pub(super) fn check(functions: &BTreeMap<Place, Function>) -> Result<Chain> {
     Ok(deepest)
 }
 
-/// The chain that takes most; the first by place among equals. Nothing if there is no function.
+/// The chain that takes most; the first by location among equals. Nothing if there is no function.
 /// Functions do not call themselves, by whatever detour: the verifier refuses that.
-fn deepest(functions: &BTreeMap<Place, Function>) -> Option<Chain> {
+fn deepest(functions: &BTreeMap<Location, Function>) -> Option<Chain> {
     let mut known = BTreeMap::new();
     let chains = functions
         .keys()
-        .map(|place| below(functions, *place, &mut known));
+        .map(|location| below(functions, *location, &mut known));
     let mut deepest: Option<Chain> = None;
     for chain in chains {
         if deepest
@@ -78,16 +78,16 @@ fn deepest(functions: &BTreeMap<Place, Function>) -> Option<Chain> {
     deepest
 }
 
-/// The deepest chain that begins with the function at `place`.
+/// The deepest chain that begins with the function at `location`.
 fn below(
-    functions: &BTreeMap<Place, Function>,
-    place: Place,
-    known: &mut BTreeMap<Place, Chain>,
+    functions: &BTreeMap<Location, Function>,
+    location: Location,
+    known: &mut BTreeMap<Location, Chain>,
 ) -> Chain {
-    if let Some(chain) = known.get(&place) {
+    if let Some(chain) = known.get(&location) {
         return chain.clone();
     }
-    let Some(function) = functions.get(&place) else {
+    let Some(function) = functions.get(&location) else {
         return Chain { frames: Vec::new() };
     };
     let mut frames = vec![(function.name.clone(), function.frame)];
@@ -99,7 +99,7 @@ fn below(
         frames.extend(rest.frames);
     }
     let chain = Chain { frames };
-    known.insert(place, chain.clone());
+    known.insert(location, chain.clone());
     chain
 }
 
@@ -108,8 +108,8 @@ mod tests {
     use super::*;
 
     /// A table of functions: name, frame, and the names of what it calls.
-    fn table(rows: &[(&str, u32, &[&str])]) -> BTreeMap<Place, Function> {
-        let place = |name: &str| {
+    fn table(rows: &[(&str, u32, &[&str])]) -> BTreeMap<Location, Function> {
+        let location = |name: &str| {
             let index = rows.iter().position(|(other, ..)| *other == name);
             (1, index.expect("a row of that name") as u64)
         };
@@ -117,10 +117,10 @@ mod tests {
             let function = Function {
                 name: (*name).to_owned(),
                 frame: *frame,
-                calls: calls.iter().map(|callee| place(callee)).collect(),
+                calls: calls.iter().map(|callee| location(callee)).collect(),
                 ..Function::default()
             };
-            (place(name), function)
+            (location(name), function)
         };
         rows.iter().map(function).collect()
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use nix::mount::{MsFlags, mount};
 use serde::{Deserialize, Serialize};
 
-/// A tmpfs of a pod: a memory volume, its `/dev/shm`, or the place of its Secrets.
+/// A tmpfs of a pod: a memory volume, its `/dev/shm`, or the location of its Secrets.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Tmpfs {
     /// The mount point.

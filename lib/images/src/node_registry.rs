@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use fairlead_oci::{Archive, Digest, Document, Extent, Reference};
 use fairlead_privileges::file_broker::{self, Grant};
-use fairlead_types::shares::Places;
+use fairlead_types::shares::Permits;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE};
 use http::request::Parts;
@@ -31,7 +31,7 @@ use crate::store::{ARCHIVES_DIR, INDEX_FILE, Index, STORE_DIR, archives_in, is_a
 use crate::{Error, NodeCertificate, Progress, Settings, blocking, cannot};
 
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// Handshakes have places of their own, so that strangers end no node's download.
+/// Handshakes have permits of their own, so that strangers end no node's download.
 const HANDSHAKES_MAX: usize = 1024;
 /// Each may also hold a file open.
 const CONNECTIONS_MAX: usize = 4096;
@@ -58,10 +58,10 @@ pub struct NodeRegistry {
     referee: Box<dyn Referee>,
     access: Access,
     blobs: Blobs,
-    handshakes: Places<IpAddr>,
-    connections: Places<IpAddr>,
+    handshakes: Permits<IpAddr>,
+    connections: Permits<IpAddr>,
     /// By `REGISTRY/REPOSITORY`.
-    fetches: Places<String>,
+    fetches: Permits<String>,
 }
 
 impl NodeRegistry {
@@ -88,9 +88,9 @@ impl NodeRegistry {
             referee,
             access: Access::new(data_dir, settings)?,
             blobs,
-            handshakes: Places::new(HANDSHAKES_MAX),
-            connections: Places::new(CONNECTIONS_MAX),
-            fetches: Places::new(FETCHES_MAX),
+            handshakes: Permits::new(HANDSHAKES_MAX),
+            connections: Permits::new(CONNECTIONS_MAX),
+            fetches: Permits::new(FETCHES_MAX),
         })
     }
 
@@ -134,32 +134,32 @@ impl NodeRegistry {
         source: IpAddr,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let crowded = "the registry is full, and this address has the most connections";
-        let place = self.handshakes.take(source).ok_or(crowded)?;
+        let permit = self.handshakes.take(source).ok_or(crowded)?;
         let (tls, nodes) = self.certificate.server()?;
         let handshake = TlsAcceptor::from(tls).accept(stream);
-        let handshake = place.hold(tokio::time::timeout(HANDSHAKE_MAX, handshake));
+        let handshake = permit.hold(tokio::time::timeout(HANDSHAKE_MAX, handshake));
         let stream = handshake.await.ok_or(crowded)???;
-        drop(place);
+        drop(permit);
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let Some(client) = chain.first().filter(|_| nodes.include(chain)) else {
             return Err("the client is no node of this cluster".into());
         };
         let client = client.to_vec();
-        let place = self.connections.take(source).ok_or(crowded)?;
+        let permit = self.connections.take(source).ok_or(crowded)?;
         let service = service_fn(move |request: Request<Incoming>| {
             let (registry, client) = (Arc::clone(&self), client.clone());
             async move {
-                let answer = registry.answer(client, &request.into_parts().0).await;
-                Ok::<_, Infallible>(answer.unwrap_or_else(|error| refusal(&error)))
+                let outcome = registry.respond(client, &request.into_parts().0).await;
+                Ok::<_, Infallible>(outcome.unwrap_or_else(|error| refusal(&error)))
             }
         });
         let server = hyper::server::conn::http1::Builder::new();
         let connection = server.serve_connection(TokioIo::new(stream), service);
-        Ok(place.hold(connection).await.ok_or(crowded)??)
+        Ok(permit.hold(connection).await.ok_or(crowded)??)
     }
 
     /// `client` is the certificate of the node that asks.
-    async fn answer(
+    async fn respond(
         self: Arc<Self>,
         client: Vec<u8>,
         request: &Parts,
@@ -247,13 +247,13 @@ impl NodeRegistry {
             let seconds = FETCH_MAX.as_secs();
             Error::Other(format!("the peer has not got the layer in {seconds} s"))
         };
-        let place = self.fetches.take(name.location()).ok_or_else(busy)?;
+        let permit = self.fetches.take(name.location()).ok_or_else(busy)?;
         let fetch = async {
             let sources = self.access.sources(name, &[]).await?;
             let progress = Progress::default();
             self.blobs.fetch(&sources, digest, None, &progress).await
         };
-        let fetched = place.hold(tokio::time::timeout(FETCH_MAX, fetch)).await;
+        let fetched = permit.hold(tokio::time::timeout(FETCH_MAX, fetch)).await;
         fetched.ok_or_else(busy)?.map_err(slow)?
     }
 

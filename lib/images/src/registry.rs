@@ -120,7 +120,7 @@ impl Repository {
                 let stated = header.and_then(|value| value.to_str().ok()?.parse().ok());
                 Ok(target.parse().ok().or(stated))
             }
-            // Not every server has HEAD, and only the answer to a GET has a reason.
+            // Not every server has HEAD, and only the response to a GET has a reason.
             Err(Error::Refused { status, .. }) if status != StatusCode::UNAUTHORIZED => Ok(None),
             Err(error) => Err(error),
         }

@@ -28,7 +28,7 @@ pub(crate) struct Access {
     providers: Vec<Provider>,
 }
 
-/// The places to ask for one image, in order.
+/// The sources to ask for one image, in order.
 #[derive(Default)]
 pub(crate) struct Sources {
     /// The image's `REGISTRY/REPOSITORY`.

@@ -4,7 +4,7 @@ mod collect;
 mod import;
 mod index;
 mod pull;
-mod room;
+mod space;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -155,8 +155,8 @@ fn unpack(
         if checked.is_ok() {
             // After a loss of power, a layer must not have its name without its content.
             rustix::fs::syncfs(File::open(&unfinished)?)?;
-            let (upper, place) = (unfinished.join("upper"), layers_dir.join(name));
-            match renameat_with(CWD, &upper, CWD, &place, RenameFlags::NOREPLACE) {
+            let (upper, destination) = (unfinished.join("upper"), layers_dir.join(name));
+            match renameat_with(CWD, &upper, CWD, &destination, RenameFlags::NOREPLACE) {
                 // Another step was faster.
                 Ok(()) | Err(rustix::io::Errno::EXIST) => {}
                 Err(error) => return Err(error.into()),

@@ -1,4 +1,4 @@
-//! The answer to one scrape, in the text format 0.0.4.
+//! The response to one scrape, in the text format 0.0.4.
 
 use std::{fmt, mem};
 
@@ -15,7 +15,7 @@ const PART_BYTES: usize = 64 * 1024;
 
 type Sink = Box<dyn FnMut(Option<String>) + Send>;
 
-/// The answer to one scrape. Pages without a common metric can be joined as texts.
+/// The response to one scrape. Pages without a common metric can be joined as texts.
 #[derive(Default)]
 pub struct Page {
     text: String,

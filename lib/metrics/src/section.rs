@@ -37,7 +37,7 @@ impl Section {
         let (text, mut outline) = Page::outlined(outline, write);
         // The last object ends where another metric would begin.
         outline.begin_metric();
-        let ends = text.match_indices('\n').map(|(place, _)| place + 1);
+        let ends = text.match_indices('\n').map(|(offset, _)| offset + 1);
         let starts = Vec::from_iter(iter::once(0).chain(ends));
         assert_eq!(starts.len(), outline.lines + 1, "a sample must be one line");
         Self {

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-/// The objects that a page shows. Each keeps its place while it exists, because a series that comes and goes has no rate.
+/// The objects that a page shows. Each keeps its slot while it exists, because a series that comes and goes has no rate.
 #[derive(Debug)]
 pub struct Shown<K> {
     keys: BTreeSet<K>,
@@ -13,7 +13,7 @@ pub struct Shown<K> {
 }
 
 impl<K: Ord> Shown<K> {
-    /// An empty selection with `count_max` places.
+    /// An empty selection with `count_max` slots.
     pub const fn new(count_max: usize) -> Self {
         Self {
             keys: BTreeSet::new(),
@@ -21,8 +21,8 @@ impl<K: Ord> Shown<K> {
         }
     }
 
-    /// Frees the places of objects that are gone, and gives all free places to the candidates with the highest numbers.
-    /// Returns how many candidates have no place.
+    /// Frees the slots of objects that are gone, and gives all free slots to the candidates with the highest numbers.
+    /// Returns how many candidates have no slot.
     pub fn update(
         &mut self,
         exists: impl FnMut(&K) -> bool,
@@ -40,12 +40,12 @@ impl<K: Ord> Shown<K> {
         waiting.len()
     }
 
-    /// Whether an object has a place.
+    /// Whether an object has a slot.
     pub fn contains(&self, key: &K) -> bool {
         self.keys.contains(key)
     }
 
-    /// The objects that have a place, in order.
+    /// The objects that have a slot, in order.
     pub fn keys(&self) -> impl Iterator<Item = &K> {
         self.keys.iter()
     }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn object_keeps_its_place_until_it_is_gone() {
+    fn object_keeps_its_slot_until_it_is_gone() {
         let mut shown = Shown::new(2);
         for (existing, candidates, expected, omitted) in [
             ("abcd", vec![('a', 1)], "a", 0),

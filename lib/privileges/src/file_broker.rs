@@ -27,7 +27,7 @@ use nix::sys::{
 };
 
 use self::request::{Action, Request};
-pub use self::{grant::Grant, request::Answer};
+pub use self::{grant::Grant, request::Response};
 use crate::{Calls, Identity, give_up, sys};
 
 /// The grants of this process, each with its connection to the file broker.
@@ -78,27 +78,28 @@ fn run_file_broker(
 fn serve(grant: &Grant, socket: &UnixStream) -> io::Result<()> {
     loop {
         let request = wire::receive_request(socket)?;
-        wire::send_answer(socket, grant.execute(&request))?;
+        wire::send_response(socket, grant.execute(&request))?;
     }
 }
 
 /// `None` if no grant covers the request. If the file broker is gone, this ends the process, so that both start again.
-fn ask(request: &Request) -> Option<io::Result<Answer>> {
+fn ask(request: &Request) -> Option<io::Result<Response>> {
     let (_, socket) = GRANTS.get()?.iter().find(|one| one.0.covers(request))?;
     let socket = socket.lock().unwrap_or_else(PoisonError::into_inner);
-    let answer = wire::send_request(&socket, request).and_then(|()| wire::receive_answer(&socket));
-    Some(answer.unwrap_or_else(|error| {
+    let response =
+        wire::send_request(&socket, request).and_then(|()| wire::receive_response(&socket));
+    Some(response.unwrap_or_else(|error| {
         tracing::error!(%error, "the process that opens this one's files is gone");
         std::process::exit(1)
     }))
 }
 
-fn ask_about(action: Action, path: &Path, data: &[u8]) -> Option<io::Result<Answer>> {
+fn ask_about(action: Action, path: &Path, data: &[u8]) -> Option<io::Result<Response>> {
     GRANTS.get()?;
     ask(&Request::new(action, &path::absolute(path).ok()?, data))
 }
 
-fn perform(action: Action, path: &Path, data: &[u8]) -> io::Result<Answer> {
+fn perform(action: Action, path: &Path, data: &[u8]) -> io::Result<Response> {
     ask_about(action, path, data).unwrap_or_else(|| Request::new(action, path, data).execute())
 }
 
@@ -164,7 +165,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
 /// Has the file broker remove a file in [its grant's way](Grant::removing_by). Without a grant, this calls `otherwise`.
 pub fn remove_or(path: &Path, otherwise: fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let asked = ask_about(Action::Remove, path, &[]);
-    asked.map_or_else(|| otherwise(path), |answer| answer.map(drop))
+    asked.map_or_else(|| otherwise(path), |response| response.map(drop))
 }
 
 /// Makes a folder and its parents, as far as they are missing.
@@ -183,7 +184,7 @@ pub fn sync_folder(folder: &Path) -> io::Result<()> {
 }
 
 /// Has the file broker run a [task](Grant::task). `None` if it has none of this name.
-pub fn run(task: &str, input: &[u8]) -> Option<io::Result<Answer>> {
+pub fn run(task: &str, input: &[u8]) -> Option<io::Result<Response>> {
     ask(&Request::new(Action::Run, Path::new(task), input))
 }
 

@@ -122,12 +122,12 @@ impl Reach {
         let rules = sys::landlock_rules(known)?;
         for (path, rights) in self.0 {
             let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
-            let Ok(place) = open(&path, flags, Mode::empty()).map(File::from) else {
+            let Ok(beneath) = open(&path, flags, Mode::empty()).map(File::from) else {
                 continue;
             };
-            let is_folder = place.metadata()?.is_dir();
+            let is_folder = beneath.metadata()?.is_dir();
             let rights = if is_folder { rights } else { rights & OF_FILES };
-            sys::landlock_allow(rules.as_fd(), place.as_fd(), rights & known)?;
+            sys::landlock_allow(rules.as_fd(), beneath.as_fd(), rights & known)?;
         }
         prctl::set_no_new_privs()?;
         sys::landlock_restrict(rules.as_fd())

@@ -128,12 +128,12 @@ pub(crate) fn landlock_rules(rights: u64) -> io::Result<OwnedFd> {
 
 pub(crate) fn landlock_allow(
     rules: BorrowedFd<'_>,
-    place: BorrowedFd<'_>,
+    beneath: BorrowedFd<'_>,
     rights: u64,
 ) -> io::Result<()> {
     let rule = PathBeneath {
         allowed_access: rights,
-        parent_fd: place.as_raw_fd(),
+        parent_fd: beneath.as_raw_fd(),
     };
     let (call, kind) = (libc::SYS_landlock_add_rule, LANDLOCK_RULE_PATH_BENEATH);
     // SAFETY: the rule has the kernel's layout, and lives for the call.

@@ -10,7 +10,7 @@ use crate::{
     unusable::{self, Unusable},
 };
 
-/// Which other origins may read a route's answers. It replaces whatever the pod says about that.
+/// Which other origins may read a route's responses. It replaces whatever the pod says about that.
 pub struct Cors {
     origins: Vec<Origin>,
     methods: List,
@@ -50,20 +50,20 @@ impl Cors {
         })
     }
 
-    /// The headers of the answer, if `request` is a preflight. They allow nothing to an unknown origin.
+    /// The headers of the response, if `request` is a preflight. They allow nothing to an unknown origin.
     pub fn preflight(&self, request: &Request<'_>) -> Option<HeaderMap> {
         if request.method != Method::OPTIONS {
             return None;
         }
         let origin = request.headers.get(header::ORIGIN)?;
         let method = request.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD)?;
-        let mut answer = HeaderMap::new();
+        let mut response = HeaderMap::new();
         let vary = "Origin, Access-Control-Request-Method, Access-Control-Request-Headers";
-        answer.insert(header::VARY, HeaderValue::from_static(vary));
-        if !self.allow(origin, &mut answer) {
-            return Some(answer);
+        response.insert(header::VARY, HeaderValue::from_static(vary));
+        if !self.allow(origin, &mut response) {
+            return Some(response);
         }
-        // A browser takes `*` literally if the request has credentials, so the answer repeats the question.
+        // A browser takes `*` literally if the request has credentials, so the response repeats the question.
         let asked = joined(
             request.headers,
             &header::ACCESS_CONTROL_REQUEST_HEADERS,
@@ -71,40 +71,40 @@ impl Cors {
         );
         let asked = asked.and_then(|names| HeaderValue::from_bytes(&names).ok());
         if let Some(methods) = self.methods.or(|| Some(method.clone())) {
-            answer.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
+            response.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
         }
         if let Some(names) = self.headers.or(|| asked) {
-            answer.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
+            response.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names);
         }
         if let Some(names) = self.exposed_headers.or(|| None) {
-            answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+            response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
         }
         if self.max_age_seconds > 0 {
-            answer.insert(header::ACCESS_CONTROL_MAX_AGE, self.max_age_seconds.into());
+            response.insert(header::ACCESS_CONTROL_MAX_AGE, self.max_age_seconds.into());
         }
-        Some(answer)
+        Some(response)
     }
 
-    /// Marks the answer to any other request. `origin` is that request's `Origin` header.
-    pub fn mark(&self, origin: Option<&HeaderValue>, answer: &mut HeaderMap) {
-        remove_where(answer, |name| name.starts_with("access-control-"));
+    /// Marks the response to any other request. `origin` is that request's `Origin` header.
+    pub fn mark(&self, origin: Option<&HeaderValue>, response: &mut HeaderMap) {
+        remove_where(response, |name| name.starts_with("access-control-"));
         let exposed = self.exposed_headers.or(|| {
             if !self.credentials {
                 return Some(HeaderValue::from_static("*"));
             }
-            let names: Vec<&str> = answer.keys().map(|name| name.as_str()).collect();
+            let names: Vec<&str> = response.keys().map(|name| name.as_str()).collect();
             names.join(", ").try_into().ok()
         });
-        // Also without an origin: a cache must not give this answer to a request that has one.
-        answer.append(header::VARY, HeaderValue::from_static("Origin"));
-        if origin.is_some_and(|origin| self.allow(origin, answer))
+        // Also without an origin: a cache must not give this response to a request that has one.
+        response.append(header::VARY, HeaderValue::from_static("Origin"));
+        if origin.is_some_and(|origin| self.allow(origin, response))
             && let Some(names) = exposed
         {
-            answer.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+            response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
         }
     }
 
-    fn allow(&self, origin: &HeaderValue, answer: &mut HeaderMap) -> bool {
+    fn allow(&self, origin: &HeaderValue, response: &mut HeaderMap) -> bool {
         let is_allowed = origin.to_str().is_ok_and(|text| {
             let text = canonical(text);
             self.origins
@@ -112,11 +112,11 @@ impl Cors {
                 .any(|allowed| allowed.covers(&text, self.single_label_wildcards))
         });
         if is_allowed {
-            answer.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+            response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         }
         if is_allowed && self.credentials {
             let yes = HeaderValue::from_static("true");
-            answer.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, yes);
+            response.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, yes);
         }
         is_allowed
     }

@@ -10,7 +10,7 @@ use http::StatusCode;
 
 /// Counts that all threads add to without a lock.
 ///
-/// In this order, a quick answer touches only the first two cache lines.
+/// In this order, a quick response touches only the first two cache lines.
 #[derive(Default)]
 #[repr(C)]
 pub struct Counters {
@@ -28,7 +28,7 @@ impl Counters {
         2_500_000, 5_000_000, 10_000_000,
     ];
 
-    /// Counts an answer whose head was ready after `duration`. A status above 599 counts as 5xx.
+    /// Counts a response whose head was ready after `duration`. A status above 599 counts as 5xx.
     pub fn record(&self, status: StatusCode, duration: Duration) {
         let duration_us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let class = usize::from(status.as_u16() / 100).min(5) - 1;

@@ -67,7 +67,7 @@ impl ErrorPages {
         })
     }
 
-    /// Whether a page replaces an answer with this status.
+    /// Whether a page replaces a response with this status.
     pub fn replace(&self, status: StatusCode, author: Author) -> bool {
         let status = u32::from(status.as_u16());
         let is_spared = match author {
@@ -78,7 +78,7 @@ impl ErrorPages {
         !is_spared && self.statuses.contains(&status)
     }
 
-    /// The request's URL for [`Self::place`], which otherwise needs none.
+    /// The request's URL for [`Self::location`], which otherwise needs none.
     pub fn url(&self, client: &Client, request: &Request<'_>) -> String {
         match self.target.contains("{url}") {
             true => original_url(client, request),
@@ -87,7 +87,7 @@ impl ErrorPages {
     }
 
     /// Where the page for an error at `url` is. `None` if no request can ask for that.
-    pub fn place(&self, error: StatusCode, url: &str) -> Option<Uri> {
+    pub fn location(&self, error: StatusCode, url: &str) -> Option<Uri> {
         let Some(status) = self.status_for(error) else {
             return Some(Uri::default());
         };

@@ -139,7 +139,7 @@ pub fn explain<'a>(
     };
     let (status, outcome) = match trace.follow(asked) {
         Ok(outcome) => (None, outcome),
-        Err(Answer(status, why)) => (Some(status.as_u16()), format!("{status}: {why}")),
+        Err(LocalResponse(status, why)) => (Some(status.as_u16()), format!("{status}: {why}")),
     };
     Ok(Explanation {
         status,
@@ -165,10 +165,10 @@ struct Trace<'a> {
     account: Explanation,
 }
 
-/// An answer of the proxy itself, and its reason.
-struct Answer(StatusCode, String);
+/// A response of the proxy itself, and its reason.
+struct LocalResponse(StatusCode, String);
 
-impl From<Refusal> for Answer {
+impl From<Refusal> for LocalResponse {
     fn from(refusal: Refusal) -> Self {
         Self(refusal.status(), refusal.to_string())
     }
@@ -211,8 +211,8 @@ impl Asked {
 }
 
 impl<'a> Trace<'a> {
-    /// Returns the outcome of a request that gets no answer from the proxy itself.
-    fn follow(&mut self, mut asked: Asked) -> Result<String, Answer> {
+    /// Returns the outcome of a request that gets no response from the proxy itself.
+    fn follow(&mut self, mut asked: Asked) -> Result<String, LocalResponse> {
         let table = self.table;
         let Some(listener) = self.listener(&asked) else {
             let (scheme, port) = (asked.client.scheme(), asked.client.port);
@@ -248,7 +248,7 @@ impl<'a> Trace<'a> {
         self.account.path = request.path.to_owned();
         if table.challenge(listener, &request).is_some() {
             let why = "the proxy responds to a pending ACME challenge";
-            return Err(Answer(StatusCode::OK, why.into()));
+            return Err(LocalResponse(StatusCode::OK, why.into()));
         }
         let site = table.site_of_request(listener, &asked.server_name, request.host)?;
         self.account.site = site.map(|site| words::site(site));
@@ -285,11 +285,14 @@ impl<'a> Trace<'a> {
         match statuses.next() {
             None => {
                 let why = "the rule has no backend with a weight above 0";
-                Err(Answer(StatusCode::INTERNAL_SERVER_ERROR, why.into()))
+                Err(LocalResponse(StatusCode::INTERNAL_SERVER_ERROR, why.into()))
             }
             Some(Some(first)) if statuses.all(|other| other == Some(first)) => {
                 let status = StatusCode::from_u16(first).unwrap_or_default();
-                Err(Answer(status, "no target has an endpoint for it".into()))
+                Err(LocalResponse(
+                    status,
+                    "no target has an endpoint for it".into(),
+                ))
             }
             Some(_) => Ok("the request goes to an endpoint".into()),
         }
@@ -371,22 +374,22 @@ impl<'a> Trace<'a> {
         found: Found<'_>,
         client: &Client,
         request: &Request<'_>,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), LocalResponse> {
         let route = found.route;
         if let Some(status) = route.status {
             let fault = self.table.faults().find(|fault| *fault.key == *route.key);
             let why = fault.map_or_else(|| words::unserved(route, status.as_u16()), |f| f.reason);
-            return Err(Answer(status, why));
+            return Err(LocalResponse(status, why));
         }
         let guards = route.guards.as_deref();
         match guards.map(|guards| guards.screen(client, request)) {
             Some(Err(Stop::NeedsHttps(url))) => {
                 let why = format!("the client is sent to {url}");
-                return Err(Answer(StatusCode::PERMANENT_REDIRECT, why));
+                return Err(LocalResponse(StatusCode::PERMANENT_REDIRECT, why));
             }
             Some(Err(Stop::Forbidden)) if self.question.client.is_some() => {
                 let why = format!("{} is not in an admitted network", client.address);
-                return Err(Answer(StatusCode::FORBIDDEN, why));
+                return Err(LocalResponse(StatusCode::FORBIDDEN, why));
             }
             Some(Err(Stop::Forbidden) | Ok(())) | None => {}
         }
@@ -396,13 +399,13 @@ impl<'a> Trace<'a> {
                 true => "the CORS preflight allows the origin",
                 false => "the CORS preflight does not allow the origin",
             };
-            return Err(Answer(StatusCode::NO_CONTENT, why.into()));
+            return Err(LocalResponse(StatusCode::NO_CONTENT, why.into()));
         }
         // Checking the password would let anyone who may trace guess passwords.
         let users = guards.and_then(|guards| guards.users.as_ref());
         if users.is_some_and(|users| matches!(users.login(request.headers), Login::Refused)) {
             let why = "the request has no name and password";
-            return Err(Answer(StatusCode::UNAUTHORIZED, why.into()));
+            return Err(LocalResponse(StatusCode::UNAUTHORIZED, why.into()));
         }
         Ok(())
     }
@@ -413,9 +416,12 @@ fn redirect(
     found: Found<'_>,
     client: &Client,
     request: &Request<'_>,
-) -> Result<(), Answer> {
+) -> Result<(), LocalResponse> {
     match filters.redirection(found.matched(), client, request)? {
-        Some((status, url)) => Err(Answer(status, format!("the client is sent to {url}"))),
+        Some((status, url)) => Err(LocalResponse(
+            status,
+            format!("the client is sent to {url}"),
+        )),
         None => Ok(()),
     }
 }

@@ -48,7 +48,7 @@ impl ExternalAuth {
     }
 }
 
-/// Whether a header of the server's answer can be the request's. One about the answer's body would misstate the request's.
+/// Whether a header of the server's response can be the request's. One about the response's body would misstate the request's.
 pub(crate) fn is_for_pod(name: &HeaderName) -> bool {
     !is_of_hop(name) && !name.as_str().starts_with("content-") && *name != header::SET_COOKIE
 }

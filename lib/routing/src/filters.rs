@@ -1,4 +1,4 @@
-//! Changes to a request and to its answer.
+//! Changes to a request and to its response.
 
 use fairlead_proto_proxy::{self as proto, path_change::Change};
 use http::{HeaderValue, StatusCode, header, uri::PathAndQuery};
@@ -18,19 +18,19 @@ use crate::{
 pub struct Filters {
     /// For the request. They include a rewritten `Host`.
     pub request_headers: HeaderChanges,
-    /// For the answer.
+    /// For the response.
     pub response_headers: HeaderChanges,
     /// Answers the request in place of a target.
     pub redirect: Option<Redirect>,
     /// Where copies of the request go.
     pub mirrors: Vec<Mirror>,
-    /// Answers preflights, and marks other answers.
+    /// Answers preflights, and marks other responses.
     pub cors: Option<Cors>,
     /// Whether a body of unknown length is collected first.
     pub collects_body: bool,
     /// Whether a request without `X-Request-ID` gets one.
     pub adds_request_id: bool,
-    /// Whether answers are compressed, whatever the settings say.
+    /// Whether responses are compressed, whatever the settings say.
     pub compresses: bool,
     /// Replace some errors.
     pub error_pages: Option<Box<ErrorPages>>,
@@ -46,7 +46,7 @@ pub struct Filters {
 
 /// Sends the client elsewhere.
 pub struct Redirect {
-    /// The answer's status.
+    /// The response's status.
     pub status: StatusCode,
     is_https: Option<bool>,
     host: Option<String>,
@@ -125,11 +125,11 @@ impl Filters {
         Ok(Some((status, template::bounded(url, request)?)))
     }
 
-    /// The answer's headers that depend on the request.
+    /// The response's headers that depend on the request.
     ///
     /// # Errors
     /// Their values are too long.
-    pub fn derive_for_answer(
+    pub fn derive_for_response(
         &self,
         matched: Matched<'_>,
         client: &Client,
@@ -164,7 +164,7 @@ impl Filters {
         client: &Client,
         request: &Request<'_>,
     ) -> Option<Box<LocationChange>> {
-        // The request holds both texts until its answer comes.
+        // The request holds both texts until its response comes.
         const BYTES_MAX: usize = 16 << 10;
         let spec = self.location_change.as_ref()?;
         let [from, to] =
@@ -219,7 +219,7 @@ impl Redirect {
         })
     }
 
-    /// The answer's `Location`.
+    /// The response's `Location`.
     pub fn location(&self, matched: Matched<'_>, client: &Client, request: &Request<'_>) -> String {
         if let Some(url) = &self.url {
             return template::expand(url, matched, client, request);

@@ -1,4 +1,4 @@
-//! The question to an authentication server, and the use of its answer.
+//! The question to an authentication server, and the use of its response.
 
 use std::cmp::Ordering;
 
@@ -157,7 +157,7 @@ impl ForwardAuthentication {
         Some(question)
     }
 
-    /// Whether an answer with this status lets the request pass.
+    /// Whether a response with this status lets the request pass.
     pub fn admits(&self, status: StatusCode) -> bool {
         match self.external {
             Some(_) => status == StatusCode::OK,
@@ -165,15 +165,17 @@ impl ForwardAuthentication {
         }
     }
 
-    /// Replaces the client's own values of the chosen headers by those in the server's `answer`.
-    pub fn copy(&self, answer: &HeaderMap, request: &mut HeaderMap) {
+    /// Replaces the client's own values of the chosen headers by those in the server's `response`.
+    pub fn copy(&self, response: &HeaderMap, request: &mut HeaderMap) {
         if self.external.is_some() && self.response_headers.is_empty() {
-            let names = answer.keys().filter(|name| external_auth::is_for_pod(name));
+            let names = response
+                .keys()
+                .filter(|name| external_auth::is_for_pod(name));
             let mut all = Vec::from_iter(names.cloned());
             all.sort_unstable_by(compare);
-            copy_chosen(&all, answer, request);
+            copy_chosen(&all, response, request);
         } else {
-            copy_chosen(&self.response_headers, answer, request);
+            copy_chosen(&self.response_headers, response, request);
         }
     }
 
@@ -198,12 +200,12 @@ impl ForwardAuthentication {
 }
 
 /// `chosen` is sorted by [`compare`].
-fn copy_chosen(chosen: &[HeaderName], answer: &HeaderMap, request: &mut HeaderMap) {
+fn copy_chosen(chosen: &[HeaderName], response: &HeaderMap, request: &mut HeaderMap) {
     remove_where(request, |name| {
         let found = chosen.binary_search_by(|other| compare_alike(other.as_str(), name));
         found.is_ok()
     });
-    for (name, value) in answer {
+    for (name, value) in response {
         let found = chosen.binary_search_by(|other| compare(other, name));
         if found.is_ok() {
             request.append(name, value.clone());

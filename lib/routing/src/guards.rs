@@ -22,7 +22,7 @@ pub struct Guards {
     pub forward: Option<ForwardAuthentication>,
     /// Whether the pod gets the password of one of `users`.
     pub passes_credentials: bool,
-    /// Whether the client gets every answer of `forward` that is not 2xx.
+    /// Whether the client gets every response of `forward` that is not 2xx.
     pub relays_refusals: bool,
     https_port: Option<u16>,
     allowed: Networks,

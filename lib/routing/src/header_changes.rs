@@ -1,4 +1,4 @@
-//! Changes to the header fields of a request or of an answer.
+//! Changes to the header fields of a request or of a response.
 
 use fairlead_proto_proxy as proto;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -10,7 +10,7 @@ use crate::{
     unusable::{self, Unusable},
 };
 
-/// For the derived values of one request, and again of its answer. Templates can repeat a long header, and the proxy's
+/// For the derived values of one request, and again of its response. Templates can repeat a long header, and the proxy's
 /// estimate of a request's memory does not know of those copies.
 const DERIVED_BYTES_MAX: usize = 32 << 10;
 

@@ -55,7 +55,7 @@ struct Entry {
 
 impl Index {
     pub(crate) fn insert(&mut self, route: &Arc<Route>) {
-        for (site, hostname) in &route.places {
+        for (site, hostname) in &route.site_hosts {
             for (rule_index, rule) in route.rules.iter().enumerate() {
                 self.group(site, "").named_rules += usize::from(!hostname.is_empty());
                 let group = self.group(site, hostname);
@@ -72,7 +72,7 @@ impl Index {
 
     /// Undoes the [`Self::insert`] of `route`.
     pub(crate) fn remove(&mut self, route: &Arc<Route>) {
-        for (site, hostname) in &route.places {
+        for (site, hostname) in &route.site_hosts {
             for (rule_index, rule) in route.rules.iter().enumerate() {
                 let group = self.group(site, hostname);
                 group.subtract(rule);

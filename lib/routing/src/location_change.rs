@@ -9,7 +9,7 @@ pub struct LocationChange {
 }
 
 impl LocationChange {
-    /// Changes an answer's `Location` and `Refresh`.
+    /// Changes a response's `Location` and `Refresh`.
     pub fn apply(&self, headers: &mut HeaderMap) {
         if let Some(value) = headers.get_mut(header::LOCATION) {
             self.replace(value, 0);

@@ -122,7 +122,7 @@ impl Pattern {
 impl Meter {
     fn new(hir: &Hir) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        // A search for the groups copies all their places in each state.
+        // A search for the groups copies all their positions in each state.
         let groups = hir.properties().explicit_captures_len();
         Self {
             id: NEXT_ID.fetch_add(1, Relaxed),

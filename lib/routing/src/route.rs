@@ -17,7 +17,7 @@ use crate::{
 #[repr(C)]
 pub struct Route {
     pub(crate) rules: Few<Rule>,
-    /// The proxy's own answer to every request. It is 500 if a guard or a filter is unusable.
+    /// The proxy's own response to every request. It is 500 if a guard or a filter is unusable.
     pub status: Option<StatusCode>,
     /// Whether all its requests are gRPC.
     pub grpc: bool,
@@ -40,7 +40,7 @@ pub struct Route {
     /// The object that it comes from.
     pub origin: Origin,
     /// Sites' keys with host names, each pair once.
-    pub(crate) places: Vec<(String, String)>,
+    pub(crate) site_hosts: Vec<(String, String)>,
     /// The item, to recognise it when it comes again. Decoded, it would take ten times the memory.
     pub(crate) encoded: Box<[u8]>,
     created: i64,
@@ -79,7 +79,7 @@ impl Route {
             grpc: spec.grpc,
             counters,
             rules: rules.collect(),
-            places: places(&spec.attachments),
+            site_hosts: site_hosts(&spec.attachments),
             encoded,
             created: spec.created,
             position: spec.position,
@@ -156,15 +156,15 @@ impl Route {
     }
 }
 
-fn places(attachments: &[proto::Attachment]) -> Vec<(String, String)> {
-    let mut places = Vec::with_capacity(attachments.len());
+fn site_hosts(attachments: &[proto::Attachment]) -> Vec<(String, String)> {
+    let mut site_hosts = Vec::with_capacity(attachments.len());
     for proto::Attachment { site, hostnames } in attachments {
         if hostnames.is_empty() {
-            places.push((site.clone(), String::new()));
+            site_hosts.push((site.clone(), String::new()));
         }
-        places.extend(hostnames.iter().map(|name| (site.clone(), name.clone())));
+        site_hosts.extend(hostnames.iter().map(|name| (site.clone(), name.clone())));
     }
-    places.sort_unstable();
-    places.dedup();
-    places
+    site_hosts.sort_unstable();
+    site_hosts.dedup();
+    site_hosts
 }

@@ -18,7 +18,7 @@ use crate::{
 const LOOKUP_STEPS: usize = 16;
 
 pub(crate) struct Rule {
-    /// Its place in the item's `matches`.
+    /// Its index in the item's `matches`.
     pub(crate) position: usize,
     pub(crate) path: PathRule,
     pub(crate) specificity: Specificity,

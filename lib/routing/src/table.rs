@@ -278,7 +278,7 @@ impl Table {
         Some(self.best_of_site(listener, site, &request, effort)?.0)
     }
 
-    /// The answer, if `request` asks for a pending HTTP-01 challenge (RFC 8555 §8.3).
+    /// The response, if `request` asks for a pending HTTP-01 challenge (RFC 8555 §8.3).
     pub fn challenge(&self, listener: &Listener, request: &Request<'_>) -> Option<&str> {
         let token = request.path.strip_prefix("/.well-known/acme-challenge/")?;
         let mut pending = self.challenges.values();
@@ -442,7 +442,7 @@ impl Table {
 
     /// Call it after `route` has entered or left the index.
     fn touch_sites(&mut self, route: &Route) {
-        let sites = (route.places.iter()).filter_map(|(key, _)| self.sites.get(key.as_str()));
+        let sites = (route.site_hosts.iter()).filter_map(|(key, _)| self.sites.get(key.as_str()));
         (self.touched_sites).extend(sites.map(|site| site.key.clone()));
     }
 

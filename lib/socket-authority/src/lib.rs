@@ -64,7 +64,7 @@ fn fix(payload: &mut Vec<u8>, flags: u8) {
     }
 }
 
-/// The place of the authority's literal value in a block of headers (RFC 7541, section 6).
+/// The position of the authority's literal value in a block of headers (RFC 7541, section 6).
 fn find(block: &[u8], mut at: usize) -> Option<Range<usize>> {
     loop {
         let (prefix_bits, is_literal) = match *block.get(at)? {
@@ -89,7 +89,7 @@ fn find(block: &[u8], mut at: usize) -> Option<Range<usize>> {
     }
 }
 
-/// Section 5.2. Returns the place of the string with its length.
+/// Section 5.2. Returns the position of the string with its length.
 fn string(block: &[u8], at: &mut usize) -> Option<Range<usize>> {
     let start = *at;
     let length = integer(block, at, 7)?;

@@ -4,7 +4,7 @@
 //! control plane answers the call with [`accept`].
 //!
 //! Each end announces a window and returns credit as its reader consumes chunks, so it always has
-//! room for the next frame. HTTP/2's flow control alone is not enough: a cancellation would wait
+//! capacity for the next frame. HTTP/2's flow control alone is not enough: a cancellation would wait
 //! behind unread data, and that data would use up the window that the session shares.
 
 mod pump;

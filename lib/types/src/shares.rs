@@ -1,4 +1,4 @@
-//! Divides a limited thing among owners, such as namespaces. While there is room, an owner may use all of it. When
+//! Divides a limited thing among owners, such as namespaces. While there is capacity, an owner may use all of it. When
 //! there is none, the owner that holds the most gives way.
 
 use std::{
@@ -28,36 +28,36 @@ pub fn sort_in_turns<T, Owner: Ord>(items: &mut Vec<T>, share: impl Fn(&T) -> (O
     items.extend(ranked.into_iter().map(|(_, item)| item));
 }
 
-/// A fixed number of places for work in progress, such as connections.
-pub struct Places<Owner> {
+/// A fixed number of permits for work in progress, such as connections.
+pub struct Permits<Owner> {
     capacity: usize,
     taken: Arc<Mutex<Taken<Owner>>>,
 }
 
 struct Taken<Owner> {
     count: usize,
-    /// The number of the newest place.
+    /// The number of the newest permit.
     newest: u64,
-    /// The places that can be lost, by their numbers. No owner is listed without one.
+    /// The permits that can be lost, by their numbers. No owner is listed without one.
     of_owners: BTreeMap<Owner, BTreeMap<u64, Waker>>,
     /// The same owners. The last one gives way first.
     ranking: BTreeMap<Rank, Owner>,
-    /// The places that cannot be lost.
+    /// The permits that cannot be lost.
     secured: BTreeSet<u64>,
 }
 
-/// How many places an owner can lose, and the number of the oldest.
+/// How many permits an owner can lose, and the number of the oldest.
 type Rank = (usize, Reverse<u64>);
 
-/// One of the [`Places`]. Dropping it frees it.
-pub struct Place<Owner: Ord> {
+/// One of the [`Permits`]. Dropping it frees it.
+pub struct Permit<Owner: Ord> {
     taken: Arc<Mutex<Taken<Owner>>>,
     owner: Owner,
     number: u64,
 }
 
-impl<Owner: Ord + Clone> Places<Owner> {
-    /// All `capacity` places are free.
+impl<Owner: Ord + Clone> Permits<Owner> {
+    /// All `capacity` permits are free.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         let taken = Taken {
@@ -73,26 +73,26 @@ impl<Owner: Ord + Clone> Places<Owner> {
         }
     }
 
-    /// Takes a free place, or else the oldest place of the owner that holds the most. Returns `None` if `owner` has a
-    /// place already, and would then hold more than that owner.
+    /// Takes a free permit, or else the oldest permit of the owner that holds the most. Returns `None` if `owner` has a
+    /// permit already, and would then hold more than that owner.
     #[must_use]
-    pub fn take(&self, owner: Owner) -> Option<Place<Owner>> {
+    pub fn take(&self, owner: Owner) -> Option<Permit<Owner>> {
         self.take_or(owner, |_| None)
     }
 
-    /// As [`take`](Self::take), but an owner that would be refused loses its own oldest place instead. That suits an
-    /// owner that may stand for several clients, such as an address. Returns `None` only if all places are secured.
+    /// As [`take`](Self::take), but an owner that would be refused loses its own oldest permit instead. That suits an
+    /// owner that may stand for several clients, such as an address. Returns `None` only if all permits are secured.
     #[must_use]
-    pub fn take_anyway(&self, owner: Owner) -> Option<Place<Owner>> {
+    pub fn take_anyway(&self, owner: Owner) -> Option<Permit<Owner>> {
         self.take_or(owner, |own| own.keys().next().copied())
     }
 
-    /// `sacrifice` chooses among the owner's own places, if no other owner gives way.
+    /// `sacrifice` chooses among the owner's own permits, if no other owner gives way.
     fn take_or(
         &self,
         owner: Owner,
         sacrifice: fn(&BTreeMap<u64, Waker>) -> Option<u64>,
-    ) -> Option<Place<Owner>> {
+    ) -> Option<Permit<Owner>> {
         let mut taken = lock(&self.taken);
         let mut displaced = None;
         if taken.count >= self.capacity {
@@ -111,7 +111,7 @@ impl<Owner: Ord + Clone> Places<Owner> {
         if let Some(waker) = displaced {
             waker.wake();
         }
-        Some(Place {
+        Some(Permit {
             taken: Arc::clone(&self.taken),
             owner,
             number,
@@ -140,7 +140,7 @@ impl<Owner: Ord> Taken<Owner> {
         self.ranking.extend(rank(held).zip(Some(ranked)));
     }
 
-    /// Takes a place off its owner's list. It still counts as taken.
+    /// Takes a permit off its owner's list. It still counts as taken.
     fn remove(&mut self, owner: &Owner, number: u64) -> Option<Waker> {
         let held = self.of_owners.get_mut(owner)?;
         let before = rank(held)?;
@@ -159,7 +159,7 @@ fn rank(held: &BTreeMap<u64, Waker>) -> Option<Rank> {
     Some((held.len(), Reverse(*oldest)))
 }
 
-impl<Owner: Ord> Place<Owner> {
+impl<Owner: Ord> Permit<Owner> {
     /// Runs `work`. If another owner takes the place meanwhile, drops the work and returns `None`.
     pub async fn hold<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
@@ -173,7 +173,7 @@ impl<Owner: Ord> Place<Owner> {
         .await
     }
 
-    /// From now on nobody can take this place, and it no longer counts against its owner. That suits a client that has
+    /// From now on nobody can take this permit, and it no longer counts against its owner. That suits a client that has
     /// proved who it is.
     pub fn secure(&self) {
         let mut taken = lock(&self.taken);
@@ -182,7 +182,7 @@ impl<Owner: Ord> Place<Owner> {
         }
     }
 
-    /// If the place is lost later, `waker` is woken.
+    /// If the permit is lost later, `waker` is woken.
     fn is_held(&self, waker: &Waker) -> bool {
         let mut taken = lock(&self.taken);
         let held = taken.of_owners.get_mut(&self.owner);
@@ -194,14 +194,14 @@ impl<Owner: Ord> Place<Owner> {
     }
 }
 
-impl<Owner: Ord> Drop for Place<Owner> {
+impl<Owner: Ord> Drop for Permit<Owner> {
     fn drop(&mut self) {
         let mut taken = lock(&self.taken);
         let waker = taken.remove(&self.owner, self.number);
         if waker.is_some() || taken.secured.remove(&self.number) {
             taken.count -= 1;
         }
-        // Dropping a waker may drop a task, and with it another place.
+        // Dropping a waker may drop a task, and with it another permit.
         drop(taken);
     }
 }
@@ -227,9 +227,9 @@ mod tests {
         assert_eq!(items, [('a', 3), ('a', 1), ('b', 5), ('b', 1), ('a', 4)]);
     }
 
-    /// Each letter asks for one of four places. A dash stands for a place that was refused or lost.
+    /// Each letter asks for one of four permits. A dash stands for a permit that was refused or lost.
     #[test]
-    fn owner_with_the_most_places_gives_way() {
+    fn owner_with_the_most_permits_gives_way() {
         for (askers, expected) in [
             ("aaaaa", "aaaa-"),
             ("aaaab", "-aaab"),
@@ -239,32 +239,32 @@ mod tests {
             ("abcde", "-bcde"),
             ("abcda", "abcd-"),
         ] {
-            let places = Places::new(4);
-            let taken = Vec::from_iter(askers.chars().map(|owner| places.take(owner)));
-            let holder = |place: &Option<Place<char>>| match place {
-                Some(place) if place.is_held(Waker::noop()) => place.owner,
+            let permits = Permits::new(4);
+            let taken = Vec::from_iter(askers.chars().map(|owner| permits.take(owner)));
+            let holder = |permit: &Option<Permit<char>>| match permit {
+                Some(permit) if permit.is_held(Waker::noop()) => permit.owner,
                 Some(_) | None => '-',
             };
             assert_eq!(String::from_iter(taken.iter().map(holder)), expected);
             drop(taken);
-            let taken = lock(&places.taken);
+            let taken = lock(&permits.taken);
             assert_eq!((taken.count, taken.ranking.len()), (0, 0), "{askers}");
         }
     }
 
     #[test]
-    fn freed_and_secured_places_do_not_count_against_their_owner() {
-        let places = Places::new(5);
-        let [a1, a2, a3, b1, b2] = ['a', 'a', 'a', 'b', 'b'].map(|it| places.take(it).unwrap());
+    fn freed_and_secured_permits_do_not_count_against_their_owner() {
+        let permits = Permits::new(5);
+        let [a1, a2, a3, b1, b2] = ['a', 'a', 'a', 'b', 'b'].map(|it| permits.take(it).unwrap());
         a1.secure();
         drop(a2);
-        let _others = ['c', 'd'].map(|owner| places.take(owner).unwrap());
-        let held = [a1, a3, b1, b2].map(|place| place.is_held(Waker::noop()));
+        let _others = ['c', 'd'].map(|owner| permits.take(owner).unwrap());
+        let held = [a1, a3, b1, b2].map(|permit| permit.is_held(Waker::noop()));
         assert_eq!(held, [true, true, false, true]);
     }
 
     #[test]
-    fn work_ends_when_its_place_is_lost() {
+    fn work_ends_when_its_permit_is_lost() {
         struct Flag(AtomicBool);
         impl Wake for Flag {
             fn wake(self: Arc<Self>) {
@@ -274,17 +274,17 @@ mod tests {
         let flag = Arc::new(Flag(AtomicBool::new(false)));
         let waker = Waker::from(Arc::clone(&flag));
         let mut context = Context::from_waker(&waker);
-        let places = Places::new(1);
-        let first = places.take('a').unwrap();
+        let permits = Permits::new(1);
+        let first = permits.take('a').unwrap();
         let mut work = pin!(first.hold(pending::<()>()));
         assert_eq!(work.as_mut().poll(&mut context), Poll::Pending);
-        let second = places.take('b').unwrap();
+        let second = permits.take('b').unwrap();
         assert!(flag.0.load(Ordering::SeqCst));
         assert_eq!(work.as_mut().poll(&mut context), Poll::Ready(None));
 
         second.secure();
-        assert!(places.take('c').is_none());
+        assert!(permits.take('c').is_none());
         drop(second);
-        assert!(places.take('c').is_some());
+        assert!(permits.take('c').is_some());
     }
 }

@@ -47,7 +47,7 @@ impl Layout {
 
 /// A line of `headings`, and one for each row. Every cell is [escaped](escape).
 ///
-/// A column is as wide as its widest cell on a terminal, where a wide character takes two places and a combining mark
+/// A column is as wide as its widest cell on a terminal, where a wide character takes two positions and a combining mark
 /// takes none. No line ends in a space.
 pub fn table(
     layout: Layout,

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Facts, Machine, Order, Report, Step};
 
-/// The kind of stream in which an agent gets a [`Request`], and sends an [`Answer`].
+/// The kind of stream in which an agent gets a [`Request`], and sends a [`Reply`].
 pub const STREAM: &str = "upgrade";
 
 /// Names a folder that a debug build takes for the machine's root. It is relative to the folder of the orders.
 const ROOT: &str = "FAIRLEAD_MACHINE_ROOT";
-/// A member's answer travels within its vitals, which have a limit.
+/// A member's reply travels within its vitals, which have a limit.
 const MESSAGE_BYTES_MAX: usize = 1000;
 
 /// What the leader wants of a machine now.
@@ -31,7 +31,7 @@ pub struct Request {
 /// The state of a machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Answer {
+pub struct Reply {
     /// The release of the program that answers.
     pub version: String,
     /// The machine's facts.
@@ -58,7 +58,7 @@ impl Relay {
         Self::of(folder, machine)
     }
 
-    /// Writes or withdraws the order. Later answers show a failure.
+    /// Writes or withdraws the order. Later replies show a failure.
     pub fn pass(&self, request: &Request) {
         let failure = self.write(request).err();
         let failure = failure.map(|error| format!("the order cannot be written: {error}"));
@@ -66,7 +66,7 @@ impl Relay {
     }
 
     /// Reads the machine's state.
-    pub fn answer(&self) -> Answer {
+    pub fn reply(&self) -> Reply {
         let (mut report, error) = match self.machine.reports() {
             Ok(mut reports) => (reports.pop(), self.error().clone()),
             Err(error) => (None, format!("the runner's report cannot be read: {error}")),
@@ -74,7 +74,7 @@ impl Relay {
         if let Some(Report { message, .. }) = &mut report {
             message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         }
-        Answer {
+        Reply {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             facts: self.machine.facts(),
             report,
@@ -142,10 +142,10 @@ mod tests {
     }
 
     #[test]
-    fn answer_says_why_an_order_was_not_written() {
+    fn reply_says_why_an_order_was_not_written() {
         let root = tempfile::tempdir().unwrap();
         let relay = Relay::of(&root.path().join("missing"), Machine::under(root.path()));
         relay.pass(&reboot(""));
-        assert!(relay.answer().error.starts_with("the order cannot be"));
+        assert!(relay.reply().error.starts_with("the order cannot be"));
     }
 }

@@ -68,7 +68,7 @@ named_enum! {
 pub struct Event {
     /// The time between the event and the reply.
     pub age_ms: u64,
-    /// The place of the event: `from pod` or `arriving`.
+    /// The location of the event: `from pod` or `arriving`.
     pub seen: String,
     /// The name of the VPC.
     pub vpc: String,

@@ -42,7 +42,7 @@ pub struct Traffic {
     pub requests_per_second: f64,
     /// The same by the first digit of their status, from 1xx to 5xx.
     pub statuses: [u64; 5],
-    /// The same by the time until the answer's head, the fastest first. Empty buckets are left out.
+    /// The same by the time until the response's head, the fastest first. Empty buckets are left out.
     pub durations: Vec<Bucket>,
     /// The sum of these times.
     pub duration_sum_us: u64,
@@ -110,7 +110,7 @@ pub struct Trace {
 }
 
 impl Traffic {
-    /// The answers with a status of 500 or above.
+    /// The responses with a status of 500 or above.
     pub fn errors(&self) -> u64 {
         self.statuses[4]
     }

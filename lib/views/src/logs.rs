@@ -4,7 +4,7 @@
 
 mod decoder;
 mod kind;
-mod place;
+mod position;
 mod tail;
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     decoder::Decoder,
     kind::Kind,
-    place::Place,
+    position::Position,
     tail::{TAIL_LINES_MAX, Tail},
 };
 

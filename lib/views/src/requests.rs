@@ -61,7 +61,7 @@ pub struct History {
 pub struct Counts {
     /// By the first digit of their status, from 1xx to 5xx.
     pub statuses: [u64; 5],
-    /// By the time until the answer's head: a count for each bound, and one for the rest. Zeros at the end may lack.
+    /// By the time until the response's head: a count for each bound, and one for the rest. Zeros at the end may lack.
     pub durations: Vec<u64>,
 }
 

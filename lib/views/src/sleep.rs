@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// The kind of the stream whose request is a list of Services, and whose answer is [`Uses`].
+/// The kind of the stream whose request is a list of Services, and whose response is [`Uses`].
 pub const USE: &str = "sleep-use";
-/// The kind of the stream whose request is [`Arrival`]. The answer says whether the pods take connections.
+/// The kind of the stream whose request is [`Arrival`]. The response says whether the pods take connections.
 pub const ARRIVAL: &str = "sleep-arrival";
 
 /// By Service. One that the node does not know as a sleeper is left out.

@@ -48,7 +48,7 @@ pub struct AgentStatus {
     pub schema_version: u32,
     /// Another schema version whose programs still handle the packets.
     pub served_by_version: Option<u32>,
-    /// The configured places of programs and maps.
+    /// The configured locations of programs and maps.
     pub attachments: Attachments,
     /// The uplinks in the maps.
     pub uplinks: Vec<Uplink>,
@@ -81,7 +81,7 @@ pub struct VirtualRouter {
     pub role: String,
 }
 
-/// The places where an agent attaches programs and pins maps.
+/// The locations where an agent attaches programs and pins maps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Attachments {

@@ -61,7 +61,7 @@ pub struct Vitals {
     /// The requests of ServiceAccounts that a member keeps refusing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub forbidden: Vec<Forbidden>,
-    /// A member's `fairlead_upgrade::relay::Answer`, for an Upgrade. The doctor does not read it.
+    /// A member's `fairlead_upgrade::relay::Reply`, for an Upgrade. The doctor does not read it.
     #[serde(skip_serializing_if = "serde_json::Value::is_null")]
     pub machine: serde_json::Value,
 }

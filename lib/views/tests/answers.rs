@@ -30,7 +30,7 @@ fn replies<Q: Query>(params: Value) -> Vec<OnNode<Q::Reply>> {
 }
 
 #[test]
-fn every_answer_keeps_its_keys_order_and_nulls() {
+fn every_reply_keeps_its_keys_order_and_nulls() {
     fn check<Q: Query>() -> View {
         replies::<Q>(json!({}));
         Q::VIEW

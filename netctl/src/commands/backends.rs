@@ -155,12 +155,12 @@ async fn fetch(source: &Source, query: &query::Backends) -> anyhow::Result<Vec<B
 
 fn describe(row: &BackendRow) -> String {
     let backend = &row.backend;
-    let place = match &backend.location {
+    let whereabouts = match &backend.location {
         Some(location) if location.is_server => "outside the cluster".to_owned(),
         _ => format!("on {}", backend.node().unwrap_or("?")),
     };
     let mut text = format!(
-        "{} ({}), {place}, of {}\n",
+        "{} ({}), {whereabouts}, of {}\n",
         backend.name.as_deref().unwrap_or("?"),
         row.endpoint,
         backend.service().unwrap_or("?")

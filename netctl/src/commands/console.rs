@@ -27,12 +27,12 @@ pub(crate) async fn run(global: &Global, options: &Options) -> anyhow::Result<()
     );
     let profile = source::profile(global)?;
     let server = profile.server().trim_end_matches('/').to_owned();
-    let answer = Client::of(profile)?
+    let response = Client::of(profile)?
         .post("/console/api/link", &json!({}))
         .await;
-    let answer =
-        answer.with_context(|| format!("cannot get a link to the console from {server}"))?;
-    let path = answer["path"]
+    let response =
+        response.with_context(|| format!("cannot get a link to the console from {server}"))?;
+    let path = response["path"]
         .as_str()
         .filter(|path| path.starts_with("/console/"));
     let url = format!(
@@ -42,7 +42,7 @@ pub(crate) async fn run(global: &Global, options: &Options) -> anyhow::Result<()
     if !global.output.is_for_people() {
         return output::document(
             global.output,
-            &json!({"url": url, "expires": answer["expires"]}),
+            &json!({"url": url, "expires": response["expires"]}),
         );
     }
     output::write(&format!("{url}\n"))?;

@@ -125,12 +125,12 @@ async fn start(
         .into_iter()
         .filter_map(|(key, value)| Some((key, json!(value.as_ref()?))))
         .collect();
-    let answer = client
+    let response = client
         .post(&format!("/fairlead/v1/{path}/run"), &body)
         .await;
-    let answer = answer.with_context(|| format!("start a run of {trigger}"))?;
-    let Some(mut run) = answer.get("run").cloned() else {
-        bail!("--id was used before: {}", cell(&answer["ignored"]));
+    let response = response.with_context(|| format!("start a run of {trigger}"))?;
+    let Some(mut run) = response.get("run").cloned() else {
+        bail!("--id was used before: {}", cell(&response["ignored"]));
     };
     if *wait {
         run = follow(client, path, run).await?;
@@ -144,7 +144,7 @@ async fn start(
 
 /// Returns the run once it has ended, and tells its progress on stderr.
 async fn follow(client: &Client, path: &str, mut run: Value) -> anyhow::Result<Value> {
-    let mut last_answer = Instant::now();
+    let mut last_response = Instant::now();
     while run["result"] == "Queued" || run["result"] == "Running" {
         sleep(WAIT_PERIOD).await;
         let runs = match runs(client, path).await {
@@ -157,10 +157,10 @@ async fn follow(client: &Client, path: &str, mut run: Value) -> anyhow::Result<V
                     run["number"]
                 )
             }
-            Err(_) if last_answer.elapsed() < OUTAGE_MAX => continue,
+            Err(_) if last_response.elapsed() < OUTAGE_MAX => continue,
             answered => answered.context("ask for the run")?,
         };
-        last_answer = Instant::now();
+        last_response = Instant::now();
         let found = runs.into_iter().find(|it| it["number"] == run["number"]);
         let found = found.context("the run has left the Trigger's status")?;
         if found["result"] == "Running" && found["message"] != run["message"] {

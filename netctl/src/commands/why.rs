@@ -33,7 +33,7 @@ pub(crate) struct Options {
 }
 
 #[derive(Default, Serialize)]
-struct Answer {
+struct Explanation {
     /// The predicted way of the URL's request through a proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     request: Option<request::Outcome>,
@@ -52,10 +52,10 @@ pub(crate) async fn run(source: Source, options: &Options, output: Output) -> an
     let Source::Cluster { client, .. } = &source else {
         bail!("only the control plane knows why: give --kubeconfig");
     };
-    let mut answer = Answer::default();
+    let mut explanation = Explanation::default();
     let (world, target, services) = if options.thing.contains("://") {
         let found = request::follow(&source, &options.thing, options.namespace.is_some()).await?;
-        answer.request = found.outcome;
+        explanation.request = found.outcome;
         (
             World::read(client, &found.route.namespace).await?,
             found.route,
@@ -68,23 +68,27 @@ pub(crate) async fn run(source: Source, options: &Options, output: Output) -> an
         world.add(target.clone(), object);
         (world, target, None)
     };
-    answer.chain = chain::of(&world, &target, services.as_deref());
-    answer.findings = findings(client, &target).await?;
-    if answer.findings.iter().any(|it| it.subject.kind == OTHERS) {
+    explanation.chain = chain::of(&world, &target, services.as_deref());
+    explanation.findings = findings(client, &target).await?;
+    if explanation
+        .findings
+        .iter()
+        .any(|it| it.subject.kind == OTHERS)
+    {
         output::warn("the doctor has more findings than it lists, so some may be missing here");
     }
-    answer
+    explanation
         .findings
-        .retain(|finding| concerns(finding, &answer.chain, &target));
-    doctor::quote(client, &mut answer.findings).await;
-    answer.unread = world.unread;
+        .retain(|finding| concerns(finding, &explanation.chain, &target));
+    doctor::quote(client, &mut explanation.findings).await;
+    explanation.unread = world.unread;
     match output.is_for_people() {
-        true => output::write(&answer.text())?,
-        false => output::document(output, &answer)?,
+        true => output::write(&explanation.text())?,
+        false => output::document(output, &explanation)?,
     }
-    doctor::ensure_harmless(&answer.findings)?;
+    doctor::ensure_harmless(&explanation.findings)?;
     ensure!(
-        !answer.request.is_some_and(|it| it.fails),
+        !explanation.request.is_some_and(|it| it.fails),
         "the request fails: `netctl trace URL` shows each step"
     );
     Ok(())
@@ -123,7 +127,7 @@ fn concerns(finding: &Finding, chain: &[Link], target: &Subject) -> bool {
         || doctor::is_silence(finding)
 }
 
-impl Answer {
+impl Explanation {
     fn text(&self) -> String {
         let mut text = String::new();
         if let Some(request) = &self.request {

@@ -17,7 +17,7 @@ use crate::catalog::{Backup, Content, Root, series_tag, unready_series};
 use crate::failure::Failure;
 use crate::hook::{Call, Hook};
 use crate::log::Meter;
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::restic::{Restic, next_line};
 
 /// restic's code for a backup that lacks some files.
@@ -29,7 +29,7 @@ const DEVICE_CHUNK_BYTES: usize = 1 << 20;
 pub(crate) struct Saving<'a> {
     pub(crate) restic: &'a Restic,
     pub(crate) task: &'a Task,
-    pub(crate) places: &'a Places,
+    pub(crate) paths: &'a Paths,
     pub(crate) series: &'a str,
     pub(crate) exclude: &'a [String],
 }
@@ -104,7 +104,7 @@ impl Saving<'_> {
 
     /// The claim's pod, once the controller has seen it unready.
     fn unready_pod(&self) -> Option<String> {
-        let name = fs::read_to_string(&self.places.unready_pod).ok();
+        let name = fs::read_to_string(&self.paths.unready_pod).ok();
         name.filter(|name| !name.is_empty())
     }
 
@@ -113,20 +113,20 @@ impl Saving<'_> {
         if hooks.all(|hooks| hooks.before.is_empty() && hooks.after.is_empty()) {
             return Ok(());
         }
-        Call::run(&self.places.hooks, hook).await
+        Call::run(&self.paths.hooks, hook).await
     }
 
     async fn save(&self) -> Result<Outcome, String> {
         let hooks = self.task.hooks.as_ref();
         if let Some(hooks) = hooks.filter(|hooks| !hooks.dump.is_empty()) {
-            let call = Call::open(&self.places.hooks, Hook::Dump).await?;
+            let call = Call::open(&self.paths.hooks, Hook::Dump).await?;
             let content = Content::Output(hooks.dump_file.clone());
             return self.save_input(&content, None, Source::Dump(call), 0).await;
         }
         if !self.task.is_block {
             return self.save_files().await;
         }
-        let mut device = File::open(&self.places.device).await.map_err(unreadable)?;
+        let mut device = File::open(&self.paths.device).await.map_err(unreadable)?;
         let bytes = device.seek(SeekFrom::End(0)).await.map_err(unreadable)?;
         device.rewind().await.map_err(unreadable)?;
         let source = Source::Device(device);
@@ -134,7 +134,7 @@ impl Saving<'_> {
     }
 
     async fn save_files(&self) -> Result<Outcome, String> {
-        let data = &self.places.data;
+        let data = &self.paths.data;
         let found = fs::metadata(data).map_err(unreadable)?;
         let root = Some(Root {
             uid: found.uid(),
@@ -168,7 +168,7 @@ impl Saving<'_> {
     }
 
     async fn save_empty(&self, root: Option<Root>, refusal: &Failure) -> Result<Outcome, String> {
-        let mut entries = fs::read_dir(&self.places.data).map_err(unreadable)?;
+        let mut entries = fs::read_dir(&self.paths.data).map_err(unreadable)?;
         let is_bare = entries.all(|entry| entry.is_ok_and(|it| it.file_name() == LOST_AND_FOUND));
         if !is_bare {
             check_all_excluded(self.exclude, refusal)?;

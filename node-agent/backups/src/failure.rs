@@ -12,7 +12,7 @@ const LINES_KEPT: usize = 5;
 const LINE_CHARS_MAX: usize = 280;
 const SEPARATOR: &str = "; ";
 const NOT_OPENED: &str = "the repository did not open";
-const NO_ANSWER: &str = "the destination does not answer in time: check that its server works, its port, and that \
+const NO_RESPONSE: &str = "the destination does not answer in time: check that its server works, its port, and that \
     policies let the mover out";
 
 /// restic's words, and the remedy. The first match counts.
@@ -64,7 +64,7 @@ const REMEDIES: [(&[&str], &str); 13] = [
         ],
         "the destination cannot be reached: check its address, and that policies let the mover out",
     ),
-    (&["timed out during banner exchange"], NO_ANSWER),
+    (&["timed out during banner exchange"], NO_RESPONSE),
     // restic often ends before it has passed on what ssh said.
     (
         &["unable to start the sftp session"],
@@ -76,7 +76,10 @@ const REMEDIES: [(&[&str], &str); 13] = [
         "check that the destination may be read and written",
     ),
     // restic may have named a cause before its time was over, so this comes last.
-    (&[NOT_OPENED, "i/o timeout", "deadline exceeded"], NO_ANSWER),
+    (
+        &[NOT_OPENED, "i/o timeout", "deadline exceeded"],
+        NO_RESPONSE,
+    ),
 ];
 
 /// The first and the last lines of restic's standard error.
@@ -218,7 +221,7 @@ mod tests {
         let (limit, mut said) = (Duration::from_secs(9), Complaints::default());
         assert_eq!(
             Failure::of_slow_opening(limit, &said).explain("r"),
-            format!("{NO_ANSWER} (r: the repository did not open within 9s)")
+            format!("{NO_RESPONSE} (r: the repository did not open within 9s)")
         );
         said.add("Stat: Access Denied.");
         let error = Failure::of_slow_opening(limit, &said).explain("r");

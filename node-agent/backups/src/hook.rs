@@ -1,8 +1,8 @@
 //! How a mover asks its node to run a command in the application's pod.
 //!
 //! The mover connects to a socket and sends one byte that names a [`Hook`]. It sends no arguments: the node takes them
-//! from the pod's task. The answer is a series of blocks, each after its length as 32 bits. The command's output comes
-//! first, then an empty block, and then the error, which is empty after a success. So a cut answer is never a whole one.
+//! from the pod's task. The response is a series of blocks, each after its length as 32 bits. The command's output comes
+//! first, then an empty block, and then the error, which is empty after a success. So a cut response is never a whole one.
 
 use std::io;
 use std::path::Path;
@@ -52,7 +52,7 @@ pub async fn send_output(socket: &mut (impl AsyncWrite + Unpin), data: &[u8]) ->
     send_block(socket, data).await
 }
 
-/// Ends the answer. An error must not be empty.
+/// Ends the response. An error must not be empty.
 ///
 /// # Errors
 /// The mover has left.
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_whole_answer_without_an_error_is_a_success() {
+    async fn only_a_whole_response_without_an_error_is_a_success() {
         for (end, expected) in [
             (Some(Ok(())), None),
             (Some(Err("code 3".to_owned())), Some("code 3")),

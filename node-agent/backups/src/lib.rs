@@ -5,15 +5,15 @@
 
 #![forbid(unsafe_code)]
 
-mod answer;
 mod backup;
 mod catalog;
 mod failure;
 pub mod hook;
 mod image;
+mod listing;
 mod log;
 mod mover;
-mod places;
+mod paths;
 mod repository;
 mod restic;
 mod restore;

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use crate::backup::Saving;
 use crate::hook::{Call, Hook};
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::restic::Restic;
-use crate::{answer, log, restore};
+use crate::{listing, log, restore};
 
 const TERMINATION_MESSAGE: &str = "/dev/termination-log";
 /// JSON can double a text, and the whole message must fit into 4,096 bytes.
@@ -57,20 +57,20 @@ async fn run() -> Result<Outcome, String> {
     let stop = async {
         terminate.recv().await;
     };
-    perform(&task, &Places::below(""), stop).await
+    perform(&task, &Paths::below(""), stop).await
 }
 
 async fn perform(
     task: &Task,
-    places: &Places,
+    paths: &Paths,
     stop: impl Future<Output = ()>,
 ) -> Result<Outcome, String> {
     if task.work == Work::Hold {
-        return hold(places, stop).await;
+        return hold(paths, stop).await;
     }
-    let restic = Restic::new(task, places)?;
+    let restic = Restic::new(task, paths)?;
     let result = tokio::select! {
-        result = work(&restic, task, places) => result,
+        result = work(&restic, task, paths) => result,
         () = stop => Err("the mover was stopped before it had finished: try again".to_owned()),
     };
     if result.is_err() && matches!(task.work, Work::Backup { .. }) {
@@ -80,7 +80,7 @@ async fn perform(
     result
 }
 
-async fn work(restic: &Restic, task: &Task, places: &Places) -> Result<Outcome, String> {
+async fn work(restic: &Restic, task: &Task, paths: &Paths) -> Result<Outcome, String> {
     match &task.work {
         Work::Backup {
             series,
@@ -90,7 +90,7 @@ async fn work(restic: &Restic, task: &Task, places: &Places) -> Result<Outcome, 
             let saving = Saving {
                 restic,
                 task,
-                places,
+                paths,
                 series,
                 exclude,
             };
@@ -110,17 +110,17 @@ async fn work(restic: &Restic, task: &Task, places: &Places) -> Result<Outcome, 
                     ..Outcome::default()
                 });
             }
-            restore::run(restic, places, backup, task.is_block).await
+            restore::run(restic, paths, backup, task.is_block).await
         }
-        Work::List => answer::list(restic, log::write).await,
-        Work::Browse { backup, path } => answer::browse(restic, backup, path, log::write).await,
+        Work::List => listing::list(restic, log::write).await,
+        Work::Browse { backup, path } => listing::browse(restic, backup, path, log::write).await,
         Work::Hold => unreachable!("it needs no repository"),
     }
 }
 
 /// Is ready between the two hooks.
-async fn hold(places: &Places, stop: impl Future<Output = ()>) -> Result<Outcome, String> {
-    Call::run(&places.hooks, Hook::Before).await?;
+async fn hold(paths: &Paths, stop: impl Future<Output = ()>) -> Result<Outcome, String> {
+    Call::run(&paths.hooks, Hook::Before).await?;
     let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, HOLD_PORT)).await {
         Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, HOLD_PORT)).await,
         bound => bound,
@@ -138,7 +138,7 @@ async fn hold(places: &Places, stop: impl Future<Output = ()>) -> Result<Outcome
         ));
     }
     drop(listener);
-    let resumed = Call::run(&places.hooks, Hook::After).await;
+    let resumed = Call::run(&paths.hooks, Hook::After).await;
     Ok(Outcome {
         warning: resumed.err().unwrap_or_default(),
         ..Outcome::default()

@@ -3,7 +3,7 @@
 use fairlead_api::volume_backup::SftpDestination;
 use fairlead_api::volume_backup::mover::Task;
 
-use crate::places::Places;
+use crate::paths::Paths;
 
 /// The name of the private key's copy in the scratch directory.
 pub(crate) const SSH_KEY_FILE: &str = "ssh-key";
@@ -24,7 +24,7 @@ impl Repository {
     /// `secret` gives the value of a key of the VolumeBackup's Secret.
     pub(crate) fn of(
         task: &Task,
-        places: &Places,
+        paths: &Paths,
         secret: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
         let value = |key: &str| {
@@ -36,7 +36,7 @@ impl Repository {
         let within = |base: &str| format!("{}/{}", base.trim_end_matches('/'), task.repository);
         value("RESTIC_PASSWORD")?;
         let mut own = Self::default();
-        let (destination, files) = (&task.destination, &places.secret);
+        let (destination, files) = (&task.destination, &paths.secret);
         let location = if let Some(s3) = &destination.s3 {
             for key in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
                 own.variables.push((key, value(key)?));
@@ -56,7 +56,7 @@ impl Repository {
             // ssh cannot read a key without its last line break, which templates often drop.
             own.ssh_key = Some(value("ssh-privatekey")? + "\n");
             value("known_hosts")?;
-            own.add_option("sftp.command", &ssh_command(sftp, places)?);
+            own.add_option("sftp.command", &ssh_command(sftp, paths)?);
             own.name = format!("{} on {}", within(&sftp.path), sftp.server);
             // The command names the server.
             format!("sftp:server:{}", within(&sftp.path))
@@ -64,14 +64,14 @@ impl Repository {
             let folder = within(&directory.path);
             let folder = folder.trim_start_matches('/');
             own.name = format!("{folder} in the claim {}", directory.claim_name);
-            format!("{}/{folder}", places.destination)
+            format!("{}/{folder}", paths.destination)
         } else {
             return Err("this node does not know the destination: upgrade its agent".to_owned());
         };
         own.arguments.extend([
             format!("--repo={location}"),
             format!("--password-file={files}/RESTIC_PASSWORD"),
-            format!("--cache-dir={}/cache", places.scratch),
+            format!("--cache-dir={}/cache", paths.scratch),
         ]);
         Ok(own)
     }
@@ -82,7 +82,7 @@ impl Repository {
 }
 
 /// restic splits this line into words, so no value may be more than one.
-fn ssh_command(sftp: &SftpDestination, places: &Places) -> Result<String, String> {
+fn ssh_command(sftp: &SftpDestination, paths: &Paths) -> Result<String, String> {
     let (server, user) = (sftp.server.as_str(), sftp.user.as_str());
     let (host, port) = server.rsplit_once(':').unwrap_or((server, "22"));
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -98,7 +98,7 @@ fn ssh_command(sftp: &SftpDestination, places: &Places) -> Result<String, String
         "ssh -F none -o BatchMode=yes -o StrictHostKeyChecking=yes -o UserKnownHostsFile={}/known_hosts \
          -o IdentitiesOnly=yes -o ConnectTimeout=30 -o ServerAliveInterval=30 -i {}/{SSH_KEY_FILE} \
          -p {port} -l {user} -s -- {host} sftp",
-        places.secret, places.scratch
+        paths.secret, paths.scratch
     ))
 }
 
@@ -111,7 +111,7 @@ mod tests {
     fn open(destination: Value, missing: &str) -> Result<Repository, String> {
         let task = json!({"destination": destination, "repository": "shop/data", "isBlock": false, "work": "List"});
         let secret = |key: &str| (key != missing).then(|| format!("{key}\n"));
-        Repository::of(&from_value(task).unwrap(), &Places::below(""), secret)
+        Repository::of(&from_value(task).unwrap(), &Paths::below(""), secret)
     }
 
     fn sftp(server: &str, user: &str) -> Value {

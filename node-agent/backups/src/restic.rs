@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::failure::{Complaints, Failure};
 use crate::image::PATH;
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::repository::{Repository, SSH_KEY_FILE};
 
 /// restic 0.18 would try a wrong key or a missing bucket again for 15 minutes.
@@ -47,16 +47,16 @@ pub(crate) struct Process {
 }
 
 impl Restic {
-    pub(crate) fn new(task: &Task, places: &Places) -> Result<Self, String> {
+    pub(crate) fn new(task: &Task, paths: &Paths) -> Result<Self, String> {
         let secret = |key: &str| {
-            let bytes = fs::read(Path::new(&places.secret).join(key)).ok()?;
+            let bytes = fs::read(Path::new(&paths.secret).join(key)).ok()?;
             Some(String::from_utf8_lossy(&bytes).into_owned())
         };
-        let mut repository = Repository::of(task, places, secret)?;
+        let mut repository = Repository::of(task, paths, secret)?;
         let program = find("restic", "restic")?;
         if let Some(key) = &repository.ssh_key {
             find("ssh", "openssh-client")?;
-            let path = Path::new(&places.scratch).join(SSH_KEY_FILE);
+            let path = Path::new(&paths.scratch).join(SSH_KEY_FILE);
             let mut options = OpenOptions::new();
             options.write(true).create(true).truncate(true).mode(0o600);
             let file = options.open(path);
@@ -66,7 +66,7 @@ impl Restic {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         repository.variables.extend([
             ("PATH", PATH.to_owned()),
-            ("TMPDIR", places.scratch.clone()),
+            ("TMPDIR", paths.scratch.clone()),
             ("TZ", "UTC".to_owned()),
             ("RESTIC_PROGRESS_FPS", "0.5".to_owned()),
             ("GOMAXPROCS", threads.min(THREADS_MAX).to_string()),
@@ -137,12 +137,12 @@ impl Restic {
     /// Runs a command that answers with one line of JSON.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, String> {
         let mut process = self.start(arguments)?;
-        let mut answer = String::new();
+        let mut response = String::new();
         while let Some(line) = next_line(&mut process.stdout).await {
-            answer = line;
+            response = line;
         }
         self.finish(process).await?;
-        serde_json::from_str(&answer)
+        serde_json::from_str(&response)
             .map_err(|error| format!("cannot read the answer of restic {}: {error}", arguments[0]))
     }
 

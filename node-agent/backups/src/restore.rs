@@ -16,14 +16,14 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt, BufWriter};
 use crate::catalog::{Backup, Content};
 use crate::failure::Failure;
 use crate::log::{Meter, PROGRESS_INTERVAL};
-use crate::places::Places;
+use crate::paths::Paths;
 use crate::restic::Restic;
 
 const CHUNK_BYTES: usize = 1 << 20;
 const ROOT_REFUSED: &str = "the volume does not let root create files or set their owners: export it with \
     no_root_squash, or restore into another class";
 
-/// The answer of `restic stats`.
+/// The response of `restic stats`.
 #[derive(Deserialize)]
 struct Stats {
     total_size: u64,
@@ -32,7 +32,7 @@ struct Stats {
 /// One backup on its way into a volume.
 struct Restoring<'a> {
     restic: &'a Restic,
-    places: &'a Places,
+    paths: &'a Paths,
     backup: &'a Backup,
     bytes: u64,
 }
@@ -40,7 +40,7 @@ struct Restoring<'a> {
 /// Returns when the data would survive a loss of power.
 pub(crate) async fn run(
     restic: &Restic,
-    places: &Places,
+    paths: &Paths,
     wanted: &str,
     is_block: bool,
 ) -> Result<Outcome, String> {
@@ -55,7 +55,7 @@ pub(crate) async fn run(
     };
     let restoring = Restoring {
         restic,
-        places,
+        paths,
         backup: &backup,
         bytes,
     };
@@ -114,7 +114,7 @@ fn check_fit(content: &Content, is_block: bool) -> Result<(), String> {
 
 impl Restoring<'_> {
     async fn files(&self) -> Result<(), String> {
-        let (data, id) = (self.places.data.as_str(), self.backup.id.as_str());
+        let (data, id) = (self.paths.data.as_str(), self.backup.id.as_str());
         let has_sparse = self.restic.has_sparse().await?;
         let mut arguments = vec!["restore", "--no-lock", "--target", data, id];
         arguments.extend(has_sparse.then_some("--sparse"));
@@ -148,7 +148,7 @@ impl Restoring<'_> {
     async fn device(&self) -> Result<(), String> {
         let opened = OpenOptions::new()
             .write(true)
-            .open(&self.places.device)
+            .open(&self.paths.device)
             .await;
         let mut device = opened.map_err(unwritable)?;
         if device.seek(SeekFrom::End(0)).await.map_err(unwritable)? < self.bytes {
@@ -159,7 +159,7 @@ impl Restoring<'_> {
     }
 
     async fn output(&self, path: &str) -> Result<(), String> {
-        let path = Path::new(&self.places.data).join(path);
+        let path = Path::new(&self.paths.data).join(path);
         if let Some(dir) = path.parent() {
             fs::create_dir_all(dir).map_err(unwritable)?;
         }
@@ -190,7 +190,7 @@ impl Restoring<'_> {
 
     /// Gives the volume's root its owner and mode, and writes everything to the disk.
     fn seal(&self) -> io::Result<()> {
-        let data = &self.places.data;
+        let data = &self.paths.data;
         if let Some(root) = self.backup.root() {
             chown(data, Some(root.uid), Some(root.gid))?;
             fs::set_permissions(data, Permissions::from_mode(root.mode))?;

@@ -133,8 +133,8 @@ impl Speaker {
         let has_peers = !self.wanted.borrow().settings.peers.is_empty();
         if has_peers {
             let away = "the BGP speaker of this node does not run: the agent's log says why";
-            let (answer, answered) = oneshot::channel();
-            self.questions.try_send(answer).map_err(|_| away)?;
+            let (responder, answered) = oneshot::channel();
+            self.questions.try_send(responder).map_err(|_| away)?;
             status = timeout(STATUS_WAIT, answered)
                 .await
                 .ok()
@@ -206,7 +206,7 @@ impl Keeper {
             .await?;
             self.told.send_replace(wanted.generation);
             loop {
-                let answer = tokio::select! {
+                let responder = tokio::select! {
                     // A question after a change must see that change.
                     biased;
                     changed = self.wanted.changed() => match changed {
@@ -214,7 +214,7 @@ impl Keeper {
                         Err(_handle_dropped) => return Ok(()),
                     },
                     error = connection.closed() => return Err(error),
-                    Some(answer) = self.questions.recv() => answer,
+                    Some(responder) = self.questions.recv() => responder,
                 };
                 let reply;
                 (connection, reply) = ask(
@@ -225,7 +225,7 @@ impl Keeper {
                     },
                 )
                 .await?;
-                let _nobody_waits = answer.send(reply.status.unwrap_or_default());
+                let _nobody_waits = responder.send(reply.status.unwrap_or_default());
             }
             wanted = self.wanted.borrow_and_update().clone();
             if wanted.settings.peers.is_empty() {

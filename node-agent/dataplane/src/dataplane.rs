@@ -44,7 +44,7 @@ use crate::host::{sources, uplinks};
 use crate::kernel::jiffies::Jiffies;
 use crate::kernel::netlink::{Framing, Netlink};
 use crate::kernel::packet_socket::PacketSocket;
-use crate::loader::{Loaded, Place};
+use crate::loader::{Loaded, Location};
 use crate::maps::HistoryMaps;
 use crate::pod_network::ipam::Subnet;
 use crate::pod_network::{self, PodNetwork};
@@ -103,7 +103,7 @@ pub struct Config {
 impl Config {
     /// The pin of the map into which the node's DNS writes the addresses of names in egress rules.
     pub fn names_map(&self) -> PathBuf {
-        self.place().map_pins().join(maps::POLICY_NAMES)
+        self.location().map_pins().join(maps::POLICY_NAMES)
     }
 
     fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
@@ -135,8 +135,8 @@ impl Config {
     }
 
     /// The pin directory and hooks for the current schema version.
-    fn place(&self) -> Place {
-        Place {
+    fn location(&self) -> Location {
+        Location {
             bpffs: self.bpffs.clone(),
             uplinks: self.uplinks.clone(),
             cgroup: self.cgroup.clone(),
@@ -233,11 +233,11 @@ impl Dataplane {
     /// If programs of another schema version are attached, they keep serving until a full state has
     /// been applied.
     pub fn open(config: Config) -> BoxFuture<'static, Result<Self, Error>> {
-        let place = config.place();
-        Box::pin(Self::open_at(config, place))
+        let location = config.location();
+        Box::pin(Self::open_at(config, location))
     }
 
-    async fn open_at(config: Config, mut place: Place) -> Result<Self, Error> {
+    async fn open_at(config: Config, mut location: Location) -> Result<Self, Error> {
         std::fs::create_dir_all(&config.state_dir).map_err(|source| Error::Directory {
             path: config.state_dir.clone(),
             source,
@@ -250,10 +250,10 @@ impl Dataplane {
         for link in netlink.links().await? {
             // Such an uplink gets a side's programs.
             if link.framing == Framing::Bare {
-                place.uplinks.retain(|name| *name != link.name);
+                location.uplinks.retain(|name| *name != link.name);
             }
         }
-        let loaded = Loaded::open(&place)?;
+        let loaded = Loaded::open(&location)?;
         let maps_bytes = loaded.bytes();
         let history = loaded.history()?.map(Mutex::new);
         let addresses = (config.address, config.other_address);
@@ -348,7 +348,7 @@ impl Dataplane {
         let in_force = watch::Sender::new(Generation::default());
         let holding = Holding::start(Arc::clone(&state), in_force.subscribe());
         let observer = Observer::new(lock(&state).loaded.take_observing()?);
-        let viewer = Viewer::open(place.pins(), &state)?;
+        let viewer = Viewer::open(location.pins(), &state)?;
         Ok(Self {
             config,
             state,
@@ -556,7 +556,7 @@ impl Dataplane {
     /// Uninstalls the dataplane: detaches every program and removes the node's pins, links, routes
     /// and records. The pods' processes must have exited.
     pub async fn destroy(config: &Config) -> Result<(), Error> {
-        Loaded::remove(&config.place())?;
+        Loaded::remove(&config.location())?;
         let netlink = Netlink::open().map_err(Error::Socket)?;
         encryption::remove_all(&netlink).await?;
         let routes = config.cluster_routes(&netlink);

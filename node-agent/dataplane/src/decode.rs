@@ -263,16 +263,16 @@ impl Decoder<'_> {
     /// RFC 8200 §4.5.
     fn fragment(&mut self, at: usize, carried: &PseudoHeader) -> Option<()> {
         let header: [u8; 8] = self.bytes(at)?;
-        let place = u16::from_be_bytes([header[2], header[3]]);
-        let more = if place & 1 != 0 { "+" } else { "" };
+        let fragment_field = u16::from_be_bytes([header[2], header[3]]);
+        let more = if fragment_field & 1 != 0 { "+" } else { "" };
         let id = u32::from_be_bytes([header[4], header[5], header[6], header[7]]);
         let fields = vec![
-            ("offset", format!("{}{more}", place & !7)),
+            ("offset", format!("{}{more}", fragment_field & !7)),
             ("id", id.to_string()),
             ("protocol", protocol_name(header[0])),
         ];
         self.push("IPv6 fragment", at, fields);
-        if place & !7 != 0 {
+        if fragment_field & !7 != 0 {
             return None;
         }
         let inner = PseudoHeader {

@@ -57,7 +57,7 @@ pub(crate) use source_ports::local_ports;
 
 /// Where a node's programs are attached and everything is pinned.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Location {
     /// The node's own directory on a bpffs. The loader mounts a bpffs if necessary.
     pub bpffs: PathBuf,
     /// Names of the uplinks that have Ethernet.
@@ -75,7 +75,7 @@ pub struct Place {
     pub version: u32,
 }
 
-impl Place {
+impl Location {
     /// The directory of all pins of this version.
     pub fn pins(&self) -> PathBuf {
         self.folder().root()
@@ -95,7 +95,7 @@ impl Place {
 pub struct Loaded {
     /// The maps, by type.
     pub tables: Tables,
-    place: Place,
+    location: Location,
     programs: Programs,
     links: Links,
     /// Each uplink's name and XDP status, by index.
@@ -117,27 +117,27 @@ pub struct Loaded {
 impl Loaded {
     /// The directory of the pinned maps.
     pub(crate) fn map_pins(&self) -> PathBuf {
-        self.place.map_pins()
+        self.location.map_pins()
     }
 
-    /// Loads the programs, adopts the pins at `place`, and attaches each program to its hooks. If
+    /// Loads the programs, adopts the pins at `location`, and attaches each program to its hooks. If
     /// another version's programs are attached, they stay until [`Self::take_over`].
-    pub fn open(place: &Place) -> Result<Self, Error> {
+    pub fn open(location: &Location) -> Result<Self, Error> {
         let object = object::embedded()?;
-        mount(&place.bpffs)?;
-        let own = place.folder();
+        mount(&location.bpffs)?;
+        let own = location.folder();
         let predecessor = if own.has_links()? {
             None
         } else {
-            Folder::serving(&place.bpffs)?
+            Folder::serving(&location.bpffs)?
         };
         if predecessor.is_some() {
             // Discard the pins of any earlier agent of this version that exited before taking over.
             own.remove()?;
         }
         remove_directory(&own.events())?;
-        remove_directory(&own.history(!place.capacities.has_history))?;
-        let history = own.history(place.capacities.has_history);
+        remove_directory(&own.history(!location.capacities.has_history))?;
+        let history = own.history(location.capacities.has_history);
         for directory in [
             own.maps(),
             own.programs(),
@@ -149,9 +149,9 @@ impl Loaded {
         }
         let inherited = predecessor
             .as_ref()
-            .map(|before| Inherited::share(object, before, &own, place.capacities))
+            .map(|before| Inherited::share(object, before, &own, location.capacities))
             .transpose()?;
-        let sizes = Sizes::pinned(&own.maps(), place.capacities)?;
+        let sizes = Sizes::pinned(&own.maps(), location.capacities)?;
         let cells = sizes.get(maps::FLOW_CELLS);
         let former = flows::open_former(&own, cells)?;
         let sizes = sizes.with_flows(cells, former.as_ref().map_or(0, Flows::capacity));
@@ -162,12 +162,12 @@ impl Loaded {
         let bytes = footprint::of_object(&ebpf, possible_cpus()?)?;
         let (mut programs, mut tables) = Programs::of(ebpf)?;
         programs.load_all()?;
-        let configured = Sizes::of(place.capacities);
+        let configured = Sizes::of(location.capacities);
         for map in [maps::FLOW_CELLS, maps::REPLIES] {
             let (capacity, configured) = (sizes.get(map), configured.get(map));
             let text = "a map keeps its capacity until the node reboots";
-            let has_grown = map == maps::FLOW_CELLS && place.capacities.flows_max.is_some();
-            // A map with room to spare needs nobody's attention.
+            let has_grown = map == maps::FLOW_CELLS && location.capacities.flows_max.is_some();
+            // A map with capacity to spare needs nobody's attention.
             if capacity < configured {
                 tracing::warn!(map, capacity, configured, "{text}");
             } else if capacity > configured && !has_grown {
@@ -176,13 +176,13 @@ impl Loaded {
         }
         if let Some(inherited) = inherited {
             inherited.copy_tables(&mut tables)?;
-            inherited.report(place.version);
+            inherited.report(location.version);
         }
         let mut loaded = Self {
             tables,
-            place: place.clone(),
+            location: location.clone(),
             programs,
-            links: Links::new(own.links(), place.tc),
+            links: Links::new(own.links(), location.tc),
             xdp: BTreeMap::new(),
             sides: None,
             predecessor,
@@ -215,8 +215,8 @@ impl Loaded {
     /// point, every version with links also has complete maps, so an agent of any version can
     /// continue.
     pub fn take_over(&mut self) -> Result<(), Error> {
-        let own = self.place.folder();
-        let others: Vec<Folder> = Folder::all(&self.place.bpffs)?
+        let own = self.location.folder();
+        let others: Vec<Folder> = Folder::all(&self.location.bpffs)?
             .into_iter()
             .filter(|folder| *folder != own)
             .collect();
@@ -226,7 +226,7 @@ impl Loaded {
         }
         // An adopted `flows` may have come without its marks. The sweeps remove the marks that no entry needs.
         self.tables.flows.mark_all_spilled();
-        let uplinks = self.place.uplinks.clone();
+        let uplinks = self.location.uplinks.clone();
         self.attach(&uplinks, &uplinks)?;
         self.leave_former_uplinks()?;
         self.programs.pin(&own.programs())?;
@@ -246,11 +246,12 @@ impl Loaded {
 
     /// Puts the programs at the hooks of `uplinks`, sides, pods and sockets. Tries XDP only on those in `with_xdp`.
     fn attach(&mut self, uplinks: &[String], with_xdp: &[String]) -> Result<(), Error> {
-        tails::pin(&self.programs.ebpf, &self.place.folder().programs())?;
+        tails::pin(&self.programs.ebpf, &self.location.folder().programs())?;
         // An interface that has become an uplink must first lose a side's filters.
         self.attach_sides()?;
         let programs = &self.programs;
-        let cgroup = File::open(&self.place.cgroup).map_err(files("open", &self.place.cgroup))?;
+        let cgroup =
+            File::open(&self.location.cgroup).map_err(files("open", &self.location.cgroup))?;
         let mut hooks = Vec::new();
         for uplink in uplinks {
             let ifindex = links::interface_index(uplink)?;
@@ -293,7 +294,7 @@ impl Loaded {
     /// The links that are in use.
     fn links(&self) -> Links {
         match &self.predecessor {
-            Some(before) => Links::new(before.links(), self.place.tc),
+            Some(before) => Links::new(before.links(), self.location.tc),
             None => self.links.clone(),
         }
     }
@@ -382,25 +383,25 @@ impl Loaded {
         &mut self.programs
     }
 
-    /// Detaches every program of the node at `place` and removes every pin, of any schema version.
-    pub fn remove(place: &Place) -> Result<(), Error> {
-        for folder in Folder::all(&place.bpffs)? {
+    /// Detaches every program of the node at `location` and removes every pin, of any schema version.
+    pub fn remove(location: &Location) -> Result<(), Error> {
+        for folder in Folder::all(&location.bpffs)? {
             if folder.has_links()? {
-                Links::new(folder.links(), place.tc).remove_filters()?;
+                Links::new(folder.links(), location.tc).remove_filters()?;
             }
         }
         // Removing the last pin of a link detaches it; maps and programs go with their last user.
-        match fs::remove_dir_all(&place.bpffs) {
+        match fs::remove_dir_all(&location.bpffs) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             // The directory is this node's own bpffs mount. It is empty now, so unmount it.
             Err(error) if error.raw_os_error() == Some(libc::EBUSY) => {
-                nix::mount::umount2(&place.bpffs, nix::mount::MntFlags::MNT_DETACH)
+                nix::mount::umount2(&location.bpffs, nix::mount::MntFlags::MNT_DETACH)
                     .map_err(io::Error::from)
-                    .and_then(|()| fs::remove_dir(&place.bpffs))
-                    .map_err(files("unmount", &place.bpffs))
+                    .and_then(|()| fs::remove_dir(&location.bpffs))
+                    .map_err(files("unmount", &location.bpffs))
             }
-            Err(source) => Err(files("remove", &place.bpffs)(source)),
+            Err(source) => Err(files("remove", &location.bpffs)(source)),
         }
     }
 }

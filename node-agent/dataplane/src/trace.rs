@@ -39,7 +39,7 @@ pub struct Trace {
     pub frame: Vec<u8>,
     /// The programs' verdicts and writes.
     pub outcome: Outcome,
-    /// The place where the programs ran.
+    /// The location where the programs ran.
     pub hook: Hook,
     /// The programs' tags, in the order of [`Hook::programs`].
     pub tags: Vec<[u8; 8]>,

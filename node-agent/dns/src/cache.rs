@@ -12,11 +12,11 @@ use hickory_proto::{
     serialize::binary::{BinEncodable, BinEncoder},
 };
 
-use crate::{answer::Reply, shares::Asker};
+use crate::{resolution::Reply, shares::Asker};
 
-/// How many answers are kept: of 1 KiB each, 10 MiB.
-pub(crate) const ANSWERS_MAX: usize = 10_000;
-/// A larger answer is not kept: the cache is bounded in bytes as well.
+/// How many responses are kept: of 1 KiB each, 10 MiB.
+pub(crate) const RESPONSES_MAX: usize = 10_000;
+/// A larger response is not kept: the cache is bounded in bytes as well.
 const RECORDS_MAX: usize = 64;
 /// The same on the wire. One record can have 64 KiB there, and many times that in memory.
 const BYTES_MAX: usize = 2048;
@@ -25,7 +25,7 @@ pub(crate) const TTL_MAX: u32 = 3_600;
 /// Nor that something does not exist, for longer than this: what is about to be made is asked for.
 const NEGATIVE_TTL_MAX: u32 = 300;
 
-/// What an answer depends on.
+/// What a response depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
     name: LowerName,
@@ -56,7 +56,7 @@ struct Entry {
     used: u64,
 }
 
-/// Answers by question. A full cache drops an expired answer, or else the least recently used one of the owner that
+/// Responses by question. A full cache drops an expired response, or else the least recently used one of the owner that
 /// has the most.
 #[derive(Default)]
 pub(crate) struct Cache {
@@ -69,7 +69,7 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    /// The answer, with the time it may still be kept for.
+    /// The response, with the time it may still be kept for.
     pub(crate) fn get(&mut self, key: &Key, now: Instant) -> Option<Reply> {
         let entry = self.entries.get_mut(key)?;
         if now >= entry.expiry.0 {
@@ -106,14 +106,14 @@ impl Cache {
         answers.collect()
     }
 
-    /// Keeps an answer, if it says for how long.
+    /// Keeps a response, if it says for how long.
     pub(crate) fn insert(&mut self, owner: &Asker, key: Key, reply: &Reply, now: Instant) {
         let seconds = lifetime(reply).filter(|seconds| *seconds > 0 && is_small(reply));
         let Some(seconds) = seconds else {
             return;
         };
         self.remove(&key);
-        if self.entries.len() >= ANSWERS_MAX
+        if self.entries.len() >= RESPONSES_MAX
             && let Some(victim) = self.victim(now)
         {
             self.remove(&victim);
@@ -133,7 +133,7 @@ impl Cache {
         self.entries.insert(key, entry);
     }
 
-    /// How many answers it holds, old ones included.
+    /// How many responses it holds, old ones included.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -174,7 +174,7 @@ fn is_small(reply: &Reply) -> bool {
 /// That nobody could answer, or not in full, is kept for as short as may be (RFC 9520 §3.2).
 const FAILURE_TTL: u32 = 1;
 
-/// For how long an answer may be kept, seconds. `None`: not at all (RFC 2308 §5: a negative one
+/// For how long a response may be kept, seconds. `None`: not at all (RFC 2308 §5: a negative one
 /// without the start of its zone).
 fn lifetime(reply: &Reply) -> Option<u32> {
     if reply.is_cut {

@@ -32,7 +32,7 @@ pub struct ClusterDns {
     pub addresses: Vec<IpAddr>,
 }
 
-/// What the answers of all zones share.
+/// What the responses of all zones share.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) domain: Name,

@@ -105,7 +105,7 @@ impl Counters {
             .collect()
     }
 
-    /// In Prometheus' format. `cached` is the number of cached answers.
+    /// In Prometheus' format. `cached` is the number of cached responses.
     pub(crate) fn page(&self, cached: usize) -> String {
         let mut page = Page::default();
         for (name, help, label, values) in METRICS {

@@ -1,4 +1,4 @@
-//! Opens the addresses of an answer for the egress rules that allow its name, before the client gets the answer.
+//! Opens the addresses of a response for the egress rules that allow its name, before the client gets the response.
 //!
 //! The pinned map holds each address with its patterns and their ends. It therefore needs neither this process nor
 //! the agent, and a new process takes its entries over.
@@ -103,7 +103,7 @@ impl Egress {
         let new = Patterns::new(&new);
         state.openings.patterns = Patterns::new(ids);
         state.openings.owners.clone_from(owners);
-        // A query fills the cache before it reads the flag, so either it or the search below finds its answer.
+        // A query fills the cache before it reads the flag, so either it or the search below finds its response.
         self.has_patterns.store(!ids.is_empty(), Ordering::SeqCst);
         if new.is_empty() {
             return;
@@ -180,7 +180,9 @@ impl Egress {
                 continue;
             };
             unused.remove(&key.pattern);
-            let row = rows.entry((pattern.clone(), Some(key.place))).or_default();
+            let row = rows
+                .entry((pattern.clone(), Some(key.location)))
+                .or_default();
             let left = Some(map::seconds_until(lease.until));
             row.expires_in_seconds = row.expires_in_seconds.max(left);
             if let Some(name) = &lease.name {
@@ -191,12 +193,14 @@ impl Egress {
         for pattern in unused.into_values() {
             rows.insert((pattern, None), LearnedName::default());
         }
-        let rows = rows.into_iter().map(|((pattern, place), row)| LearnedName {
-            pattern,
-            vpc: place.map(|(vpc, _)| vpc),
-            address: place.map(|(_, address)| address),
-            ..row
-        });
+        let rows = rows
+            .into_iter()
+            .map(|((pattern, location), row)| LearnedName {
+                pattern,
+                vpc: location.map(|(vpc, _)| vpc),
+                address: location.map(|(_, address)| address),
+                ..row
+            });
         rows.collect()
     }
 
@@ -229,7 +233,7 @@ impl State {
     /// has not got all of them.
     fn extend_leases(&mut self, new: &Patterns, mut allowance: Allowance<'_>) -> Option<u64> {
         let mut more = Vec::new();
-        for (place, client, name, until) in self.openings.named() {
+        for (location, client, name, until) in self.openings.named() {
             if !effort::is_shallow(name) {
                 continue;
             }
@@ -238,7 +242,7 @@ impl State {
             for pattern in patterns {
                 more.push((
                     Key {
-                        place,
+                        location,
                         pattern,
                         client,
                     },
@@ -253,7 +257,7 @@ impl State {
         allowance.refused
     }
 
-    /// The same for the answers in the cache, the newest first.
+    /// The same for the responses in the cache, the newest first.
     fn open_cached(
         &mut self,
         new: &Patterns,
@@ -282,7 +286,7 @@ impl State {
         allowance.refused
     }
 
-    /// The addresses for `name` in an answer that is `age` old, each with the tick at which it closes.
+    /// The addresses for `name` in a response that is `age` old, each with the tick at which it closes.
     fn ends(&self, answers: &[Record], name: &Name, age: Duration) -> Vec<(IpAddr, u32)> {
         let end = |ttl: u32| map::deadline(age, ttl.min(TTL_MAX) + self.grace_seconds);
         let addresses = chain::addresses(answers, name).into_iter();
@@ -300,11 +304,11 @@ impl State {
         addresses: &[(IpAddr, u32)],
     ) {
         for &(address, until) in addresses {
-            let place = (vpc, address);
+            let location = (vpc, address);
             for &pattern in patterns {
                 self.open(
                     Key {
-                        place,
+                        location,
                         pattern,
                         client,
                     },
@@ -316,7 +320,7 @@ impl State {
     }
 
     fn open(&mut self, key: Key, name: &Arc<str>, until: u32) {
-        let (_, address) = key.place;
+        let (_, address) = key.location;
         let (counter, shortage) = match self.openings.open(key, name, until) {
             Ok(Some(Loss::Lease {
                 client,

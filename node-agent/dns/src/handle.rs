@@ -77,7 +77,7 @@ struct Names {
 
 struct Asked {
     command: Command,
-    answer: oneshot::Sender<Response>,
+    responder: oneshot::Sender<Response>,
 }
 
 impl DnsHandle {
@@ -218,7 +218,7 @@ impl DnsHandle {
         Some(own.chain(api).collect())
     }
 
-    /// The process's state, or its answer to `name` (of `type`, in `vpc`).
+    /// The process's state, or its response to `name` (of `type`, in `vpc`).
     ///
     /// # Errors
     /// A sentence for people.
@@ -255,8 +255,8 @@ impl DnsHandle {
     }
 
     async fn ask(&self, command: Command, wait_max: Duration) -> Option<Response> {
-        let (answer, answered) = oneshot::channel();
-        self.views.try_send(Asked { command, answer }).ok()?;
+        let (responder, answered) = oneshot::channel();
+        self.views.try_send(Asked { command, responder }).ok()?;
         timeout(wait_max, answered).await.ok()?.ok()
     }
 
@@ -372,7 +372,7 @@ async fn talk(
                 tell_untold(held, connection).await?;
                 let response = connection.request(&question.command).await?;
                 // Whoever asked may be gone.
-                let _nobody_waits = question.answer.send(response);
+                let _nobody_waits = question.responder.send(response);
             }
             error = connection.closed() => return Err(error),
         }

@@ -14,7 +14,6 @@
 
 #![forbid(unsafe_code)]
 
-mod answer;
 mod cache;
 mod changes;
 mod check;
@@ -33,6 +32,7 @@ mod port;
 pub mod process;
 mod protocol;
 mod record;
+mod resolution;
 mod reverse;
 mod server;
 mod shares;

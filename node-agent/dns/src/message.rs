@@ -8,7 +8,7 @@ use hickory_proto::{
 
 use crate::{
     Zones,
-    answer::{Answer, Reply},
+    resolution::{Reply, Resolution},
 };
 
 /// What fits a datagram on every path, as all agree since 2020 (<https://www.dnsflagday.net/2020/>).
@@ -26,7 +26,7 @@ const RESPONSE: u8 = 0x80;
 /// The one that says that there is more.
 const TRUNCATED: u8 = 0x02;
 
-/// How a query came, and its answer goes.
+/// How a query came, and its response goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transport {
     Udp,
@@ -47,7 +47,7 @@ pub(crate) struct Request {
 /// Why there is no question in a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Unanswered {
-    /// It deserves no answer: too short for one, or a response itself.
+    /// It gets no response: it is too short for one, or is a response itself.
     Ignored,
     /// The client is told with this message.
     Refused(Vec<u8>, ResponseCode),
@@ -149,9 +149,9 @@ impl Zones {
     /// The response to a datagram from the default VPC. `None` if it gets none, or if others must be asked.
     pub fn respond(&self, datagram: &[u8]) -> Option<Vec<u8>> {
         match Request::read(datagram) {
-            Ok(request) => match self.answer(0, &request.query) {
-                Answer::Here(reply) => Some(request.response(reply, Transport::Udp).0),
-                Answer::Elsewhere { .. } => None,
+            Ok(request) => match self.resolve(0, &request.query) {
+                Resolution::Here(reply) => Some(request.response(reply, Transport::Udp).0),
+                Resolution::Elsewhere { .. } => None,
             },
             Err(Unanswered::Refused(response, _)) => Some(response),
             Err(Unanswered::Ignored) => None,
@@ -193,7 +193,7 @@ fn encode(message: &Message, size_max: u16) -> Option<Vec<u8>> {
 }
 
 /// How many answers fit in a message of this size, or a few more: the encoder writes a name whole before it
-/// puts a pointer in its place, and needs room for that.
+/// puts a pointer in its place, and needs space for that.
 fn answers_within(message: &Message, size_max: u16) -> usize {
     let mut bytes = Vec::new();
     let mut encoder = BinEncoder::new(&mut bytes);

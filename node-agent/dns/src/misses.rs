@@ -77,7 +77,7 @@ impl Misses {
         let first = known.map_or(now, |index| misses.remove(index).first);
         let last = now;
         misses.insert(0, Miss { name, first, last });
-        // Each form has its own places, because search domains make many outside names.
+        // Each form has its own slots, because search domains make many outside names.
         let mut counts = [0; 2];
         misses.retain(|miss| {
             let count = &mut counts[usize::from(miss.name.other.is_empty())];

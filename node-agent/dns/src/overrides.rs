@@ -10,7 +10,7 @@ use hickory_proto::{
     rr::{Name, RData, RecordType},
 };
 
-use crate::{Config, answer::Reply, record, reverse::Reversed};
+use crate::{Config, record, resolution::Reply, reverse::Reversed};
 
 /// See the [module](self).
 #[derive(Debug, Default, PartialEq)]
@@ -28,7 +28,7 @@ impl Overrides {
     }
 
     /// The reply for an extra host, or for the reverse name of one of its addresses.
-    pub(crate) fn answer(&self, query: &Query) -> Option<Reply> {
+    pub(crate) fn resolve(&self, query: &Query) -> Option<Reply> {
         let name = query.name();
         let data: Vec<RData> = match self.hosts.get(name) {
             Some(addresses) => addresses.iter().copied().map(record::address).collect(),

@@ -15,8 +15,8 @@ use nix::{
 };
 
 const CONNECTIONS_WAITING: i32 = 256;
-/// An answer counts against its socket's buffer while it waits in the queue of a pod with a limit on bandwidth, which
-/// may take minutes. One such queue can fill a buffer of the default size, and then no client gets an answer. With this
+/// A response counts against its socket's buffer while it waits in the queue of a pod with a limit on bandwidth, which
+/// may take minutes. One such queue can fill a buffer of the default size, and then no client gets a response. With this
 /// size, the queues overflow first. The kernel sets no memory aside for it.
 const SEND_BUFFER_BYTES: usize = 512 << 20;
 
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_get_the_largest_buffer_that_is_permitted() {
+    fn responses_get_the_largest_buffer_that_is_permitted() {
         let at = SocketAddr::from(([127, 0, 0, 1], 0));
         let other = shared(at, SockType::Datagram).unwrap();
         setsockopt(&other, sockopt::SndBuf, &SEND_BUFFER_BYTES).unwrap();

@@ -122,7 +122,7 @@ async fn serve(config: Config, opened: Opened) -> io::Result<()> {
     for (listen, port) in opened.ports {
         // Before the agent gets a reply, because it then ends the predecessor.
         let first = Sockets::open(listen.vpc, &port);
-        tokio::spawn(answer(listen, port, first, Arc::clone(&process.resolver)));
+        tokio::spawn(serve_at(listen, port, first, Arc::clone(&process.resolver)));
     }
     let listener = Listener::from_std(opened.agents)?;
     tracing::info!(listen = ?process.config.listen, "answering for names");
@@ -135,7 +135,7 @@ async fn serve(config: Config, opened: Opened) -> io::Result<()> {
     Ok(())
 }
 
-async fn answer(
+async fn serve_at(
     listen: Listen,
     port: Port,
     mut opened: io::Result<Sockets>,

@@ -9,7 +9,7 @@ use hickory_proto::rr::{
 
 use crate::check::Settings;
 
-/// How long answers about the cluster may be kept, seconds; as upstream's CoreDNS has it.
+/// How long responses about the cluster may be kept, seconds; as upstream's CoreDNS has it.
 pub(crate) const TTL: u32 = 5;
 /// The version of the specification that names follow (its §2.2).
 const SPECIFICATION: &str = "1.1.0";
@@ -50,7 +50,7 @@ pub(crate) fn name_server(settings: &Settings) -> RData {
     RData::NS(NS(server_name(settings)))
 }
 
-/// The start of a zone; tells for how long a negative answer may be kept (RFC 2308 §5).
+/// The start of a zone; tells for how long a negative response may be kept (RFC 2308 §5).
 pub(crate) fn start(settings: &Settings, serial: u32) -> RData {
     let contact = below(&settings.domain, ["hostmaster"]);
     RData::SOA(SOA::new(

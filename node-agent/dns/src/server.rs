@@ -1,4 +1,4 @@
-//! The sockets: queries in, answers out, over UDP and TCP (RFC 1035 §4.2, RFC 7766).
+//! The sockets: queries in, responses out, over UDP and TCP (RFC 1035 §4.2, RFC 7766).
 
 use std::{
     io,
@@ -20,12 +20,12 @@ use tokio::{
 };
 
 use crate::{
-    answer::{ANSWERS_MAX, Answer, Reply},
     counters::Counters,
     egress::{Client, Egress},
     message::{Request, Transport, Unanswered},
     misses::Misses,
     port::Port,
+    resolution::{ANSWERS_MAX, Reply, Resolution},
     shares::{Asker, Shares},
     upstream::Upstream,
     zone::Zones,
@@ -90,7 +90,7 @@ async fn datagrams(socket: Arc<UdpSocket>, vpc: u32, resolver: Arc<Resolver>) {
             // The agent tests the host's firewall with an empty datagram.
             Ok((0, _)) => continue,
             Ok(received) => received,
-            // An ICMP error about an answer that nobody waits for any more.
+            // An ICMP error about a response that nobody waits for any more.
             Err(error) => {
                 tracing::debug!(%error, "a datagram could not be received");
                 continue;
@@ -178,7 +178,7 @@ async fn converse(mut stream: TcpStream, client: Client, resolver: &Resolver) ->
             Ok(written) => written?,
             Err(_) => return Ok(()),
         }
-        // Otherwise a client that sends its questions ahead keeps the thread for dozens of answers.
+        // Otherwise a client that sends its questions ahead keeps the thread for dozens of responses.
         tokio::task::yield_now().await;
     }
 }
@@ -236,15 +236,15 @@ impl Resolver {
         namespace.map_or(Asker::Address(client.address), Asker::Namespace)
     }
 
-    /// The answer to a question of this node's own.
+    /// The response to a question of this node's own.
     pub(crate) async fn look_up(&self, vpc: u32, query: Query) -> Reply {
-        let answer = {
+        let resolution = {
             let zones = self.zones.read().unwrap_or_else(PoisonError::into_inner);
-            zones.answer(vpc, &query)
+            zones.resolve(vpc, &query)
         };
-        match answer {
-            Answer::Here(reply) => reply,
-            Answer::Elsewhere { name, aliases } => {
+        match resolution {
+            Resolution::Here(reply) => reply,
+            Resolution::Elsewhere { name, aliases } => {
                 let mut asked = query.clone();
                 asked.set_name(name);
                 self.ask(&Asker::Agent, &Request::new(query), &asked, aliases)
@@ -269,22 +269,23 @@ impl Resolver {
                 return Step::Response(response);
             }
         };
-        let answer = {
+        let resolution = {
             let zones = self.zones.read().unwrap_or_else(PoisonError::into_inner);
-            let answer = zones.answer(client.vpc, &request.query);
-            if matches!(&answer, Answer::Here(reply) if reply.code == ResponseCode::NXDomain) {
+            let resolution = zones.resolve(client.vpc, &request.query);
+            if matches!(&resolution, Resolution::Here(reply) if reply.code == ResponseCode::NXDomain)
+            {
                 self.misses.note(&zones, client, request.query.name());
             }
-            answer
+            resolution
         };
-        match answer {
-            Answer::Here(mut reply) => {
+        match resolution {
+            Resolution::Here(mut reply) => {
                 self.counters.add(Counter::Cluster);
                 self.egress
                     .open(client, request.query.name(), &mut reply.answers);
                 Step::Response(self.respond(&request, reply, transport))
             }
-            Answer::Elsewhere { name, aliases } => {
+            Resolution::Elsewhere { name, aliases } => {
                 if !request.wants_recursion() {
                     // Who wants to know only what is known here is told the aliases, or nothing.
                     let mut reply = Reply::error(ResponseCode::Refused);

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_types::shares::Places;
+use fairlead_types::shares::Permits;
 use fairlead_views::dns::Counter;
 
 use crate::counters::Counters;
@@ -14,7 +14,7 @@ use crate::counters::Counters;
 /// The time between two warnings about one limit.
 const WARNING_PERIOD: Duration = Duration::from_secs(60);
 
-/// Whose share a question, a connection or a cached answer counts against.
+/// Whose share a question, a connection or a cached response counts against.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Asker {
     Namespace(String),
@@ -28,7 +28,7 @@ pub(crate) enum Asker {
 pub(crate) struct Shares {
     what: &'static str,
     most: usize,
-    places: Places<Asker>,
+    permits: Permits<Asker>,
     counters: Arc<Counters>,
     warned: Mutex<Option<Instant>>,
 }
@@ -39,7 +39,7 @@ impl Shares {
         Self {
             what,
             most,
-            places: Places::new(most),
+            permits: Permits::new(most),
             counters,
             warned: Mutex::default(),
         }
@@ -47,8 +47,8 @@ impl Shares {
 
     /// Runs `work`. Returns `None` if the limit is reached and `asker` holds the most, now or before the work ends.
     pub(crate) async fn run<T>(&self, asker: &Asker, work: impl Future<Output = T>) -> Option<T> {
-        if let Some(place) = self.places.take(asker.clone())
-            && let Some(done) = place.hold(work).await
+        if let Some(permit) = self.permits.take(asker.clone())
+            && let Some(done) = permit.hold(work).await
         {
             return Some(done);
         }

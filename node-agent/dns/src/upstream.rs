@@ -21,18 +21,18 @@ use tokio::{
 
 use crate::{
     Config,
-    answer::Reply,
     cache::{Cache, Key},
     counters::Counters,
     message::{Request, question},
     overrides::Overrides,
+    resolution::Reply,
     shares::{Asker, Shares},
 };
 
 /// How long one server may take.
-const ANSWER_MAX: Duration = Duration::from_millis(1_500);
+const RESPONSE_WAIT_MAX: Duration = Duration::from_millis(1_500);
 /// How long all of them may: resolvers give up after five seconds (resolv.conf(5), `timeout`).
-const ALL_ANSWERS_MAX: Duration = Duration::from_millis(4_500);
+const ALL_RESPONSES_WAIT_MAX: Duration = Duration::from_millis(4_500);
 /// How often each server is asked.
 const ROUNDS: usize = 2;
 /// Questions that wait for others at a time. Each has a socket of its own, so that its port, too, has
@@ -71,7 +71,7 @@ pub(crate) struct Upstream {
     counters: Arc<Counters>,
 }
 
-/// Why a server gave no answer.
+/// Why a server gave no response.
 #[derive(Debug, thiserror::Error)]
 enum AskError {
     #[error("cannot be asked")]
@@ -92,7 +92,7 @@ impl Upstream {
         }
     }
 
-    /// Takes over the settings for outside names. If they have changed, the cached answers are dropped.
+    /// Takes over the settings for outside names. If they have changed, the cached responses are dropped.
     pub(crate) fn configure(&self, config: &Config) {
         let new = Arc::new((Servers::of(config), Overrides::of(config)));
         if new != self.settings() {
@@ -111,7 +111,7 @@ impl Upstream {
         *self.own.lock().unwrap_or_else(PoisonError::into_inner) = own;
     }
 
-    /// How many answers are kept.
+    /// How many responses are kept.
     pub(crate) fn cached(&self) -> usize {
         self.cache().len()
     }
@@ -163,9 +163,9 @@ impl Upstream {
         servers
     }
 
-    /// The answer to a question: what is kept, or what a server says now. SERVFAIL if none does.
+    /// The response to a question: what is kept, or what a server says now. SERVFAIL if none does.
     pub(crate) async fn resolve(&self, asker: &Asker, request: &Request, query: &Query) -> Reply {
-        if let Some(reply) = self.settings().1.answer(query) {
+        if let Some(reply) = self.settings().1.resolve(query) {
             return reply;
         }
         let key = Key::new(query, request.wants_signatures, request.checks_itself());
@@ -173,7 +173,7 @@ impl Upstream {
             return reply;
         }
         let asking = Box::pin(self.ask(request, query));
-        // A lack of room says nothing about the name, so it is not cached.
+        // A lack of capacity says nothing about the name, so it is not cached.
         let Some(reply) = self.questions.run(asker, asking).await else {
             return Reply::error(ResponseCode::ServFail);
         };
@@ -200,15 +200,15 @@ impl Upstream {
             Some(stub) => self.without_own(stub.to_vec()),
             None => self.servers(),
         };
-        let deadline = Instant::now() + ALL_ANSWERS_MAX;
+        let deadline = Instant::now() + ALL_RESPONSES_WAIT_MAX;
         let mut worst = Reply::error(ResponseCode::ServFail);
         for server in servers.iter().cycle().take(servers.len() * ROUNDS) {
-            let until = deadline.min(Instant::now() + ANSWER_MAX);
+            let until = deadline.min(Instant::now() + RESPONSE_WAIT_MAX);
             if until <= Instant::now() {
                 break;
             }
             match self.ask_one(*server, request, query, until).await {
-                Ok(message) if is_answer(message.response_code) => return message.into(),
+                Ok(message) if is_usable(message.response_code) => return message.into(),
                 // Another may know, or be willing.
                 Ok(message) => {
                     self.counters.add(Counter::UpstreamErrors);
@@ -240,9 +240,9 @@ impl Upstream {
             return Ok(message);
         }
         self.counters.add(Counter::UpstreamTruncated);
-        let whole = timeout(ANSWER_MAX, over_tcp(server, &bytes, id, query)).await;
+        let whole = timeout(RESPONSE_WAIT_MAX, over_tcp(server, &bytes, id, query)).await;
         match whole.map_err(AskError::from).flatten() {
-            // Many firewalls let no TCP through: a part of the answer is better than none.
+            // Many firewalls let no TCP through: a part of the response is better than none.
             Err(_) if !message.answers.is_empty() => Ok(message),
             whole => whole,
         }
@@ -259,7 +259,7 @@ fn now() -> std::time::Instant {
 }
 
 /// Whether another server need not be asked.
-fn is_answer(code: ResponseCode) -> bool {
+fn is_usable(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::NoError | ResponseCode::NXDomain)
 }
 

@@ -38,7 +38,7 @@ pub(crate) async fn of(
     let asked: Asked =
         serde_json::from_slice(asked).map_err(|error| format!("malformed request: {error}"))?;
     match &asked.name {
-        Some(name) => Ok(json!(answer(resolver, name, &asked).await?)),
+        Some(name) => Ok(json!(look_up(resolver, name, &asked).await?)),
         None if asked.misses => Ok(json!(resolver.misses.list(Instant::now()))),
         None => Ok(json!(summary(resolver, config))),
     }
@@ -68,7 +68,7 @@ fn summary(resolver: &Resolver, config: &Config) -> Summary {
     }
 }
 
-async fn answer(resolver: &Resolver, name: &str, asked: &Asked) -> Result<Reply, String> {
+async fn look_up(resolver: &Resolver, name: &str, asked: &Asked) -> Result<Reply, String> {
     let mut name = Name::from_ascii(name).map_err(|error| format!("name: {error}"))?;
     name.set_fqdn(true);
     let kind = RecordType::from_str(&asked.kind.to_ascii_uppercase())

@@ -93,7 +93,7 @@ fn failure(flow: &Flow, counts: Counts) -> Option<bool> {
     };
     let has_failed = match protocol.as_str() {
         "TCP" => are_syns(0) || are_syns(IPV6_BYTES),
-        // Other datagrams need no answer.
+        // Other datagrams need no reply.
         "UDP" => flow.port == Some(53) && counts.reply_packets == 0,
         _ => false,
     };

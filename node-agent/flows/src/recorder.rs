@@ -200,8 +200,8 @@ impl Recorder {
     fn keep(&mut self, mut minute: Minute) -> io::Result<()> {
         /// So few records fit whatever their labels are, or else push out older hours.
         const RECORDS_MIN: usize = 8;
-        let room = store::BYTES_MAX - store::FRAME_BYTES_MAX as u64;
-        self.store.prune(minute.end, room)?;
+        let budget = store::BYTES_MAX - store::FRAME_BYTES_MAX as u64;
+        self.store.prune(minute.end, budget)?;
         if minute.records.is_empty() && minute.lost_packets == 0 {
             return Ok(());
         }

@@ -59,9 +59,9 @@ impl Tally {
         for record in &records {
             *of_clients.entry(Arc::clone(&record.flow.from)).or_default() += 1;
         }
-        let room = max.saturating_sub(LAST_SUMMARIES);
+        let capacity = max.saturating_sub(LAST_SUMMARIES);
         let (others, mut summaries) = (Arc::new(Peer::others()), Self::default());
-        for mut record in records.split_off(room / 4 * 3) {
+        for mut record in records.split_off(capacity / 4 * 3) {
             let flow = &mut record.flow;
             match flow.direction {
                 Direction::Egress => {
@@ -80,7 +80,7 @@ impl Tally {
         }
         records.extend(summaries.into_records());
         for (index, mut record) in records.into_iter().enumerate() {
-            if index >= room {
+            if index >= capacity {
                 record.flow = Flow {
                     from: Arc::clone(&others),
                     to: Arc::clone(&others),

@@ -92,8 +92,8 @@ mod tests {
 
     async fn server() -> (UdpSocket, SocketAddr) {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let place = socket.local_addr().unwrap();
-        (socket, place)
+        let address = socket.local_addr().unwrap();
+        (socket, address)
     }
 
     async fn reply(socket: &UdpSocket, to: impl FnOnce(&[u8]) -> Vec<u8>) {
@@ -111,36 +111,36 @@ mod tests {
 
     #[tokio::test]
     async fn udp_reply_must_match_and_a_closed_port_fails() {
-        let (socket, place) = server().await;
+        let (socket, address) = server().await;
         for (body, is_fine) in [
             (None, true),
             (Some(r"(?-u)^\xff\x07$"), true),
             (Some("ok"), false),
         ] {
             let check = udp(body);
-            let (answer, ()) = tokio::join!(send(place, &check), reply(&socket, <[u8]>::to_vec));
-            assert_eq!(answer.is_ok(), is_fine, "{body:?}");
+            let (outcome, ()) = tokio::join!(send(address, &check), reply(&socket, <[u8]>::to_vec));
+            assert_eq!(outcome.is_ok(), is_fine, "{body:?}");
         }
         // The port stays ours, but refuses all other senders.
-        socket.connect(place).await.unwrap();
-        let refused = send(place, &udp(None)).await.unwrap_err();
+        socket.connect(address).await.unwrap();
+        let refused = send(address, &udp(None)).await.unwrap_err();
         assert!(refused.to_string().contains("refused"), "{refused}");
     }
 
     #[tokio::test]
     async fn udp_silence_fails_only_if_a_reply_is_expected() {
-        let (_socket, place) = server().await;
+        let (_socket, address) = server().await;
         for body in [None, Some("^")] {
-            let (port, check) = (place.port(), udp(body));
+            let (port, check) = (address.port(), udp(body));
             let probe = Probe::Udp { port, check };
-            let answer = probe.ask(place.ip(), Duration::from_millis(20)).await;
-            assert_eq!(answer.is_ok(), body.is_none());
+            let outcome = probe.ask(address.ip(), Duration::from_millis(20)).await;
+            assert_eq!(outcome.is_ok(), body.is_none());
         }
     }
 
     #[tokio::test]
     async fn dns_needs_no_error_and_the_expected_answer() {
-        let (socket, place) = server().await;
+        let (socket, address) = server().await;
         for (code, body, is_fine) in [
             (ResponseCode::NoError, None, true),
             (ResponseCode::NoError, Some(r"^192\.0\.2\.1$"), true),
@@ -162,8 +162,8 @@ mod tests {
                     .push(Record::from_rdata(name, 5, RData::A(data)));
                 message.to_vec().unwrap()
             };
-            let (answer, ()) = tokio::join!(resolve(place, &check), reply(&socket, respond));
-            assert_eq!(answer.is_ok(), is_fine, "{code} {body:?}: {answer:?}");
+            let (outcome, ()) = tokio::join!(resolve(address, &check), reply(&socket, respond));
+            assert_eq!(outcome.is_ok(), is_fine, "{code} {body:?}: {outcome:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{io, process::ExitStatus, time::Duration};
 
-/// Why an answer is none, or not the right one.
+/// Why a response is none, or not the right one.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The server did not answer in time.

@@ -197,8 +197,8 @@ mod tests {
                 stream.write_all(reply.as_bytes()).await.unwrap();
                 stream.flush().await.unwrap();
             };
-            let (answer, ()) = tokio::join!(get(listener.local_addr().unwrap(), &check), serve);
-            let told = answer.map_or_else(|failure| failure.to_string(), |()| "fine".to_owned());
+            let (outcome, ()) = tokio::join!(get(listener.local_addr().unwrap(), &check), serve);
+            let told = outcome.map_or_else(|failure| failure.to_string(), |()| "fine".to_owned());
             assert_eq!(told, expected, "{check:?}");
         }
     }

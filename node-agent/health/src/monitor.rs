@@ -102,7 +102,7 @@ async fn ask_on(
     let mut next = Instant::now() + target.timing.interval.mul_f64(rand::random());
     loop {
         sleep_until(next).await;
-        let answer = {
+        let outcome = {
             let Ok(_permit) = open.acquire().await else {
                 return;
             };
@@ -111,14 +111,14 @@ async fn ask_on(
                 .ask(target.address, target.timing.timeout)
                 .await
         };
-        if let Err(failure) = &answer {
+        if let Err(failure) = &outcome {
             tracing::debug!(server = %target.address, %failure, "a check failed");
         }
-        if verdict.take(answer.is_ok(), &target.timing) {
+        if verdict.take(outcome.is_ok(), &target.timing) {
             let report = Report {
                 target: target.clone(),
                 health: verdict.health(),
-                failure: answer.err(),
+                failure: outcome.err(),
             };
             if reports.send(report).await.is_err() {
                 return;
@@ -173,10 +173,12 @@ mod tests {
     #[tokio::test]
     async fn server_that_stops_and_starts_again_is_reported_twice() {
         let listener = TcpListener::bind((HERE, 0)).await.unwrap();
-        let place = listener.local_addr().unwrap();
+        let address = listener.local_addr().unwrap();
         let (sender, mut reports) = mpsc::channel(8);
         let mut monitor = Monitor::new(sender);
-        let target = target(Probe::Tcp { port: place.port() });
+        let target = target(Probe::Tcp {
+            port: address.port(),
+        });
         monitor.watch(BTreeMap::from([(target.clone(), Health::Healthy)]));
         drop(listener);
         let down = next(&mut reports).await;
@@ -184,14 +186,14 @@ mod tests {
         assert!(down.failure.unwrap().to_string().contains("refused"));
         // Known already, so it stays unhealthy although it is said to be healthy.
         monitor.watch(BTreeMap::from([(target.clone(), Health::Healthy)]));
-        let _listener = TcpListener::bind(place).await.unwrap();
+        let _listener = TcpListener::bind(address).await.unwrap();
         let up = next(&mut reports).await;
         assert_eq!(up.health, Health::Healthy);
         assert!(up.failure.is_none());
     }
 
     #[tokio::test]
-    async fn server_whose_answer_turns_bad_is_reported() {
+    async fn server_whose_response_turns_bad_is_reported() {
         let asked = AtomicUsize::new(0);
         let server = Listener::loopback().serve(move |_| match asked.fetch_add(1, Relaxed) {
             0 | 1 => reply(200, ""),

@@ -18,10 +18,10 @@ const ECHO_REPLY_V6: u8 = 129;
 
 /// An echo's header, and its data.
 const MESSAGE_BYTES: usize = 16;
-/// What is read of an answer: a message behind the longest IPv4 header.
+/// What is read of a reply: a message behind the longest IPv4 header.
 const RECEIVED_BYTES: usize = 60 + MESSAGE_BYTES;
 
-/// Sends one echo request and waits for its answer.
+/// Sends one echo request and waits for its reply.
 pub(crate) async fn ask(address: IpAddr) -> io::Result<()> {
     // The runtime's socket of datagrams reads and writes any kind of socket that keeps them apart.
     let socket = UdpSocket::from_std(open(address)?.into())?;
@@ -30,7 +30,7 @@ pub(crate) async fn ask(address: IpAddr) -> io::Result<()> {
     let mut buffer = [0; RECEIVED_BYTES];
     loop {
         let count = socket.recv(&mut buffer).await?;
-        if answers(address, &request, &buffer[..count]) {
+        if is_reply(address, &request, &buffer[..count]) {
             return Ok(());
         }
     }
@@ -76,7 +76,7 @@ fn request(address: IpAddr, tag: u16, process: u32) -> [u8; MESSAGE_BYTES] {
 }
 
 /// Whether what was received answers the request. IPv4's raw sockets receive the IP header too.
-fn answers(address: IpAddr, request: &[u8; MESSAGE_BYTES], received: &[u8]) -> bool {
+fn is_reply(address: IpAddr, request: &[u8; MESSAGE_BYTES], received: &[u8]) -> bool {
     let (kind, message) = match address {
         IpAddr::V4(_) => {
             let header = received
@@ -145,20 +145,20 @@ mod tests {
     }
 
     #[test]
-    fn only_the_answer_to_the_very_request_counts() {
+    fn only_the_reply_to_the_very_request_counts() {
         let address = Ipv4Addr::LOCALHOST.into();
         let request = request(address, 7, 4242);
         assert_eq!(checksum(&request), 0, "with its checksum in it");
-        let mut answer = vec![0x45; 20];
-        answer.extend(request);
-        assert!(!answers(address, &request, &answer), "the request itself");
-        answer[20] = ECHO_REPLY;
-        assert!(answers(address, &request, &answer));
-        answer[27] ^= 1;
+        let mut reply = vec![0x45; 20];
+        reply.extend(request);
+        assert!(!is_reply(address, &request, &reply), "the request itself");
+        reply[20] = ECHO_REPLY;
+        assert!(is_reply(address, &request, &reply));
+        reply[27] ^= 1;
         assert!(
-            !answers(address, &request, &answer),
+            !is_reply(address, &request, &reply),
             "another sequence number"
         );
-        assert!(!answers(address, &request, &[]));
+        assert!(!is_reply(address, &request, &[]));
     }
 }

@@ -107,7 +107,7 @@ impl Probe {
         };
         // Boxed, or the task of every TCP check would hold the buffers of TLS and DNS.
         match timeout(limit, Box::pin(asked)).await {
-            Ok(answer) => answer,
+            Ok(outcome) => outcome,
             Err(_) if matches!(self, Self::Udp { check, .. } if check.body.is_none()) => Ok(()),
             Err(_) => Err(Failure::Silent(limit)),
         }
@@ -159,8 +159,8 @@ mod tests {
         for (text, expected) in cases {
             let server = Listener::loopback().serve_raw(move |_| text.to_owned());
             let port = server.port();
-            let answer = get(port, "/healthz?full").ask(HERE, LIMIT).await;
-            let told = answer.map_or_else(|failure| failure.to_string(), |()| "fine".to_owned());
+            let outcome = get(port, "/healthz?full").ask(HERE, LIMIT).await;
+            let told = outcome.map_or_else(|failure| failure.to_string(), |()| "fine".to_owned());
             assert_eq!(told, expected, "{text}");
             let request = server.take().unwrap();
             let first = request.lines().next();

@@ -14,7 +14,7 @@ pub enum Health {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
     health: Health,
-    /// Answers in a row that speak against `health`.
+    /// Responses in a row that speak against `health`.
     against: u32,
 }
 
@@ -29,7 +29,7 @@ impl Verdict {
         self.health
     }
 
-    /// Takes one more answer into account. Whether another thing is thought now.
+    /// Takes one more response into account. Whether another thing is thought now.
     pub fn take(&mut self, is_success: bool, timing: &Timing) -> bool {
         let (speaks_for, needed, other) = match self.health {
             Health::Healthy => (is_success, timing.fall, Health::Unhealthy),
@@ -54,8 +54,8 @@ mod tests {
 
     use super::*;
 
-    /// What is thought after each of the answers: `+` a success, `-` a failure; `U` up, `d` down.
-    fn history(from: Health, rise: u32, fall: u32, answers: &str) -> String {
+    /// What is thought after each of the responses: `+` a success, `-` a failure; `U` up, `d` down.
+    fn history(from: Health, rise: u32, fall: u32, responses: &str) -> String {
         let timing = Timing {
             interval: Duration::from_secs(1),
             timeout: Duration::from_secs(1),
@@ -64,9 +64,9 @@ mod tests {
         };
         let mut verdict = Verdict::new(from);
         let mut before = from;
-        let letters = answers.chars().map(|answer| {
-            let changed = verdict.take(answer == '+', &timing);
-            assert_eq!(changed, verdict.health() != before, "{answers}");
+        let letters = responses.chars().map(|response| {
+            let changed = verdict.take(response == '+', &timing);
+            assert_eq!(changed, verdict.health() != before, "{responses}");
             before = verdict.health();
             match before {
                 Health::Healthy => 'U',
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_believed_after_so_many_of_a_kind_in_a_row() {
+    fn responses_are_believed_after_so_many_of_a_kind_in_a_row() {
         let cases = [
             (Health::Healthy, 2, 3, "++++", "UUUU"),
             (Health::Healthy, 2, 3, "---", "UUd"),
@@ -88,8 +88,12 @@ mod tests {
             (Health::Unhealthy, 1, 1, "+-+", "UdU"),
             (Health::Unhealthy, 3, 1, "++-+++-", "dddddUd"),
         ];
-        for (from, rise, fall, answers, expected) in cases {
-            assert_eq!(history(from, rise, fall, answers), expected, "{answers}");
+        for (from, rise, fall, responses, expected) in cases {
+            assert_eq!(
+                history(from, rise, fall, responses),
+                expected,
+                "{responses}"
+            );
         }
     }
 }

@@ -145,10 +145,10 @@ pub enum Action {
     },
     /// Writes the lists of sources and the rate limits beside those in force, and then switches to them.
     WriteGuards {
-        /// The new content, with its place.
+        /// The new content, with its offset.
         image: Image,
     },
-    /// Releases the place of the previous guards. Writes no map.
+    /// Releases the space of the previous guards. Writes no map.
     FreeGuards,
     /// Writes an element of `services`. An all-zero entry frees the slot.
     WriteService {

@@ -210,8 +210,8 @@ impl Touched {
     fn add(&mut self, id: ServiceId, service: &Service) {
         self.services.insert(id);
         self.backends.extend(service.backends.keys());
-        self.frontends.extend(service.places());
-        self.node_ports.extend(service.node_port_places());
+        self.frontends.extend(service.locations());
+        self.node_ports.extend(service.node_port_locations());
         self.servers.extend(service.servers());
     }
 }
@@ -252,7 +252,7 @@ impl Node {
 
 /// Where a backend runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place<'a> {
+pub enum Location<'a> {
     /// On this node.
     Here,
     /// On another node.
@@ -276,19 +276,19 @@ impl Desired {
     }
 
     /// Where a backend runs.
-    pub fn place(&self, backend: &Backend) -> Place<'_> {
+    pub fn location(&self, backend: &Backend) -> Location<'_> {
         match self.nodes.get(&backend.node) {
-            Some(node) if node.id == self.node_id => Place::Here,
-            Some(node) => Place::Node(node),
-            None if backend.is_outside() => Place::Server(backend.address),
-            None => Place::Elsewhere,
+            Some(node) if node.id == self.node_id => Location::Here,
+            Some(node) => Location::Node(node),
+            None if backend.is_outside() => Location::Server(backend.address),
+            None => Location::Elsewhere,
         }
     }
 
     /// Whether a backend may be dead because its node is silent. Always false for a local backend:
     /// this node knows that it is alive.
     pub fn is_silent(&self, backend: &Backend) -> bool {
-        matches!(self.place(backend), Place::Node(node) if node.silent)
+        matches!(self.location(backend), Location::Node(node) if node.silent)
     }
 
     /// All nodes but this one.
@@ -381,7 +381,7 @@ impl Desired {
     pub(crate) fn self_served_frontends(&self) -> impl Iterator<Item = FrontendAt> {
         let services = self.self_served.iter();
         let services = services.filter_map(|id| self.services.get(id));
-        services.flat_map(|service| service.places())
+        services.flat_map(|service| service.locations())
     }
 
     /// This node, with its name.

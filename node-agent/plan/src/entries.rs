@@ -153,7 +153,7 @@ pub struct PodEntries {
 
 impl PodEntries {
     /// The pod's addresses, each with its VPC.
-    pub fn places(&self) -> impl Iterator<Item = (u32, Address)> + use<> {
+    pub fn locations(&self) -> impl Iterator<Item = (u32, Address)> + use<> {
         self.keys().map(|key| (key.vpc, key.address))
     }
 

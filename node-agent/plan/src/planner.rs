@@ -217,7 +217,7 @@ impl Planner<'_> {
         };
         let frontends = entries()
             .filter(|entry| !is_address(entry))
-            .map(|entry| place_of(&entry.key));
+            .map(|entry| location_of(&entry.key));
         let addresses = entries()
             .filter(is_address)
             .map(|entry| (VpcId(entry.key.vpc), range_of_key(&entry.key)));
@@ -410,7 +410,7 @@ impl Planner<'_> {
 }
 
 /// Converts a frontend's map key to its key in the desired state.
-fn place_of(key: &FrontendKey) -> FrontendAt {
+fn location_of(key: &FrontendKey) -> FrontendAt {
     (
         VpcId(key.vpc),
         range_of_key(key),

@@ -15,11 +15,11 @@
 //! stricter than both.
 
 mod blocks;
+mod budget;
 mod extent;
 mod held;
 mod identities;
 pub mod names;
-mod room;
 mod rules;
 mod steps;
 mod table;
@@ -36,10 +36,10 @@ use fairlead_dataplane_common::{
 };
 
 use self::blocks::Classes;
+use self::budget::Owners;
 pub use self::extent::Extent;
 pub use self::held::{Held, LocalPod, Source};
 use self::identities::{Identities, identity_at};
-use self::room::Owners;
 use self::steps::{Steps, isolation};
 use crate::desired::{Desired, NODE_IDENTITY, NODE_PORTS_IDENTITY};
 use crate::entries::PodEntries;
@@ -179,7 +179,7 @@ pub enum CutOff {
 }
 
 /// The policy status of a local pod.
-enum Standing {
+enum PodStatus {
     /// No policy applies to the pod.
     Free,
     /// The rules of this identity apply.
@@ -265,14 +265,14 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
     let (mut flagged, mut cleared) = (Vec::new(), Vec::new());
     for (whom, pod) in &held.pods {
         let entries = &pod.entries;
-        let standing = match standing(desired, pod, &identities) {
-            Standing::Subject(identity) if !is_whole(&identity) => Standing::CutOff(CutOff::Full),
-            standing => standing,
+        let status = match pod_status(desired, pod, &identities) {
+            PodStatus::Subject(identity) if !is_whole(&identity) => PodStatus::CutOff(CutOff::Full),
+            status => status,
         };
-        match standing {
-            Standing::Free => {}
-            Standing::CutOff(why) => drop(plan.cut_off.insert(*whom, why)),
-            Standing::Subject(identity) => {
+        match status {
+            PodStatus::Free => {}
+            PodStatus::CutOff(why) => drop(plan.cut_off.insert(*whom, why)),
+            PodStatus::Subject(identity) => {
                 let entry = subject_entry(identity);
                 subjects.insert(
                     *whom,
@@ -284,7 +284,7 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
                 );
             }
         }
-        let is_subject = !matches!(standing, Standing::Free);
+        let is_subject = !matches!(status, PodStatus::Free);
         if entries.is_subject != is_subject {
             let pod = PodEntries {
                 is_subject,
@@ -357,21 +357,21 @@ pub fn plan(desired: &Desired, held: &Held, extent: &Extent, revision: u32) -> P
     plan
 }
 
-fn standing(desired: &Desired, pod: &LocalPod, identities: &Identities<'_>) -> Standing {
-    let mut places = pod.entries.places();
-    let Some(identity) = places.find_map(|at| identities.get(at)) else {
+fn pod_status(desired: &Desired, pod: &LocalPod, identities: &Identities<'_>) -> PodStatus {
+    let mut locations = pod.entries.locations();
+    let Some(identity) = locations.find_map(|at| identities.get(at)) else {
         // A restarted agent does not learn the name of a pod that was deleted by force.
         return if pod.entries.is_subject || pod.name.is_some() && !pod.is_static {
-            Standing::CutOff(CutOff::Unknown)
+            PodStatus::CutOff(CutOff::Unknown)
         } else {
-            Standing::Free
+            PodStatus::Free
         };
     };
     let subject = desired.subjects.get(&identity);
     if subject.is_some_and(|subject| isolation(subject) != 0 || subject.is_tiered()) {
-        Standing::Subject(identity)
+        PodStatus::Subject(identity)
     } else {
-        Standing::Free
+        PodStatus::Free
     }
 }
 

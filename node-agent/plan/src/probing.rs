@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn node_is_asked_at_once_and_proved_by_its_answer_until_three_are_missing() {
+    fn node_is_asked_at_once_and_proved_by_its_reply_until_three_are_missing() {
         let start = Instant::now();
         let mut proofs = Proofs::default();
         proofs.set_targets(&targets([NODE]), start);
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn single_answer_after_misses_makes_them_count_from_the_beginning() {
+    fn single_reply_after_misses_makes_them_count_from_the_beginning() {
         let start = Instant::now();
         let mut proofs = Proofs::default();
         proofs.adopt(NODE, target(2), start);

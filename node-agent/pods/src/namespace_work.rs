@@ -69,12 +69,12 @@ impl NamespaceWork {
         in_turns(&self.probing, work).await;
     }
 
-    /// A place for an `exec` or an `attach`, or a sentence for the client.
+    /// A permit for an `exec` or an `attach`, or a sentence for the client.
     pub(crate) fn session(&self) -> Result<OwnedSemaphorePermit, String> {
         take(&self.sessions, SESSIONS_MAX, "exec and attach sessions")
     }
 
-    /// A place for a log or a connection to a port, or a sentence for the client.
+    /// A permit for a log or a connection to a port, or a sentence for the client.
     pub(crate) fn stream(&self) -> Result<OwnedSemaphorePermit, String> {
         take(
             &self.streams,
@@ -107,8 +107,8 @@ async fn in_turns(turns: &AsyncMutex<()>, work: impl Future<Output = ()>) {
     }
 }
 
-fn take(places: &Arc<Semaphore>, most: usize, what: &str) -> Result<OwnedSemaphorePermit, String> {
-    let taken = Arc::clone(places).try_acquire_owned();
+fn take(permits: &Arc<Semaphore>, most: usize, what: &str) -> Result<OwnedSemaphorePermit, String> {
+    let taken = Arc::clone(permits).try_acquire_owned();
     taken.map_err(|_| format!("a tenant has at most {most} {what} on one node: close some"))
 }
 

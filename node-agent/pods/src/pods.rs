@@ -30,7 +30,7 @@ use fairlead_runtime::{
 use fairlead_shim::Mounts;
 use fairlead_shim::protocol::Phase;
 use fairlead_stream::pod::PodId;
-use fairlead_usage::{KeptFiles, MountTable, PodPlace, Recorder};
+use fairlead_usage::{KeptFiles, MountTable, PodLocation, Recorder};
 use fairlead_volumes::{KeyedLocks, Storage, TokenIssuer};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -173,7 +173,7 @@ struct Entry {
     status: watch::Receiver<Option<PodStatus>>,
     probe_counts: ProbeCounts,
     /// Holds while the same containers run.
-    place: Option<Arc<PodPlace>>,
+    location: Option<Arc<PodLocation>>,
     runtime: Arc<dyn Runtime>,
     task: JoinHandle<()>,
 }
@@ -514,7 +514,7 @@ impl Pods {
                 state,
                 status,
                 probe_counts,
-                place: None,
+                location: None,
                 runtime,
                 task,
             },
@@ -598,7 +598,7 @@ impl Pods {
         let path = logs::path(&dir, &container, attempt);
         let (state, tenant) = (entry.state.clone(), entry.tenants_work(&self.shared));
         drop(roster);
-        let place = tenant.as_ref().map(|work| work.stream()).transpose()?;
+        let permit = tenant.as_ref().map(|work| work.stream()).transpose()?;
         let log_path = path.clone();
         let runs = move || {
             state.borrow().containers.iter().any(|container| {
@@ -613,7 +613,7 @@ impl Pods {
                 Some(work) => work.read(sending).await,
                 None => sending.await,
             }
-            drop(place);
+            drop(permit);
         });
         Ok(receiver)
     }

@@ -57,10 +57,10 @@ pub(crate) async fn keep(shared: Arc<Shared>, victims: mpsc::UnboundedSender<Str
         let own = Arc::clone(&shared);
         let look = move || {
             own.images.set_promised_bytes(own.storage.discarded_bytes());
-            let room_bytes = own.room_bytes();
-            (room_bytes, (room_bytes == 0).then(|| own.tenants_bytes()))
+            let space_bytes = own.space_bytes();
+            (space_bytes, (space_bytes == 0).then(|| own.tenants_bytes()))
         };
-        let (room_bytes, used) = if shared.tenants.is_empty() {
+        let (space_bytes, used) = if shared.tenants.is_empty() {
             shared.images.set_promised_bytes(0);
             (u64::MAX, None)
         } else {
@@ -77,24 +77,24 @@ pub(crate) async fn keep(shared: Arc<Shared>, victims: mpsc::UnboundedSender<Str
             // The receiver is gone only when the agent ends.
             let _ = victims.send(uid);
         }
-        sleep(pause(room_bytes)).await;
+        sleep(pause(space_bytes)).await;
     }
 }
 
 /// Returns the reason for ending a tenant's pull, once the free space is within the reserve.
 pub(crate) async fn reached(shared: &Shared) -> String {
     loop {
-        let room_bytes = shared.room_bytes();
-        if room_bytes == 0 {
+        let space_bytes = shared.space_bytes();
+        if space_bytes == 0 {
             return "a tenant pulls no image into the reserve of the node's disk: use another node, or make room on this one"
                 .to_owned();
         }
-        sleep(pause(room_bytes)).await;
+        sleep(pause(space_bytes)).await;
     }
 }
 
-fn pause(room_bytes: u64) -> Duration {
-    Duration::from_millis((room_bytes / BYTES_PER_MS).clamp(LOOK_MS_MIN, LOOK_MS_MAX))
+fn pause(space_bytes: u64) -> Duration {
+    Duration::from_millis((space_bytes / BYTES_PER_MS).clamp(LOOK_MS_MIN, LOOK_MS_MAX))
 }
 
 impl Shared {
@@ -110,7 +110,7 @@ impl Shared {
     }
 
     /// The free space above the reserve. It is unlimited if there is no reserve.
-    fn room_bytes(&self) -> u64 {
+    fn space_bytes(&self) -> u64 {
         let (disk, percent) = (self.data_disk(), self.config.settings.eviction.disk_percent);
         match disk.capacity_bytes / 200 * u64::from(percent.min(THRESHOLD_PERCENT_MAX)) {
             0 => u64::MAX,

@@ -1,4 +1,4 @@
-//! The places of the node's own disk that a pod can write to, apart from its logs.
+//! The locations on the node's own disk that a pod can write to, apart from its logs.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -22,7 +22,7 @@ pub(crate) fn empty_dirs(pod: &Pod, files_dir: &Path) -> Vec<PathBuf> {
     Vec::from_iter(on_disk.map(|volume| empty_dir_path(files_dir, &volume.name)))
 }
 
-/// All these places, or the one file that holds them.
+/// All these locations, or the one file that holds them.
 pub(crate) fn paths(pod: &Pod, data_dir: &Path) -> Vec<PathBuf> {
     if let Some(file) = PodDisk::of_pod(data_dir).file() {
         return vec![file];

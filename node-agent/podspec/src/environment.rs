@@ -35,7 +35,7 @@ const READ: Budget = Budget::new(
 pub struct Environment {
     variables: Vec<(String, String)>,
     /// Where each name is among them: a namespace may have thousands of Services.
-    places: HashMap<String, usize>,
+    indices: HashMap<String, usize>,
     /// The names whose values come from the image or the runtime.
     inherited: BTreeSet<String>,
     /// The variables are charged to it.
@@ -48,7 +48,7 @@ impl Default for Environment {
     fn default() -> Self {
         Self {
             variables: Vec::new(),
-            places: HashMap::new(),
+            indices: HashMap::new(),
             inherited: BTreeSet::new(),
             budget: OF_EXECVE,
             string_bytes: STRING_BYTES,
@@ -83,7 +83,7 @@ impl Environment {
                 environment.set(name, value.to_owned())?;
             }
         }
-        environment.inherited = environment.places.keys().cloned().collect();
+        environment.inherited = environment.indices.keys().cloned().collect();
         let services = pod_context.services.as_deref();
         // A static pod must start without a control plane.
         let services = services.or(is_static(pod).then_some(&[]));
@@ -136,15 +136,15 @@ impl Environment {
 
     /// Adds a variable, or replaces its value.
     fn set(&mut self, name: &str, value: String) -> Result<(), ReferenceError> {
-        if let Some(place) = self.places.get(name) {
-            let present = &mut self.variables[*place].1;
+        if let Some(index) = self.indices.get(name) {
+            let present = &mut self.variables[*index].1;
             self.budget.refund(present.len());
             self.budget.charge(value.len())?;
             *present = value;
             self.inherited.remove(name);
         } else {
             (self.budget).charge(name.len() + value.len() + self.string_bytes)?;
-            self.places.insert(name.to_owned(), self.variables.len());
+            self.indices.insert(name.to_owned(), self.variables.len());
             self.variables.push((name.to_owned(), value));
         }
         Ok(())
@@ -152,8 +152,8 @@ impl Environment {
 
     /// The value that `$(NAME)` stands for.
     fn get(&self, name: &str) -> Option<&str> {
-        let place = *self.places.get(name)?;
-        (!self.inherited.contains(name)).then_some(self.variables[place].1.as_str())
+        let index = *self.indices.get(name)?;
+        (!self.inherited.contains(name)).then_some(self.variables[index].1.as_str())
     }
 
     /// A budget as large as that of the variables, for what is not passed to the program with them.

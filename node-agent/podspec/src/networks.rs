@@ -80,7 +80,7 @@ impl NetworkObjects {
     ) -> Result<Attachment, String> {
         let key = (selection.namespace.clone(), selection.name.clone());
         let text = self.grants.get(holder).map_or("", String::as_str);
-        // First, so that no answer tells of another namespace's definitions.
+        // First, so that no response tells of another namespace's definitions.
         if !(NetworkGrant { holder, text }).covers(&key.0, &key.1) {
             return Err(format!(
                 "it is not granted to the namespace {holder}: ask an administrator to list it in that namespace's \

@@ -14,7 +14,7 @@ use tokio::{
 use crate::{Config, access_log, outlet::Outlet, remove_folder, wanted::Wanted};
 
 /// A proxy that takes longer to start or to answer leaves the VIPs, and rollouts go on without it.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A proxy that takes this much longer still is killed.
 const HUNG_MAX: Duration = Duration::from_secs(25);
 /// How often a proxy is asked for its faults. The question also finds one that hangs.
@@ -146,7 +146,7 @@ impl Keeper {
                     }
                 });
                 // One that hangs is killed later, which updates must not wait for.
-                let _goes_on = timeout(ANSWER_MAX, retiring).await;
+                let _goes_on = timeout(RESPONSE_WAIT_MAX, retiring).await;
             }
             tokio::select! {
                 _ = self.wanted.changed() => {}
@@ -165,7 +165,7 @@ impl Keeper {
 /// Waits for the process, but does not let the cluster wait as long.
 async fn patiently<T>(outlet: &Outlet, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let mut work = pin!(work);
-    if let Ok(outcome) = timeout(ANSWER_MAX, &mut work).await {
+    if let Ok(outcome) = timeout(RESPONSE_WAIT_MAX, &mut work).await {
         return outcome;
     }
     let silence = io::Error::new(io::ErrorKind::TimedOut, "it does not answer");

@@ -116,8 +116,8 @@ impl ProxyHandle {
 
     /// The proxy's counters. `None` if no proxy runs, or if it does not answer in time.
     pub async fn traffic(&self) -> Option<Traffic> {
-        let (answer, answered) = oneshot::channel();
-        self.questions.try_send(answer).ok()?;
+        let (responder, answered) = oneshot::channel();
+        self.questions.try_send(responder).ok()?;
         timeout(QUESTION_MAX, answered).await.ok()?.ok()
     }
 

@@ -34,8 +34,8 @@ fn stand_in(config: &Config) -> mpsc::UnboundedReceiver<(Update, oneshot::Sender
             if let Some(request::Request::Update(update)) =
                 Request::decode(encoded).unwrap().request
             {
-                let (answer, answered) = oneshot::channel();
-                sender.send((update, answer)).unwrap();
+                let (responder, answered) = oneshot::channel();
+                sender.send((update, responder)).unwrap();
                 if answered.await.is_err() {
                     pending::<()>().await;
                 }
@@ -81,11 +81,11 @@ async fn proxy_gets_only_changes_and_reports_its_sound_ports() {
     let mut updates = stand_in(&config(&folder));
     let handle = ProxyHandle::start(config(&folder));
     handle.update(listeners(true, &[1, 2]));
-    let (update, answer) = updates.recv().await.unwrap();
+    let (update, responder) = updates.recv().await.unwrap();
     assert_eq!(update, listeners(true, &[1, 2]));
     let early = timeout(Duration::ZERO, handle.reached(handle.ticket())).await;
     assert!(early.is_err(), "the proxy has not answered yet");
-    answer.send(()).unwrap();
+    responder.send(()).unwrap();
     handle.reached(handle.ticket()).await;
     let seen = status(&handle, |now| {
         !now.ports.is_empty() && !now.faults.is_empty()
@@ -109,11 +109,11 @@ async fn silent_proxy_ends_the_wait_and_has_no_ports() {
     let mut updates = stand_in(&config(&folder));
     let handle = ProxyHandle::start(config(&folder));
     handle.update(listeners(true, &[1]));
-    let (_, answer) = updates.recv().await.unwrap();
+    let (_, responder) = updates.recv().await.unwrap();
     let reached = timeout(DEADLINE, handle.reached(handle.ticket())).await;
     reached.unwrap();
     assert!(status(&handle, |_| true).await.ports.is_empty());
-    answer.send(()).unwrap();
+    responder.send(()).unwrap();
     status(&handle, |now| now.ports == [1]).await;
 }
 
@@ -141,13 +141,13 @@ async fn access_log_is_made_writable_again() {
     let mut updates = stand_in(&config);
     let handle = ProxyHandle::start(config.clone());
     handle.update(listeners(true, &[1]));
-    let (_, answer) = updates.recv().await.unwrap();
+    let (_, responder) = updates.recv().await.unwrap();
     // As logrotate leaves the folder with `compress` and `create 0640`.
     let created = fs::File::create(config.access_log()).unwrap();
     created
         .set_permissions(PermissionsExt::from_mode(0o640))
         .unwrap();
-    answer.send(()).unwrap();
+    responder.send(()).unwrap();
     handle.reached(handle.ticket()).await;
     for name in ["access.log", "access.log.1"] {
         let file = fs::metadata(config.logs.join(name)).unwrap();

@@ -27,7 +27,7 @@ const VERSIONS: [&str; 4] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0"];
 /// The pod's end of its link.
 const INTERFACE: &str = "eth0";
 
-/// What the plugin asks of the agent, as one line of JSON. The answer is a `Result<Vec<IpAddr>, String>`.
+/// What the plugin asks of the agent, as one line of JSON. The response is a `Result<Vec<IpAddr>, String>`.
 #[derive(Serialize, Deserialize)]
 struct Add {
     uid: String,

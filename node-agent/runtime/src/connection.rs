@@ -35,7 +35,7 @@ impl Connection {
         })
     }
 
-    /// Asks and waits for the answer.
+    /// Asks and waits for the response.
     pub(super) async fn call(&mut self, request: &Request) -> io::Result<Response> {
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
@@ -45,7 +45,7 @@ impl Connection {
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// The next answer of a watch; `None` when the shim is gone.
+    /// The next response of a watch; `None` when the shim is gone.
     pub(super) async fn next(&mut self) -> io::Result<Option<Response>> {
         loop {
             let new = &self.unread[self.searched..];

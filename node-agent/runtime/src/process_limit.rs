@@ -72,9 +72,9 @@ pub fn share_processes(
     let groups = Vec::from_iter(groups);
     let used = groups.iter().map(|(_, used, _)| used).sum();
     let free = machine.tasks_max.saturating_sub(machine.tasks);
-    let room = room_of_each(configured, free, used, groups.len());
+    let budget = budget_of_each(configured, free, used, groups.len());
     for (file, used, ceiling) in groups {
-        let most = used.saturating_add(room).min(ceiling).to_string();
+        let most = used.saturating_add(budget).min(ceiling).to_string();
         // Otherwise the pod has just gone.
         if fs::read_to_string(&file).is_ok_and(|text| text.trim() != most)
             && let Err(error) = fs::write(&file, most)
@@ -87,8 +87,8 @@ pub fn share_processes(
 }
 
 /// How many processes each of a tenant's `groups` may add. By default, a tenant thus never has more than are `free`, and
-/// every further tenant finds room.
-fn room_of_each(configured: Option<u32>, free: u64, used: u64, groups: usize) -> u64 {
+/// every further tenant finds capacity.
+fn budget_of_each(configured: Option<u32>, free: u64, used: u64, groups: usize) -> u64 {
     let share = match configured {
         Some(0) => u64::MAX,
         Some(most) => most.into(),
@@ -142,8 +142,8 @@ mod tests {
             (Some(300), 1_000, 200, 2, 50),
             (Some(0), 0, 0, 1, u64::MAX),
         ] {
-            let room = room_of_each(configured, free, used, pods);
-            assert_eq!(room, expected, "{configured:?} {free} {used} {pods}");
+            let budget = budget_of_each(configured, free, used, pods);
+            assert_eq!(budget, expected, "{configured:?} {free} {used} {pods}");
         }
     }
 

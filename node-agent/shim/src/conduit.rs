@@ -56,7 +56,7 @@ impl Conduit {
         }
     }
 
-    /// Makes room for the last output in the agent's pipe, so that it outlasts the pod if the client is slow.
+    /// Makes space for the last output in the agent's pipe, so that it outlasts the pod if the client is slow.
     pub(super) fn widen(&self) {
         let _otherwise_it_waits = fcntl(&self.to, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES_MAX as i32));
     }

@@ -22,7 +22,7 @@ const ANNOTATION: &str = "net.fairlead.io/grafts";
 /// The annotation with the agent's [`Identity`].
 const AGENT_ANNOTATION: &str = "net.fairlead.io/grafts-agent";
 
-/// A directory of the node, and its place in the container.
+/// A directory of the node, and its path in the container.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DirectMount {
     /// In the agent's mount namespace.

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sparse_file_takes_no_room_in_the_volume() {
+    fn sparse_file_takes_no_space_in_the_volume() {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("from"), dir.path().join("to"));
         fs::create_dir(&from).unwrap();

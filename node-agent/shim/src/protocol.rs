@@ -258,7 +258,7 @@ pub enum Request {
         /// The command is killed after this long.
         timeout_ms: u64,
     },
-    /// Runs a command until it exits or this connection closes. The answers are
+    /// Runs a command until it exits or this connection closes. The responses are
     /// [`Response::Opened`], then [`Response::Exited`].
     Spawn {
         /// The run.
@@ -268,7 +268,7 @@ pub enum Request {
         /// The streams that the client wants.
         stdio: StdioOptions,
     },
-    /// Joins a container's main process. The answers are those of [`Request::Spawn`].
+    /// Joins a container's main process. The responses are those of [`Request::Spawn`].
     Attach {
         /// The run.
         id: String,

@@ -347,15 +347,15 @@ mod tests {
 
     /// What the kernel would find: the machine of classic BPF, as far as it is used here.
     fn run(program: &[Instruction], architecture: u32, number: u32, argument: u64) -> u32 {
-        let (mut accumulator, mut place) = (0, 0);
+        let (mut accumulator, mut position) = (0, 0);
         loop {
             let Instruction {
                 code,
                 on_true,
                 on_false,
                 value,
-            } = program[place];
-            place += 1;
+            } = program[position];
+            position += 1;
             let jump = |holds: bool| usize::from(if holds { on_true } else { on_false });
             match code {
                 LOAD => {
@@ -368,10 +368,10 @@ mod tests {
                     }
                 }
                 AND => accumulator &= value,
-                JUMP => place += value as usize,
-                IF_EQUAL => place += jump(accumulator == value),
-                IF_GREATER => place += jump(accumulator > value),
-                IF_NOT_LESS => place += jump(accumulator >= value),
+                JUMP => position += value as usize,
+                IF_EQUAL => position += jump(accumulator == value),
+                IF_GREATER => position += jump(accumulator > value),
+                IF_NOT_LESS => position += jump(accumulator >= value),
                 RETURN => return value,
                 other => panic!("unknown instruction {other:#x}"),
             }

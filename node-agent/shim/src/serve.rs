@@ -365,7 +365,7 @@ impl Shim {
         if self.shutdown.is_some() {
             return Err("the pod is shutting down".to_owned());
         }
-        // Asked twice, for instance by an agent that did not live to hear the answer.
+        // Asked twice, for instance by an agent that did not live to hear the response.
         if self
             .containers
             .iter()

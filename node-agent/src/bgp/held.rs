@@ -7,7 +7,7 @@ use std::{
 };
 
 use fairlead_api::{BackendId, ServiceId, address_pool::range_of};
-use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, Place};
+use fairlead_plan::desired::{DEFAULT_NETWORK, Desired, Location};
 use ipnetwork::IpNetwork;
 
 #[derive(Debug, Default, PartialEq)]
@@ -66,7 +66,7 @@ impl Held {
                 let backing = vips.entry(vip).or_insert(Backing::None);
                 if service.external_local && !service.holds() {
                     let here = service.backends.values().filter(|backend| {
-                        !backend.draining && matches!(desired.place(backend), Place::Here)
+                        !backend.draining && matches!(desired.location(backend), Location::Here)
                     });
                     pods.entry(vip)
                         .or_default()

@@ -16,7 +16,7 @@ use super::{
 
 /// How far the node has come in giving up its VIPs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Stage {
     Serving,
     /// The routes ask the router to prefer other nodes (RFC 8326), so that it has another path before they go.
     Leaving,
@@ -42,14 +42,14 @@ struct Routes {
     withheld: BTreeMap<&'static str, BTreeSet<IpNetwork>>,
 }
 
-pub(super) fn plan(wanted: &Wanted, held: &Held, standing: Standing) -> Plan {
+pub(super) fn plan(wanted: &Wanted, held: &Held, stage: Stage) -> Plan {
     let mut plan = Plan::default();
     let mut tables: BTreeMap<u32, BTreeSet<IpNetwork>> = BTreeMap::new();
     for peer in &wanted.peers {
         let mut routes = Routes::default();
         let advertisements = wanted.advertisements.iter();
         for advertisement in advertisements.filter(|it| it.spec.is_for(&peer.name)) {
-            routes.add_vips(advertisement, held, standing);
+            routes.add_vips(advertisement, held, stage);
             routes.add_own(&advertisement.spec, wanted, held);
         }
         plan.withheld.insert(peer.name.clone(), routes.reasons());
@@ -73,20 +73,20 @@ pub(super) fn plan(wanted: &Wanted, held: &Held, standing: Standing) -> Plan {
 }
 
 impl Routes {
-    fn add_vips(&mut self, advertisement: &Advertisement, held: &Held, standing: Standing) {
+    fn add_vips(&mut self, advertisement: &Advertisement, held: &Held, stage: Stage) {
         let selected = advertisement
             .vips
             .iter()
             .flat_map(|range| held.vips_in(range));
         for (vip, backing) in selected {
-            let outcome = match (backing, standing) {
-                (_, Standing::Gone) => Err("the machine shuts down"),
+            let outcome = match (backing, stage) {
+                (_, Stage::Gone) => Err("the machine shuts down"),
                 (Backing::None, _) => Err("no backend is healthy"),
                 (Backing::BelowQuorum, _) => Err("the service lacks its quorum"),
                 (Backing::Backup, _) => Err("this balancer is not the VRRP master"),
                 (Backing::Local(0), _) => Err("the traffic policy is local, and no pod is here"),
                 (Backing::Local(pods), _) => Ok((vip, pods)),
-                (Backing::Any, Standing::Drained) if !advertisement.is_last_resort => {
+                (Backing::Any, Stage::Drained) if !advertisement.is_last_resort => {
                     Err("the node is drained")
                 }
                 (Backing::Any, _) => Ok((aggregate(vip, &advertisement.spec), 0)),
@@ -95,7 +95,7 @@ impl Routes {
                 Ok((prefix, weight)) => {
                     let route = self.add(prefix, &advertisement.spec);
                     route.weight = weight;
-                    route.graceful_shutdown = standing != Standing::Serving;
+                    route.graceful_shutdown = stage != Stage::Serving;
                 }
                 Err(why) => {
                     self.withheld.entry(why).or_default().insert(vip);

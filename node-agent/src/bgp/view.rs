@@ -54,7 +54,7 @@ const METRICS: [Metric; 5] = [
     ),
 ];
 
-/// `status` is the speaker's answer, or why it gives none. `now` is in seconds since 1970.
+/// `status` is the speaker's response, or why it gives none. `now` is in seconds since 1970.
 pub(super) fn peer(wanted: &wanted::Peer, status: &Result<bgp::Status, String>, now: u64) -> Peer {
     let known = status.as_ref().map(|status| match wanted.table() {
         Some(id) => status.tables.iter().find(|it| it.id == id).map(table),

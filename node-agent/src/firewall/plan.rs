@@ -150,12 +150,12 @@ impl Closed {
         }
         let (mut faults, mut to_open) = (Vec::new(), Vec::new());
         for (&(listener, interface), (from, ports)) in &groups {
-            let place = match listener {
+            let location = match listener {
                 Listener::Dns => "the pods' interfaces (fl*)".to_owned(),
                 _ => format!("{interface} from {from}"),
             };
             let (named, purpose) = (named(ports), listener.purpose());
-            faults.push(format!("{named} ({purpose}) on {place}"));
+            faults.push(format!("{named} ({purpose}) on {location}"));
             let ports = match listener {
                 Listener::Dns => Vec::new(),
                 // The next listener would get another port of the range.

@@ -13,7 +13,7 @@ use crate::{
     config::Layout,
 };
 
-/// How long answers are cached. These are kubelet's defaults.
+/// How long responses are cached. These are kubelet's defaults.
 const TOKEN_LIFETIME: Duration = Duration::from_mins(2);
 const ALLOWED_LIFETIME: Duration = Duration::from_mins(5);
 const DENIED_LIFETIME: Duration = Duration::from_secs(30);
@@ -128,7 +128,7 @@ impl Access {
         let review = json!({"apiVersion": api_version, "kind": kind, "spec": spec});
         let _turn = self.reviews.acquire().await;
         let failure = match self.api.post(&path, &review).await {
-            Ok(mut answer) => return Ok(answer["status"].take()),
+            Ok(mut response) => return Ok(response["status"].take()),
             Err(failure) => failure,
         };
         tracing::warn!("cannot check a client of kubelet's port: {failure:#}");

@@ -1,4 +1,4 @@
-//! The API server's answers, each for a limited time.
+//! The API server's responses, each for a limited time.
 
 use std::{
     collections::HashMap,
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn entries_expire_and_make_room() {
+    async fn entries_expire_and_free_capacity() {
         let (cache, lifetime) = (Cache::default(), Duration::from_secs(30));
         (0..=ENTRIES_MAX).for_each(|key| cache.insert(key.to_string(), key, lifetime));
         assert_eq!((cache.get("0"), cache.get("1024")), (Some(0), None));

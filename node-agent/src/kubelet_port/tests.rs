@@ -222,7 +222,7 @@ async fn only_a_certificate_of_the_cluster_names_a_user() {
 }
 
 #[tokio::test]
-async fn without_the_api_only_cached_answers_let_in() {
+async fn without_the_api_only_cached_responses_let_in() {
     let mut site = Site::start().await;
     assert_eq!(
         site.ask(Method::GET, "/metrics", Some("scraper"), None)

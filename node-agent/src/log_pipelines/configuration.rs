@@ -42,7 +42,7 @@ pub(super) struct Surroundings<'a> {
 }
 
 /// The shipper's pipelines, and by uid why some cannot send everything. A pipeline that is not listed gets no output,
-/// and so keeps its places until the control plane has heard the node's claim.
+/// and so keeps its positions until the control plane has heard the node's claim.
 pub(super) fn plan(
     record: &Record,
     listed: &Listed,
@@ -220,7 +220,7 @@ fn sources_of_pod(
         )
     });
     let volumes = pod.volumes().map(|(name, volume)| {
-        // Without a folder, the source keeps its places.
+        // Without a folder, the source keeps its positions.
         let folder = (node.volume_folder)(uid, name, volume.kind).unwrap_or_else(|error| {
             let pod = &pod.name;
             *problem = Some(format!(

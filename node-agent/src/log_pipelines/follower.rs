@@ -55,7 +55,7 @@ impl Follower {
         }
     }
 
-    /// Whether a shipper runs, or has left its places.
+    /// Whether a shipper runs, or has left its positions.
     pub(super) fn exists(&self) -> bool {
         self.state.exists()
     }
@@ -107,7 +107,7 @@ impl Follower {
         self.supervisor.connect_alone().await
     }
 
-    /// Ends the shipper, and removes its places but those in claims.
+    /// Ends the shipper, and removes its positions but those in claims.
     pub(super) async fn stop(&mut self) -> io::Result<()> {
         self.running = None;
         if self.exists() {

@@ -118,7 +118,7 @@ impl Keeper<'_> {
         };
         let uids = Vec::from_iter(pipelines.iter().map(|pipeline| pipeline.key.clone()));
         let volumes = configuration::volume_folders(&pipelines);
-        let answer = if pipelines.is_empty() {
+        let response = if pipelines.is_empty() {
             self.follower.stop().await.map(|()| Vec::new())
         } else {
             self.follower.ask(Some(pipelines)).await
@@ -126,21 +126,21 @@ impl Keeper<'_> {
         if let Err(error) = logs.config.volumes().retain(&volumes) {
             tracing::debug!(%error, "the log shipper still has a volume; the next round tries again");
         }
-        if let Err(error) = &answer {
+        if let Err(error) = &response {
             problems.extend(
                 uids.into_iter()
                     .map(|uid| (uid, format!("the log shipper fails: {error}"))),
             );
         }
         self.reporter.set_problems(problems);
-        if let Ok(statuses) = &answer {
+        if let Ok(statuses) = &response {
             let is_current = |uid: &String| {
                 let own = statuses.iter().find(|status| status.key == *uid);
                 own.is_none_or(|status| self.follower.has_obeyed(status))
             };
             lock(&logs.state).stopped = restrained.into_iter().filter(is_current).collect();
         }
-        answer.map(|statuses| self.absorb(statuses))
+        response.map(|statuses| self.absorb(statuses))
     }
 
     fn absorb(&self, statuses: Vec<PipelineStatus>) {

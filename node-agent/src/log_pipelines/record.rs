@@ -16,7 +16,7 @@ use super::listed::Listed;
 
 /// A field with a default may be added without a new version.
 const VERSION: u32 = 1;
-/// After its logs have been removed, a pod stays for this many answers of the log shipper, which counts its lines as missed.
+/// After its logs have been removed, a pod stays for this many responses of the log shipper, which counts its lines as missed.
 const LOOKS_WITHOUT_LOGS_MAX: u32 = 60;
 /// The memory for the ended pods of one LogPipeline. No quota counts them, and a slow receiver keeps them for ever.
 const ENDED_BYTES_MAX: usize = 4 << 20;

@@ -113,7 +113,7 @@ impl Reporter {
         };
         if let Some(own) = state.statuses.get(uid) {
             (status.lag_bytes, status.lag_ms) = (own.lag_bytes, own.lag_ms);
-            // A pipeline that waits for the answer to its claim has no output, which is no error.
+            // A pipeline that waits for the response to its claim has no output, which is no error.
             // The log shipper keeps that text after the output has come, and `problems` has any real cause.
             if own.last_error != NO_LOG_OUTPUT
                 && state.listed.as_ref().is_some_and(|listed| {

@@ -444,7 +444,7 @@ fn deleted_pods_with_unsent_lines_have_a_limit() {
 }
 
 #[test]
-fn tenants_large_pods_leave_room_in_a_cluster_pipeline() {
+fn tenants_large_pods_leave_capacity_in_a_cluster_pipeline() {
     let pod = |namespace: &str, label_bytes: usize| -> Pod {
         let metadata = json!({"namespace": namespace, "name": "web", "labels": {"a": "x".repeat(label_bytes)}});
         let containers = Vec::from_iter((0..60).map(|name| json!({"name": name.to_string()})));

@@ -33,7 +33,7 @@ struct Sample {
     rebuffed: Vec<Rebuffed>,
 }
 
-/// A route's answers.
+/// A route's responses.
 #[derive(Clone, Copy)]
 struct Counts {
     requests: u64,

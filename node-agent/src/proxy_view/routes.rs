@@ -52,7 +52,7 @@ pub(super) fn list(
         let counted = counts.get(key.as_str());
         let counted = counted.map(|one| summary(one, &traffic.duration_bounds));
         let redirect = route.filters.as_ref().and_then(|all| all.redirect.as_ref());
-        let (hosts, ports) = places(items, route);
+        let (hosts, ports) = hosts_and_ports(items, route);
         let listed = http::Route {
             key: key.clone(),
             kind: origin.kind,
@@ -80,7 +80,7 @@ pub(super) fn list(
 }
 
 /// A route's hosts and ports.
-fn places(items: &Items, route: &proto::Route) -> (Vec<String>, Vec<u32>) {
+fn hosts_and_ports(items: &Items, route: &proto::Route) -> (Vec<String>, Vec<u32>) {
     let (mut hosts, mut ports) = (BTreeSet::new(), BTreeSet::new());
     for attachment in &route.attachments {
         let Some(Value::Site(site)) = value(items, &attachment.site) else {

@@ -69,7 +69,7 @@ impl MetricsPort {
         }
         if let Some(address) = address {
             let (listener, pages) = (TcpListener::bind(address).await?, self.pages.clone());
-            let serving = plain_http::serve(listener, move |request| pages.clone().answer(request));
+            let serving = plain_http::serve(listener, move |request| pages.clone().handle(request));
             self.open = Some((address, tokio::spawn(serving)));
             tracing::info!(%address, "serving metrics");
         }
@@ -78,7 +78,7 @@ impl MetricsPort {
 }
 
 impl Pages {
-    async fn answer(self, request: Request<Incoming>) -> Response<Full<Bytes>> {
+    async fn handle(self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         if request.uri().path() != "/metrics" {
             let text = Bytes::from("this port serves only /metrics");
             return respond(StatusCode::NOT_FOUND, PLAIN, text);

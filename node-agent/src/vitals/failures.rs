@@ -74,16 +74,16 @@ fn bounded(mut all: Failures) -> Failures {
         rebuffed.collect(),
     ];
     let mut fits = lists.each_ref().map(|list| vec![false; list.len()]);
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     for (list, items) in lists.iter().enumerate() {
-        places.extend((0..items.len()).map(|index| (list, index)));
+        positions.extend((0..items.len()).map(|index| (list, index)));
     }
-    sort_in_turns(&mut places, |&(list, index)| {
+    sort_in_turns(&mut positions, |&(list, index)| {
         let (namespace, bytes) = lists[list][index];
         ((list, namespace), bytes)
     });
     let mut total = 0;
-    for (list, index) in places {
+    for (list, index) in positions {
         total += lists[list][index].1;
         fits[list][index] = total <= BYTES_MAX;
     }

@@ -44,7 +44,7 @@ pub(crate) fn check(path: &Path, file: &File) -> Result<(), Invalid> {
         path,
         file,
         names: HashSet::new(),
-        places: HashMap::new(),
+        vip_owners: HashMap::new(),
         prefixes: BTreeSet::new(),
     }
     .check()
@@ -55,7 +55,7 @@ struct Checker<'a> {
     file: &'a File,
     names: HashSet<&'a str>,
     /// The owners of each VIP's ports, by protocol. Port 0 stands for `all`.
-    places: HashMap<(IpNetwork, Protocol), BTreeMap<Interval, &'a str>>,
+    vip_owners: HashMap<(IpNetwork, Protocol), BTreeMap<Interval, &'a str>>,
     /// Those that are prefixes.
     prefixes: BTreeSet<(VpcId, IpNetwork)>,
 }
@@ -72,7 +72,7 @@ impl<'a> Checker<'a> {
         for (index, service) in self.file.services.iter().enumerate() {
             let at = format!("services[{index}]");
             self.check_names(&at, service)?;
-            self.check_places(&at, service)?;
+            self.check_vips_and_ports(&at, service)?;
             if let Some(keeps) = &service.keep_client_address
                 && keeps.value
                 && service.forwarding != Forwarding::Nat
@@ -98,23 +98,23 @@ impl<'a> Checker<'a> {
     }
 
     fn check_node(&self, node: &Spanned<Node>) -> Result<(), Invalid> {
-        let place = node.referenced;
+        let location = node.referenced;
         let at = |field: &str| format!("node.{field}");
         let node = &node.value;
         if node.name.is_empty() {
-            return Err(self.invalid(at("name"), place, "is empty"));
+            return Err(self.invalid(at("name"), location, "is empty"));
         }
         if !is_host(node.address) {
-            return Err(self.invalid(at("address"), place, "is nobody's address"));
+            return Err(self.invalid(at("address"), location, "is nobody's address"));
         }
         if let Some(other) = node.other_address
             && (!is_host(other) || other.is_ipv4() == node.address.is_ipv4())
         {
             let problem = "is nobody's address, or of the same family as the first";
-            return Err(self.invalid(at("other_address"), place, problem));
+            return Err(self.invalid(at("other_address"), location, problem));
         }
         if node.uplinks.is_empty() {
-            return Err(self.invalid(at("uplinks"), place, "names no interface"));
+            return Err(self.invalid(at("uplinks"), location, "names no interface"));
         }
         Ok(())
     }
@@ -137,14 +137,14 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    fn check_places(&mut self, at: &str, service: &'a Service) -> Result<(), Invalid> {
+    fn check_vips_and_ports(&mut self, at: &str, service: &'a Service) -> Result<(), Invalid> {
         for (field, list) in [
             ("vips", service.vips.value.len()),
             ("ports", service.ports.value.len()),
         ] {
             if list == 0 {
-                let place = service.name.referenced;
-                return Err(self.invalid(format!("{at}.{field}"), place, "is empty"));
+                let location = service.name.referenced;
+                return Err(self.invalid(format!("{at}.{field}"), location, "is empty"));
             }
         }
         for (index, ports) in service.ports.value.iter().enumerate() {
@@ -212,7 +212,7 @@ impl<'a> Checker<'a> {
     /// at its ports, and the wider one at those that it leaves.
     fn claim(&mut self, service: &'a Service, vip: IpNetwork) -> Option<String> {
         let name = range_text(vip);
-        let owners = self.places.entry((vip, service.protocol)).or_default();
+        let owners = self.vip_owners.entry((vip, service.protocol)).or_default();
         for ports in &service.ports.value {
             let wanted = match ports.value {
                 Ports::Listed(interval) => interval,
@@ -253,8 +253,8 @@ impl<'a> Checker<'a> {
             } else {
                 format!("{at}.sorry")
             };
-            let (address, place) = (address.value, address.referenced);
-            let wrong = |problem: &str| self.invalid(format!("{at}.address"), place, problem);
+            let (address, location) = (address.value, address.referenced);
+            let wrong = |problem: &str| self.invalid(format!("{at}.address"), location, problem);
             if !is_host(address) {
                 return Err(wrong(&format!("{address} is nobody's address")));
             }
@@ -361,11 +361,11 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    fn invalid(&self, field: String, place: Location, problem: &str) -> Invalid {
+    fn invalid(&self, field: String, location: Location, problem: &str) -> Invalid {
         Invalid {
             path: self.path.to_owned(),
-            line: place.line(),
-            column: place.column(),
+            line: location.line(),
+            column: location.column(),
             field,
             problem: problem.to_owned(),
         }

@@ -163,7 +163,7 @@ impl CheckedFile {
     }
 
     fn lacking(&self, lack: Lack) -> Invalid {
-        self.invalid(&lack.field, lack.place, lack.problem)
+        self.invalid(&lack.field, lack.location, lack.problem)
     }
 
     fn invalid(&self, field: &str, at: Location, problem: String) -> Invalid {

@@ -130,7 +130,7 @@ pub(crate) trait Shorthand: Sized {
     fn long<'de, D: Deserializer<'de>>(fields: D) -> Result<Self, D::Error>;
 }
 
-/// Reads either form. An untagged enum would lose the errors' texts and places.
+/// Reads either form. An untagged enum would lose the errors' texts and locations.
 pub(crate) fn short_or_long<'de, D: Deserializer<'de>, T: Shorthand>(
     deserializer: D,
 ) -> Result<T, D::Error> {

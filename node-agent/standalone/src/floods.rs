@@ -16,8 +16,13 @@ use crate::file::{File, Invalid, floods::Floods};
 pub(crate) fn load(path: &Path, file: &mut File) -> Result<String, Invalid> {
     let (mut names, mut texts) = (HashSet::new(), String::new());
     for (index, list) in file.prefix_lists.iter_mut().enumerate() {
-        let refuse = |key: &str, place, problem| {
-            invalid(path, format!("prefix_lists[{index}].{key}"), place, problem)
+        let refuse = |key: &str, location, problem| {
+            invalid(
+                path,
+                format!("prefix_lists[{index}].{key}"),
+                location,
+                problem,
+            )
         };
         if !names.insert(list.name.value.clone()) {
             let problem = format!("another list is called \"{}\" too", list.name.value);
@@ -47,8 +52,8 @@ pub(crate) fn load(path: &Path, file: &mut File) -> Result<String, Invalid> {
         services.map(|(index, service)| (format!("services[{index}].floods"), &service.floods));
     for (at, floods) in guards.chain([("floods".to_owned(), &file.floods)]) {
         if let Some(floods) = floods {
-            check(floods, &names).map_err(|(key, place, problem)| {
-                invalid(path, format!("{at}.{key}"), place, problem)
+            check(floods, &names).map_err(|(key, location, problem)| {
+                invalid(path, format!("{at}.{key}"), location, problem)
             })?;
         }
     }
@@ -66,7 +71,7 @@ pub(crate) fn paths(path: &Path, file: &File) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Fails with the key, its place and its problem.
+/// Fails with the key, its location and its problem.
 fn check(floods: &Floods, lists: &HashSet<String>) -> Result<(), (&'static str, Location, String)> {
     for (key, names) in [
         ("block", &floods.block),
@@ -106,11 +111,11 @@ fn check(floods: &Floods, lists: &HashSet<String>) -> Result<(), (&'static str, 
     Ok(())
 }
 
-fn invalid(path: &Path, field: String, place: Location, problem: String) -> Invalid {
+fn invalid(path: &Path, field: String, location: Location, problem: String) -> Invalid {
     Invalid {
         path: path.to_owned(),
-        line: place.line(),
-        column: place.column(),
+        line: location.line(),
+        column: location.column(),
         field,
         problem,
     }

@@ -26,7 +26,7 @@ const DEFAULT_PATH: &str = "/bin:/usr/bin";
 /// Something that is not on this machine, and the field that names it.
 pub(crate) struct Lack {
     pub(crate) field: String,
-    pub(crate) place: Location,
+    pub(crate) location: Location,
     pub(crate) problem: String,
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn unheard_interfaces(file: &File) -> Option<BTreeMap<String, IpAddr>
 pub(crate) fn unlisted_uplinks(file: &File) -> Vec<Lack> {
     let lack = |(name, server): (String, IpAddr)| Lack {
         field: "node.uplinks".to_owned(),
-        place: file.node.referenced,
+        location: file.node.referenced,
         problem: format!("lacks {name:?}, so nat misses the replies of {server}; add it"),
     };
     unheard_interfaces(file)
@@ -130,7 +130,7 @@ pub(crate) fn missing_scripts(file: &File) -> Vec<Lack> {
         let mut add = |key: &str, problem| {
             lacks.push(Lack {
                 field: format!("{}.{key}", script.at),
-                place: script.place,
+                location: script.location,
                 problem,
             });
         };
@@ -147,10 +147,10 @@ pub(crate) fn missing_scripts(file: &File) -> Vec<Lack> {
     lacks
 }
 
-fn interface(name: &str, field: String, place: Location) -> Option<Lack> {
+fn interface(name: &str, field: String, location: Location) -> Option<Lack> {
     if_nametoindex(name).is_err().then(|| Lack {
         field,
-        place,
+        location,
         problem: format!("there is no interface {name:?}; `ip link` lists the names"),
     })
 }

@@ -18,8 +18,9 @@ pub(crate) struct Problem {
 impl Problem {
     /// Tells what is wrong with `text`.
     pub(crate) fn of(error: &Error, text: &str) -> Self {
-        let place = error.location();
-        let (line, column) = place.map_or((0, 0), |place| (place.line(), place.column()));
+        let location = error.location();
+        let (line, column) =
+            location.map_or((0, 0), |location| (location.line(), location.column()));
         // The parser stumbles where the next word begins, or on the line after, or only misses a field.
         let until = usize::try_from(line).unwrap_or(usize::MAX);
         let of_text = |(line, column, text): (usize, usize, String)| Self {
@@ -47,12 +48,12 @@ impl Problem {
 /// The last tab that a line begins with, after spaces or none. YAML takes no indentation by tabs.
 fn tab_before_text(text: &str, until: usize) -> Option<(usize, usize, String)> {
     let lines = text.lines().enumerate().take(until);
-    let places = lines.filter_map(|(index, line)| {
+    let locations = lines.filter_map(|(index, line)| {
         let column = line.find(|character| character != ' ')?;
         let is_tab = line[column..].starts_with('\t') && !line.trim().is_empty();
         is_tab.then_some((index + 1, column + 1))
     });
-    let (line, column) = places.last()?;
+    let (line, column) = locations.last()?;
     let problem = "there is a tab before the text: indent with spaces".to_owned();
     Some((line, column, problem))
 }
@@ -106,11 +107,11 @@ fn told(error: &Error) -> String {
         }
         other => {
             let text = other.to_string();
-            // It ends with its place, which is told already.
-            let place = other
-                .location()
-                .map(|place| format!(" at line {}, column {}", place.line(), place.column()));
-            text.replace(&place.unwrap_or_default(), "")
+            // It ends with its location, which is told already.
+            let location = other.location().map(|location| {
+                format!(" at line {}, column {}", location.line(), location.column())
+            });
+            text.replace(&location.unwrap_or_default(), "")
         }
     }
 }

@@ -43,7 +43,7 @@ fn route_follows_health_and_file_until_the_machine_stops() {
     site.write(&file(false));
     site.start_and_wait();
     leads_to(&own);
-    site.wait_for_answer();
+    site.wait_for_response();
 
     site.stop(Signal::SIGTERM);
     assert_eq!(router.next_hops(&vip).unwrap(), own);

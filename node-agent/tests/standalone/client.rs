@@ -67,7 +67,7 @@ fn hear(stream: &mut BufReader<TcpStream>) -> io::Result<String> {
 pub(crate) struct Datagrams(UdpSocket);
 
 impl Datagrams {
-    /// A flow for a caller that asks again, or expects no answer.
+    /// A flow for a caller that asks again, or expects no reply.
     pub(crate) fn to(to: SocketAddr) -> io::Result<Self> {
         Self::with_timeout(to, Duration::from_secs(1))
     }
@@ -88,9 +88,9 @@ impl Datagrams {
     /// Sends `data` and hears it again: from whom, and whom that thought to talk to.
     pub(crate) fn ask(&self, data: &[u8]) -> io::Result<(String, IpAddr)> {
         self.0.send(data)?;
-        let mut answer = vec![0; data.len() + 100];
-        let length = self.0.recv(&mut answer)?;
-        let mut parts = answer[..length].splitn(2, |byte| *byte == b'\n');
+        let mut reply = vec![0; data.len() + 100];
+        let length = self.0.recv(&mut reply)?;
+        let mut parts = reply[..length].splitn(2, |byte| *byte == b'\n');
         let (first, rest) = (parts.next(), parts.next());
         if rest != Some(data) {
             return Err(io::ErrorKind::InvalidData.into());
@@ -99,7 +99,7 @@ impl Datagrams {
     }
 }
 
-/// Load on services, which goes from one to the next: a short connection to each place, a word with one
+/// Load on services, which goes from one to the next: a short connection to each address, a word with one
 /// that stays, and a datagram of a flow that has to stay with its server. What went wrong.
 pub(crate) struct Load {
     is_over: Arc<AtomicBool>,
@@ -107,7 +107,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Begins, with TCP at the places of `tcp` and datagrams at those of `udp`.
+    /// Begins, with TCP at the addresses of `tcp` and datagrams at those of `udp`.
     pub(crate) fn start(site: &Site, tcp: Vec<SocketAddr>, udp: Vec<SocketAddr>) -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
         let over = Arc::clone(&is_over);
@@ -152,9 +152,9 @@ fn load(tcp: &[SocketAddr], udp: &[SocketAddr], over: &AtomicBool) -> (u32, Vec<
         }
         for (to, flow, server) in &flows {
             match flow.ask(b"hello") {
-                Ok((answers, _)) if answers == *server => {}
-                Ok((answers, _)) => {
-                    failures.push(format!("round {rounds}, {to}: {answers}, not {server}"));
+                Ok((responder, _)) if responder == *server => {}
+                Ok((responder, _)) => {
+                    failures.push(format!("round {rounds}, {to}: {responder}, not {server}"));
                 }
                 Err(error) => failures.push(format!("round {rounds}, a datagram to {to}: {error}")),
             }

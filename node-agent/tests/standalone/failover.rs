@@ -82,15 +82,15 @@ fn pair(site: &Site) -> [Partner; 2] {
 
 /// Opens `count` connections to each service.
 fn open(site: &Site, count: usize) -> Vec<(SocketAddr, Conversation)> {
-    let places = SERVICES.map(|(port, family, _)| SocketAddr::new(family.vip(), port));
-    let places = places.into_iter().flat_map(|to| vec![to; count]);
+    let targets = SERVICES.map(|(port, family, _)| SocketAddr::new(family.vip(), port));
+    let targets = targets.into_iter().flat_map(|to| vec![to; count]);
     let open = |to| {
         (
             to,
             Conversation::open(to).unwrap_or_else(|error| panic!("{to}: {error}")),
         )
     };
-    site.client.run(|| places.map(open).collect()).unwrap()
+    site.client.run(|| targets.map(open).collect()).unwrap()
 }
 
 fn assert_all_live(connections: &mut [(SocketAddr, Conversation)], master: &Partner) {

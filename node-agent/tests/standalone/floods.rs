@@ -18,7 +18,7 @@ fn long_list_changes_under_load_and_outlives_the_agent() {
     let _serving = serve(&site);
     site.write(&web([1, 1], ""));
     site.start();
-    site.wait_for_answer();
+    site.wait_for_response();
 
     let folder = tempfile::tempdir().unwrap();
     let (list, beside) = (folder.path().join("spam"), folder.path().join("spam.new"));
@@ -53,5 +53,5 @@ fn long_list_changes_under_load_and_outlives_the_agent() {
     site.start_and_wait();
     assert!(site.drops("SourceBlocked") > 0);
     site.reload(&web([1, 1], ""));
-    site.wait_for_answer();
+    site.wait_for_response();
 }

@@ -25,7 +25,7 @@ fn grouped_ports_keep_their_number_and_share_one_server() {
         )
     };
     let assert_one_server = |site: &Site| {
-        let first = site.wait_for_answer_at(at(21));
+        let first = site.wait_for_response_at(at(21));
         for port in PORTS.repeat(2) {
             let mut conversation = site.connect_to(at(port)).unwrap();
             conversation.ask().unwrap();
@@ -61,12 +61,12 @@ fn sorry_server_serves_while_a_script_fails() {
     ));
     site.start();
     site.wait_for_log("a service has lost its quorum", 0);
-    assert_eq!(site.wait_for_answer(), "server 22");
+    assert_eq!(site.wait_for_response(), "server 22");
     let mut kept = site.connect().unwrap();
 
     std::fs::write(marks.path().join("198.18.0.21"), "").unwrap();
     site.wait_for_log("a service has its quorum again", 0);
-    assert_eq!(site.wait_for_answer(), "server 21");
+    assert_eq!(site.wait_for_response(), "server 21");
     kept.ask().unwrap();
 
     // With nat, the balancer itself can be a server, and sees the client.
@@ -95,7 +95,7 @@ fn full_server_gets_connections_again_after_some_end() {
     let _serving = serve(&site);
     site.write(&web([1, 0], "").replace("weight: 1", "max_connections: 2"));
     site.start_and_wait();
-    site.wait_for_answer();
+    site.wait_for_response();
     // A sweep may miss a connection that opens meanwhile, so the exact count is the packet tests'.
     let mut kept = Vec::new();
     let is_full = || {
@@ -108,5 +108,5 @@ fn full_server_gets_connections_again_after_some_end() {
     kept.iter_mut()
         .for_each(|conversation| conversation.ask().unwrap());
     drop(kept);
-    assert_eq!(site.wait_for_answer(), "server 21");
+    assert_eq!(site.wait_for_response(), "server 21");
 }

@@ -58,7 +58,7 @@ fn reloads_and_restarts_under_load_lose_no_connection() {
     let _serving = serve(&site);
     site.write(&web([1, 1], ""));
     site.start();
-    site.wait_for_answer();
+    site.wait_for_response();
     let spread = site.spread();
     assert!(spread.iter().all(|count| *count > 20), "{spread:?}");
 
@@ -94,7 +94,7 @@ fn bad_file_is_refused_by_line_and_the_one_before_stays_in_force() {
     let _serving = serve(&site);
     site.write(&web([1, 0], ""));
     site.start();
-    assert_eq!(site.wait_for_answer(), "server 21");
+    assert_eq!(site.wait_for_response(), "server 21");
     site.write(&web([1, 0], "  scheduler: fastest\n"));
     site.wait_for_log(
         "services.yaml:15:3: services[0].scheduler: `fastest` is none of",
@@ -123,7 +123,7 @@ fn server_that_does_not_answer_gets_no_connections_until_it_does() {
     let second = site.servers[1].serve(&[80]);
     site.write(&web([1, 1], health));
     site.start();
-    site.wait_for_answer();
+    site.wait_for_response();
     assert!(site.spread().iter().all(|count| *count > 20));
     drop(second);
     site.wait_for_log("a server does not answer", 0);

@@ -20,9 +20,9 @@ fn get(host: &NetNs, port: u16, path: &str) -> io::Result<String> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     let mut stream = host.run(|| TcpStream::connect(address)).unwrap()?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: lb\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 /// Waits until a sample of the metric `name`, whose labels contain `label`, satisfies `holds`.
@@ -46,7 +46,7 @@ fn page_shows_traffic_and_health_and_follows_the_file() {
     let second = site.servers[1].serve(&[80]);
     site.write(&file("127.0.0.1:9646"));
     site.start_and_wait();
-    site.wait_for_answer();
+    site.wait_for_response();
     let service = r#"{namespace="standalone",service="web",port="80"}"#;
     wait_for(
         &site.balancer,

@@ -104,7 +104,7 @@ impl Mode {
 fn serve(site: &Site, modes: &[Mode]) -> Vec<Serving> {
     let ports: Vec<u16> = modes.iter().map(|mode| mode.port).collect();
     let servings = site.servers.iter().flat_map(|server| {
-        let places: Vec<SocketAddr> = modes
+        let targets: Vec<SocketAddr> = modes
             .iter()
             .flat_map(|mode| {
                 Family::BOTH.map(|family| {
@@ -117,7 +117,7 @@ fn serve(site: &Site, modes: &[Mode]) -> Vec<Serving> {
                 })
             })
             .collect();
-        [server.serve(&ports), server.answer(&places)]
+        [server.serve(&ports), server.reply_at(&targets)]
     });
     servings.collect()
 }
@@ -129,12 +129,12 @@ fn all(modes: &[Mode], segment: u8, weights: [u16; 2]) -> String {
         .collect()
 }
 
-/// Asks until there is an answer, as a client does that has to learn the path MTU, or whose
+/// Asks until there is a reply, as a client does that has to learn the path MTU, or whose
 /// neighbours are not known yet.
 fn ask(site: &Site, to: SocketAddr, data: &[u8]) -> (String, IpAddr) {
     let flow = site.client.run(|| Datagrams::to(to)).unwrap().unwrap();
-    let answer = Deadline::after(TIMEOUT).wait_for("an answer", || Ok(flow.ask(data).ok()));
-    answer.unwrap_or_else(|error| {
+    let reply = Deadline::after(TIMEOUT).wait_for("an answer", || Ok(flow.ask(data).ok()));
+    reply.unwrap_or_else(|error| {
         panic!(
             "{} bytes to {to}: {error:#}; {}; the log:\n{}",
             data.len(),
@@ -147,7 +147,7 @@ fn ask(site: &Site, to: SocketAddr, data: &[u8]) -> (String, IpAddr) {
 /// Checks a mode in one family: TCP with more than fits any buffer, and a datagram of several fragments.
 fn check(site: &Site, mode: &Mode, family: Family) {
     let to = (family.vip(), mode.port).into();
-    site.wait_for_answer_at(to);
+    site.wait_for_response_at(to);
     let mut answered = std::collections::BTreeSet::new();
     for attempt in 0..32 {
         let conversation = site.connect_to(to);
@@ -207,15 +207,15 @@ fn flows_of_every_mode_outlive_reloads_and_restarts() {
     let _serving = serve(&site, &modes);
     site.write(&all(&modes, 0, [1, 1]));
     site.start_and_wait();
-    let places = modes.iter().flat_map(|mode| {
+    let targets = modes.iter().flat_map(|mode| {
         Family::BOTH.map(|family| -> SocketAddr { (family.vip(), mode.port).into() })
     });
-    let places: Vec<SocketAddr> = places.collect();
-    for place in &places {
-        site.wait_for_answer_at(*place);
-        ask(&site, *place, b"hello");
+    let targets: Vec<SocketAddr> = targets.collect();
+    for target in &targets {
+        site.wait_for_response_at(*target);
+        ask(&site, *target, b"hello");
     }
-    let load = Load::start(&site, places.clone(), places);
+    let load = Load::start(&site, targets.clone(), targets);
     for weights in [[3, 1], [1, 3], [1, 0], [1, 1]] {
         site.reload(&all(&modes, 0, weights));
     }
@@ -264,20 +264,20 @@ fn servers_whose_gateway_has_one_leg_see_their_clients() {
 
     // A client uses one port for two ports of the VIP, which lead to the same port of a server.
     let (vip, server) = (Family::V4.vip(), &site.servers[0]);
-    let place: SocketAddr = (server.address(Family::V4), 53).into();
+    let target: SocketAddr = (server.address(Family::V4), 53).into();
     site.reload(&format!(
         "{}- {{name: dns, vips: [{vip}], ports: [53, 54], protocol: udp, forwarding: nat, \
          keep_client_address: true, backends: [{{address: {}, port: 53}}]}}\n",
         AS_GATEWAY.services(0, [1, 0]),
-        place.ip()
+        target.ip()
     ));
-    let bind = |host: &NetNs, place: SocketAddr| {
-        let socket = host.run(|| UdpSocket::bind(place)).unwrap().unwrap();
+    let bind = |host: &NetNs, target: SocketAddr| {
+        let socket = host.run(|| UdpSocket::bind(target)).unwrap().unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     };
     let own: SocketAddr = (Family::V4.host(CLIENT), 5353).into();
-    let (client, socket) = (bind(&site.client, own), bind(&server.host, place));
+    let (client, socket) = (bind(&site.client, own), bind(&server.host, target));
     for port in [53, 54, 53, 54] {
         client.send_to(b"?", (vip, port)).unwrap();
         let (_, seen_as) = socket.recv_from(&mut [0; 9]).unwrap();
@@ -303,7 +303,7 @@ fn server_may_be_a_client_of_itself_by_nat() {
     site.start_and_wait();
     for family in Family::BOTH {
         let to = (family.vip(), mode.port).into();
-        site.wait_for_answer_at(to);
+        site.wait_for_response_at(to);
         let server = &site.servers[0];
         let own = server.host.run(|| {
             let mut own = Conversation::open(to)?;
@@ -342,8 +342,12 @@ fn check_errors(site: &Site, mode: &Mode) {
 
         // And the other way round: the client has gone before the server answers.
         let server = &site.servers[0];
-        let place = (server.address(family), mode.port);
-        let socket = server.host.run(|| UdpSocket::bind(place)).unwrap().unwrap();
+        let target = (server.address(family), mode.port);
+        let socket = server
+            .host
+            .run(|| UdpSocket::bind(target))
+            .unwrap()
+            .unwrap();
         socket
             .set_read_timeout(Some(Duration::from_secs(10)))
             .unwrap();

@@ -72,7 +72,7 @@ fn every_address_of_a_prefix_is_balanced_in_every_mode() {
         for (port, forwarding) in MODES {
             for address in inside(family) {
                 let to: SocketAddr = (address, port).into();
-                site.wait_for_answer_at(to);
+                site.wait_for_response_at(to);
                 let mut conversation = site.connect_to(to).unwrap();
                 let is_nat = forwarding == "nat";
                 let seen_as = family.host(if is_nat { BALANCER } else { CLIENT });
@@ -86,7 +86,7 @@ fn every_address_of_a_prefix_is_balanced_in_every_mode() {
             (last, SERVERS[0]),
             (single, SERVERS[1]),
         ] {
-            let server = site.wait_for_answer_at(to);
+            let server = site.wait_for_response_at(to);
             assert_eq!(server, format!("server {number}"), "{to}");
         }
     }

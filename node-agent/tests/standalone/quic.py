@@ -58,12 +58,12 @@ async def server(name, prefix, port, *addresses):
 
 
 def ask(quic, target, source):
-    """Sends one request from a new port of `source`, and returns the answer."""
+    """Sends one request from a new port of `source`, and returns the response."""
     with socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.bind((source, 0))
         udp.settimeout(0.01)
         quic.send_stream_data(quic.get_next_available_stream_id(), b"?", end_stream=True)
-        deadline, answer = time.monotonic() + SECONDS_MAX, b""
+        deadline, response = time.monotonic() + SECONDS_MAX, b""
         while time.monotonic() < deadline:
             for datagram, _ in quic.datagrams_to_send(time.monotonic()):
                 udp.sendto(datagram, target)
@@ -77,9 +77,9 @@ def ask(quic, target, source):
             for event in iter(quic.next_event, None):
                 assert not isinstance(event, ConnectionTerminated), event
                 if isinstance(event, StreamDataReceived):
-                    answer += event.data
+                    response += event.data
                     if event.end_stream:
-                        return answer.decode()
+                        return response.decode()
     raise TimeoutError(f"{target} does not answer {source}")
 
 

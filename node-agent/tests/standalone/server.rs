@@ -53,20 +53,20 @@ impl Server {
         for &port in ports {
             let listener = self.host.run(|| TcpListener::bind(("::", port))).unwrap();
             let name = format!("server {}", self.number);
-            let place = (self.address(Family::V4), port).into();
-            serving.add(Place::Tcp(place), listen(listener.unwrap(), name));
+            let local = (self.address(Family::V4), port).into();
+            serving.add(Endpoint::Tcp(local), listen(listener.unwrap(), name));
         }
         serving
     }
 
-    /// Answers datagrams at these places until the value is dropped: each with its name and whom it
+    /// Answers datagrams at these addresses until the value is dropped: each with its name and whom it
     /// talks to, and then what it heard.
-    pub(crate) fn answer(&self, places: &[SocketAddr]) -> Serving {
+    pub(crate) fn reply_at(&self, addresses: &[SocketAddr]) -> Serving {
         let mut serving = Serving::new(&self.host);
-        for &place in places {
-            let socket = self.host.run(|| UdpSocket::bind(place)).unwrap();
+        for &local in addresses {
+            let socket = self.host.run(|| UdpSocket::bind(local)).unwrap();
             let name = format!("server {}", self.number);
-            serving.add(Place::Udp(place), echo(socket.unwrap(), name));
+            serving.add(Endpoint::Udp(local), echo(socket.unwrap(), name));
         }
         serving
     }
@@ -113,7 +113,7 @@ fn echo(socket: UdpSocket, name: String) -> impl FnOnce(&AtomicBool) + Send {
 
 /// Where something is served.
 #[derive(Clone, Copy)]
-enum Place {
+enum Endpoint {
     Tcp(SocketAddr),
     Udp(SocketAddr),
 }
@@ -122,7 +122,7 @@ enum Place {
 pub(crate) struct Serving {
     host: NetNsHandle,
     is_over: Arc<AtomicBool>,
-    threads: Vec<(Place, JoinHandle<()>)>,
+    threads: Vec<(Endpoint, JoinHandle<()>)>,
 }
 
 impl Serving {
@@ -134,26 +134,26 @@ impl Serving {
         }
     }
 
-    fn add(&mut self, place: Place, work: impl FnOnce(&AtomicBool) + Send + 'static) {
+    fn add(&mut self, endpoint: Endpoint, work: impl FnOnce(&AtomicBool) + Send + 'static) {
         let over = Arc::clone(&self.is_over);
         self.threads
-            .push((place, thread::spawn(move || work(&over))));
+            .push((endpoint, thread::spawn(move || work(&over))));
     }
 }
 
 impl Drop for Serving {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Relaxed);
-        for (place, thread) in self.threads.drain(..) {
-            let _ = self.host.run(|| match place {
-                Place::Tcp(place) => TcpStream::connect(place).map(drop),
-                Place::Udp(place) => {
-                    let any = if place.is_ipv4() {
+        for (endpoint, thread) in self.threads.drain(..) {
+            let _ = self.host.run(|| match endpoint {
+                Endpoint::Tcp(local) => TcpStream::connect(local).map(drop),
+                Endpoint::Udp(local) => {
+                    let any = if local.is_ipv4() {
                         "0.0.0.0:0"
                     } else {
                         "[::]:0"
                     };
-                    UdpSocket::bind(any).and_then(|socket| socket.send_to(b"", place).map(drop))
+                    UdpSocket::bind(any).and_then(|socket| socket.send_to(b"", local).map(drop))
                 }
             });
             let _ = thread.join();

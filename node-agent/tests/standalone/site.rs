@@ -247,29 +247,32 @@ impl Site {
     }
 
     /// Waits until somebody answers at the IPv4 VIP's port 80.
-    pub(crate) fn wait_for_answer(&self) -> String {
-        self.wait_for_answer_at((Family::V4.vip(), 80).into())
+    pub(crate) fn wait_for_response(&self) -> String {
+        self.wait_for_response_at((Family::V4.vip(), 80).into())
     }
 
-    pub(crate) fn wait_for_answer_at(&self, to: SocketAddr) -> String {
+    pub(crate) fn wait_for_response_at(&self, to: SocketAddr) -> String {
         let deadline = Deadline::after(TIMEOUT);
-        let answer = deadline.wait_for("an answer at the VIP", || Ok(self.connect_to(to).ok()));
-        let answer = answer.unwrap_or_else(|error| {
+        let response = deadline.wait_for("an answer at the VIP", || Ok(self.connect_to(to).ok()));
+        let response = response.unwrap_or_else(|error| {
             panic!(
                 "{to}: {error:#}; {}; the log:\n{}",
                 self.view("drops"),
                 self.log()
             )
         });
-        answer.server
+        response.server
     }
 
     /// Who answers a hundred connections: how many each of the servers.
     pub(crate) fn spread(&self) -> [usize; 2] {
-        let answers: Vec<String> = (0..100).map(|_| self.connect().unwrap().server).collect();
+        let responses: Vec<String> = (0..100).map(|_| self.connect().unwrap().server).collect();
         SERVERS.map(|server| {
             let name = format!("server {server}");
-            answers.iter().filter(|answer| **answer == name).count()
+            responses
+                .iter()
+                .filter(|response| **response == name)
+                .count()
         })
     }
 }
@@ -293,9 +296,9 @@ pub(crate) fn view_at(state_dir: &Path, view: &str) -> serde_json::Value {
     let mut socket = UnixStream::connect(state_dir.join("agent.sock")).unwrap();
     let request = format!("GET /{view} HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n");
     socket.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).unwrap();
-    let (_, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    let (_, body) = response.split_once("\r\n\r\n").unwrap();
     serde_json::from_str(body).unwrap()
 }
 

@@ -1,7 +1,7 @@
 //! Reads the usage of a node and its pods from the kernel, keeps a day of it, and renders kubelet's and
 //! node-exporter's pages.
 //!
-//! The caller says where each pod is ([`PodPlace`]). A [`Sample`] reads all counters once, and a [`Recorder`] turns
+//! The caller says where each pod is ([`PodLocation`]). A [`Sample`] reads all counters once, and a [`Recorder`] turns
 //! consecutive samples into rates and history.
 //!
 //! Refuses to know: pods' specs, runtimes, HTTP, timers.
@@ -14,9 +14,9 @@ mod group;
 mod history;
 mod kept_files;
 mod kernel_file;
+mod location;
 mod machine;
 mod pages;
-mod place;
 mod recorder;
 mod running;
 mod sample;
@@ -28,7 +28,7 @@ pub use folders::filled_folders;
 pub use group::{Counters, Group};
 pub use history::PERIOD;
 pub use kept_files::KeptFiles;
+pub use location::{ContainerLocation, PodLocation, VolumeLocation};
 pub use machine::{Mount, MountTable};
-pub use place::{ContainerPlace, PodPlace, VolumePlace};
 pub use recorder::Recorder;
 pub use sample::{MachineSample, PodSample, Sample};

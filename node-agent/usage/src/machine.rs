@@ -31,7 +31,7 @@ const MEMORY: [(&str, &str); 8] = [
     ("node_memory_SwapFree_bytes", "SwapFree:"),
 ];
 
-/// A gauge's name and help, its file below `/proc`, and its place among that file's words.
+/// A gauge's name and help, its file below `/proc`, and its index among that file's words.
 #[rustfmt::skip]
 const WORDS: [(&str, &str, &str, usize); 7] = [
     ("node_load1", "The load average of 1 minute.", "loadavg", 0),

@@ -92,8 +92,8 @@ pub(crate) fn agent(sample: &Sample, node: &str) -> String {
     let mut page = Page::default();
     page.family("kubelet_node_name", Gauge, "The node's name.")
         .sample(&[("node", node)], 1);
-    let places = sample.pods.iter().map(|pod| &pod.place);
-    let containers: usize = places.map(|place| place.containers.len()).sum();
+    let locations = sample.pods.iter().map(|pod| &pod.location);
+    let containers: usize = locations.map(|location| location.containers.len()).sum();
     page.family(
         "kubelet_running_pods",
         Gauge,
@@ -103,10 +103,10 @@ pub(crate) fn agent(sample: &Sample, node: &str) -> String {
     page.family("kubelet_running_containers", Gauge, "Running containers.")
         .sample(&[("container_state", "running")], containers);
     let claims = sample.pods.iter().flat_map(|pod| {
-        pod.place.volumes.iter().filter_map(|volume| {
+        pod.location.volumes.iter().filter_map(|volume| {
             let claim = ("persistentvolumeclaim", volume.claim.as_deref()?);
             Some((
-                vec![("namespace", &*pod.place.namespace), claim],
+                vec![("namespace", &*pod.location.namespace), claim],
                 volume.filesystem?,
             ))
         })
@@ -128,8 +128,8 @@ pub(crate) fn resource(sample: &Sample) -> String {
     };
     let pods = sample.pods.iter().map(|pod| {
         let names = [
-            ("namespace", &*pod.place.namespace),
-            ("pod", &*pod.place.name),
+            ("namespace", &*pod.location.namespace),
+            ("pod", &*pod.location.name),
         ];
         (names.to_vec(), pod.counters)
     });
@@ -153,9 +153,9 @@ pub(crate) fn resource(sample: &Sample) -> String {
     write(&mut page, &[CPU, MEMORY], &containers);
     // By this, metrics-server recognises a restart.
     let mut starts = page.family("container_start_time_seconds", Gauge, "The run's start.");
-    let places = sample.pods.iter().flat_map(|pod| pod.containers());
-    for ((labels, _), (place, _)) in containers.iter().zip(places) {
-        starts.sample(labels, place.started.as_second());
+    let locations = sample.pods.iter().flat_map(|pod| pod.containers());
+    for ((labels, _), (location, _)) in containers.iter().zip(locations) {
+        starts.sample(labels, location.started.as_second());
     }
     page.finish()
 }
@@ -194,11 +194,11 @@ fn containers_on(sample: &Sample, devices: &BTreeMap<String, String>) -> String 
     write(&mut page, &DISKS, &disks);
     let interfaces = sample.pods.iter().flat_map(|pod| {
         pod.interfaces.iter().map(|one| {
-            let place = &pod.place;
+            let location = &pod.location;
             let names = [
                 ("interface", &*one.name),
-                ("namespace", &*place.namespace),
-                ("pod", &*place.name),
+                ("namespace", &*location.namespace),
+                ("pod", &*location.name),
                 ("image", SANDBOX),
             ];
             (names.to_vec(), one.clone())
@@ -220,12 +220,12 @@ fn device_paths(diskstats: &str) -> BTreeMap<String, String> {
 
 fn container_rows(sample: &Sample, with_image: bool) -> Vec<(Vec<Label<'_>>, Counters)> {
     let rows = sample.pods.iter().flat_map(|pod| {
-        pod.containers().map(move |(place, counters)| {
+        pod.containers().map(move |(location, counters)| {
             let names = [
-                ("container", &*place.name),
-                ("namespace", &*pod.place.namespace),
-                ("pod", &*pod.place.name),
-                ("image", &*place.image),
+                ("container", &*location.name),
+                ("namespace", &*pod.location.namespace),
+                ("pod", &*pod.location.name),
+                ("image", &*location.image),
             ];
             (names[..3 + usize::from(with_image)].to_vec(), *counters)
         })
@@ -250,7 +250,7 @@ fn seconds(nanoseconds: u64) -> f64 {
 mod tests {
     use super::*;
     use crate::transfers::ByDevice;
-    use crate::{ContainerPlace, PodSample};
+    use crate::{ContainerLocation, PodSample};
 
     #[test]
     fn network_has_an_image_that_dashboards_select() {
@@ -285,10 +285,10 @@ mod tests {
             ],
             ..PodSample::default()
         };
-        std::sync::Arc::make_mut(&mut pod.place).containers =
-            Vec::from(["busy", "idle"].map(|name| ContainerPlace {
+        std::sync::Arc::make_mut(&mut pod.location).containers =
+            Vec::from(["busy", "idle"].map(|name| ContainerLocation {
                 name: name.to_owned(),
-                ..ContainerPlace::default()
+                ..ContainerLocation::default()
             }));
         let sample = Sample {
             pods: vec![pod],

@@ -71,15 +71,15 @@ impl Recorder {
         }
         let mut series = Vec::from_iter(usage.node.map(|rates| ([""; 3], rates)));
         for pod in &sample.pods {
-            let (namespace, name) = (&*pod.place.namespace, &*pod.place.name);
+            let (namespace, name) = (&*pod.location.namespace, &*pod.location.name);
             let before = previous.as_ref().and_then(|previous| {
                 let found = previous
                     .pods
                     .iter()
-                    .find(|one| one.place.uid == pod.place.uid)?;
+                    .find(|one| one.location.uid == pod.location.uid)?;
                 Some((previous.time, found))
             });
-            if let Some((then, before)) = before.filter(|_| pod.place.has_network) {
+            if let Some((then, before)) = before.filter(|_| pod.location.has_network) {
                 let traffic = before.traffic_bytes().into_iter().zip(pod.traffic_bytes());
                 for (metric, (old, new)) in ["receivedBytesPerSecond", "sentBytesPerSecond"]
                     .into_iter()
@@ -219,33 +219,33 @@ fn container_rates<'a>(
     now: Timestamp,
     before: Option<(Timestamp, &PodSample)>,
 ) -> Vec<(&'a str, Rates)> {
-    let rates = pod.containers().filter_map(|(place, counters)| {
+    let rates = pod.containers().filter_map(|(location, counters)| {
         let earlier = before.and_then(|(then, pod)| {
-            let (_, counters) = pod.containers().find(|(old, _)| old.id == place.id)?;
+            let (_, counters) = pod.containers().find(|(old, _)| old.id == location.id)?;
             Some((then, counters.cpu_ns))
         });
         let cpu = rate(
-            earlier.unwrap_or((place.started, 0)),
+            earlier.unwrap_or((location.started, 0)),
             (now, counters.cpu_ns),
         )?;
         let rates = Rates {
             cpu_nanocores: cpu as u64,
             memory_bytes: counters.working_set_bytes,
         };
-        Some((&*place.name, rates))
+        Some((&*location.name, rates))
     });
     rates.collect()
 }
 
 fn throttled<'a>(pod: &'a PodSample, before: &'a PodSample) -> impl Iterator<Item = Throttled> {
-    pod.containers().filter_map(move |(place, now)| {
-        let (_, then) = before.containers().find(|(old, _)| old.id == place.id)?;
+    pod.containers().filter_map(move |(location, now)| {
+        let (_, then) = before.containers().find(|(old, _)| old.id == location.id)?;
         let count = now.throttled_periods.checked_sub(then.throttled_periods)?;
         let percent = (count * 100).checked_div(now.periods.checked_sub(then.periods)?)?;
         (count >= THROTTLED_PERIODS_MIN && percent >= 50).then(|| Throttled {
-            namespace: pod.place.namespace.clone(),
-            pod: pod.place.name.clone(),
-            container: place.name.clone(),
+            namespace: pod.location.namespace.clone(),
+            pod: pod.location.name.clone(),
+            container: location.name.clone(),
             percent: percent.min(100) as u8,
         })
     })
@@ -263,20 +263,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{ContainerPlace, Counters};
+    use crate::{ContainerLocation, Counters};
 
     /// The pod `p` at a second, with containers given by id, start and processor seconds.
     fn sample(second: i64, containers: &[(&str, i64, u64)]) -> Sample {
         let at = |second| Timestamp::from_second(second).unwrap();
         let mut pod = PodSample::default();
-        let place = Arc::make_mut(&mut pod.place);
-        (place.namespace, place.name) = ("n".to_owned(), "p".to_owned());
+        let location = Arc::make_mut(&mut pod.location);
+        (location.namespace, location.name) = ("n".to_owned(), "p".to_owned());
         for (id, started, cpu_s) in containers {
-            place.containers.push(ContainerPlace {
+            location.containers.push(ContainerLocation {
                 name: id[..1].to_owned(),
                 id: (*id).to_owned(),
                 started: at(*started),
-                ..ContainerPlace::default()
+                ..ContainerLocation::default()
             });
             pod.containers.push(Counters {
                 cpu_ns: cpu_s * 1_000_000_000,

@@ -7,11 +7,11 @@ use crate::Sample;
 /// Source: `ToAPIPod` in `k8s.io/kubernetes/pkg/kubelet/container`.
 pub(crate) fn pods(sample: &Sample) -> String {
     let items = sample.pods.iter().map(|pod| {
-        let place = &pod.place;
-        let containers = place.containers.iter();
+        let location = &pod.location;
+        let containers = location.containers.iter();
         let containers = containers.map(|one| json!({"name": one.name, "image": one.image}));
         json!({
-            "metadata": {"name": place.name, "namespace": place.namespace, "uid": place.uid},
+            "metadata": {"name": location.name, "namespace": location.namespace, "uid": location.uid},
             "spec": {"containers": Value::from_iter(containers)},
         })
     });
@@ -22,24 +22,24 @@ pub(crate) fn pods(sample: &Sample) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ContainerPlace, PodPlace, PodSample};
+    use crate::{ContainerLocation, PodLocation, PodSample};
 
     #[test]
     fn list_names_pods_and_their_running_containers() {
-        let place = PodPlace {
+        let location = PodLocation {
             namespace: "shop".to_owned(),
             name: "web".to_owned(),
             uid: "u1".to_owned(),
-            containers: vec![ContainerPlace {
+            containers: vec![ContainerLocation {
                 name: "main".to_owned(),
                 image: "nginx:1".to_owned(),
-                ..ContainerPlace::default()
+                ..ContainerLocation::default()
             }],
-            ..PodPlace::default()
+            ..PodLocation::default()
         };
         let mut sample = Sample::default();
         sample.pods.push(PodSample {
-            place: place.into(),
+            location: location.into(),
             ..PodSample::default()
         });
         let list: Value = serde_json::from_str(&pods(&sample)).unwrap();

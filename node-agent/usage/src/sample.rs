@@ -12,7 +12,7 @@ use crate::group::Detail;
 use crate::kept_files::Reader;
 use crate::kernel_file::{field, number, read};
 use crate::transfers::ByDevice;
-use crate::{ContainerPlace, Counters, KeptFiles, Mount, PodPlace};
+use crate::{ContainerLocation, Counters, KeptFiles, Mount, PodLocation};
 
 /// `/proc/stat` counts in hundredths of a second on every architecture that nodes run on.
 pub(crate) const TICK_NS: u64 = 10_000_000;
@@ -53,10 +53,10 @@ pub struct MachineSample {
 #[derive(Clone, Debug, Default)]
 pub struct PodSample {
     /// What was read.
-    pub place: Arc<PodPlace>,
+    pub location: Arc<PodLocation>,
     /// The whole pod, with its memory volumes and its ended containers.
     pub counters: Counters,
-    /// In the order of the place's containers.
+    /// In the order of the location's containers.
     pub(crate) containers: Vec<Counters>,
     /// In the same order. Only [`Detail::Containers`] reads them.
     pub(crate) transfers: Vec<ByDevice>,
@@ -73,12 +73,12 @@ pub(crate) struct Interface {
 
 impl Sample {
     /// Reads what a [`Recorder`](crate::Recorder) needs: four small files for each container, and one for each pod.
-    pub fn take(pods: Vec<Arc<PodPlace>>) -> Self {
+    pub fn take(pods: Vec<Arc<PodLocation>>) -> Self {
         Self::read(pods, Detail::Rates, &KeptFiles::default())
     }
 
     /// Reads only the files that `page` needs, and keeps them open in `files`.
-    pub fn take_for(page: Page, pods: Vec<Arc<PodPlace>>, files: &KeptFiles) -> Self {
+    pub fn take_for(page: Page, pods: Vec<Arc<PodLocation>>, files: &KeptFiles) -> Self {
         let detail = match page {
             Page::Agent | Page::Machine | Page::History | Page::RunningPods => Detail::Names,
             Page::Resource => Detail::Resource,
@@ -88,7 +88,7 @@ impl Sample {
         Self::read(pods, detail, files)
     }
 
-    fn read(pods: Vec<Arc<PodPlace>>, detail: Detail, files: &KeptFiles) -> Self {
+    fn read(pods: Vec<Arc<PodLocation>>, detail: Detail, files: &KeptFiles) -> Self {
         let pods = pods.into_iter();
         Self {
             time: Timestamp::now(),
@@ -98,7 +98,9 @@ impl Sample {
                 }
                 Detail::Names => MachineSample::default(),
             },
-            pods: Vec::from_iter(pods.filter_map(|place| PodSample::take(place, detail, files))),
+            pods: Vec::from_iter(
+                pods.filter_map(|location| PodSample::take(location, detail, files)),
+            ),
             mounts: Vec::new(),
         }
     }
@@ -107,8 +109,8 @@ impl Sample {
     pub fn ids(&self) -> HashSet<&str> {
         let mut ids = HashSet::new();
         for pod in &self.pods {
-            ids.insert(pod.place.uid.as_str());
-            ids.extend(pod.place.containers.iter().map(|one| one.id.as_str()));
+            ids.insert(pod.location.uid.as_str());
+            ids.extend(pod.location.containers.iter().map(|one| one.id.as_str()));
         }
         ids
     }
@@ -154,16 +156,16 @@ impl MachineSample {
 }
 
 impl PodSample {
-    fn take(mut place: Arc<PodPlace>, detail: Detail, files: &KeptFiles) -> Option<Self> {
+    fn take(mut location: Arc<PodLocation>, detail: Detail, files: &KeptFiles) -> Option<Self> {
         if detail == Detail::Names {
             return Some(Self {
-                place,
+                location,
                 ..Self::default()
             });
         }
         let mut sample = Self::default();
-        while let Some(next) = place.containers.get(sample.containers.len()) {
-            let has_network = place.has_network;
+        while let Some(next) = location.containers.get(sample.containers.len()) {
+            let has_network = location.has_network;
             if files
                 .of(&next.id, |files| {
                     sample.add(next, has_network, detail, files)
@@ -171,30 +173,30 @@ impl PodSample {
                 .is_err()
             {
                 // It has ended this moment.
-                let own = Arc::make_mut(&mut place);
+                let own = Arc::make_mut(&mut location);
                 own.containers.remove(sample.containers.len());
             }
         }
-        place.containers.first()?;
+        location.containers.first()?;
         if matches!(detail, Detail::Resource | Detail::All) {
-            let counters = files.of(&place.uid, |files| match detail {
-                Detail::Resource => place.group.resources(&sample.containers, files),
-                _ => place.group.counters_for(detail, files),
+            let counters = files.of(&location.uid, |files| match detail {
+                Detail::Resource => location.group.resources(&sample.containers, files),
+                _ => location.group.counters_for(detail, files),
             });
             sample.counters = counters.ok()?;
         }
-        Some(Self { place, ..sample })
+        Some(Self { location, ..sample })
     }
 
     /// Reads a container. The pod's interfaces are read through its first one.
     fn add(
         &mut self,
-        container: &ContainerPlace,
+        container: &ContainerLocation,
         has_network: bool,
         detail: Detail,
         files: &mut Reader<'_>,
     ) -> io::Result<()> {
-        let ContainerPlace { group, pid, .. } = container;
+        let ContainerLocation { group, pid, .. } = container;
         self.containers.push(group.counters_for(detail, files)?);
         if detail == Detail::Containers {
             self.transfers.push(group.transfers(files));
@@ -205,8 +207,8 @@ impl PodSample {
         Ok(())
     }
 
-    pub(crate) fn containers(&self) -> impl Iterator<Item = (&ContainerPlace, &Counters)> {
-        self.place.containers.iter().zip(&self.containers)
+    pub(crate) fn containers(&self) -> impl Iterator<Item = (&ContainerLocation, &Counters)> {
+        self.location.containers.iter().zip(&self.containers)
     }
 
     /// The bytes that all its interfaces have received and sent.
@@ -261,15 +263,15 @@ mod tests {
         }
         std::fs::write(dir.path().join("io.stat"), "8:0 rios=1\n").unwrap();
         let group = crate::Group::Unified(dir.path().to_owned());
-        let place = PodPlace {
+        let location = PodLocation {
             containers: Vec::from([group.child("ended"), group.clone()].map(|group| {
-                ContainerPlace {
+                ContainerLocation {
                     group,
-                    ..ContainerPlace::default()
+                    ..ContainerLocation::default()
                 }
             })),
             group,
-            ..PodPlace::default()
+            ..PodLocation::default()
         };
         // The pod's memory; its container's memory, swap, limit and disks.
         for (page, expected) in [
@@ -278,7 +280,7 @@ mod tests {
             (Page::Containers, (0, 7, 7, Some(7), 1)),
             (Page::Summary, (7, 7, 7, Some(7), 0)),
         ] {
-            let pod = Sample::take_for(page, vec![place.clone().into()], &KeptFiles::default())
+            let pod = Sample::take_for(page, vec![location.clone().into()], &KeptFiles::default())
                 .pods
                 .remove(0);
             let own = pod.containers.first().copied().unwrap_or_default();
@@ -303,15 +305,15 @@ mod tests {
         ] {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
-        let container = ContainerPlace {
+        let container = ContainerLocation {
             group: crate::Group::Unified(dir.path().to_owned()),
-            ..ContainerPlace::default()
+            ..ContainerLocation::default()
         };
-        let place = PodPlace {
+        let location = PodLocation {
             containers: vec![container],
-            ..PodPlace::default()
+            ..PodLocation::default()
         };
-        let found = Sample::take(vec![place.into()]).pods[0].containers[0];
+        let found = Sample::take(vec![location.into()]).pods[0].containers[0];
         assert_eq!((found.cpu_ns, found.working_set_bytes), (3_000, 5));
         assert_eq!((found.periods, found.throttled_periods), (9, 8));
     }

@@ -80,9 +80,9 @@ impl Writer<'_> {
     }
 
     fn pod(&self, pod: &PodSample) -> Value {
-        let place = &pod.place;
+        let location = &pod.location;
         let mut all = self.usage.pods.iter();
-        let own = all.find(|one| one.namespace == place.namespace && one.name == place.name);
+        let own = all.find(|one| one.namespace == location.namespace && one.name == location.name);
         let nanocores = |container: Option<&str>| {
             let rates = own?.containers.iter();
             let chosen = rates.filter(|(name, _)| container.is_none_or(|only| only == name));
@@ -101,25 +101,25 @@ impl Writer<'_> {
             shown["logs"] = on_disk(&one.logs);
             shown
         }));
-        let volumes = Value::from_iter(place.volumes.iter().filter_map(|volume| {
+        let volumes = Value::from_iter(location.volumes.iter().filter_map(|volume| {
             let mut shown = match &volume.claim {
                 None => on_disk(&volume.path),
                 Some(claim) => {
                     let mut shown = self.filesystem(volume.filesystem?);
-                    shown["pvcRef"] = json!({"name": claim, "namespace": place.namespace});
+                    shown["pvcRef"] = json!({"name": claim, "namespace": location.namespace});
                     shown
                 }
             };
             shown["name"] = volume.name.as_str().into();
             Some(shown)
         }));
-        let mut shown = self.group(place.started, &pod.counters, nanocores(None));
+        let mut shown = self.group(location.started, &pod.counters, nanocores(None));
         shown["podRef"] =
-            json!({"name": place.name, "namespace": place.namespace, "uid": place.uid});
+            json!({"name": location.name, "namespace": location.namespace, "uid": location.uid});
         shown["containers"] = containers;
         shown["volume"] = volumes;
         shown["ephemeral-storage"] = self.part_of_disk(ephemeral);
-        let processes: u64 = place
+        let processes: u64 = location
             .containers
             .iter()
             .map(|one| one.group.processes())
@@ -219,7 +219,7 @@ fn text(time: Timestamp) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ContainerPlace;
+    use crate::ContainerLocation;
 
     #[test]
     fn node_pods_and_containers_have_the_fields_that_clients_dereference() {
@@ -235,10 +235,10 @@ mod tests {
             containers: vec![counters],
             ..PodSample::default()
         };
-        let place = std::sync::Arc::make_mut(&mut pod.place);
-        place.containers.push(ContainerPlace {
+        let location = std::sync::Arc::make_mut(&mut pod.location);
+        location.containers.push(ContainerLocation {
             writable: dir.path().to_owned(),
-            ..ContainerPlace::default()
+            ..ContainerLocation::default()
         });
         let mut sample = Sample::take(Vec::new());
         sample.pods.push(pod);

@@ -100,9 +100,9 @@ impl LogVolumes {
         let found = if is_mount {
             mounted_at(path)?
         } else {
-            Place::of(path)?
+            Location::of(path)?
         };
-        let Some(Place { mount_id, inode }) = found else {
+        let Some(Location { mount_id, inode }) = found else {
             return Ok(self.absent());
         };
         self.show(&format!("{name}@{mount_id}.{inode}"), |target| {
@@ -159,19 +159,19 @@ fn name_starts_with(path: &Path, prefix: &str) -> bool {
     name.to_string_lossy().starts_with(prefix)
 }
 
-/// The place of `path`, if it is a mount point.
-fn mounted_at(path: &Path) -> io::Result<Option<Place>> {
-    let above = Place::of(path.parent().unwrap_or(path))?.map(|above| above.mount_id);
-    Ok(Place::of(path)?.filter(|own| Some(own.mount_id) != above))
+/// The location of `path`, if it is a mount point.
+fn mounted_at(path: &Path) -> io::Result<Option<Location>> {
+    let above = Location::of(path.parent().unwrap_or(path))?.map(|above| above.mount_id);
+    Ok(Location::of(path)?.filter(|own| Some(own.mount_id) != above))
 }
 
 /// Where a path leads.
-struct Place {
+struct Location {
     mount_id: u64,
     inode: u64,
 }
 
-impl Place {
+impl Location {
     /// `None` if nothing is there. It reads `proc_pid_fdinfo(5)`, because `stat` would ask the file system.
     fn of(path: &Path) -> io::Result<Option<Self>> {
         let held = match open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty()) {

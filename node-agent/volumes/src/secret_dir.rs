@@ -1,7 +1,7 @@
 //! The tmpfs that keeps a pod's Secrets and tokens off the node's disk.
 //!
 //! It is mounted before the pod's sandbox starts, because a shim may not see later mounts. A pod with a user namespace
-//! has none if the kernel cannot map a tmpfs' owners, and keeps these files in its data directory. Both places have
+//! has none if the kernel cannot map a tmpfs' owners, and keeps these files in its data directory. Both locations have
 //! the same layout.
 
 use std::fs;

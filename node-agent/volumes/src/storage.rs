@@ -8,10 +8,10 @@ mod drbd;
 mod filesystem;
 mod image;
 mod iscsi;
+mod location;
 mod loop_holder;
 mod operations;
 mod ownership;
-mod place;
 mod pod_disk;
 mod pool;
 mod record;
@@ -325,7 +325,7 @@ impl Storage {
             None => {
                 let taken = Vec::from_iter(mounted.values().map(|record| record.path.as_path()));
                 let pod_dir = self.root.join("pods").join(uid);
-                wanted.place.mount_point(&pod_dir, name, &taken)
+                wanted.location.mount_point(&pod_dir, name, &taken)
             }
         };
         let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);

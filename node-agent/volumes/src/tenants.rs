@@ -22,11 +22,11 @@ pub(crate) const TMPFS_BYTES: u64 = 2 * IN_MEMORY_BYTES as u64 + (1 << 20);
 pub(crate) const TMPFS_FILES: u64 = 4096;
 /// Each token costs a request to a member, and the agent's memory.
 pub(crate) const TOKENS_MAX: usize = 16;
-/// With a CRI runtime, each `subPath` takes a place in the node's own table of mounts.
+/// With a CRI runtime, each `subPath` takes a slot in the node's own table of mounts.
 const SUB_PATHS_MAX: usize = 128;
 /// The node makes each missing directory of a mount's path and of its `subPath`.
 const PATH_PARTS_MAX: usize = 32;
-/// Each persistent or CSI volume takes a place in the node's table of mounts, even if all name one claim.
+/// Each persistent or CSI volume takes a slot in the node's table of mounts, even if all name one claim.
 const MOUNTED_MAX: usize = 32;
 
 /// Refuses a pod with too many persistent and CSI volumes.

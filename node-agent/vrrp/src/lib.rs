@@ -6,7 +6,7 @@
 //! | `failover`, `metrics` | the agent's handle, which carries out the routers' decisions |
 //! | `addresses`, `routes`, `notifier` | give a master its addresses and routes, and tell scripts of its role |
 //! | `router`, `socket`, `checks` | one virtual router's task, its I/O, and the scripts and processes that it tracks |
-//! | `machine`, `advertisement`, `standing`, `status` | its states, its message, its priority and its sync group, all pure |
+//! | `machine`, `advertisement`, `eligibility`, `status` | its states, its message, its priority and its sync group, all pure |
 //! | `sync` | copies of flow entries, between balancers |
 //! | `codec` | the decoders of both protocols, for fuzzing |
 //!
@@ -18,6 +18,7 @@ mod addresses;
 mod advertisement;
 mod checks;
 pub mod codec;
+mod eligibility;
 mod failover;
 mod machine;
 mod metrics;
@@ -26,7 +27,6 @@ mod router;
 mod routes;
 mod settings;
 mod socket;
-mod standing;
 mod status;
 mod sync;
 

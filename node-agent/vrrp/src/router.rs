@@ -11,10 +11,10 @@ use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
 use crate::advertisement::{self, GROUP_V4, GROUP_V6, Packet};
 use crate::checks::Results;
+use crate::eligibility::Eligibility;
 use crate::machine::{Action, Flows, Machine, State};
 use crate::settings::{Role, RouterSettings, Tracked};
 use crate::socket::{Interfaces, Origin, Socket};
-use crate::standing::Standing;
 use crate::status::{Siblings, Status, Statuses};
 use crate::sync::Completions;
 
@@ -37,8 +37,8 @@ pub(crate) struct Router {
     statuses: watch::Sender<Statuses>,
     completions: watch::Receiver<Completions>,
     results: watch::Receiver<Results>,
-    /// The last standing that was known.
-    standing: Standing,
+    /// The last eligibility that was known.
+    eligibility: Eligibility,
     /// The state in the log's last line.
     logged: State,
     warned_at: Option<Instant>,
@@ -59,7 +59,7 @@ impl Router {
             statuses,
             completions,
             results,
-            standing: Standing::Unknown,
+            eligibility: Eligibility::Unknown,
             logged: State::Fault,
             warned_at: None,
         }
@@ -91,16 +91,16 @@ impl Router {
                     Some(Err(_)) | None => break,
                 }
             }
-            let has_fault = self.follow_standing_and_group();
+            let has_fault = self.follow_eligibility_and_group();
             self.step(Machine::tick);
             self.publish(has_fault);
         }
     }
 
-    /// Finds the router's standing. While a new check has no result, the former standing holds.
+    /// Finds the router's eligibility. While a new check has no result, the former eligibility holds.
     fn examine(&mut self) {
-        let standing = match self.keep_socket() {
-            Ok(interfaces) => Standing::of(&self.machine.settings, |subject| match subject {
+        let eligibility = match self.keep_socket() {
+            Ok(interfaces) => Eligibility::of(&self.machine.settings, |subject| match subject {
                 Tracked::Interface(name) => Some(interfaces.is_up(name) == Some(true)),
                 Tracked::Check(check) => self.results.borrow().get(check).copied(),
             }),
@@ -108,34 +108,34 @@ impl Router {
                 // The resignation needs the old socket.
                 self.step(|machine, _| machine.fail());
                 self.socket = None;
-                Standing::Fault(fault)
+                Eligibility::Fault(fault)
             }
         };
         let router = self.machine.settings.id;
-        match &standing {
-            Standing::Unknown => return,
-            same if *same == self.standing => return,
-            Standing::Fault(fault) => {
+        match &eligibility {
+            Eligibility::Unknown => return,
+            same if *same == self.eligibility => return,
+            Eligibility::Fault(fault) => {
                 tracing::warn!(router, fault, "this machine cannot be the master");
             }
-            &Standing::Priority(priority) => {
+            &Eligibility::Priority(priority) => {
                 if std::mem::replace(&mut self.machine.priority, priority) != priority {
                     tracing::info!(router, priority, "the priority has changed");
                 }
             }
         }
-        self.standing = standing;
+        self.eligibility = eligibility;
     }
 
     /// Returns whether the router or its group has a fault.
-    fn follow_standing_and_group(&mut self) -> bool {
+    fn follow_eligibility_and_group(&mut self) -> bool {
         let settings = &self.machine.settings;
         let (key, group) = (settings.key(), settings.group_name());
         let siblings = Siblings::of(&self.statuses.borrow(), &key, group);
-        let has_fault = siblings.have_fault || matches!(self.standing, Standing::Fault(_));
+        let has_fault = siblings.have_fault || matches!(self.eligibility, Eligibility::Fault(_));
         if has_fault {
             self.step(|machine, _| machine.fail());
-        } else if self.standing != Standing::Unknown {
+        } else if self.eligibility != Eligibility::Unknown {
             self.machine.recover(Instant::now());
         }
         self.step(|machine, now| machine.allow(siblings.are_ready, now));
@@ -236,7 +236,7 @@ impl Router {
         status.priority = machine.priority;
         status.holds = machine.holds();
         status.group = machine.settings.group_name().map(str::to_owned);
-        status.has_fault = matches!(self.standing, Standing::Fault(_));
+        status.has_fault = matches!(self.eligibility, Eligibility::Fault(_));
         let key = machine.settings.key();
         self.statuses.send_if_modified(|statuses| {
             let old = statuses.get_mut(&key);

@@ -11,7 +11,7 @@ use super::Lines;
 
 /// Longer text is cut.
 const TEXT_BYTES_MAX: usize = 1024;
-/// nginx's status for a client that left before its answer.
+/// nginx's status for a client that left before its response.
 pub(crate) const CLIENT_LEFT: u16 = 499;
 /// nginx's status for a fault of the client's certificate.
 const CERTIFICATE_REFUSED: u16 = 495;
@@ -24,7 +24,7 @@ pub(crate) struct Entry {
     started: Instant,
     line: Vec<u8>,
     pub(crate) status: u16,
-    /// The bytes of the answer's body, as sent.
+    /// The bytes of the response's body, as sent.
     pub(crate) bytes: u64,
 }
 

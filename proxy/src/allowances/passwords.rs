@@ -36,7 +36,7 @@ struct Share {
 }
 
 struct Queue {
-    places: Semaphore,
+    permits: Semaphore,
     front: Mutex<()>,
 }
 
@@ -53,7 +53,7 @@ impl Passwords {
     ) -> Option<bool> {
         let share = self.share_of(&origin.namespace);
         let queue = &share.queues[self.hasher.hash_one(&origin.name) as usize % QUEUES];
-        let _place = queue.places.try_acquire().ok()?;
+        let _permit = queue.permits.try_acquire().ok()?;
         let _front_of_queue = queue.front.lock().await;
         let _front_of_share = share.front.lock().await;
         // The thread holds this, because it runs on if the client leaves.
@@ -82,7 +82,7 @@ impl Passwords {
 impl Default for Queue {
     fn default() -> Self {
         Self {
-            places: Semaphore::new(QUEUE_LENGTH_MAX),
+            permits: Semaphore::new(QUEUE_LENGTH_MAX),
             front: Mutex::default(),
         }
     }

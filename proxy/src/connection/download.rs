@@ -1,4 +1,4 @@
-//! The rest of a long answer, which passes from the endpoint's socket to the client's without a copy.
+//! The rest of a long response, which passes from the endpoint's socket to the client's without a copy.
 //!
 //! hyper writes the head and the first bytes. `http1` then takes the stream from it, as it does from an idle connection.
 
@@ -10,7 +10,7 @@ use http::{
 };
 use hyper::body::Body as _;
 
-use crate::{answer_body::AnswerBody, pipe::Pipe, stream::Stream};
+use crate::{pipe::Pipe, response_body::ResponseBody, stream::Stream};
 
 /// Fewer bytes are copied in less time than a pipe takes to set up.
 const BYTES_MIN: u64 = 128 << 10;
@@ -18,24 +18,24 @@ const BYTES_MIN: u64 = 128 << 10;
 const TURN_STEPS_MAX: usize = 16;
 
 pub(super) struct Download {
-    body: AnswerBody,
+    body: ResponseBody,
     pipe: Pipe,
 }
 
 impl Download {
-    /// Whether the answer is long, and hyper would neither cut it nor close the connection after it.
-    pub(super) fn suits(answer: &Response<AnswerBody>) -> bool {
-        let length = answer.body().size_hint().exact();
+    /// Whether the response is long, and hyper would neither cut it nor close the connection after it.
+    pub(super) fn suits(response: &Response<ResponseBody>) -> bool {
+        let length = response.body().size_hint().exact();
         length.is_some_and(|length| {
-            let announced = answer.headers().get(CONTENT_LENGTH);
+            let announced = response.headers().get(CONTENT_LENGTH);
             length >= BYTES_MIN
                 && announced == Some(&length.into())
-                && !answer.headers().contains_key(CONNECTION)
+                && !response.headers().contains_key(CONNECTION)
         })
     }
 
     /// Takes the body, if its rest is long and lies unchanged in a socket.
-    pub(super) fn take(body: &mut AnswerBody) -> Option<Box<Self>> {
+    pub(super) fn take(body: &mut ResponseBody) -> Option<Box<Self>> {
         body.bytes_to_splice().filter(|&left| left >= BYTES_MIN)?;
         let pipe = Pipe::new()?;
         let body = std::mem::take(body);

@@ -1,6 +1,6 @@
-//! Keeps a successful answer from ending before its HTTP/2 request.
+//! Keeps a successful response from ending before its HTTP/2 request.
 //!
-//! curl 7 goes on sending after such an answer, but no longer reads, and so would wait for flow control forever.
+//! curl 7 goes on sending after such a response, but no longer reads, and so would wait for flow control forever.
 
 use std::{
     mem,
@@ -12,24 +12,24 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
 use crate::{
-    answer_body::AnswerBody,
     body::{BodyError, Polled},
     request_body::Arrival,
+    response_body::ResponseBody,
 };
 
-/// An answer whose last frame waits for the request's body.
+/// A response whose last frame waits for the request's body.
 struct Held {
-    body: AnswerBody,
+    body: ResponseBody,
     /// The body's last result.
     last: Option<Option<Frame<Bytes>>>,
     arrival: Option<Pin<Box<dyn Future<Output = ()>>>>,
 }
 
-/// Leaves the answer as it is if the request's body has arrived.
-pub(super) fn hold(answer: &mut AnswerBody, mut arrival: Arrival) {
+/// Leaves the response as it is if the request's body has arrived.
+pub(super) fn hold(response: &mut ResponseBody, mut arrival: Arrival) {
     if arrival.is_awaited() {
-        *answer = AnswerBody::boxed(Held {
-            body: mem::take(answer),
+        *response = ResponseBody::boxed(Held {
+            body: mem::take(response),
             last: None,
             arrival: Some(Box::pin(arrival.wait())),
         });
@@ -50,8 +50,8 @@ impl hyper::body::Body for Held {
             if frame.as_ref().is_some_and(Frame::is_data) && !this.body.is_end_stream() {
                 return Poll::Ready(frame.map(Ok));
             }
-            // The answer may own the request's body, which is discarded only once it is dropped.
-            (this.body, this.last) = (AnswerBody::Empty, Some(frame));
+            // The response may own the request's body, which is discarded only once it is dropped.
+            (this.body, this.last) = (ResponseBody::Empty, Some(frame));
         }
         ready!(arrival.as_mut().poll(cx));
         this.arrival = None;

@@ -18,7 +18,7 @@ use crate::stream::Stream;
 
 /// After this silence a connection gives up hyper's buffers, which are most of its memory.
 const PARK_AFTER: Duration = Duration::from_secs(1);
-/// How long the rest of a refused request is read. Closing earlier could reset the connection, and lose the answer.
+/// How long the rest of a refused request is read. Closing earlier could reset the connection, and lose the response.
 const LINGER_MAX: Duration = Duration::from_secs(5);
 
 /// Why hyper is no longer polled.
@@ -37,7 +37,7 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
             break true;
         }
         let is_first = session.requests_begun.get() == 0;
-        let service = service_fn(|request| request::answer(session, request, None));
+        let service = service_fn(|request| request::respond(session, request, None));
         let mut connection = Box::new(
             Builder::new()
                 .header_read_timeout(None)

@@ -39,10 +39,10 @@ pub(super) async fn serve(session: &Rc<Session>, watch: &mut Watch, stream: Stre
     let pace = session.pace.get_or_init(Pace::default);
     let service = service_fn(|request| {
         let pace = pace.clone();
-        let answering = request::answer(session, request, Some(&inbox));
-        answering.map_ok(move |mut answer| {
-            pace.count_fields(answer.headers_mut());
-            answer.map(|body| pace.wrap(body))
+        let responding = request::respond(session, request, Some(&inbox));
+        responding.map_ok(move |mut response| {
+            pace.count_fields(response.headers_mut());
+            response.map(|body| pace.wrap(body))
         })
     });
     let header_bytes_max = u32::try_from(session.limits.header_bytes_max).unwrap_or(u32::MAX);

@@ -18,24 +18,24 @@ use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
 use super::{download::Download, held, session::Session};
 use crate::{
-    answer_body::AnswerBody,
     body::{BodyError, length},
     client::{Client, Tls},
     hop,
     request_body::{Lingering, RequestBody},
+    response_body::ResponseBody,
     serve,
     small_frames::Inbox,
     state::State,
 };
 
-/// An answer's body, which keeps its request open.
+/// A response's body, which keeps its request open.
 pub(super) struct Reply {
-    body: AnswerBody,
+    body: ResponseBody,
     open: Open,
-    /// Whether the connection has no TLS, and goes on with another request after this answer.
+    /// Whether the connection has no TLS, and goes on with another request after this response.
     may_splice: bool,
     is_http1: bool,
-    /// For `Room::poll_bytes`.
+    /// For `Capacity::poll_bytes`.
     has_yielded: bool,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Open {
 }
 
 /// The request counts from this call on, even before its future is polled. Only HTTP/2 has an `inbox`.
-pub(super) fn answer(
+pub(super) fn respond(
     session: &Rc<Session>,
     mut request: Request<Incoming>,
     inbox: Option<&Rc<Inbox>>,
@@ -98,7 +98,7 @@ pub(super) fn answer(
         }
         // hyper leaves the body out only for HTTP/1.
         if is_head && !is_http1 {
-            *response.body_mut() = AnswerBody::Empty;
+            *response.body_mut() = ResponseBody::Empty;
         }
         if let Some(arrival) = arrival
             && response.status().is_success()
@@ -196,8 +196,8 @@ fn is_admitted(client: &Client, tls: &Tls, state: &State) -> bool {
     }
 }
 
-fn refusal(status: StatusCode) -> Response<AnswerBody> {
-    let mut response = Response::new(AnswerBody::Empty);
+fn refusal(status: StatusCode) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Empty);
     *response.status_mut() = status;
     response
 }
@@ -210,7 +210,7 @@ impl Open {
         open
     }
 
-    /// Continues the count of a request whose answer hyper has begun.
+    /// Continues the count of a request whose response hyper has begun.
     pub(super) fn answered(session: &Rc<Session>) -> Self {
         session.requests_open.update(|count| count + 1);
         session.has_moved.set(true);
@@ -223,7 +223,7 @@ impl Open {
 
     pub(super) fn set_waiting(&mut self, is_waiting: bool) {
         let was_waiting = std::mem::replace(&mut self.is_waiting, is_waiting);
-        let count = &self.session.answers_waiting;
+        let count = &self.session.responses_waiting;
         count.set(count.get() + u32::from(is_waiting) - u32::from(was_waiting));
         self.session.has_moved.set(true);
     }
@@ -256,21 +256,25 @@ impl Reply {
         true
     }
 
-    /// Fits the next read of a long answer to the client's socket.
-    fn poll_room(&mut self, cx: &Context<'_>) -> Poll<()> {
+    /// Fits the next read of a long response to the client's socket.
+    fn poll_capacity(&mut self, cx: &Context<'_>) -> Poll<()> {
         let Some(source) = self.body.long_source() else {
             return Poll::Ready(());
         };
-        let room = self.open.session.room.poll_bytes(cx, &mut self.has_yielded);
-        source.limit_read(if let Poll::Ready(bytes) = room {
+        let capacity = self
+            .open
+            .session
+            .capacity
+            .poll_bytes(cx, &mut self.has_yielded);
+        source.limit_read(if let Poll::Ready(bytes) = capacity {
             bytes
         } else {
             0
         });
-        if room.is_pending() && !self.open.is_waiting {
+        if capacity.is_pending() && !self.open.is_waiting {
             self.open.set_waiting(true);
         }
-        room.map(drop)
+        capacity.map(drop)
     }
 
     /// `http1` takes the stream from hyper once hyper has written all that it holds.
@@ -297,14 +301,14 @@ impl hyper::body::Body for Reply {
         if self.may_splice && self.hand_over(cx) {
             return Poll::Pending;
         }
-        ready!(self.poll_room(cx));
+        ready!(self.poll_capacity(cx));
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         if let Poll::Ready(Some(Ok(frame))) = &frame {
-            self.open.session.room.note_read(length(frame) as usize);
+            self.open.session.capacity.note_read(length(frame) as usize);
         }
         // At an error, hyper would drop the head and the bytes that it has not yet written.
         if self.is_http1 && matches!(frame, Poll::Ready(Some(Err(_)))) {
-            self.body = AnswerBody::Empty;
+            self.body = ResponseBody::Empty;
             self.open.session.is_broken.set(true);
             self.await_flush(cx);
             return Poll::Pending;

@@ -9,10 +9,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::{download::Download, room::Room};
+use super::{capacity::Capacity, download::Download};
 use crate::{alarm::Alarm, client::Client, limits::Limits, small_frames::Pace, stream::Backlog};
 
-/// While a port drains, a connection without a request is closed after this. Until then its next answer can announce
+/// While a port drains, a connection without a request is closed after this. Until then its next response can announce
 /// the end, which no request can race with.
 const DRAIN_IDLE: Duration = Duration::from_secs(10);
 /// A connection is closed if its client cancels more requests than this within [`CANCEL_WINDOW`] (CVE-2023-44487).
@@ -27,27 +27,27 @@ pub(super) struct Session {
     pub(super) limits: Limits,
     /// Whether something has happened since the [`Watch`] last looked. This spares requests the clock.
     pub(super) has_moved: Cell<bool>,
-    /// The requests that hyper has passed on, and those of them whose answer is not yet complete.
+    /// The requests that hyper has passed on, and those of them whose response is not yet complete.
     pub(super) requests_begun: Cell<u64>,
     pub(super) requests_open: Cell<u32>,
     /// HTTP/1 only: the requests that have left the stream, unless a part of one more has.
     pub(super) requests_read: Cell<Option<u64>>,
-    /// The answers whose last frame hyper has taken without asking for another: they wait for the client.
-    pub(super) answers_waiting: Cell<u32>,
-    /// HTTP/2 only: what h2 holds of answers, also of complete ones.
+    /// The responses whose last frame hyper has taken without asking for another: they wait for the client.
+    pub(super) responses_waiting: Cell<u32>,
+    /// HTTP/2 only: what h2 holds of responses, also of complete ones.
     pub(super) pace: OnceCell<Pace>,
-    pub(super) room: Room,
-    /// Whether all answers so far have reached the socket.
+    pub(super) capacity: Capacity,
+    /// Whether all responses so far have reached the socket.
     pub(super) is_flushed: Cell<bool>,
-    /// HTTP/1 only: whether the client wants the connection closed after the current answer.
+    /// HTTP/1 only: whether the client wants the connection closed after the current response.
     pub(super) is_last: Cell<bool>,
     /// HTTP/1 only: whether the start of the next head was put back into the stream. Nothing then wakes hyper.
     pub(super) is_head_put_back: Cell<bool>,
-    /// HTTP/1 only: the rest of the current answer, which waits until hyper has written its start.
+    /// HTTP/1 only: the rest of the current response, which waits until hyper has written its start.
     pub(super) download: RefCell<Option<Box<Download>>>,
-    /// HTTP/1 only: whether the current answer has broken off. The connection ends once hyper has written its start.
+    /// HTTP/1 only: whether the current response has broken off. The connection ends once hyper has written its start.
     pub(super) is_broken: Cell<bool>,
-    /// HTTP/1.0 only: whether an answer has no length. A close is its proper end, so any other end must be a reset.
+    /// HTTP/1.0 only: whether a response has no length. A close is its proper end, so any other end must be a reset.
     pub(super) is_unframed: Cell<bool>,
     /// Whether the client needs another handshake.
     pub(super) is_outdated: Cell<bool>,
@@ -55,7 +55,7 @@ pub(super) struct Session {
     pub(super) is_shed: Cell<bool>,
     /// The `State::serial` by which that was last checked.
     pub(super) checked_serial: Cell<Option<u64>>,
-    /// The `State::serial` of each request that waits for its answer's head, and so keeps that state alive.
+    /// The `State::serial` of each request that waits for its response's head, and so keeps that state alive.
     held_serials: RefCell<Vec<u64>>,
     head_began: Cell<Option<Instant>>,
     /// The start of the window, and the count in it.
@@ -82,9 +82,9 @@ impl Session {
             requests_begun: Cell::new(0),
             requests_open: Cell::new(0),
             requests_read: Cell::new(Some(0)),
-            answers_waiting: Cell::new(0),
+            responses_waiting: Cell::new(0),
             pace: OnceCell::new(),
-            room: Room::new(backlog),
+            capacity: Capacity::new(backlog),
             is_flushed: Cell::new(true),
             is_last: Cell::new(false),
             is_head_put_back: Cell::new(false),
@@ -116,7 +116,7 @@ impl Session {
         self.head_began.set(is_partial.then(began));
     }
 
-    /// Notes a request that was dropped before it had an answer.
+    /// Notes a request that was dropped before it had a response.
     pub(super) fn note_cancel(&self) {
         let now = Instant::now();
         let current = (self.cancels.get()).filter(|(since, _)| now < *since + CANCEL_WINDOW);
@@ -133,7 +133,7 @@ impl Session {
         self.is_outdated.get() || self.client.port.draining_since().is_some()
     }
 
-    /// HTTP/1 only: whether hyper holds nothing of a request or of an answer.
+    /// HTTP/1 only: whether hyper holds nothing of a request or of a response.
     pub(super) fn is_idle(&self) -> bool {
         self.requests_open.get() == 0 && self.is_flushed.get() && self.has_no_input()
     }
@@ -178,7 +178,7 @@ impl Watch {
             let early = (self.moved.checked_add(silence)).filter(|early| *early < deadline);
             std::task::ready!(self.alarm.poll(cx, early.unwrap_or(deadline)));
             let session = &self.session;
-            if session.requests_open.get() > 0 && session.answers_waiting.get() == 0 {
+            if session.requests_open.get() > 0 && session.responses_waiting.get() == 0 {
                 // The requests wait for their endpoints, under their routes' time-outs.
                 session.has_moved.set(true);
             } else if early.is_some() || !self.note_delivery() {

@@ -26,7 +26,7 @@ impl Sessions {
         let loads = Vec::from_iter(sessions.iter().map(|session| Load {
             peer: session.client.peer.ip(),
             requests: session.requests_open.get(),
-            answers_waiting: session.answers_waiting.get(),
+            responses_waiting: session.responses_waiting.get(),
             unsent_kib: session.pace.get().map_or(0, Pace::unsent_kib),
         }));
         let victims = limit.victims(&loads);

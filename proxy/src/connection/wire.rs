@@ -21,12 +21,12 @@ use super::{
 };
 use crate::stream::Stream;
 
-/// Takes the place of a refused head's rest. hyper then answers 400 itself, after the answers to earlier requests.
+/// Takes the place of a refused head's rest. hyper then answers 400 itself, after the responses to earlier requests.
 const MALFORMED: &[u8] = b"\0\r\n\r\n";
 /// A smaller write is no sign of life: it may only answer an HTTP/2 ping.
 const PROGRESS_BYTES_MIN: usize = 1024;
 /// The delay of the read after a connection's only request. Such a read can only show that the client has left.
-/// Most answers come sooner, so their sockets are never registered with epoll.
+/// Most responses come sooner, so their sockets are never registered with epoll.
 const UNWATCHED_MAX: Duration = Duration::from_millis(100);
 
 pub(super) struct Wire {
@@ -65,7 +65,7 @@ impl Wire {
         Ok(count)
     }
 
-    /// The stream, for a write. The end of the last answer waits for the end of the connection, and shares its packet.
+    /// The stream, for a write. The end of the last response waits for the end of the connection, and shares its packet.
     fn writer(&mut self, cx: &Context<'_>) -> Pin<&mut Stream> {
         let worker = &self.session.client.worker;
         if self.framing.is_some() && worker.outbox.is_busy() {
@@ -84,7 +84,7 @@ impl Wire {
         match written {
             Poll::Ready(Ok(PROGRESS_BYTES_MIN..)) => self.session.has_moved.set(true),
             Poll::Ready(_) => {}
-            Poll::Pending => self.session.room.note_full(),
+            Poll::Pending => self.session.capacity.note_full(),
         }
         written
     }
@@ -189,10 +189,10 @@ impl AsyncWrite for Wire {
     /// hyper calls this only when its own buffer is empty.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if Pin::new(&mut self.stream).poll_flush(cx)?.is_pending() {
-            self.session.room.note_full();
+            self.session.capacity.note_full();
             return Poll::Pending;
         }
-        self.session.room.note_flush();
+        self.session.capacity.note_flush();
         self.session.is_flushed.set(true);
         Poll::Ready(Ok(()))
     }

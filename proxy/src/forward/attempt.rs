@@ -1,4 +1,4 @@
-//! One attempt: a request on a connection to one endpoint, until the answer's head.
+//! One attempt: a request on a connection to one endpoint, until the response's head.
 
 use std::{cell::Cell, future::poll_fn, mem, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
@@ -13,9 +13,10 @@ use tokio::time::timeout_at;
 use super::is_listed;
 use crate::{
     alarm::Alarm,
-    answer_body::AnswerBody,
     client::Client,
-    hop, tls,
+    hop,
+    response_body::ResponseBody,
+    tls,
     upstream::{
         Clock, Endpoint, Exchange, Failure, Feed, Lease, Limits, Miss, Source, Tunnel, Upload,
         Upstream, http1, http2,
@@ -38,15 +39,15 @@ enum Link {
     Http2(http2::Slot),
 }
 
-/// The head of an answer, and the rest of its exchange.
-type Answered = Result<(Response<()>, Feed, Clock), Miss>;
+/// The head of a response, and the rest of its exchange.
+type HeadResult = Result<(Response<()>, Feed, Clock), Miss>;
 
 impl Attempt<'_> {
     pub(super) async fn run(
         &self,
         head: &Parts,
         source: &Source,
-    ) -> Result<Response<AnswerBody>, Miss> {
+    ) -> Result<Response<ResponseBody>, Miss> {
         let lease = Lease::new(self.endpoint);
         let is_upgrade = || head.headers.contains_key(UPGRADE);
         let is_http2 = self.wants_http2 && !is_upgrade();
@@ -58,22 +59,22 @@ impl Attempt<'_> {
             Link::Http1(connection) => self.by_http1(connection, is_kept, head, source).await,
             Link::Http2(slot) => Box::pin(self.by_http2(slot, is_kept, head, source)).await,
         };
-        let (mut answer, feed, mut clock) =
+        let (mut response, feed, mut clock) =
             answered.map_err(|miss| source.failure().map_or(miss, Miss::Sent))?;
-        *answer.version_mut() = Version::HTTP_11;
-        let agreed = hop::strip(answer.headers_mut());
-        if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
+        *response.version_mut() = Version::HTTP_11;
+        let agreed = hop::strip(response.headers_mut());
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             clock.note_head(&self.limits);
-            return Ok(answer.map(|()| Exchange { feed, clock, lease }.into()));
+            return Ok(response.map(|()| Exchange { feed, clock, lease }.into()));
         }
         let (Some(protocol), Feed::Http1(connection, _), true) = (agreed, feed, is_upgrade())
         else {
             return Err(Miss::Sent(Failure::Broken));
         };
-        hop::set_upgrade(answer.headers_mut(), protocol);
+        hop::set_upgrade(response.headers_mut(), protocol);
         let tunnel = Tunnel::new(connection.upgrade(), self.limits.idle_after_head, lease);
         self.client.upgraded.set(Some(Box::new(tunnel)));
-        Ok(answer.map(|()| AnswerBody::Empty))
+        Ok(response.map(|()| ResponseBody::Empty))
     }
 
     async fn by_http1(
@@ -82,7 +83,7 @@ impl Attempt<'_> {
         is_kept: bool,
         head: &Parts,
         source: &Source,
-    ) -> Answered {
+    ) -> HeadResult {
         let mut clock = Clock::new(&self.limits, source, mem::take(&mut connection.alarm));
         connection.begin(head, source);
         let worker = &self.client.worker;
@@ -95,7 +96,7 @@ impl Attempt<'_> {
             clock.limit(cx, |cx| connection.poll_head(cx))
         })
         .await;
-        let answer = answered
+        let response = answered
             .ok_or_else(|| timed_out(source))?
             .map_err(|error| {
                 tracing::debug!(endpoint = self.endpoint.name, ?error, "no response");
@@ -108,7 +109,7 @@ impl Attempt<'_> {
                 }
             })?;
         let pool = Rc::clone(&worker.pool);
-        Ok((answer, Feed::Http1(connection, pool), clock))
+        Ok((response, Feed::Http1(connection, pool), clock))
     }
 
     async fn by_http2(
@@ -117,15 +118,15 @@ impl Attempt<'_> {
         is_kept: bool,
         head: &Parts,
         source: &Source,
-    ) -> Answered {
+    ) -> HeadResult {
         let request = self.http2_request(head, source);
         let request = request.ok_or(Miss::Sent(Failure::BadRequest))?;
         let request = request.map(|body| slot.inbox().pace.clone().wrap(body));
         let mut clock = Clock::new(&self.limits, source, Alarm::default());
-        let mut answering = pin!(slot.sender.try_send_request(request));
-        match poll_fn(|cx| clock.limit(cx, |cx| answering.as_mut().poll(cx))).await {
-            Some(Ok(answer)) => {
-                let (head, body) = answer.into_parts();
+        let mut responding = pin!(slot.sender.try_send_request(request));
+        match poll_fn(|cx| clock.limit(cx, |cx| responding.as_mut().poll(cx))).await {
+            Some(Ok(response)) => {
+                let (head, body) = response.into_parts();
                 let body = slot.inbox().receive(body);
                 let feed = Feed::Http2 { body, _slot: slot };
                 Ok((Response::from_parts(head, ()), feed, clock))

@@ -1,6 +1,6 @@
 //! An HTTP/2 request that is answered before its body has arrived.
 //!
-//! RFC 9113 §8.1 lets a server reset the stream then, but some clients lose the answer over it. So the rest of the
+//! RFC 9113 §8.1 lets a server reset the stream then, but some clients lose the response over it. So the rest of the
 //! body is discarded.
 
 use std::{
@@ -31,7 +31,7 @@ pub(crate) struct Lingering(Option<(Received, Option<oneshot::Sender<()>>)>);
 pub(crate) struct Arrival(oneshot::Receiver<()>);
 
 impl Lingering {
-    /// A body without a length has no `Arrival`: its client may wait for the answer's end before it ends its own.
+    /// A body without a length has no `Arrival`: its client may wait for the response's end before it ends its own.
     pub(crate) fn new(body: Received) -> (Self, Option<Arrival>) {
         let (sender, receiver) = body.size_hint().exact().map(|_| oneshot::channel()).unzip();
         (Self(Some((body, sender))), receiver.map(Arrival))

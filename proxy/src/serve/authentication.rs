@@ -10,14 +10,14 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use hyper::body::Body as _;
 use tokio::{task::spawn_local, time::timeout};
 
-use super::{drain, own_answer::OwnAnswer};
+use super::{drain, own_response::OwnResponse};
 use crate::{
     client::Client,
     forward::{self, Forward},
     request_body::RequestBody,
 };
 
-/// For the body of an answer that only its head is needed of.
+/// For the body of a response that only its head is needed of.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A request that has to prove who sent it.
@@ -37,7 +37,7 @@ impl Asked<'_> {
         guards: &Guards,
         headers: &mut HeaderMap,
         cookies: &mut Vec<HeaderValue>,
-    ) -> Result<(), OwnAnswer> {
+    ) -> Result<(), OwnResponse> {
         if let Some(users) = &guards.users {
             self.log_in(users, headers).await?;
             if !guards.passes_credentials {
@@ -53,7 +53,7 @@ impl Asked<'_> {
         }
     }
 
-    async fn log_in(self, users: &Users, headers: &HeaderMap) -> Result<(), OwnAnswer> {
+    async fn log_in(self, users: &Users, headers: &HeaderMap) -> Result<(), OwnResponse> {
         let is_right = match users.login(headers) {
             Login::Known => true,
             Login::Refused => false,
@@ -62,14 +62,14 @@ impl Asked<'_> {
                 let checked = passwords.check(&self.found.route.origin, check).await;
                 checked.ok_or_else(|| {
                     let reason = "too many passwords are waiting to be checked";
-                    OwnAnswer::error(StatusCode::SERVICE_UNAVAILABLE, reason)
+                    OwnResponse::error(StatusCode::SERVICE_UNAVAILABLE, reason)
                 })?
             }
         };
         if is_right {
             return Ok(());
         }
-        let refusal = OwnAnswer::error(StatusCode::UNAUTHORIZED, "log in with name and password");
+        let refusal = OwnResponse::error(StatusCode::UNAUTHORIZED, "log in with name and password");
         Err(refusal.with(header::WWW_AUTHENTICATE, users.challenge.clone()))
     }
 
@@ -79,7 +79,7 @@ impl Asked<'_> {
         relays_refusals: bool,
         headers: &mut HeaderMap,
         cookies: &mut Vec<HeaderValue>,
-    ) -> Result<(), OwnAnswer> {
+    ) -> Result<(), OwnResponse> {
         let request = self.location.request(self.method, headers);
         let question = server.question(self.found, self.client, &request);
         let (question, ()) = question.ok_or(Refusal::BadPath)?.into_parts();
@@ -92,11 +92,12 @@ impl Asked<'_> {
             ..Forward::default()
         };
         let outcome = forward::send(self.connection, forward, &question, RequestBody::Empty).await;
-        let failed = |why| OwnAnswer::internal(&format!("the authentication server failed: {why}"));
-        let answer = outcome
-            .answer
+        let failed =
+            |why| OwnResponse::internal(&format!("the authentication server failed: {why}"));
+        let response = outcome
+            .response
             .map_err(|why| failed(why.to_string()).because(Some(Mishap::AuthSilent)))?;
-        let (mut head, body) = answer.into_parts();
+        let (mut head, body) = response.into_parts();
         let sign_in = (head.status == StatusCode::UNAUTHORIZED)
             .then(|| server.sign_in(self.found.matched(), self.client, &request))
             .flatten();
@@ -105,7 +106,9 @@ impl Asked<'_> {
         {
             // If the question was a HEAD, the length is that of a body that does not follow.
             head.headers.remove(header::CONTENT_LENGTH);
-            return Err(OwnAnswer::Whole(Box::new(Response::from_parts(head, body))));
+            return Err(OwnResponse::Whole(Box::new(Response::from_parts(
+                head, body,
+            ))));
         }
         if !body.is_end_stream() {
             spawn_local(timeout(DRAIN_TIME_MAX, drain(body)));
@@ -116,10 +119,10 @@ impl Asked<'_> {
                     .because(Some(Mishap::AuthStatus)),
             );
         }
-        // Servers renew and clear their sessions' cookies in these answers.
+        // Servers renew and clear their sessions' cookies in these responses.
         cookies.extend(head.headers.get_all(header::SET_COOKIE).iter().cloned());
         if let Some(url) = sign_in {
-            return Err(OwnAnswer::redirect(StatusCode::FOUND, url));
+            return Err(OwnResponse::redirect(StatusCode::FOUND, url));
         }
         server.copy(&head.headers, headers);
         Ok(())

@@ -5,7 +5,7 @@ use fairlead_proto_proxy::ClientAuthentication;
 use fairlead_routing::remove_lookalikes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 
-use super::own_answer::OwnAnswer;
+use super::own_response::OwnResponse;
 use crate::{access_log::Entry, client::Tls, tls::NO_CERTIFICATE};
 
 /// For a request to a site that asks for certificates. It replaces even a trusted peer's headers.
@@ -16,7 +16,7 @@ pub(super) fn introduce(
     tls: Option<&Tls>,
     headers: &mut HeaderMap,
     entry: Option<&mut Entry>,
-) -> Result<(), OwnAnswer> {
+) -> Result<(), OwnResponse> {
     let certificate = tls.and_then(|tls| tls.certificate.as_deref());
     let (is_admitted, verdict) = match certificate.map(|c| c.problem.as_deref()) {
         None => (asked.optional || asked.accepts_invalid, "NONE".to_owned()),
@@ -28,14 +28,14 @@ pub(super) fn introduce(
             let problem = certificate.and_then(|one| one.problem.as_deref());
             entry.text("error", problem.unwrap_or(NO_CERTIFICATE).as_bytes());
         }
-        return Err(OwnAnswer::redirect(
+        return Err(OwnResponse::redirect(
             StatusCode::FOUND,
             asked.error_page.clone(),
         ));
     }
     if !is_admitted {
         let reason = "this host needs a valid client certificate";
-        return Err(OwnAnswer::error(StatusCode::FORBIDDEN, reason));
+        return Err(OwnResponse::error(StatusCode::FORBIDDEN, reason));
     }
     remove_lookalikes(headers, "ssl-client-");
     let verdict = HeaderValue::try_from(verdict).unwrap_or(HeaderValue::from_static("FAILED"));

@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::own_answer::OwnAnswer;
+use super::own_response::OwnResponse;
 use crate::{
     body::{BodyError, Polled},
     limits::millis,
@@ -51,7 +51,7 @@ pub(super) async fn collect(
     route: &Route,
     headers: &mut HeaderMap,
     mut body: RequestBody,
-) -> Result<RequestBody, OwnAnswer> {
+) -> Result<RequestBody, OwnResponse> {
     let idle = millis(route.timeouts.idle_ms).unwrap_or(IDLE_DEFAULT);
     let (mut piece, mut spooled) = (Vec::new(), None);
     while let Some(frame) = timeout(idle, body.frame())
@@ -89,7 +89,7 @@ pub(super) async fn collect(
 }
 
 impl Spooled {
-    async fn begin(spool: &Arc<Spool>, route: &Route) -> Result<Self, OwnAnswer> {
+    async fn begin(spool: &Arc<Spool>, route: &Route) -> Result<Self, OwnResponse> {
         Ok(Self {
             file: spool.create().await.map_err(unwritten)?,
             bytes_left: 0,
@@ -97,15 +97,15 @@ impl Spooled {
         })
     }
 
-    async fn append(&mut self, piece: &[u8]) -> Result<(), OwnAnswer> {
+    async fn append(&mut self, piece: &[u8]) -> Result<(), OwnResponse> {
         self.bytes_left += piece.len() as u64;
         if self.bytes_left > spool::BYTES_MAX / 2 {
             let why = "a body of unknown length may have 1 GiB: send Content-Length, or annotate the Ingress with proxy-request-buffering: off";
-            return Err(OwnAnswer::error(StatusCode::PAYLOAD_TOO_LARGE, why));
+            return Err(OwnResponse::error(StatusCode::PAYLOAD_TOO_LARGE, why));
         }
         if !self.space.grow(piece.len() as u64) {
             let why = "other bodies of unknown length fill the proxy's buffer: try again, or send Content-Length";
-            return Err(OwnAnswer::error(StatusCode::SERVICE_UNAVAILABLE, why));
+            return Err(OwnResponse::error(StatusCode::SERVICE_UNAVAILABLE, why));
         }
         self.file.write_all(piece).await.map_err(unwritten)
     }
@@ -133,8 +133,8 @@ impl hyper::body::Body for Spooled {
     }
 }
 
-fn unwritten(error: io::Error) -> OwnAnswer {
-    OwnAnswer::internal(&format!(
+fn unwritten(error: io::Error) -> OwnResponse {
+    OwnResponse::internal(&format!(
         "cannot keep the request's body on the node's disk: {error}"
     ))
 }

@@ -1,4 +1,4 @@
-//! gzip for answers with text.
+//! gzip for responses with text.
 
 use std::{
     io::Write as _,
@@ -15,15 +15,15 @@ use hyper::body::{Body as _, Frame};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{
-    answer_body::AnswerBody,
     body::{BodyError, Polled},
+    response_body::ResponseBody,
 };
 
-/// A shorter answer fits into one packet anyway.
+/// A shorter response fits into one packet anyway.
 const BYTES_MIN: u64 = 1024;
 
 struct Gzip {
-    body: AnswerBody,
+    body: ResponseBody,
     /// Absent after the last data.
     encoder: Option<GzEncoder<Vec<u8>>>,
     /// Whether the encoder holds back some of its input.
@@ -41,21 +41,21 @@ pub(super) fn is_accepted(request: &Parts) -> bool {
     request.method != Method::HEAD && list(&request.headers, header::ACCEPT_ENCODING).any(is_gzip)
 }
 
-/// Compresses the answer if that is worthwhile, and one of the `compressors` is free.
+/// Compresses the response if that is worthwhile, and one of the `compressors` is free.
 pub(super) fn compress(
     compressors: &Arc<Semaphore>,
-    mut answer: Response<AnswerBody>,
+    mut response: Response<ResponseBody>,
     is_accepted: bool,
-) -> Response<AnswerBody> {
-    if !is_worthwhile(&answer) {
-        return answer;
+) -> Response<ResponseBody> {
+    if !is_worthwhile(&response) {
+        return response;
     }
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     if !list(headers, header::VARY).any(|name| name.eq_ignore_ascii_case("accept-encoding")) {
         headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
     }
     let Some(Ok(running)) = is_accepted.then(|| compressors.clone().try_acquire_owned()) else {
-        return answer;
+        return response;
     };
     headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.remove(header::CONTENT_LENGTH);
@@ -67,8 +67,8 @@ pub(super) fn compress(
     {
         *tag = weak;
     }
-    answer.map(|body| {
-        AnswerBody::boxed(Gzip {
+    response.map(|body| {
+        ResponseBody::boxed(Gzip {
             body,
             encoder: Some(GzEncoder::new(Vec::new(), Compression::fast())),
             is_behind: false,
@@ -119,8 +119,8 @@ impl hyper::body::Body for Gzip {
     }
 }
 
-fn is_worthwhile(answer: &Response<AnswerBody>) -> bool {
-    let (headers, body) = (answer.headers(), answer.body());
+fn is_worthwhile(response: &Response<ResponseBody>) -> bool {
+    let (headers, body) = (response.headers(), response.body());
     let kind = headers.get(header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()?.split(';').next());
     let is_text = match kind
@@ -135,7 +135,7 @@ fn is_worthwhile(answer: &Response<AnswerBody>) -> bool {
         Some((_, subtype)) => subtype.ends_with("+json") || subtype.ends_with("+xml"),
     };
     is_text
-        && !matches!(answer.status().as_u16(), ..200 | 204 | 206 | 304)
+        && !matches!(response.status().as_u16(), ..200 | 204 | 206 | 304)
         && !body.is_end_stream()
         && body.size_hint().upper().is_none_or(|n| n >= BYTES_MIN)
         && !headers.contains_key(header::CONTENT_ENCODING)

@@ -1,4 +1,4 @@
-//! Whether a browser accepts the answer to a cross-origin request (the Fetch standard, §4.8 and §4.9).
+//! Whether a browser accepts the response to a cross-origin request (the Fetch standard, §4.8 and §4.9).
 
 use fairlead_proto_proxy::Rebuff;
 use http::{HeaderMap, HeaderName, Method, StatusCode, header, request::Parts};
@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, Method, StatusCode, header, request::Parts};
 pub(super) fn refusal(
     request: &Parts,
     status: StatusCode,
-    answer: &HeaderMap,
+    response: &HeaderMap,
 ) -> Option<(Rebuff, String)> {
     let asked = &request.headers;
     let origin = text(asked, header::ORIGIN)?;
@@ -32,18 +32,18 @@ pub(super) fn refusal(
         let is_refused = method.is_some() && !status.is_server_error();
         return is_refused.then(|| (Rebuff::CorsStatus, status.as_str().to_owned()));
     }
-    let allowed = text(answer, header::ACCESS_CONTROL_ALLOW_ORIGIN);
+    let allowed = text(response, header::ACCESS_CONTROL_ALLOW_ORIGIN);
     if allowed != Some(origin) && allowed != Some("*") {
         return Some((Rebuff::CorsOrigin, origin.to_owned()));
     }
     let Some(method) = method else {
         let takes_cookies = allowed == Some(origin)
-            && text(answer, header::ACCESS_CONTROL_ALLOW_CREDENTIALS) == Some("true");
+            && text(response, header::ACCESS_CONTROL_ALLOW_CREDENTIALS) == Some("true");
         return (asked.contains_key(header::COOKIE) && !takes_cookies)
             .then(|| (Rebuff::CorsCredentials, origin.to_owned()));
     };
     let allows = |list: HeaderName, wanted: &str| {
-        items(answer, list).any(|it| it == "*" || it.eq_ignore_ascii_case(wanted))
+        items(response, list).any(|it| it == "*" || it.eq_ignore_ascii_case(wanted))
     };
     if !["GET", "HEAD", "POST"].contains(&method)
         && !allows(header::ACCESS_CONTROL_ALLOW_METHODS, method)
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_is_judged_as_a_browser_would() {
+    fn response_is_judged_as_a_browser_would() {
         use Rebuff::*;
         let put = "+request-method=PUT +request-headers=x-key";
         #[rustfmt::skip]
@@ -109,7 +109,7 @@ mod tests {
             ("OPTIONS", put, 204, "+allow-origin=* +allow-methods=PUT", Some(CorsHeader)),
             ("OPTIONS", put, 204, "+allow-origin=* +allow-methods=* +allow-headers=a,X-Key", None),
         ];
-        for (method, asked, status, answer, expected) in cases {
+        for (method, asked, status, response, expected) in cases {
             let (mut head, ()) = Request::builder()
                 .method(method)
                 .body(())
@@ -120,8 +120,12 @@ mod tests {
                 head.headers = headers(&format!(
                     "origin=https://app x-forwarded-host={host} {asked}"
                 ));
-                let found = refusal(&head, status, &headers(answer));
-                assert_eq!(found.map(|it| it.0), expected, "{method} {asked} {answer}");
+                let found = refusal(&head, status, &headers(response));
+                assert_eq!(
+                    found.map(|it| it.0),
+                    expected,
+                    "{method} {asked} {response}"
+                );
             }
         }
     }

@@ -3,12 +3,12 @@
 use fairlead_routing::{self as routing, Author, ErrorPages};
 use http::{HeaderValue, Method, Request, Response, header, request::Parts};
 
-use super::own_answer::{self, OwnAnswer};
+use super::own_response::{self, OwnResponse};
 use crate::{
-    answer_body::AnswerBody,
     client::Client,
     forward::{self, Forward},
     request_body::RequestBody,
+    response_body::ResponseBody,
 };
 
 /// The question for a page. It is made before filters change the request.
@@ -37,15 +37,15 @@ impl<'a> ErrorPage<'a> {
         }
     }
 
-    pub(super) fn replaces(&self, answer: &Result<Response<AnswerBody>, OwnAnswer>) -> bool {
-        match answer {
-            Ok(answer) => self.pages.replace(answer.status(), Author::Target),
-            Err(own @ OwnAnswer::Error(_)) => self.pages.replace(own.status(), Author::Proxy),
-            // The proxy's own whole answers are no errors.
-            Err(OwnAnswer::Whole(answer)) if answer.status().as_u16() >= 400 => {
-                self.pages.replace(answer.status(), Author::Login)
+    pub(super) fn replaces(&self, response: &Result<Response<ResponseBody>, OwnResponse>) -> bool {
+        match response {
+            Ok(response) => self.pages.replace(response.status(), Author::Target),
+            Err(own @ OwnResponse::Error(_)) => self.pages.replace(own.status(), Author::Proxy),
+            // The proxy's own whole responses are no errors.
+            Err(OwnResponse::Whole(response)) if response.status().as_u16() >= 400 => {
+                self.pages.replace(response.status(), Author::Login)
             }
-            Err(OwnAnswer::Whole(_)) => false,
+            Err(OwnResponse::Whole(_)) => false,
         }
     }
 
@@ -53,10 +53,10 @@ impl<'a> ErrorPage<'a> {
     pub(super) async fn fetch(
         mut self,
         client: &Client,
-        error: Result<Response<AnswerBody>, OwnAnswer>,
-    ) -> Response<AnswerBody> {
+        error: Result<Response<ResponseBody>, OwnResponse>,
+    ) -> Response<ResponseBody> {
         // The login that follows may need its server's cookies.
-        let cookies = matches!(error, Err(OwnAnswer::Whole(_))).then_some(header::SET_COOKIE);
+        let cookies = matches!(error, Err(OwnResponse::Whole(_))).then_some(header::SET_COOKIE);
         let (error, body) = error
             .unwrap_or_else(|own| own.into_response(false))
             .into_parts();
@@ -68,15 +68,15 @@ impl<'a> ErrorPage<'a> {
             ..Forward::default()
         };
         let mut page = None;
-        if let Some(place) = self.pages.place(error.status, &self.url) {
-            self.question.uri = place;
+        if let Some(uri) = self.pages.location(error.status, &self.url) {
+            self.question.uri = uri;
             let outcome = forward::send(client, forward, &self.question, RequestBody::Empty).await;
-            page = outcome.answer.ok();
+            page = outcome.response.ok();
         }
         if let Some((page, status)) = page.as_mut().zip(self.pages.status_for(error.status)) {
             *page.status_mut() = status;
         }
-        let plain = || own_answer::text(error.status, format!("{}\n", error.status));
+        let plain = || own_response::text(error.status, format!("{}\n", error.status));
         let mut page = page.unwrap_or_else(plain);
         for name in [header::WWW_AUTHENTICATE, header::RETRY_AFTER]
             .into_iter()

@@ -18,15 +18,15 @@ use super::{
     error_page::ErrorPage,
     limited::Limited,
     mirror, mishaps,
-    own_answer::{self, OwnAnswer},
+    own_response::{self, OwnResponse},
 };
 use crate::{
     access_log::{CLIENT_LEFT, Entry},
-    answer_body::{AnswerBody, Watched},
     client::Client,
     forward::{Forward, Outcome},
     rebuffs::Attempt,
     request_body::RequestBody,
+    response_body::{ResponseBody, Watched},
     upstream::Failure,
     worker::Common,
 };
@@ -38,7 +38,7 @@ const UNTRUSTED_SCHEME: &str =
 const NO_GRPC: &str =
     "the pod got gRPC over HTTP/1; set backend-protocol: GRPC, or scheme: h2c in an IngressRoute";
 
-/// The facts about a request that its answer needs.
+/// The facts about a request that its response needs.
 pub(super) struct Exchange<'a> {
     connection: &'a Rc<Client>,
     table: &'a Table,
@@ -65,7 +65,7 @@ pub(super) struct Exchange<'a> {
     origin: Option<HeaderValue>,
     /// For `Set-Cookie`.
     cookies: Vec<HeaderValue>,
-    /// For the answer.
+    /// For the response.
     derived: Derived,
     location_change: Option<Box<LocationChange>>,
     error_page: Option<ErrorPage<'a>>,
@@ -91,7 +91,7 @@ impl<'a> Exchange<'a> {
                 && connection.tls.is_none()
                 && Peer::claims_https(&request.headers),
             is_rewritten: false,
-            is_grpc: own_answer::is_grpc(&request.headers),
+            is_grpc: own_response::is_grpc(&request.headers),
             is_head: request.method == Method::HEAD,
             accepts_gzip: settings.compresses && compression::is_accepted(request),
             is_preflight: false,
@@ -110,7 +110,7 @@ impl<'a> Exchange<'a> {
         &mut self,
         head: &mut Parts,
         body: &mut RequestBody,
-    ) -> Result<Forward<'a>, OwnAnswer> {
+    ) -> Result<Forward<'a>, OwnResponse> {
         let authority = head.headers.get(header::HOST).cloned();
         let authority = authority.ok_or(Refusal::BadHost)?;
         let listener = self.table.listener(&self.connection.port.listener);
@@ -125,9 +125,9 @@ impl<'a> Exchange<'a> {
         let location = Location::of(&authority, &head.uri)?;
 
         let request = location.request(&head.method, &head.headers);
-        if let Some(answer) = self.table.challenge(listener, &request) {
-            let answer = own_answer::text(StatusCode::OK, answer.to_owned());
-            return Err(OwnAnswer::Whole(Box::new(answer)));
+        if let Some(proof) = self.table.challenge(listener, &request) {
+            let response = own_response::text(StatusCode::OK, proof.to_owned());
+            return Err(OwnResponse::Whole(Box::new(response)));
         }
         let tls = self.connection.tls.as_ref();
         let server_name = tls.map_or("", |tls| &tls.server_name);
@@ -152,7 +152,7 @@ impl<'a> Exchange<'a> {
                 add_request_id(&mut head.headers);
             }
             let request = location.request(&head.method, &head.headers);
-            self.derived = filters.derive_for_answer(found.matched(), &client, &request)?;
+            self.derived = filters.derive_for_response(found.matched(), &client, &request)?;
             self.location_change = filters.location_change(found.matched(), &client, &request);
             let pages = filters
                 .error_pages
@@ -186,7 +186,7 @@ impl<'a> Exchange<'a> {
         let pinned = (route.affinity.as_ref()).and_then(|a| a.read(&route.targets, &request));
         let target = (pinned.map(|pinned| pinned.0))
             .or_else(|| route.target(|| fastrand::u64(..)))
-            .ok_or_else(|| OwnAnswer::internal("the route has no backend"))?;
+            .ok_or_else(|| OwnResponse::internal("the route has no backend"))?;
         self.target = Some(target);
         self.preflight(&target.filters, &request)?;
         redirect(&target.filters, found, &client, &request)?;
@@ -225,17 +225,20 @@ impl<'a> Exchange<'a> {
     }
 
     /// Takes the result of sending the prepared request.
-    pub(super) fn receive(&mut self, outcome: Outcome) -> Result<Response<AnswerBody>, OwnAnswer> {
+    pub(super) fn receive(
+        &mut self,
+        outcome: Outcome,
+    ) -> Result<Response<ResponseBody>, OwnResponse> {
         let chosen = self.found.zip(self.target);
         let (Found { route, .. }, target) = chosen.expect("`prepare` has chosen both");
         if let Some(entry) = &mut self.entry {
             let endpoint = outcome.endpoint.as_ref().map(|endpoint| &*endpoint.name);
             entry.outcome(self.upstream, endpoint, outcome.attempts);
         }
-        let mut answer = outcome.answer?;
+        let mut response = outcome.response?;
         if self.is_grpc
-            && answer.version() != Version::HTTP_2
-            && !own_answer::is_grpc(answer.headers())
+            && response.version() != Version::HTTP_2
+            && !own_response::is_grpc(response.headers())
         {
             route.counters.note(Mishap::GrpcAsHttp1);
             if let Some(entry) = &mut self.entry {
@@ -243,7 +246,7 @@ impl<'a> Exchange<'a> {
             }
         }
         if let Some(change) = &self.location_change {
-            change.apply(answer.headers_mut());
+            change.apply(response.headers_mut());
         }
         if let (Some(affinity), Some(endpoint)) = (&route.affinity, &outcome.endpoint)
             && self.preferred != Some(endpoint.token)
@@ -251,19 +254,21 @@ impl<'a> Exchange<'a> {
             let cookie = affinity.cookie(target, endpoint.token, self.is_https);
             self.cookies.push(cookie);
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Counts what is wrong with an answer that is no success.
+    /// Counts what is wrong with a response that is no success.
     pub(super) fn note_mishap(
         &self,
         head: &Parts,
-        answer: &Result<Response<AnswerBody>, OwnAnswer>,
+        response: &Result<Response<ResponseBody>, OwnResponse>,
     ) {
-        let mishap = match answer {
-            Ok(answer) => self.redirect_loop(head, answer, Mishap::PodLoop),
-            Err(OwnAnswer::Whole(answer)) => self.redirect_loop(head, answer, Mishap::RouteLoop),
-            Err(OwnAnswer::Error(error)) => match error.mishap {
+        let mishap = match response {
+            Ok(response) => self.redirect_loop(head, response, Mishap::PodLoop),
+            Err(OwnResponse::Whole(response)) => {
+                self.redirect_loop(head, response, Mishap::RouteLoop)
+            }
+            Err(OwnResponse::Error(error)) => match error.mishap {
                 Some(Mishap::Unreadable) if self.is_grpc => Some(Mishap::GrpcAsHttp1),
                 other => other,
             },
@@ -271,11 +276,11 @@ impl<'a> Exchange<'a> {
         if let Some((found, mishap)) = self.found.zip(mishap) {
             found.route.counters.note(mishap);
         }
-        if let Ok(answer) = answer
-            && answer.status().is_redirection()
-            && let Some(place) = mishaps::inner_place(head, answer.headers())
+        if let Ok(response) = response
+            && response.status().is_redirection()
+            && let Some(authority) = mishaps::inner_authority(head, response.headers())
         {
-            self.note_rebuff(Rebuff::InnerRedirect, "", "", &place);
+            self.note_rebuff(Rebuff::InnerRedirect, "", "", &authority);
         }
     }
 
@@ -294,13 +299,13 @@ impl<'a> Exchange<'a> {
     fn redirect_loop(
         &self,
         head: &Parts,
-        answer: &Response<AnswerBody>,
+        response: &Response<ResponseBody>,
         plain: Mishap,
     ) -> Option<Mishap> {
-        if !answer.status().is_redirection() || self.is_rewritten {
+        if !response.status().is_redirection() || self.is_rewritten {
             return None;
         }
-        let back = mishaps::way_back(head, answer.headers())?;
+        let back = mishaps::way_back(head, response.headers())?;
         if back.is_https.is_some_and(|it| it != self.is_https) {
             return (self.claims_https && !self.is_https).then_some(Mishap::SchemeLoop);
         }
@@ -312,50 +317,50 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// The page that replaces `answer`, if the route has one.
+    /// The page that replaces `response`, if the route has one.
     pub(super) fn error_page_for(
         &mut self,
-        answer: &Result<Response<AnswerBody>, OwnAnswer>,
+        response: &Result<Response<ResponseBody>, OwnResponse>,
     ) -> Option<ErrorPage<'a>> {
-        let page = self.error_page.take_if(|page| page.replaces(answer))?;
-        if let (Some(entry), Err(OwnAnswer::Error(error))) = (&mut self.entry, answer) {
+        let page = self.error_page.take_if(|page| page.replaces(response))?;
+        if let (Some(entry), Err(OwnResponse::Error(error))) = (&mut self.entry, response) {
             entry.text("error", error.reason.as_bytes());
         }
         Some(page)
     }
 
-    /// Changes, counts and logs the answer.
+    /// Changes, counts and logs the response.
     pub(super) fn finish(
         mut self,
         head: &Parts,
-        answer: Result<Response<AnswerBody>, OwnAnswer>,
-    ) -> Response<AnswerBody> {
+        response: Result<Response<ResponseBody>, OwnResponse>,
+    ) -> Response<ResponseBody> {
         // Counters and logs show the status of an error, although a gRPC client gets it inside a 200.
-        let (status, mut answer) = match answer {
-            Ok(answer) => (answer.status(), answer),
+        let (status, mut response) = match response {
+            Ok(response) => (response.status(), response),
             Err(own) => {
-                if let (Some(entry), OwnAnswer::Error(error)) = (&mut self.entry, &own) {
+                if let (Some(entry), OwnResponse::Error(error)) = (&mut self.entry, &own) {
                     entry.text("error", error.reason.as_bytes());
                 }
                 (own.status(), own.into_response(self.is_grpc))
             }
         };
         for cookie in self.cookies.drain(..) {
-            answer.headers_mut().append(header::SET_COOKIE, cookie);
+            response.headers_mut().append(header::SET_COOKIE, cookie);
         }
         for filters in self.filters() {
             if let Some(cors) = filters.cors.as_ref().filter(|_| !self.is_preflight) {
-                cors.mark(self.origin.as_ref(), answer.headers_mut());
+                cors.mark(self.origin.as_ref(), response.headers_mut());
             }
-            filters.response_headers.apply(answer.headers_mut());
+            filters.response_headers.apply(response.headers_mut());
         }
-        mem::take(&mut self.derived).apply(answer.headers_mut());
-        if let Some((kind, detail)) = cross_origin::refusal(head, status, answer.headers()) {
+        mem::take(&mut self.derived).apply(response.headers_mut());
+        if let Some((kind, detail)) = cross_origin::refusal(head, status, response.headers()) {
             self.note_rebuff(kind, "", "", &detail);
         }
         if self.table.settings().compresses || self.filters().any(|all| all.compresses) {
             let compressors = &self.common().allowances.compressors;
-            answer = compression::compress(compressors, answer, self.accepts_gzip);
+            response = compression::compress(compressors, response, self.accepts_gzip);
         }
         self.count(status);
         let (mut permit, mut entry) = (self.permit.take(), self.entry.take());
@@ -366,10 +371,10 @@ impl<'a> Exchange<'a> {
             entry.status = status.as_u16();
         }
         if permit.is_none() && entry.is_none() {
-            return answer;
+            return response;
         }
         let is_due = !self.is_head && !matches!(status.as_u16(), 204 | 304);
-        answer.map(|body| Watched::wrap(body, is_due, entry, permit))
+        response.map(|body| Watched::wrap(body, is_due, entry, permit))
     }
 
     fn peer(&self, listener: &routing::Listener) -> &'a Peer {
@@ -390,7 +395,7 @@ impl<'a> Exchange<'a> {
         listener: &routing::Listener,
         site: Option<&routing::Site>,
         request: &routing::Request<'_>,
-    ) -> Result<Found<'a>, OwnAnswer> {
+    ) -> Result<Found<'a>, OwnResponse> {
         let found = self
             .table
             .find(listener, site, request)
@@ -410,9 +415,9 @@ impl<'a> Exchange<'a> {
         }
         match route.status {
             Some(status @ StatusCode::FORBIDDEN) => {
-                Err(OwnAnswer::error(status, "this path is closed"))
+                Err(OwnResponse::error(status, "this path is closed"))
             }
-            Some(status) => Err(OwnAnswer::error(status, "the route is not served")),
+            Some(status) => Err(OwnResponse::error(status, "the route is not served")),
             None => Ok(found),
         }
     }
@@ -424,18 +429,18 @@ impl<'a> Exchange<'a> {
         client: &routing::Client,
         request: &routing::Request<'_>,
         body: RequestBody,
-    ) -> Result<RequestBody, OwnAnswer> {
+    ) -> Result<RequestBody, OwnResponse> {
         guards.screen(client, request).map_err(|stop| match stop {
             Stop::NeedsHttps(url) => {
                 if let (true, Some(entry)) = (self.claims_https, &mut self.entry) {
                     entry.text("error", UNTRUSTED_SCHEME.as_bytes());
                 }
-                OwnAnswer::redirect(StatusCode::PERMANENT_REDIRECT, url)
+                OwnResponse::redirect(StatusCode::PERMANENT_REDIRECT, url)
             }
             Stop::Forbidden => {
                 self.note_rebuff(Rebuff::NotAdmitted, "", "", &client.address.to_string());
                 let mishap = (!is_public(client.address)).then_some(Mishap::NotAdmitted);
-                OwnAnswer::error(StatusCode::FORBIDDEN, "your address is not admitted")
+                OwnResponse::error(StatusCode::FORBIDDEN, "your address is not admitted")
                     .because(mishap)
             }
         })?;
@@ -445,7 +450,7 @@ impl<'a> Exchange<'a> {
             let admitted = allowances.limiter.admit(limit, client.address, now);
             self.permit = admitted.map_err(|wait| {
                 let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-                OwnAnswer::error(
+                OwnResponse::error(
                     StatusCode::TOO_MANY_REQUESTS,
                     "your address is over its limit",
                 )
@@ -463,16 +468,16 @@ impl<'a> Exchange<'a> {
         &mut self,
         filters: &Option<Box<Filters>>,
         request: &routing::Request<'_>,
-    ) -> Result<(), OwnAnswer> {
+    ) -> Result<(), OwnResponse> {
         let cors = filters.as_ref().and_then(|filters| filters.cors.as_ref());
         let Some(headers) = cors.and_then(|cors| cors.preflight(request)) else {
             return Ok(());
         };
         self.is_preflight = true;
-        let mut answer = Response::new(AnswerBody::Empty);
-        *answer.status_mut() = StatusCode::NO_CONTENT;
-        *answer.headers_mut() = headers;
-        Err(OwnAnswer::Whole(Box::new(answer)))
+        let mut response = Response::new(ResponseBody::Empty);
+        *response.status_mut() = StatusCode::NO_CONTENT;
+        *response.headers_mut() = headers;
+        Err(OwnResponse::Whole(Box::new(response)))
     }
 
     /// The new URI, if a filter changes the path, or if the normalisation has given it another `target`.
@@ -563,12 +568,12 @@ fn redirect(
     found: Found<'_>,
     client: &routing::Client,
     request: &routing::Request<'_>,
-) -> Result<(), OwnAnswer> {
+) -> Result<(), OwnResponse> {
     let Some(filters) = filters else {
         return Ok(());
     };
     match filters.redirection(found.matched(), client, request)? {
-        Some((status, url)) => Err(OwnAnswer::redirect(status, url)),
+        Some((status, url)) => Err(OwnResponse::redirect(status, url)),
         None => Ok(()),
     }
 }

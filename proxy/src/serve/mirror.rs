@@ -74,11 +74,11 @@ pub(super) fn copy(
             is_grpc,
             ..Forward::default()
         };
-        if let Ok(answer) = forward::send(&connection, forward, &head, copied)
+        if let Ok(response) = forward::send(&connection, forward, &head, copied)
             .await
-            .answer
+            .response
         {
-            drain(answer.into_body()).await;
+            drain(response.into_body()).await;
         }
         drop(running);
     });

@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, Method, Uri, header, request::Parts};
 
-/// How much of a request's URL the `Location` of its answer repeats.
+/// How much of a request's URL the `Location` of its response repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Return {
     /// `None` if the location is relative.
@@ -10,14 +10,14 @@ pub(super) struct Return {
     pub(super) has_query: bool,
 }
 
-/// `None` unless the answer sends a GET back to its host and path. With a new cookie, the next answer may differ.
-pub(super) fn way_back(request: &Parts, answer: &HeaderMap) -> Option<Return> {
-    let location = Uri::try_from(answer.get(header::LOCATION)?.as_bytes()).ok()?;
+/// `None` unless the response sends a GET back to its host and path. With a new cookie, the next response may differ.
+pub(super) fn way_back(request: &Parts, response: &HeaderMap) -> Option<Return> {
+    let location = Uri::try_from(response.get(header::LOCATION)?.as_bytes()).ok()?;
     // A filter may have replaced `Host`.
     let host = request.headers.get("x-forwarded-host")?.as_bytes();
     let is_host = |own: &str| own.as_bytes().eq_ignore_ascii_case(host);
     let is_back = matches!(request.method, Method::GET | Method::HEAD)
-        && !answer.contains_key(header::SET_COOKIE)
+        && !response.contains_key(header::SET_COOKIE)
         && location.path() == request.uri.path()
         && location.authority().is_none_or(|it| is_host(it.as_str()));
     is_back.then(|| Return {
@@ -27,15 +27,15 @@ pub(super) fn way_back(request: &Parts, answer: &HeaderMap) -> Option<Return> {
 }
 
 /// The host and the port of a `Location` that only the pod knows: a name in the cluster, or the same host at another port.
-pub(super) fn inner_place(request: &Parts, answer: &HeaderMap) -> Option<String> {
-    let location = Uri::try_from(answer.get(header::LOCATION)?.as_bytes()).ok()?;
+pub(super) fn inner_authority(request: &Parts, response: &HeaderMap) -> Option<String> {
+    let location = Uri::try_from(response.get(header::LOCATION)?.as_bytes()).ok()?;
     let own = request.headers.get("x-forwarded-host")?.to_str().ok()?;
     let (host, port) = (location.host()?, location.port_u16());
-    let place = port.map_or(host.to_owned(), |port| format!("{host}:{port}"));
+    let authority = port.map_or(host.to_owned(), |port| format!("{host}:{port}"));
     let is_inner = host.ends_with(".svc")
         || host.ends_with(".cluster.local")
         || (host == own && port.is_some_and(|it| ![80, 443].contains(&it)));
-    (is_inner && place != own).then_some(place)
+    (is_inner && authority != own).then_some(authority)
 }
 
 #[cfg(test)]
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_place_behind_the_proxy_is_inner() {
+    fn only_an_authority_behind_the_proxy_is_inner() {
         for (location, expected) in [
             ("http://shop.example:8080/a/", Some("shop.example:8080")),
             ("http://web.shop.svc/", Some("web.shop.svc")),
@@ -55,8 +55,8 @@ mod tests {
         ] {
             let request = Request::builder().header("x-forwarded-host", "shop.example");
             let (head, ()) = request.body(()).unwrap().into_parts();
-            let answer = HeaderMap::from_iter([(header::LOCATION, location.parse().unwrap())]);
-            assert_eq!(inner_place(&head, &answer).as_deref(), expected);
+            let response = HeaderMap::from_iter([(header::LOCATION, location.parse().unwrap())]);
+            assert_eq!(inner_authority(&head, &response).as_deref(), expected);
         }
     }
 
@@ -73,8 +73,8 @@ mod tests {
             let request = Request::builder().method(method).uri("/a");
             let request = request.header("x-forwarded-host", "shop.example");
             let (head, ()) = request.body(()).unwrap().into_parts();
-            let answer = HeaderMap::from_iter([(header::LOCATION, location.parse().unwrap())]);
-            let found = way_back(&head, &answer).map(|it| (it.is_https, it.has_query));
+            let response = HeaderMap::from_iter([(header::LOCATION, location.parse().unwrap())]);
+            let found = way_back(&head, &response).map(|it| (it.is_https, it.has_query));
             assert_eq!(found, expected, "{method} {location}");
         }
     }

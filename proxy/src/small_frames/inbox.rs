@@ -42,7 +42,7 @@ pub(crate) struct Inbox {
     recent: Cell<u64>,
     bodies: WeakList<Shared>,
     is_shed: Cell<bool>,
-    /// Used only towards an endpoint. A client's unread answers count for its address.
+    /// Used only towards an endpoint. A client's unread responses count for its address.
     pub(crate) pace: Pace,
     /// The connection's task.
     pub(super) task: AtomicWaker,

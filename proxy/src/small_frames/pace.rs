@@ -1,6 +1,6 @@
 //! Counts what h2 has yet to send on a connection, and limits the small frames among that.
 //!
-//! hyper is done with an answer once h2 has queued it. So a connection without an open request can still hold megabytes.
+//! hyper is done with a response once h2 has queued it. So a connection without an open request can still hold megabytes.
 
 use std::{
     mem,
@@ -26,20 +26,20 @@ pub(super) const QUEUED_MAX: usize = 1024;
 const ENTRY_BYTES: usize = 256;
 /// The read buffer that a body's first frame may keep alive.
 const FIRST_BUFFER_BYTES: usize = 16 << 10;
-/// A smaller head is not counted, which spares the usual answer. It is measured as in RFC 9113 §6.5.2.
+/// A smaller head is not counted, which spares the usual response. It is measured as in RFC 9113 §6.5.2.
 const USUAL_HEAD_BYTES: usize = 2 << 10;
 const FIELD_BYTES: usize = 32;
 
-/// One connection's count, and its places for small frames.
+/// One connection's count, and its permits for small frames.
 #[derive(Clone)]
 pub(crate) struct Pace(Arc<Unsent>);
 
 struct Unsent {
     bytes: AtomicUsize,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-/// A body whose frames are counted. A small one waits for a place, unless it is the first or the last.
+/// A body whose frames are counted. A small one waits for a permit, unless it is the first or the last.
 pub(crate) struct Paced<B> {
     body: B,
     pace: Pace,
@@ -52,14 +52,14 @@ pub(crate) struct Queued {
     data: Bytes,
     counted: usize,
     pace: Pace,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Default for Pace {
     fn default() -> Self {
         Self(Arc::new(Unsent {
             bytes: AtomicUsize::new(0),
-            places: Arc::new(Semaphore::new(QUEUED_MAX)),
+            permits: Arc::new(Semaphore::new(QUEUED_MAX)),
         }))
     }
 }
@@ -99,7 +99,7 @@ impl Pace {
         &self,
         data: Bytes,
         extra_bytes: usize,
-        place: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     ) -> Queued {
         let counted = data.len() + extra_bytes + ENTRY_BYTES;
         self.0.bytes.fetch_add(counted, Relaxed);
@@ -107,7 +107,7 @@ impl Pace {
             data,
             counted,
             pace: self.clone(),
-            _place: place,
+            _permit: permit,
         }
     }
 }
@@ -177,13 +177,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
             if this.body.is_end_stream() {
                 break this.pace.count(data, 0, None);
             }
-            if let Ok(place) = Arc::clone(&this.pace.0.places).try_acquire_owned() {
-                break this.pace.count(data, 0, Some(place));
+            if let Ok(permit) = Arc::clone(&this.pace.0.permits).try_acquire_owned() {
+                break this.pace.count(data, 0, Some(permit));
             }
             let pace = this.pace.clone();
             this.waiting = Some(Box::pin(async move {
-                let place = Arc::clone(&pace.0.places).acquire_owned().await;
-                pace.count(data, 0, place.ok())
+                let permit = Arc::clone(&pace.0.permits).acquire_owned().await;
+                pace.count(data, 0, permit.ok())
             }));
         };
         Poll::Ready(Some(Ok(Frame::data(data))))

@@ -79,7 +79,7 @@ fn small_frame_waits_until_an_earlier_one_is_written() {
 }
 
 #[test]
-fn short_answer_is_counted_without_a_copy() {
+fn short_response_is_counted_without_a_copy() {
     let (pace, data) = (Pace::default(), Bytes::from_static(b"hello"));
     let mut body = pace.clone().wrap(Full::new(data.clone()));
     let frame = body.frame().now_or_never().flatten().unwrap().unwrap();
@@ -88,7 +88,7 @@ fn short_answer_is_counted_without_a_copy() {
 }
 
 #[test]
-fn answer_counts_until_it_is_written() {
+fn response_counts_until_it_is_written() {
     let pace = Pace::default();
     let mut head = HeaderMap::new();
     head.insert("a", "x".repeat(10 << 10).parse().unwrap());

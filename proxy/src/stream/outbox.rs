@@ -22,11 +22,11 @@ pub(crate) struct Outbox {
     waits: Cell<usize>,
 }
 
-/// One request's wait for the head of its HTTP/1.1 answer.
+/// One request's wait for the head of its HTTP/1.1 response.
 pub(crate) struct Wait<'a>(&'a Outbox);
 
 impl Outbox {
-    /// Whether a request waits for its answer. If none does, a write has no others to share a turn with.
+    /// Whether a request waits for its response. If none does, a write has no others to share a turn with.
     pub(crate) fn is_busy(&self) -> bool {
         self.waits.get() > 0
     }
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn early_answer_is_read_while_a_long_request_fills_the_socket() {
+    async fn early_response_is_read_while_a_long_request_fills_the_socket() {
         let (own, mut peer) = pair();
         let mut socket = Socket::accepted(own);
         let outbox = Outbox::default();
@@ -136,7 +136,7 @@ mod tests {
         })
         .await;
         peer.write_u8(7).await.unwrap();
-        let answer = timeout(DEADLINE, socket.read_u8()).await.unwrap();
-        assert_eq!(answer.unwrap(), 7);
+        let response = timeout(DEADLINE, socket.read_u8()).await.unwrap();
+        assert_eq!(response.unwrap(), 7);
     }
 }

@@ -99,7 +99,7 @@ impl Socket {
         Backlog(Rc::downgrade(&self.0))
     }
 
-    /// Sends the ACK that would otherwise wait for the answer. With Nagle's algorithm, a client needs it to send more.
+    /// Sends the ACK that would otherwise wait for the response. With Nagle's algorithm, a client needs it to send more.
     pub(crate) fn acknowledge(&self) {
         if let Some(socket) = self.0.borrow().io.socket() {
             let _next_read_fails_too = socket.set_tcp_quickack(true);
@@ -277,7 +277,7 @@ impl AsyncWrite for Socket {
             bufs.iter().for_each(|buf| line.held.extend_from_slice(buf));
             return Poll::Ready(Ok(length));
         }
-        // A long write may fill the socket. Bytes that were held after it would keep an early answer from being read.
+        // A long write may fill the socket. Bytes that were held after it would keep an early response from being read.
         line.writes = Writes::Direct;
         ready!(line.poll_send_held(cx))?;
         // `send` skips the file layer that `writev` passes, which costs more than a short copy.

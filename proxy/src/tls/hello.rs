@@ -13,7 +13,7 @@ use crate::stream::Stream;
 
 /// A ClientHello has at most 64 KiB, but a client could spread it over ever more records.
 const BYTES_MAX: usize = 80 << 10;
-/// Holds the records for an answer's start and one read of its rest, so that one system call sends them.
+/// Holds the records for a response's start and one read of its rest, so that one system call sends them.
 const SEND_BYTES_MAX: usize = 252 << 10;
 
 /// A ClientHello that is still ahead in its stream, so that it can be answered or passed on.
@@ -54,7 +54,7 @@ impl Hello {
     }
 
     /// Completes the handshake.
-    pub(crate) async fn answer(
+    pub(crate) async fn respond(
         self,
         mut stream: Stream,
         config: ServerConfig,
@@ -67,7 +67,7 @@ impl Hello {
         let accept = start.into_stream_with(Arc::new(config), limit);
         match accept.into_fallible().await {
             Ok(mut tls) => {
-                // In TLS 1.3 only the session ticket is left to send. If a request has arrived, the ticket goes with its answer.
+                // In TLS 1.3 only the session ticket is left to send. If a request has arrived, it goes with the response.
                 let (stream, connection) = tls.get_mut();
                 let may_wait = connection.protocol_version() == Some(ProtocolVersion::TLSv1_3)
                     && connection.alpn_protocol().is_some()

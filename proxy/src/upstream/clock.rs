@@ -28,7 +28,7 @@ pub(crate) struct Clock {
     source: Source,
     idle: Duration,
     end: Option<Instant>,
-    /// `None` if the answer has moved since the last poll.
+    /// `None` if the response has moved since the last poll.
     moved: Option<Instant>,
 }
 
@@ -38,7 +38,7 @@ impl Limits {
         let (began, idle) = (Instant::now(), millis(timeouts.idle_ms));
         let attempt_end = millis(timeouts.attempt_ms).map(|time| began + time);
         let end = request_end.into_iter().chain(attempt_end).min();
-        // A route that states how long an answer may take gets that time.
+        // A route that states how long a response may take gets that time.
         let until_end = end.map_or(Duration::ZERO, |end| end - began);
         Self {
             began,
@@ -75,7 +75,7 @@ impl Clock {
         self.end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// Polls the answer's head or body. `None` means that the time is over.
+    /// Polls the response's head or body. `None` means that the time is over.
     pub(crate) fn limit<T>(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! Why an endpoint has given no answer.
+//! Why an endpoint has given no response.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use rustls::AlertDescription::{HandshakeFailure, InsufficientSecurity, ProtocolV
 
 use crate::body::BodyError;
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Failure {
     #[error("the backend is unknown or unusable")]
@@ -36,7 +36,7 @@ pub(crate) enum Failure {
     Disk,
 }
 
-/// Why an attempt has no answer.
+/// Why an attempt has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Miss {
     /// No connection came about.
@@ -44,7 +44,7 @@ pub(crate) enum Miss {
     /// The endpoint has not acted on the request, through no fault of its own: it had closed a kept connection or
     /// refused the stream, or it was removed meanwhile.
     Returned,
-    /// A kept connection ended without an answer. The endpoint may have closed it as idle at that moment.
+    /// A kept connection ended without a response. The endpoint may have closed it as idle at that moment.
     Stale,
     Sent(Failure),
 }

@@ -37,7 +37,7 @@ const READ_BYTES_MIN: usize = 8 << 10;
 const READ_BYTES_MAX: usize = 240 << 10;
 /// A limited read takes at least this, which fills one TLS record.
 const LIMITED_BYTES_MIN: usize = 16 << 10;
-/// A shorter rest is read without asking whether the client has room for it.
+/// A shorter rest is read without asking whether the client has capacity for it.
 const LONG_BYTES_MIN: u64 = 64 << 10;
 
 pub(crate) struct Connection {
@@ -51,7 +51,7 @@ pub(crate) struct Connection {
     read_bytes: usize,
 }
 
-/// Why an answer is missing or incomplete.
+/// Why a response is missing or incomplete.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("the connection ended")]
@@ -75,7 +75,7 @@ impl Connection {
         })
     }
 
-    /// Polling for the answer sends the request. Its body goes on while the answer's body is polled.
+    /// Polling for the response sends the request. Its body goes on while the response's body is polled.
     pub(crate) fn begin(&mut self, head: &Parts, source: &Source) {
         self.encoder.begin(head, source);
         self.decoder.begin(head.method == Method::HEAD);
@@ -125,8 +125,8 @@ impl Connection {
         self.decoder.bytes_left()
     }
 
-    /// Whether the answer comes in large reads, and much of it is left. The request's body moves only while the answer is
-    /// polled, so it must be sent.
+    /// Whether the response comes in large reads, and much of it is left. The request's body moves only while the
+    /// response is polled, so it must be sent.
     pub(super) fn has_long_rest(&self) -> bool {
         self.read_bytes > READ_BYTES_MIN
             && self.encoder.is_done()
@@ -168,7 +168,7 @@ impl Connection {
 
     /// Ends an exchange. Returns whether another may follow.
     pub(super) fn finish(&mut self) -> bool {
-        // Further bytes would be taken for the answer to another client's request.
+        // Further bytes would be taken for the response to another client's request.
         let is_clean = self.input.is_empty() && self.decoder.is_reusable();
         if self.read_bytes > READ_BYTES_MIN {
             (self.input, self.read_bytes) = (BytesMut::new(), READ_BYTES_MIN);
@@ -176,20 +176,20 @@ impl Connection {
         is_clean && self.encoder.is_done()
     }
 
-    /// Whether the endpoint has neither closed it nor sent anything since the last answer.
+    /// Whether the endpoint has neither closed it nor sent anything since the last response.
     pub(super) fn is_ready(&mut self) -> bool {
         let (mut cx, mut byte) = (Context::from_waker(Waker::noop()), [0]);
         let read = Pin::new(&mut self.stream).poll_read(&mut cx, &mut ReadBuf::new(&mut byte));
         read.is_pending()
     }
 
-    /// The stream after an answer of 101.
+    /// The stream after a response of 101.
     pub(crate) fn upgrade(mut self) -> Stream {
         self.stream.put_back(self.input.freeze());
         self.stream
     }
 
-    /// Once the last answer's bytes are dropped, `reserve` uses their space again.
+    /// Once the last response's bytes are dropped, `reserve` uses their space again.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Error>> {
         self.input.reserve(self.read_bytes);
         let mut space = (&mut self.input).limit(self.read_bytes);

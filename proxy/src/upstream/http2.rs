@@ -37,7 +37,7 @@ struct Load {
     inbox: Rc<Inbox>,
 }
 
-/// A place for one request on a connection.
+/// A slot for one request on a connection.
 pub(crate) struct Slot {
     pub(crate) sender: SendRequest<Paced<Upload>>,
     load: Rc<Load>,
@@ -78,7 +78,7 @@ impl Connection {
         !self.load.is_retired.get() && !self.sender.is_closed()
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.is_open() && self.load.streams.get() < self.load.streams_max.get()
     }
 

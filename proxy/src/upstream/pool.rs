@@ -78,7 +78,8 @@ impl Pool {
     pub(crate) fn http2_slot(&self, endpoint: &Endpoint) -> Option<http2::Slot> {
         let all = self.0.borrow();
         let mut kept = all.get(&endpoint.id)?.http2.iter();
-        kept.find(|one| one.has_room()).map(http2::Connection::slot)
+        kept.find(|one| one.has_capacity())
+            .map(http2::Connection::slot)
     }
 
     pub(crate) fn put_http2(&self, endpoint: &Arc<Endpoint>, one: http2::Connection) {

@@ -72,20 +72,20 @@ async fn ambiguous_requests_get_400_and_reach_no_pod() {
         "POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n".to_owned(),
     ];
     let good = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-    let statuses = |answers: String| {
-        let lines = answers.lines().filter(|line| line.starts_with("HTTP/1."));
+    let statuses = |responses: String| {
+        let lines = responses.lines().filter(|line| line.starts_with("HTTP/1."));
         lines.map(|line| &line[9..12]).collect::<Vec<_>>().join(" ")
     };
     for text in &ambiguous {
-        let answers = proxy.exchange(format!("{text}{good}")).await;
-        assert_eq!(statuses(answers), "400", "{text:?}");
+        let responses = proxy.exchange(format!("{text}{good}")).await;
+        assert_eq!(statuses(responses), "400", "{text:?}");
     }
     let tunnel = proxy.exchange("CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n");
     assert_eq!(statuses(tunnel.await), "405");
     assert_eq!(pod.connections(), 0);
     for text in &ambiguous {
-        let answers = proxy.exchange(format!("{good}{text}{good}")).await;
-        assert_eq!(statuses(answers), "200 400", "{text:?}");
+        let responses = proxy.exchange(format!("{good}{text}{good}")).await;
+        assert_eq!(statuses(responses), "200 400", "{text:?}");
     }
     for chunks in [
         "1;a\nb\r\nx\r\n0\r\n\r\n",
@@ -93,8 +93,8 @@ async fn ambiguous_requests_get_400_and_reach_no_pod() {
         "0\r\nA: b\n\r\n",
     ] {
         let head = "POST /collect HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
-        let answers = proxy.exchange(format!("{head}{chunks}{good}")).await;
-        assert!(!answers.contains(" 200 "), "{chunks:?}: {answers}");
+        let responses = proxy.exchange(format!("{head}{chunks}{good}")).await;
+        assert!(!responses.contains(" 200 "), "{chunks:?}: {responses}");
     }
 }
 

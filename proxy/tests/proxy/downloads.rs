@@ -1,4 +1,4 @@
-//! Long answers, whose bytes bypass hyper, and answers that break off.
+//! Long responses, whose bytes bypass hyper, and responses that break off.
 
 use std::{io::ErrorKind, time::Duration};
 
@@ -21,7 +21,7 @@ fn content() -> Vec<u8> {
     (0..BYTES).map(|at| (at % 251) as u8).collect()
 }
 
-/// Reads a request, and sends the head of the answer with the first half of its body.
+/// Reads a request, and sends the head of the response with the first half of its body.
 async fn send_half(stream: &mut TcpStream) {
     read_until(stream, "\r\n\r\n").await;
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {BYTES}\r\n\r\n");
@@ -89,7 +89,7 @@ async fn download_that_breaks_off_ends_the_clients_connection() {
 }
 
 #[tokio::test]
-async fn start_of_an_answer_arrives_and_its_break_is_noticed() {
+async fn start_of_a_response_arrives_and_its_break_is_noticed() {
     let pod = Pod::raw("a", async |mut stream| {
         read_until(&mut stream, "\r\n\r\n").await;
         // The malformed chunk comes in the same read as the head.
@@ -98,8 +98,8 @@ async fn start_of_an_answer_arrives_and_its_break_is_noticed() {
     })
     .await;
     let proxy = Proxy::before(&[&pod]).await;
-    let answer = proxy.exchange(GET).await;
-    assert!(answer.ends_with("\r\n\r\n5\r\nstart\r\n"), "{answer}");
+    let response = proxy.exchange(GET).await;
+    assert!(response.ends_with("\r\n\r\n5\r\nstart\r\n"), "{response}");
 
     let mut client = proxy.connect(HTTP).await;
     write(&mut client, GET.replace("1.1", "1.0")).await;
@@ -108,7 +108,7 @@ async fn start_of_an_answer_arrives_and_its_break_is_noticed() {
 }
 
 #[tokio::test]
-async fn answer_without_a_length_ends_with_a_fin_only_if_whole() {
+async fn response_without_a_length_ends_with_a_fin_only_if_whole() {
     let pod = Pod::raw("a", async |mut stream| {
         let is_whole = read_until(&mut stream, "\r\n\r\n").await.contains("/whole");
         write(&mut stream, "HTTP/1.1 200 OK\r\n\r\nstart").await;
@@ -132,7 +132,7 @@ async fn answer_without_a_length_ends_with_a_fin_only_if_whole() {
 
 #[tokio::test]
 #[ignore = "cargo xtask test --long ingress"]
-async fn pod_that_vanishes_without_a_fin_ends_its_answer() {
+async fn pod_that_vanishes_without_a_fin_ends_its_response() {
     let (hand_over, mut streams) = mpsc::unbounded_channel();
     let pod = Pod::raw("a", move |mut stream| {
         let hand_over = hand_over.clone();
@@ -213,7 +213,7 @@ async fn client_that_does_not_take_the_head_frees_the_endpoint() {
         let report = report.clone();
         async move {
             read_until(&mut stream, "\r\n\r\n").await;
-            // It fills the client's socket, as earlier answers can.
+            // It fills the client's socket, as earlier responses can.
             let filler = "a".repeat(8 << 20);
             let fields = format!("Content-Length: {BYTES}\r\nFiller: {filler}");
             write(&mut stream, format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\n")).await;

@@ -26,7 +26,7 @@ async fn listed_errors_get_a_page_whose_server_sees_no_credentials() {
     .await;
     let headers = [("accept", "text/html"), ("cookie", "a=1")];
     let missing = request("GET", "/status/404?a", &headers, full(""));
-    let answer = proxy.http1().await.send(missing).await;
+    let response = proxy.http1().await.send(missing).await;
     let names = [
         "pod",
         "target",
@@ -36,7 +36,7 @@ async fn listed_errors_get_a_page_whose_server_sees_no_credentials() {
         "got-cookie",
     ];
     let expected = ["pages", "/", "404", "text/html", "/status/404?a", ""];
-    assert_eq!(names.map(|name| answer.header(name)), expected);
+    assert_eq!(names.map(|name| response.header(name)), expected);
     assert_eq!(proxy.get("/status/500").await.header("pod"), "web");
 
     proxy.put([item("route", with_pages(true))]).await;
@@ -63,9 +63,9 @@ async fn page_at_a_target_keeps_the_status_and_may_replace_a_refusal() {
         item("pages", upstream(&[&pages])),
     ])
     .await;
-    let answer = proxy.get("/status/404?a&b").await;
-    assert_eq!((answer.status, answer.header("pod")), (404, "pages"));
-    let target = answer.header("target");
+    let response = proxy.get("/status/404?a&b").await;
+    assert_eq!((response.status, response.header("pod")), (404, "pages"));
+    let target = response.header("target");
     assert!(target.starts_with("/404/404?rd=http%3A%2F%2F"), "{target}");
     assert!(target.ends_with("%2Fstatus%2F404%3Fa%26b"), "{target}");
 
@@ -81,9 +81,9 @@ async fn page_at_a_target_keeps_the_status_and_may_replace_a_refusal() {
         let pages = route.filters.as_mut().unwrap().error_pages.as_mut();
         pages.unwrap().replaces_refusals = replaces;
         proxy.put([item("route", route.clone())]).await;
-        let answer = proxy.get("/").await;
-        assert_eq!((answer.status, answer.header("pod")), expected);
-        assert_eq!(answer.header("set-cookie"), "attempt=1");
+        let response = proxy.get("/").await;
+        assert_eq!((response.status, response.header("pod")), expected);
+        assert_eq!(response.header("set-cookie"), "attempt=1");
     }
 }
 
@@ -95,8 +95,8 @@ async fn error_stays_hidden_without_a_server_for_pages() {
         item("web", upstream(&[&web])),
     ];
     let proxy = Proxy::with(items).await;
-    let answer = proxy.get("/status/404").await;
-    assert_eq!((answer.status, answer.header("pod")), (404, ""));
+    let response = proxy.get("/status/404").await;
+    assert_eq!((response.status, response.header("pod")), (404, ""));
 }
 
 #[tokio::test]
@@ -108,12 +108,12 @@ async fn spare_upstream_serves_only_while_there_is_no_endpoint() {
         item("spare", upstream(&[&spare])),
     ])
     .await;
-    let answer = proxy.get("/a").await;
+    let response = proxy.get("/a").await;
     assert_eq!(
-        [answer.header("pod"), answer.header("target")],
+        [response.header("pod"), response.header("target")],
         ["spare", "/a"]
     );
-    assert_eq!(answer.header("got-x-code"), "503");
+    assert_eq!(response.header("got-x-code"), "503");
     proxy.put([item("web", upstream(&[&web]))]).await;
     assert_eq!(proxy.get("/a").await.header("pod"), "web");
 }
@@ -138,9 +138,9 @@ async fn targets_spare_upstream_comes_first_and_sees_no_outage() {
             item("pages", upstream(&[&pages])),
         ];
         proxy.put(items).await;
-        let answer = proxy.get("/").await;
+        let response = proxy.get("/").await;
         assert_eq!(
-            [answer.header("pod"), answer.header("got-x-code")],
+            [response.header("pod"), response.header("got-x-code")],
             expected
         );
     }

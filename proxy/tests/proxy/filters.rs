@@ -1,4 +1,4 @@
-//! Changes to requests and answers, and the proxy's own answers.
+//! Changes to requests and responses, and the proxy's own responses.
 
 use std::{collections::BTreeSet, io::Write as _};
 
@@ -55,7 +55,7 @@ async fn targets_filters_follow_the_routes() {
     });
     let proxy = Proxy::with([item("route", route), item("web", upstream(&[&pod]))]).await;
     for mut client in [proxy.http1().await, proxy.http2().await] {
-        let answer = client.get("/cart?q").await;
+        let response = client.get("/cart?q").await;
         for (name, expected) in [
             ("target", "/v2/cart?q"),
             ("got-host", "inner"),
@@ -64,7 +64,7 @@ async fn targets_filters_follow_the_routes() {
             ("route", "yes"),
             ("pod", "hidden"),
         ] {
-            assert_eq!(answer.header(name), expected, "{name}");
+            assert_eq!(response.header(name), expected, "{name}");
         }
     }
 }
@@ -80,17 +80,17 @@ async fn redirect_needs_no_target_and_gets_the_headers() {
         });
     });
     route.targets.clear();
-    let answer = Proxy::with([item("route", route)]).await.get("/a?b").await;
-    assert_eq!((answer.status, answer.header("route")), (307, "yes"));
-    assert_eq!(answer.header("location"), "http://shop.example:8080/a?b");
+    let response = Proxy::with([item("route", route)]).await.get("/a?b").await;
+    assert_eq!((response.status, response.header("route")), (307, "yes"));
+    assert_eq!(response.header("location"), "http://shop.example:8080/a?b");
 }
 
 #[tokio::test]
 async fn own_errors_are_text_or_grpc_statuses() {
     let mut proxy = Proxy::with([item("empty", upstream(&[]))]).await;
-    let answer = proxy.get("/").await;
+    let response = proxy.get("/").await;
     assert_eq!(
-        answer.body,
+        response.body,
         "404 Not Found: no route matches this host and path\n"
     );
     let fixed = Route {
@@ -104,8 +104,8 @@ async fn own_errors_are_text_or_grpc_statuses() {
         Some(route("empty")),
         Some(fixed),
     ];
-    let answers = [(404, "12"), (500, "14"), (503, "14"), (403, "7")];
-    for (route, (status, code)) in routes.into_iter().zip(answers) {
+    let responses = [(404, "12"), (500, "14"), (503, "14"), (403, "7")];
+    for (route, (status, code)) in routes.into_iter().zip(responses) {
         proxy.put(route.map(|route| item("route", route))).await;
         assert_eq!(proxy.get("/").await.status, status);
         let call = request(
@@ -114,8 +114,11 @@ async fn own_errors_are_text_or_grpc_statuses() {
             &[("content-type", "application/grpc")],
             full(""),
         );
-        let answer = proxy.http2().await.send(call).await;
-        assert_eq!((answer.status, answer.header("grpc-status")), (200, code));
+        let response = proxy.http2().await.send(call).await;
+        assert_eq!(
+            (response.status, response.header("grpc-status")),
+            (200, code)
+        );
     }
     let traffic = proxy.traffic().await;
     let closed = proxy.get("/").await;
@@ -152,8 +155,11 @@ async fn mirrors_get_the_request_with_its_body() {
     ])
     .await;
     let request = request("PUT", "/collect?q", &[], full("to the end"));
-    let answer = proxy.http1().await.send(request).await;
-    assert_eq!((answer.status, &answer.body[..]), (200, &b"to the end"[..]));
+    let response = proxy.http1().await.send(request).await;
+    assert_eq!(
+        (response.status, &response.body[..]),
+        (200, &b"to the end"[..])
+    );
     for _ in 0..2 {
         let copy = in_time(copies.recv()).await.unwrap();
         assert!(copy.starts_with("PUT /collect?q HTTP/1.1\r\n"), "{copy}");
@@ -211,33 +217,33 @@ async fn cookie_keeps_a_client_with_its_target_and_pod() {
     let mut client = proxy.http1().await;
     let mut cookies = BTreeSet::new();
     until(async || {
-        let answer = client.get("/").await;
-        let (cookie, attributes) = answer.header("set-cookie").split_once("; ").unwrap();
+        let response = client.get("/").await;
+        let (cookie, attributes) = response.header("set-cookie").split_once("; ").unwrap();
         assert_eq!(
             attributes,
             "Path=/; HttpOnly; Domain=shop.test; Max-Age=60; SameSite=Lax"
         );
-        cookies.insert((answer.header("pod").to_owned(), cookie.to_owned()));
+        cookies.insert((response.header("pod").to_owned(), cookie.to_owned()));
         cookies.len() == 3
     })
     .await;
     let again = |cookie: &str| request("GET", "/", &[("cookie", cookie)], full(""));
     for (pod, cookie) in cookies.iter().cycle().take(24) {
-        let answer = client.send(again(cookie)).await;
+        let response = client.send(again(cookie)).await;
         assert_eq!(
-            (answer.header("pod"), answer.header("set-cookie")),
+            (response.header("pod"), response.header("set-cookie")),
             (&**pod, "")
         );
     }
 
     proxy.put([item("web", upstream(&[&b]))]).await;
     let [of_a, of_b, _] = Vec::from_iter(cookies).try_into().unwrap();
-    let answer = client.send(again(&of_a.1)).await;
-    assert_eq!(answer.header("pod"), "b");
-    assert!(answer.header("set-cookie").starts_with(&of_b.1));
+    let response = client.send(again(&of_a.1)).await;
+    assert_eq!(response.header("pod"), "b");
+    assert!(response.header("set-cookie").starts_with(&of_b.1));
 }
 
-/// Its answers have the content type `kind`.
+/// Its responses have the content type `kind`.
 async fn compressing(kind: &str, pod: &Pod) -> Proxy {
     let settings = Settings {
         compresses: true,
@@ -264,15 +270,15 @@ async fn only_long_text_is_compressed_and_only_if_accepted() {
         proxy.put([item("route", route)]).await;
         let headers = [("accept-encoding", accepted)];
         let request = request("GET", &format!("/bytes/{bytes}"), &headers, full(""));
-        let answer = proxy.http1().await.send(request).await;
-        let mut body = answer.body.to_vec();
+        let response = proxy.http1().await.send(request).await;
+        let mut body = response.body.to_vec();
         assert_eq!(
-            answer.header("content-encoding") == "gzip",
+            response.header("content-encoding") == "gzip",
             is_compressed,
             "{kind}"
         );
         if is_compressed {
-            assert_eq!(answer.header("vary"), "Accept-Encoding");
+            assert_eq!(response.header("vary"), "Accept-Encoding");
             let mut decoder = GzDecoder::new(Vec::new());
             decoder.write_all(&body).unwrap();
             body = decoder.finish().unwrap();
@@ -288,14 +294,16 @@ async fn compression_does_not_hold_a_stream_back() {
     let (sender, body) = streamed();
     sender.send(Frame::data("first".into())).unwrap();
     let request = request("POST", "/", &[("accept-encoding", "gzip")], body);
-    let mut answer = proxy.http2().await.begin(request).await.unwrap();
+    let mut response = proxy.http2().await.begin(request).await.unwrap();
     let mut decoder = GzDecoder::new(Vec::new());
     while decoder.get_ref() != b"first" {
-        let frame = in_time(answer.body_mut().frame()).await.unwrap().unwrap();
+        let frame = in_time(response.body_mut().frame()).await.unwrap().unwrap();
         decoder.write_all(frame.data_ref().unwrap()).unwrap();
         decoder.flush().unwrap();
     }
     drop(sender);
-    decoder.write_all(&Answer::read(answer).await.body).unwrap();
+    decoder
+        .write_all(&WholeResponse::read(response).await.body)
+        .unwrap();
     assert_eq!(decoder.finish().unwrap(), b"first");
 }

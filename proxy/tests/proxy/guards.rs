@@ -20,7 +20,7 @@ async fn proxy_with(route: Route, pod: &Pod) -> Proxy {
     Proxy::with([item("route", route), item("web", upstream(&[pod]))]).await
 }
 
-async fn get(proxy: &Proxy, path: &str, headers: &[(&str, &str)]) -> Answer {
+async fn get(proxy: &Proxy, path: &str, headers: &[(&str, &str)]) -> WholeResponse {
     let request = request("GET", path, headers, full(""));
     proxy.http1().await.send(request).await
 }
@@ -56,17 +56,17 @@ async fn only_a_trusted_peer_can_name_the_client() {
     assert_eq!(pod.connections(), 0);
 
     proxy.put([trust_the_loopback()]).await;
-    let answer = get(&proxy, "/", &claims).await;
-    assert_eq!(answer.header("got-x-real-ip"), "10.0.0.1");
-    assert_eq!(answer.header("got-x-forwarded-proto"), "https");
+    let response = get(&proxy, "/", &claims).await;
+    assert_eq!(response.header("got-x-real-ip"), "10.0.0.1");
+    assert_eq!(response.header("got-x-forwarded-proto"), "https");
 
     proxy.remove(&["settings"]).await;
     proxy.put([item("route", route("web"))]).await;
-    let answer = get(&proxy, "/", &claims).await;
-    assert!(answer.header("got-x-forwarded-for").starts_with("127."));
-    assert_eq!(answer.header("got-x-forwarded-proto"), "http");
-    assert_eq!(answer.header("got-x-forwarded-host"), "shop.example");
-    assert_eq!(answer.header("got-ssl-client-verify"), "");
+    let response = get(&proxy, "/", &claims).await;
+    assert!(response.header("got-x-forwarded-for").starts_with("127."));
+    assert_eq!(response.header("got-x-forwarded-proto"), "http");
+    assert_eq!(response.header("got-x-forwarded-host"), "shop.example");
+    assert_eq!(response.header("got-ssl-client-verify"), "");
 }
 
 #[tokio::test]
@@ -75,8 +75,8 @@ async fn log_explains_a_redirect_that_would_loop() {
     let mut proxy = proxy_with(guarded(|guards| guards.https_port = 443), &pod).await;
     access_log::start_logging(&mut proxy).await;
     for (at, (scheme, is_explained)) in [("http", false), ("https", true)].into_iter().enumerate() {
-        let answer = get(&proxy, "/", &[("x-forwarded-proto", scheme)]).await;
-        assert_eq!(answer.status, 308);
+        let response = get(&proxy, "/", &[("x-forwarded-proto", scheme)]).await;
+        assert_eq!(response.status, 308);
         until(async || access_log::lines(&proxy).len() > at).await;
         let error = access_log::lines(&proxy)[at]["error"].to_string();
         assert_eq!(error.contains("trustedNetworks"), is_explained, "{error}");
@@ -100,9 +100,9 @@ async fn plain_request_goes_to_https_unless_it_is_a_challenge() {
     };
     (proxy.put([item("challenge", challenge), item("elsewhere", elsewhere)])).await;
     let https = [("x-forwarded-proto", "https")];
-    let answer = get(&proxy, "/a?b", &https).await;
-    assert_eq!(answer.status, 308);
-    assert_eq!(answer.header("location"), "https://shop.example/a?b");
+    let response = get(&proxy, "/a?b", &https).await;
+    assert_eq!(response.status, 308);
+    assert_eq!(response.header("location"), "https://shop.example/a?b");
 
     let path = "/.well-known/acme-challenge/t";
     assert_eq!(proxy.get(path).await.body, "t.key");
@@ -130,8 +130,11 @@ async fn no_spelling_of_a_path_avoids_its_guard() {
             ("/x/..%2Fadmin", 400, ""),
             ("/admin/..//%78/a%2fb?%2e/../", 200, "/x/a%2Fb?%2e/../"),
         ] {
-            let answer = client.get(path).await;
-            assert_eq!((answer.status, answer.header("target")), (status, target));
+            let response = client.get(path).await;
+            assert_eq!(
+                (response.status, response.header("target")),
+                (status, target)
+            );
         }
     }
 }
@@ -152,14 +155,14 @@ async fn rate_limit_outlasts_a_change_of_its_route() {
     }
     route.position = 1;
     proxy.put([item("route", route)]).await;
-    let answer = proxy.get("/").await;
-    assert_eq!(answer.status, 429);
-    assert!((1..=60).contains(&answer.header("retry-after").parse().unwrap()));
+    let response = proxy.get("/").await;
+    assert_eq!(response.status, 429);
+    assert!((1..=60).contains(&response.header("retry-after").parse().unwrap()));
     assert_eq!(proxy.traffic().await.routes[0].statuses, [0, 2, 0, 1, 0]);
 }
 
 #[tokio::test]
-async fn request_is_running_until_its_answer_ends() {
+async fn request_is_running_until_its_response_ends() {
     let pod = Pod::start("a").await;
     let route = guarded(|guards| guards.rate_limit.get_or_insert_default().concurrent = 1);
     let proxy = proxy_with(route, &pod).await;
@@ -169,7 +172,7 @@ async fn request_is_running_until_its_answer_ends() {
     let running = client.begin(request("POST", "/", &[], body)).await.unwrap();
     assert_eq!(proxy.get("/").await.status, 429);
     drop(sender);
-    assert_eq!(Answer::read(running).await.body, "a");
+    assert_eq!(WholeResponse::read(running).await.body, "a");
     until(async || proxy.get("/").await.status == 200).await;
 }
 
@@ -187,7 +190,7 @@ async fn websocket_is_running_until_it_closes() {
 }
 
 #[tokio::test]
-async fn http2_upload_goes_on_after_an_early_answer_up_to_a_limit() {
+async fn http2_upload_goes_on_after_an_early_response_up_to_a_limit() {
     let pod = Pod::raw("a", |mut stream| async move {
         read_until(&mut stream, "\r\n\r\n").await;
         write(&mut stream, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n!").await;
@@ -205,12 +208,12 @@ async fn http2_upload_goes_on_after_an_early_answer_up_to_a_limit() {
     ] {
         let head = http::Request::post("http://shop.example/").header("content-length", length);
         client = in_time(client.ready()).await.unwrap();
-        let (answer, mut upload) = client.send_request(head.body(()).unwrap(), false).unwrap();
-        let mut answer = in_time(answer).await.unwrap();
-        assert_eq!(answer.status(), status);
+        let (response, mut upload) = client.send_request(head.body(()).unwrap(), false).unwrap();
+        let mut response = in_time(response).await.unwrap();
+        assert_eq!(response.status(), status);
         let mut left: usize = length;
         while left > 0 {
-            let early = futures::FutureExt::now_or_never(answer.body_mut().data());
+            let early = futures::FutureExt::now_or_never(response.body_mut().data());
             assert!(status != 200 || early.is_none(), "a success ends last");
             upload.reserve_capacity(left);
             let granted = in_time(std::future::poll_fn(|cx| upload.poll_capacity(cx))).await;
@@ -224,7 +227,7 @@ async fn http2_upload_goes_on_after_an_early_answer_up_to_a_limit() {
         }
         assert_eq!(left == 0, is_taken, "{left} of {length} bytes are left");
         if status == 200 {
-            let data = in_time(answer.body_mut().data()).await;
+            let data = in_time(response.body_mut().data()).await;
             assert_eq!(data.unwrap().unwrap(), "!");
         }
     }
@@ -255,12 +258,12 @@ async fn password_admits_a_request_but_does_not_reach_the_pod() {
         let value = format!("Basic {}", STANDARD.encode(credentials));
         get(&proxy, "/", &[("authorization", &value)]).await
     };
-    let answer = proxy.get("/").await;
-    assert_eq!(answer.status, 401);
-    assert_eq!(answer.header("www-authenticate"), "Basic realm=\"shop\"");
-    for answer in join_all((0..8).map(|_| log_in("ali:open sesame"))).await {
+    let response = proxy.get("/").await;
+    assert_eq!(response.status, 401);
+    assert_eq!(response.header("www-authenticate"), "Basic realm=\"shop\"");
+    for response in join_all((0..8).map(|_| log_in("ali:open sesame"))).await {
         assert_eq!(
-            (answer.status, answer.header("got-authorization")),
+            (response.status, response.header("got-authorization")),
             (200, "")
         );
     }
@@ -288,10 +291,13 @@ async fn preflight_needs_no_password_and_a_refusal_is_readable() {
     ];
     for (method, status, methods) in [("OPTIONS", 204, "PUT"), ("PUT", 401, "")] {
         let request = request(method, "/", &headers, full(""));
-        let answer = proxy.http1().await.send(request).await;
-        assert_eq!(answer.status, status);
-        assert_eq!(answer.header("access-control-allow-origin"), "https://app");
-        assert_eq!(answer.header("access-control-allow-methods"), methods);
+        let response = proxy.http1().await.send(request).await;
+        assert_eq!(response.status, status);
+        assert_eq!(
+            response.header("access-control-allow-origin"),
+            "https://app"
+        );
+        assert_eq!(response.header("access-control-allow-methods"), methods);
     }
     assert_eq!(pod.connections(), 0);
 }
@@ -304,7 +310,7 @@ async fn authentication_server_decides() {
             guards.forward = Some(ForwardAuthentication {
                 upstream: "login".into(),
                 host: "login.example".into(),
-                // The request's path is thus the server's answer.
+                // The request's path is thus the server's response.
                 path: "/status$request_uri".into(),
                 response_headers: vec!["got-x-original-url".into(), "x-user".into()],
                 sign_in: sign_in.into(),
@@ -321,25 +327,28 @@ async fn authentication_server_decides() {
         ("/302", 500, ""),
         ("/404", 500, ""),
     ] {
-        let answer = proxy.get(path).await;
-        assert_eq!((answer.status, answer.header("pod")), (status, from));
+        let response = proxy.get(path).await;
+        assert_eq!((response.status, response.header("pod")), (status, from));
     }
     assert_eq!(pod.connections(), 0);
 
     let request = request("POST", "/204", &[("x-user", "root")], full("body"));
-    let answer = proxy.http1().await.send(request).await;
+    let response = proxy.http1().await.send(request).await;
     assert_eq!(
-        (answer.header("pod"), &answer.body[..]),
+        (response.header("pod"), &response.body[..]),
         ("a", &b"body"[..])
     );
-    let url = answer.header("got-got-x-original-url");
+    let url = response.header("got-got-x-original-url");
     assert_eq!(
-        (url, answer.header("got-x-user")),
+        (url, response.header("got-x-user")),
         ("http://shop.example/204", "")
     );
 
     proxy.put([item("route", asking("https://$host/in"))]).await;
-    let answer = proxy.get("/401").await;
+    let response = proxy.get("/401").await;
     let location = "https://shop.example/in?rd=http%3A%2F%2Fshop.example%2F401";
-    assert_eq!((answer.status, answer.header("location")), (302, location));
+    assert_eq!(
+        (response.status, response.header("location")),
+        (302, location)
+    );
 }

@@ -40,12 +40,12 @@ async fn body_of_unknown_length_arrives_whole_and_with_its_length() {
                     .unwrap();
             }
             drop(frames);
-            let answer = client.send(request("PUT", "/collect", &[], body)).await;
+            let response = client.send(request("PUT", "/collect", &[], body)).await;
             if length > 1_000_000 {
-                assert_eq!(answer.status, 413);
+                assert_eq!(response.status, 413);
             } else {
-                assert_eq!(answer.header("got-content-length"), length.to_string());
-                assert!(answer.body == text, "{length}");
+                assert_eq!(response.header("got-content-length"), length.to_string());
+                assert!(response.body == text, "{length}");
             }
         }
     }
@@ -56,8 +56,8 @@ async fn grpc_stream_is_not_collected() {
     let (_pod, proxy) = serving(filtered(|filters| filters.collects_body = true)).await;
     let (_still_open, body) = streamed();
     let call = request("POST", "/", &[("content-type", "application/grpc")], body);
-    let answer = in_time(proxy.http2().await.begin(call)).await.unwrap();
-    assert_eq!(answer.headers()["pod"], "a");
+    let response = in_time(proxy.http2().await.begin(call)).await.unwrap();
+    assert_eq!(response.headers()["pod"], "a");
 }
 
 #[tokio::test]
@@ -150,11 +150,11 @@ async fn headers_follow_from_the_request_and_cannot_be_forged() {
         ("x_user", "root"),
         ("x-request-id", "mine"),
     ];
-    let answer = client.send(request("GET", "/a?b", &forged, full(""))).await;
-    assert_eq!(answer.header("got-x-line"), "GET /a?b");
-    assert_eq!(answer.header("request-id"), "mine");
+    let response = client.send(request("GET", "/a?b", &forged, full(""))).await;
+    assert_eq!(response.header("got-x-line"), "GET /a?b");
+    assert_eq!(response.header("request-id"), "mine");
     for absent in ["got-x-user", "got-x_user", "strict-transport-security"] {
-        assert_eq!(answer.header(absent), "", "{absent}");
+        assert_eq!(response.header(absent), "", "{absent}");
     }
     let (first, second) = (client.get("/").await, client.get("/").await);
     assert_eq!(first.header("request-id").len(), 32);
@@ -185,12 +185,12 @@ async fn first_matching_substitution_rewrites_or_redirects() {
         ("/about?q", 301, "location", "https://a.example/"),
         ("/go@other.example?q", 302, "location", "/@other.example?q"),
     ] {
-        let answer = proxy.get(path).await;
-        assert_eq!(answer.status, status, "{path}");
+        let response = proxy.get(path).await;
+        assert_eq!(response.status, status, "{path}");
         assert!(
-            answer.header(header).ends_with(end),
+            response.header(header).ends_with(end),
             "{}",
-            answer.header(header)
+            response.header(header)
         );
     }
     assert_eq!(proxy.get("/api../secret").await.status, 400);
@@ -209,9 +209,9 @@ async fn wildcard_of_an_origin_can_be_one_label() {
         ("https://a.b.corp.example", false),
     ] {
         let asked = request("GET", "/", &[("origin", origin)], full(""));
-        let answer = proxy.http1().await.send(asked).await;
+        let response = proxy.http1().await.send(asked).await;
         assert_eq!(
-            answer.header("access-control-allow-origin") == origin,
+            response.header("access-control-allow-origin") == origin,
             is_allowed
         );
     }
@@ -256,13 +256,13 @@ async fn requests_with_one_key_reach_one_pod() {
 #[tokio::test]
 async fn quotes_in_queries_arrive_escaped() {
     let (_pod, proxy) = serving(route("web")).await;
-    let answers = proxy
+    let responses = proxy
         .exchange(
             "GET /?a=\"b\" HTTP/1.1\r\nHost: a\r\n\r\n\
              GET /?<c> HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n",
         )
         .await;
-    let targets = answers
+    let targets = responses
         .lines()
         .filter_map(|line| line.strip_prefix("target: "));
     assert_eq!(Vec::from_iter(targets), ["/?a=%22b%22", "/?%3Cc%3E"]);

@@ -145,7 +145,7 @@ impl Proxy {
     }
 
     /// On a connection of its own.
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> WholeResponse {
         self.http1().await.get(path).await
     }
 

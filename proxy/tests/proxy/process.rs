@@ -116,14 +116,14 @@ async fn upgrades_under_load_fail_no_request() {
                 _ => Client::http1(stream).await,
             };
             while !is_over.get() {
-                let answer = match client.begin(request("POST", "/", &[], full("x"))).await {
+                let response = match client.begin(request("POST", "/", &[], full("x"))).await {
                     // After GOAWAY, hyper's client turns a request down without sending it.
                     Err(error) if kind == 2 && is_unsent(&error) => break,
-                    answer => Answer::read(answer.unwrap()).await,
+                    response => WholeResponse::read(response.unwrap()).await,
                 };
-                assert_eq!((answer.status, &answer.body[..]), (200, &b"x"[..]));
+                assert_eq!((response.status, &response.body[..]), (200, &b"x"[..]));
                 served[kind].update(|count| count + 1);
-                if kind == 0 || answer.header("connection") == "close" {
+                if kind == 0 || response.header("connection") == "close" {
                     break;
                 }
             }
@@ -197,7 +197,7 @@ async fn stop_and_removal_of_a_listener_drain() {
         assert_eq!((last.status, last.header("connection")), (200, "close"));
         frames.send(Frame::data("late".into())).unwrap();
         drop(frames);
-        assert_eq!(Answer::read(running).await.body, "late");
+        assert_eq!(WholeResponse::read(running).await.body, "late");
         until(async || kept.is_closed() && shared.is_closed()).await;
         if is_stop {
             assert!(in_time(proxy.process.wait()).await.unwrap().success());

@@ -27,10 +27,10 @@ async fn with_all_versions(mut check: impl AsyncFnMut(&mut Client, &str)) {
 async fn requests_pass_between_all_versions() {
     let large: Bytes = (0..1_000_000_u32).map(|at| (at % 251) as u8).collect();
     with_all_versions(async |client, version| {
-        let answer = client.get("/a?b=c").await;
-        let seen = ["version", "target"].map(|name| answer.header(name));
-        assert_eq!((answer.status, seen), (200, [version, "/a?b=c"]));
-        let host = [answer.header("got-host"), answer.header("authority")];
+        let response = client.get("/a?b=c").await;
+        let seen = ["version", "target"].map(|name| response.header(name));
+        assert_eq!((response.status, seen), (200, [version, "/a?b=c"]));
+        let host = [response.header("got-host"), response.header("authority")];
         assert_eq!(host.concat(), "shop.example");
         let echoed = client.send(request("POST", "/", &[], full(large.clone())));
         assert!(echoed.await.body == large);
@@ -49,8 +49,8 @@ async fn bodies_stream_both_ways_and_end_with_trailers() {
     with_all_versions(async |client, _| {
         let (frames, body) = streamed();
         let headers = [("te", "trailers"), ("trailer", "grpc-status")];
-        let answer = client.begin(request("POST", "/", &headers, body)).await;
-        let (head, mut body) = answer.unwrap().into_parts();
+        let response = client.begin(request("POST", "/", &headers, body)).await;
+        let (head, mut body) = response.unwrap().into_parts();
         assert_eq!(head.headers["got-te"], "trailers");
         for text in ["ping", "pong"] {
             frames.send(Frame::data(text.into())).unwrap();
@@ -60,18 +60,18 @@ async fn bodies_stream_both_ways_and_end_with_trailers() {
         let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 5.into())]);
         frames.send(Frame::trailers(trailers.clone())).unwrap();
         drop(frames);
-        let rest = Answer::read(http::Response::from_parts(head, body)).await;
+        let rest = WholeResponse::read(http::Response::from_parts(head, body)).await;
         assert_eq!(rest.trailers, Some(trailers));
     })
     .await;
 }
 
 #[tokio::test]
-async fn own_answer_to_head_has_no_body() {
+async fn own_response_to_head_has_no_body() {
     let proxy = Proxy::with([]).await;
     for mut client in [proxy.http1().await, proxy.http2().await] {
-        let answer = client.send(request("HEAD", "/", &[], full(""))).await;
-        assert_eq!((answer.status, answer.body.len()), (404, 0));
+        let response = client.send(request("HEAD", "/", &[], full(""))).await;
+        assert_eq!((response.status, response.body.len()), (404, 0));
     }
 }
 
@@ -90,16 +90,16 @@ async fn connections_to_a_pod_are_kept() {
 async fn pipelined_and_old_requests_are_answered_in_order() {
     let pod = Pod::start("a").await;
     let proxy = Proxy::before(&[&pod]).await;
-    let answers = proxy.exchange(
+    let responses = proxy.exchange(
         "POST /collect HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n1!\r\n0\r\n\r\n\
          GET /collect HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n2!\r\n0\r\n\r\n\
          POST http://b/collect HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n3!\r\n\
          GET /bytes/2 HTTP/1.0\r\n\r\n",
     );
-    let answers = answers.await;
-    let bodies = answers.split("\r\n\r\n").skip(1).map(|rest| &rest[..2]);
-    assert_eq!(bodies.collect::<String>(), "1!2!3!xx", "{answers}");
-    assert!(answers.contains("got-host: b\r\n"), "{answers}");
+    let responses = responses.await;
+    let bodies = responses.split("\r\n\r\n").skip(1).map(|rest| &rest[..2]);
+    assert_eq!(bodies.collect::<String>(), "1!2!3!xx", "{responses}");
+    assert!(responses.contains("got-host: b\r\n"), "{responses}");
 }
 
 #[tokio::test]
@@ -112,10 +112,10 @@ async fn hop_by_hop_headers_stay_and_cookies_are_joined() {
         ("secret", "1"),
     ];
     let mut client = proxy.http1().await;
-    let answer = client.send(request("GET", "/", &headers, full(""))).await;
-    let seen = ["got-connection", "got-upgrade", "got-secret"].map(|name| answer.header(name));
-    assert_eq!((answer.status, seen), (200, [""; 3]));
-    assert_ne!(answer.header("got-x-forwarded-for"), "");
+    let response = client.send(request("GET", "/", &headers, full(""))).await;
+    let seen = ["got-connection", "got-upgrade", "got-secret"].map(|name| response.header(name));
+    assert_eq!((response.status, seen), (200, [""; 3]));
+    assert_ne!(response.header("got-x-forwarded-for"), "");
 
     let cookies = request(
         "GET",
@@ -123,8 +123,8 @@ async fn hop_by_hop_headers_stay_and_cookies_are_joined() {
         &[("cookie", "a=1"), ("cookie", "b=2")],
         full(""),
     );
-    let answer = proxy.http2().await.send(cookies).await;
-    assert_eq!(answer.header("got-cookie"), "a=1; b=2");
+    let response = proxy.http2().await.send(cookies).await;
+    assert_eq!(response.header("got-cookie"), "a=1; b=2");
 }
 
 #[tokio::test]
@@ -205,8 +205,8 @@ async fn proxy_protocol_is_believed_only_from_trusted_networks() {
             ..Settings::default()
         };
         proxy.put([item("settings", settings)]).await;
-        let answer = proxy.exchange(&proxied).await;
-        assert!(answer.contains(expected), "{network}: {answer}");
+        let response = proxy.exchange(&proxied).await;
+        assert!(response.contains(expected), "{network}: {response}");
         assert!(proxy.exchange(plain).await.contains(" 200 "));
     }
 }
@@ -238,10 +238,10 @@ async fn proxied_port_443_means_https_if_the_listener_heeds_it() {
         route.guards.get_or_insert_default().https_port = https_port;
         proxy.put([item("http", http), item("route", route)]).await;
         let header = format!("PROXY TCP4 192.0.2.7 192.0.2.1 5 {port}\r\n");
-        let answer = proxy
+        let response = proxy
             .exchange(header + "GET / HTTP/1.0\r\nHost: a\r\n\r\n")
             .await;
-        assert!(answer.contains(expected), "{port}: {answer}");
+        assert!(response.contains(expected), "{port}: {response}");
     }
 }
 
@@ -264,24 +264,24 @@ async fn listener_can_drop_the_chain_that_a_client_may_have_forged() {
             ..listener(HTTP)
         };
         proxy.put([item("http", http)]).await;
-        let answer = proxy.exchange(sent).await;
-        assert!(answer.contains(expected), "{answer}");
+        let response = proxy.exchange(sent).await;
+        assert!(response.contains(expected), "{response}");
     }
 }
 
 #[tokio::test]
-async fn last_answer_is_whole_before_the_connection_ends() {
+async fn last_response_is_whole_before_the_connection_ends() {
     let pod = Pod::start("a").await;
     let proxy = Proxy::before(&[&pod]).await;
     for bytes in [0, 100, 1_000_000] {
         let last = format!("GET /bytes/{bytes} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-        let answer = proxy.exchange(last).await;
-        assert_eq!(answer.split_once("\r\n\r\n").unwrap().1.len(), bytes);
+        let response = proxy.exchange(last).await;
+        assert_eq!(response.split_once("\r\n\r\n").unwrap().1.len(), bytes);
     }
 }
 
 #[tokio::test]
-async fn busy_thread_sends_every_answer_whole_and_in_order() {
+async fn busy_thread_sends_every_response_whole_and_in_order() {
     let pod = Pod::start("a").await;
     let mut proxy = Proxy::start(&["--threads=1"]).await;
     let web = [item("route", route("web")), item("web", upstream(&[&pod]))];
@@ -294,8 +294,8 @@ async fn busy_thread_sends_every_answer_whole_and_in_order() {
     let get = |bytes| format!("GET /bytes/{bytes} HTTP/1.1\r\nHost: a\r\n\r\n");
     for last in ["HTTP/1.0", "HTTP/1.1\r\nHost: a\r\nConnection: close"] {
         let requests = lengths.map(get).concat() + &format!("GET /bytes/7 {last}\r\n\r\n");
-        let answers = proxy.exchange(requests).await;
-        let bodies = answers.split("\r\n\r\n").skip(1);
+        let responses = proxy.exchange(requests).await;
+        let bodies = responses.split("\r\n\r\n").skip(1);
         let got = bodies.map(|rest| rest.bytes().take_while(|&byte| byte == b'x').count());
         assert_eq!(Vec::from_iter(got), [&lengths[..], &[7]].concat());
     }

@@ -50,7 +50,7 @@ fn external() -> ForwardAuthentication {
     }
 }
 
-async fn post(proxy: &Proxy, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+async fn post(proxy: &Proxy, path: &str, headers: &[(&str, &str)], body: &str) -> WholeResponse {
     let request = request("POST", path, headers, full(body.to_owned()));
     proxy.http1().await.send(request).await
 }
@@ -97,32 +97,32 @@ async fn oauth2_proxy_guards_an_ingress_and_a_gateways_route() {
         .await;
 
     let stranger = [(USER, "root"), ("cookie", "_oauth2_proxy=forged")];
-    let answer = post(&proxy, "/cart?a=1", &stranger, "").await;
+    let response = post(&proxy, "/cart?a=1", &stranger, "").await;
     let page = "/oauth2/sign_in?rd=%2Fcart%3Fa%3D1";
-    assert_eq!(answer.status, 302);
+    assert_eq!(response.status, 302);
     assert_eq!(
-        answer.header("location"),
+        response.header("location"),
         format!("http://shop.example{page}")
     );
     assert_eq!(proxy.get(page).await.status, 200);
-    let answer = post(&proxy, "/orders", &stranger, "").await;
-    assert_eq!(answer.status, 403);
-    assert!(String::from_utf8_lossy(&answer.body).contains("/oauth2/sign_in"));
+    let response = post(&proxy, "/orders", &stranger, "").await;
+    assert_eq!(response.status, 403);
+    assert!(String::from_utf8_lossy(&response.body).contains("/oauth2/sign_in"));
     assert_eq!(pod.connections(), 0);
 
     let form = [("content-type", "application/x-www-form-urlencoded")];
-    let answer = post(&proxy, page, &form, "username=ali&password=sesame").await;
+    let response = post(&proxy, page, &form, "username=ali&password=sesame").await;
     assert_eq!(
-        (answer.status, answer.header("location")),
+        (response.status, response.header("location")),
         (302, "/cart?a=1")
     );
-    let (cookie, _) = answer.header("set-cookie").split_once(';').unwrap();
+    let (cookie, _) = response.header("set-cookie").split_once(';').unwrap();
     let user = [(USER, "root"), ("cookie", cookie)];
     for path in ["/cart", "/orders"] {
-        let answer = post(&proxy, path, &user, "body").await;
-        let name = answer.header("got-x-auth-request-user");
+        let response = post(&proxy, path, &user, "body").await;
+        let name = response.header("got-x-auth-request-user");
         assert_eq!(
-            (answer.status, name, &answer.body[..]),
+            (response.status, name, &response.body[..]),
             (200, "ali", &b"body"[..])
         );
     }

@@ -14,10 +14,10 @@ async fn head_in_small_pieces_is_served_on_a_kept_connection() {
         // The proxy has time to read the first piece by itself.
         assert_eq!(other.get("/").await.status, 200);
         write(&mut client, &head[at..]).await;
-        let answer = read_until(&mut client, "\r\n\r\n").await;
+        let response = read_until(&mut client, "\r\n\r\n").await;
         assert!(
-            answer.contains("target: /status/204?a=%22b%22\r\n"),
-            "{answer}"
+            response.contains("target: /status/204?a=%22b%22\r\n"),
+            "{response}"
         );
     }
 }
@@ -68,6 +68,6 @@ async fn pieces_reach_a_pod_that_answers_only_in_the_middle_of_the_body() {
         // The proxy has time to read this piece by itself.
         proxy.traffic().await;
     }
-    let answer = read_until(&mut client, "\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+    let response = read_until(&mut client, "\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
 }

@@ -200,7 +200,7 @@ async fn both_versions_are_served_and_sessions_resume() {
 }
 
 #[tokio::test]
-async fn answers_of_any_length_share_a_connection_and_arrive_whole() {
+async fn responses_of_any_length_share_a_connection_and_arrive_whole() {
     let pod = Pod::start("a").await;
     let proxy = Proxy::with(secure_door(secure_site("", &[]), upstream(&[&pod]))).await;
     let stream = shake(&proxy, &connector("h2", None), "a").await.unwrap();
@@ -212,8 +212,8 @@ async fn answers_of_any_length_share_a_connection_and_arrive_whole() {
     let echo = async |length: usize| {
         let body: Vec<u8> = (length..2 * length).map(|at| (at % 251) as u8).collect();
         let request = request("POST", "/collect", &[], full(body.clone()));
-        let answer = Client::Http2(sender.clone()).send(request).await;
-        assert!(answer.body == body, "{length}");
+        let response = Client::Http2(sender.clone()).send(request).await;
+        assert!(response.body == body, "{length}");
     };
     futures::future::join_all(lengths.map(echo)).await;
 }
@@ -266,7 +266,7 @@ async fn slow_reader_takes_little_memory_and_gets_all_bytes() {
         for _ in 0..count {
             let socket = TcpSocket::new_v4().unwrap();
             socket.set_recv_buffer_size(16 << 10).unwrap();
-            // With the loopback's own segments, the proxy's socket would take the whole answer.
+            // With the loopback's own segments, the proxy's socket would take the whole response.
             SockRef::from(&socket).set_tcp_mss(1_400).unwrap();
             let stream = socket.connect(proxy.at(HTTPS)).await.unwrap();
             let shaking = connector.connect("a".try_into().unwrap(), stream);
@@ -357,11 +357,11 @@ async fn client_certificates_are_checked_also_after_a_change() {
     let connect = async |proxy: &Proxy, own| {
         let stream = shake(proxy, &connector("http/1.1", own), "shop.example").await;
         let mut client = Client::http1(stream.ok()?).await;
-        let answer = client
+        let response = client
             .begin(request("GET", "/", &[], full("")))
             .await
             .ok()?;
-        Some((client, Answer::read(answer).await))
+        Some((client, WholeResponse::read(response).await))
     };
     let (mut anonymous, _) = connect(&proxy, None).await.unwrap();
     for (optional, accepts_invalid, expected) in [
@@ -375,8 +375,8 @@ async fn client_certificates_are_checked_also_after_a_change() {
             .into_iter()
             .zip(expected)
         {
-            let answer = connect(&proxy, own).await.map(|(_, answer)| answer);
-            let verdict = answer
+            let response = connect(&proxy, own).await.map(|(_, response)| response);
+            let verdict = response
                 .as_ref()
                 .map(|a| &a.header("got-ssl-client-verify")[..4]);
             assert_eq!(verdict, expected);
@@ -384,8 +384,8 @@ async fn client_certificates_are_checked_also_after_a_change() {
     }
     assert_eq!(anonymous.get("/").await.status, 421);
 
-    let (mut known, answer) = connect(&proxy, Some(&valid)).await.unwrap();
-    let subject = answer.header("got-ssl-client-subject-dn");
+    let (mut known, response) = connect(&proxy, Some(&valid)).await.unwrap();
+    let subject = response.header("got-ssl-client-subject-dn");
     assert_eq!(subject, r"CN=Zo\C3\AB\,O=admins");
     for (authorities, status) in [(theirs.0.pem() + &ours.0.pem(), 200), (theirs.0.pem(), 421)] {
         proxy
@@ -447,8 +447,8 @@ async fn version_1_passes_only_as_invalid_and_refusals_are_logged() {
             let verdict = async {
                 let stream = shake(&proxy, &connector, "shop.example").await.ok()?;
                 let mut client = Client::http1(stream).await;
-                let answer = client.begin(request("GET", "/", &[], full(""))).await;
-                Some(answer.ok()?.headers()["got-ssl-client-verify"].clone())
+                let response = client.begin(request("GET", "/", &[], full(""))).await;
+                Some(response.ok()?.headers()["got-ssl-client-verify"].clone())
             };
             match verdict.await {
                 Some(verdict) => assert_eq!(verdict, format!("FAILED:{OLD}")),
@@ -476,12 +476,12 @@ async fn passthrough_leaves_the_handshake_to_the_pod() {
     let proxy = Proxy::with(secure_door(passing, upstream(&[&pod]))).await;
     assert_eq!(served(&proxy, "h2", "shop.example").await, Some(leaf(&own)));
     let stream = shake(&proxy, &connector("h2", None), "shop.example").await;
-    let answer = Client::http2(stream.unwrap())
+    let response = Client::http2(stream.unwrap())
         .await
         .get("/bytes/300000")
         .await;
     assert_eq!(
-        (answer.body.len(), answer.header("got-x-forwarded-for")),
+        (response.body.len(), response.header("got-x-forwarded-for")),
         (300_000, "")
     );
 }
@@ -581,9 +581,9 @@ async fn unanswered_hello_is_a_failed_handshake() {
     let proxy = Proxy::with([item("route", impatient), item("web", web)]).await;
     // On a slow machine the connection itself may be late.
     until(async || {
-        let answer = proxy.get("/").await;
-        assert_eq!(answer.status, 502);
-        String::from_utf8_lossy(&answer.body).contains("TLS handshake")
+        let response = proxy.get("/").await;
+        assert_eq!(response.status, 502);
+        String::from_utf8_lossy(&response.body).contains("TLS handshake")
     })
     .await;
 }

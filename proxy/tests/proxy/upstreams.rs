@@ -29,8 +29,8 @@ async fn dead_pod_fails_no_request_and_is_ejected() {
     let mut proxy = Proxy::before(&[&dead, &pod]).await;
     let mut client = proxy.http1().await;
     for _ in 0..60 {
-        let answer = client.send(request("POST", "/", &[], full("order"))).await;
-        assert_eq!((answer.status, &answer.body[..]), (200, &b"order"[..]));
+        let response = client.send(request("POST", "/", &[], full("order"))).await;
+        assert_eq!((response.status, &response.body[..]), (200, &b"order"[..]));
     }
     let [dead, alive] = &proxy.traffic().await.endpoints[..] else {
         panic!("both were tried");
@@ -73,7 +73,7 @@ async fn removed_pod_gets_no_new_request_but_finishes_its_own() {
         assert_eq!(client.get("/").await.header("pod"), "b");
         frames.send(Frame::data("late".into())).unwrap();
         drop(frames);
-        assert_eq!(Answer::read(running).await.body, "late");
+        assert_eq!(WholeResponse::read(running).await.body, "late");
     }
 }
 
@@ -90,9 +90,9 @@ async fn http2_requests_share_connections_and_never_queue() {
         let mut client = proxy.http2().await;
         for _ in 0..80 {
             let (frames, body) = streamed();
-            let answer = client.begin(request("POST", "/", &[], body)).await.unwrap();
-            assert_eq!(answer.headers()["version"], "HTTP/2.0");
-            streams.push((frames, answer));
+            let response = client.begin(request("POST", "/", &[], body)).await.unwrap();
+            assert_eq!(response.headers()["version"], "HTTP/2.0");
+            streams.push((frames, response));
         }
     }
     // Each of the two threads has its own.
@@ -159,8 +159,8 @@ async fn policy_repeats_a_small_body_after_a_listed_status() {
     let large = "x".repeat(70_000) + "!";
     for (method, body, times) in [("PUT", "ab!", 3), ("POST", "ab!", 1), ("PUT", &large, 1)] {
         let sent = request(method, "/", &[], full(body.to_owned()));
-        let answer = proxy.http1().await.send(sent).await;
-        assert_eq!((answer.status, &answer.body[..]), (503, &b"busy"[..]));
+        let response = proxy.http1().await.send(sent).await;
+        assert_eq!((response.status, &response.body[..]), (503, &b"busy"[..]));
         let seen: Vec<_> = std::iter::from_fn(|| seen.try_recv().ok()).collect();
         assert!(seen == vec![body; times], "{method}: {}", seen.len());
     }
@@ -193,14 +193,14 @@ async fn silence_ends_a_request_with_the_culprits_status() {
     until(async || {
         let (_frames, body) = streamed();
         let mut client = proxy.http1().await;
-        let answer = client.begin(request("POST", "/", &[], body)).await.unwrap();
-        answer.status() == 200 && in_time(answer.collect()).await.is_err()
+        let response = client.begin(request("POST", "/", &[], body)).await.unwrap();
+        response.status() == 200 && in_time(response.collect()).await.is_err()
     })
     .await;
 }
 
 #[tokio::test]
-async fn broken_answer_never_looks_complete() {
+async fn broken_response_never_looks_complete() {
     for (sent, expected) in [
         ("nonsense\r\n\r\n", Some(502)),
         (
@@ -225,12 +225,12 @@ async fn broken_answer_never_looks_complete() {
         let proxy = Proxy::before(&[&pod]).await;
         for mut client in [proxy.http1().await, proxy.http2().await] {
             let whole = async {
-                let answer = client
+                let response = client
                     .begin(request("GET", "/", &[], full("")))
                     .await
                     .ok()?;
-                let status = answer.status().as_u16();
-                answer.collect().await.ok().map(|_| status)
+                let status = response.status().as_u16();
+                response.collect().await.ok().map(|_| status)
             };
             assert_eq!(in_time(whole).await, expected, "{sent}");
         }
@@ -238,11 +238,11 @@ async fn broken_answer_never_looks_complete() {
 }
 
 #[tokio::test]
-async fn bytes_after_an_answer_reach_no_other_client() {
+async fn bytes_after_a_response_reach_no_other_client() {
     let pod = Pod::raw("a", |mut stream| async move {
-        let answer = |body| format!("HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n{body}");
+        let response = |body| format!("HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n{body}");
         read_until(&mut stream, "\r\n\r\n").await;
-        write(&mut stream, answer("a") + &answer("b")).await;
+        write(&mut stream, response("a") + &response("b")).await;
         read_to_end(&mut stream).await;
     });
     let pod = pod.await;
@@ -255,7 +255,7 @@ async fn bytes_after_an_answer_reach_no_other_client() {
 }
 
 #[tokio::test]
-async fn answer_before_the_bodys_end_passes_and_ends_the_pods_connection() {
+async fn response_before_the_bodys_end_passes_and_ends_the_pods_connection() {
     let (ends, mut ended) = mpsc::unbounded_channel();
     let pod = Pod::raw("a", move |mut stream| {
         let ends = ends.clone();

@@ -1,6 +1,6 @@
 //! Judges a history.
 //!
-//! Revisions state the order of all writes, so most rules compare an answer with what clients knew before its request.
+//! Revisions state the order of all writes, so most rules compare a response with what clients knew before its request.
 //! They name the kind of a violation. [`linearizable`] ignores revisions, and searches for an order by itself.
 
 mod linearizable;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use self::register::Register;
-use crate::history::{Answer, Call, Change, Epoch, Key, Operation};
+use crate::history::{Call, Change, Epoch, Key, Operation, Outcome};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
@@ -27,9 +27,9 @@ pub(crate) enum Kind {
     WatchGap,
     /// A watch repeated a change, or went back.
     WatchOrder,
-    /// No order of a key's operations explains their answers.
+    /// No order of a key's operations explains their responses.
     NotLinearizable,
-    /// Two answers disagree about one revision, or one shows a write that nobody sent.
+    /// Two responses disagree about one revision, or one shows a write that nobody sent.
     Divergent,
 }
 
@@ -104,10 +104,10 @@ fn seen(epoch: &Epoch) -> Seen {
     }
     for operation in &epoch.operations {
         match (&operation.answer, operation.call.key()) {
-            (Answer::Object(version), Some(key)) => {
+            (Outcome::Object(version), Some(key)) => {
                 note(Change::stored(key, *version), operation.ended_us);
             }
-            (Answer::Listed(state), _) => {
+            (Outcome::Listed(state), _) => {
                 for (key, version) in &state.keys {
                     note(Change::stored(*key, *version), operation.ended_us);
                 }
@@ -141,8 +141,8 @@ fn check_revisions(epoch: &Epoch, seen: &Seen) -> Vec<Violation> {
         let before = &newest[..newest.partition_point(|(at_us, _)| *at_us < operation.began_us)];
         let known = before.last().map_or(epoch.initial.revision, |last| last.1);
         let kind = match &operation.answer {
-            Answer::Listed(state) if state.revision < known => Kind::behind(operation),
-            Answer::Object(new) if operation.call.write().is_some() && new.revision <= known => {
+            Outcome::Listed(state) if state.revision < known => Kind::behind(operation),
+            Outcome::Object(new) if operation.call.write().is_some() && new.revision <= known => {
                 Kind::Lost
             }
             _ => continue,

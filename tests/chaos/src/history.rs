@@ -1,4 +1,4 @@
-//! The clients' requests and their answers.
+//! The clients' requests and their responses.
 //!
 //! Every write has a number of its own, and stores it together with the number of the write that it replaces.
 
@@ -88,7 +88,7 @@ pub(crate) enum Call {
     List,
     /// A list after the last fault. What it lacks is lost.
     LastList,
-    /// `backup create`. Its answer is the backup's revision, with the keys that its restore brought back.
+    /// `backup create`. Its response is the backup's revision, with the keys that its restore brought back.
     Backup,
 }
 
@@ -116,7 +116,7 @@ impl Call {
 }
 
 #[derive(Clone, Debug, Serialize)]
-pub(crate) enum Answer {
+pub(crate) enum Outcome {
     Object(Version),
     Deleted,
     Listed(State),
@@ -136,29 +136,29 @@ pub(crate) struct Operation {
     /// The member's index.
     pub(crate) member: usize,
     pub(crate) call: Call,
-    pub(crate) answer: Answer,
+    pub(crate) answer: Outcome,
 }
 
 impl Operation {
     pub(crate) fn is_acknowledged_write(&self) -> bool {
         match self.answer {
-            Answer::Object(_) => self.call.write().is_some(),
-            Answer::Deleted => true,
+            Outcome::Object(_) => self.call.write().is_some(),
+            Outcome::Deleted => true,
             _ => false,
         }
     }
 
     pub(crate) fn is_refused(&self) -> bool {
-        matches!(self.answer, Answer::Missing | Answer::Conflict)
+        matches!(self.answer, Outcome::Missing | Outcome::Conflict)
     }
 
-    /// What it has read of `key`, if it is a read with an answer.
+    /// What it has read of `key`, if it is a read with a response.
     pub(crate) fn read(&self, key: Key) -> Option<Option<Version>> {
         let is_get = self.call == Call::Get { key };
         match &self.answer {
-            Answer::Listed(state) => Some(state.keys.get(&key).copied()),
-            Answer::Object(version) if is_get => Some(Some(*version)),
-            Answer::Missing if is_get => Some(None),
+            Outcome::Listed(state) => Some(state.keys.get(&key).copied()),
+            Outcome::Object(version) if is_get => Some(Some(*version)),
+            Outcome::Missing if is_get => Some(None),
             _ => None,
         }
     }
@@ -170,8 +170,8 @@ impl fmt::Display for Operation {
         let (member, call) = (self.member + 1, self.call);
         write!(f, "{began:.4} to {ended:.4} s, control-{member}: {call:?}")?;
         match &self.answer {
-            Answer::Listed(state) => write!(f, " at revision {}", state.revision),
-            answer => write!(f, " got {answer:?}"),
+            Outcome::Listed(state) => write!(f, " at revision {}", state.revision),
+            outcome => write!(f, " got {outcome:?}"),
         }
     }
 }

@@ -30,7 +30,7 @@ use crate::run::Run;
 /// Tests a cluster of the programs in this program's folder. Needs root.
 #[derive(Debug, Parser)]
 enum Command {
-    /// Inflict faults on the members, and check every answer that the clients get.
+    /// Inflict faults on the members, and check every response that the clients get.
     Faults {
         /// Decides the faults [default: a random one].
         #[arg(long)]

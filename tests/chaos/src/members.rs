@@ -29,7 +29,7 @@ pub(crate) struct Members {
 struct Member {
     program: PathBuf,
     /// Which of its host's two addresses and data directories it uses. Its replacement takes the other.
-    place: usize,
+    slot: usize,
     process: Option<ProcessId>,
     /// Whether its host drops packets.
     has_rules: bool,
@@ -58,7 +58,7 @@ impl Members {
     pub(crate) fn take_over(cluster: Cluster, program: PathBuf) -> Result<Self> {
         let member = |host| Member {
             program: program.clone(),
-            place: 0,
+            slot: 0,
             process: cluster.process(host),
             has_rules: false,
         };
@@ -90,7 +90,7 @@ impl Members {
     }
 
     pub(crate) fn address(&self, member: usize) -> Ipv4Addr {
-        addresses(member)[self.members[member].place]
+        addresses(member)[self.members[member].slot]
     }
 
     pub(crate) fn log(&self, member: usize) -> PathBuf {
@@ -102,7 +102,7 @@ impl Members {
     }
 
     pub(crate) fn data(&self, member: usize) -> PathBuf {
-        (self.disk(member)).join(self.members[member].place.to_string())
+        (self.disk(member)).join(self.members[member].slot.to_string())
     }
 
     /// The last process that was started, unless [`Self::end`] has ended it.
@@ -149,7 +149,7 @@ impl Members {
 
     /// Gives a member its host's other address and directory. Returns its old process, which goes on running.
     pub(crate) fn step_aside(&mut self, member: usize) -> Option<ProcessId> {
-        self.members[member].place ^= 1;
+        self.members[member].slot ^= 1;
         self.members[member].process.take()
     }
 

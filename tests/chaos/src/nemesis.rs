@@ -74,7 +74,7 @@ impl Nemesis {
                 self.api.insist(order[fault.victims], &probe(), 200)?;
                 match fault.kind {
                     Kind::Kill => self.failovers.push(struck.elapsed()),
-                    // Only a write that the clients know of makes the old leader's answers stale.
+                    // Only a write that the clients know of makes the old leader's responses stale.
                     _ => workload.wait_for_writes(1)?,
                 }
             }

@@ -18,7 +18,7 @@ pub(crate) use self::evidence::keep_logs;
 pub(crate) use self::summary::Summary;
 use crate::api::{Api, deadline};
 use crate::check::check;
-use crate::history::Answer;
+use crate::history::Outcome;
 use crate::members::Members;
 use crate::nemesis::Nemesis;
 use crate::plan::{Round, plan};
@@ -104,7 +104,7 @@ impl Run {
         for (index, epoch) in history.iter().enumerate() {
             for operation in &epoch.operations {
                 summary.acknowledged += usize::from(operation.is_acknowledged_write());
-                summary.unknown += usize::from(matches!(operation.answer, Answer::Unknown(_)));
+                summary.unknown += usize::from(matches!(operation.answer, Outcome::Unknown(_)));
             }
             summary.events += epoch.watches.iter().map(|w| w.events.len()).sum::<usize>();
             (summary.violations).extend(check(epoch).into_iter().map(|found| (index, found)));

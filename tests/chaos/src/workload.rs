@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use self::calls::Maps;
 use self::clients::Clients;
 use crate::api::{Api, deadline};
-use crate::history::{Answer, Call, Epoch, Operation, State};
+use crate::history::{Call, Epoch, Operation, Outcome, State};
 use crate::wire::Request;
 
 const CLIENTS_PER_MEMBER: usize = 2;
@@ -113,7 +113,7 @@ impl Workload {
         }
     }
 
-    /// Begins an epoch with what `member` has restored. The old epoch gets that state as the backup's answer.
+    /// Begins an epoch with what `member` has restored. The old epoch gets that state as the backup's response.
     pub(crate) fn restored(&self, saved: &Saved, member: usize, _pause: Pause) -> Result<()> {
         let initial = deadline().wait_for("the restored keys", || {
             let list = self.clients.maps.list(member);
@@ -126,7 +126,7 @@ impl Workload {
             ended_us: saved.ended_us,
             member: saved.member,
             call: Call::Backup,
-            answer: Answer::Listed(State {
+            answer: Outcome::Listed(State {
                 revision: saved.revision,
                 keys: initial.keys.clone(),
             }),
@@ -144,7 +144,7 @@ impl Workload {
         for member in 0..api.members {
             deadline().wait_for("the last list", || {
                 match (api.runtime).block_on(self.clients.record(member, Call::LastList)) {
-                    Some(Answer::Listed(_)) => Ok(Some(())),
+                    Some(Outcome::Listed(_)) => Ok(Some(())),
                     other => bail!("{other:?}"),
                 }
             })?;

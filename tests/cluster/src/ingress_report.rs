@@ -12,7 +12,7 @@ pub enum ConnectionKind {
     Short,
     /// The same over TLS, with a full handshake.
     ShortTls,
-    /// Requests of HTTP/1.1, until an answer has `Connection: close`.
+    /// Requests of HTTP/1.1, until a response has `Connection: close`.
     Kept,
     /// The same over TLS.
     KeptTls,
@@ -27,7 +27,7 @@ pub enum ConnectionKind {
 pub struct IngressReport {
     /// The requests and their failures.
     pub total: MixedReport,
-    /// How many got the right answer.
+    /// How many got the right response.
     pub answered: BTreeMap<ConnectionKind, u64>,
     /// How often the other side ended a kept connection in order.
     pub goodbyes: BTreeMap<ConnectionKind, u64>,

@@ -136,7 +136,7 @@ pub fn programs_of_the_node() -> (Vec<Value>, Vec<Value>) {
 ///
 /// # Errors
 /// They were not.
-pub fn check_answers(report: &Report, requests: u64, pods: usize) -> Result<()> {
+pub fn check_responses(report: &Report, requests: u64, pods: usize) -> Result<()> {
     ensure!(
         report.ok == requests && report.failed == 0,
         "{} of {requests} requests were answered: {:?}",
@@ -169,13 +169,13 @@ pub fn check_datagrams(report: &DatagramsReport, pods: usize, client: IpAddr) ->
         "{} pods answered, not {pods}: {answered:?}",
         answered.len()
     );
-    for answer in report.answers() {
+    for reply in report.replies() {
         ensure!(
-            answer.client == client.to_string(),
+            reply.client == client.to_string(),
             "{} on {} saw {}, not {client}",
-            answer.pod,
-            answer.node,
-            answer.client
+            reply.pod,
+            reply.node,
+            reply.client
         );
     }
     Ok(())
@@ -186,13 +186,13 @@ pub fn check_datagrams(report: &DatagramsReport, pods: usize, client: IpAddr) ->
 /// # Errors
 /// One saw another.
 pub fn check_client_seen(report: &Report, client: &str) -> Result<()> {
-    for answer in &report.answers {
+    for reply in &report.answers {
         ensure!(
-            answer.client == client,
+            reply.client == client,
             "{} on {} saw {}, not {client}",
-            answer.pod,
-            answer.node,
-            answer.client
+            reply.pod,
+            reply.node,
+            reply.client
         );
     }
     Ok(())

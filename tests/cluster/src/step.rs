@@ -14,7 +14,7 @@ pub struct Step {
     /// The condition and the outcome, as a sentence.
     name: &'static str,
     check: Check,
-    place: &'static Location<'static>,
+    location: &'static Location<'static>,
     is_needed: bool,
     is_long: bool,
 }
@@ -26,7 +26,7 @@ impl Step {
         Self {
             name,
             check,
-            place: Location::caller(),
+            location: Location::caller(),
             is_needed: false,
             is_long: false,
         }
@@ -61,7 +61,7 @@ impl Step {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let topic = Path::new(self.place.file()).file_stem();
+        let topic = Path::new(self.location.file()).file_stem();
         write!(f, "{}::{}", topic.unwrap_or_default().display(), self.name)
     }
 }

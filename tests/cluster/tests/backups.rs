@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_answers, check_contains};
+use cluster_tests::{Scenario, Step, check_contains, check_responses};
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, Spec, address};
 use testbed::{Deadline, Progress};
@@ -107,10 +107,10 @@ fn restores_elsewhere(cluster: &mut Cluster) -> Result<()> {
         fs::remove_dir_all(cluster.layout().data(MEMBER))?;
         let host = cluster.netns(MEMBER)?;
         host.ip(&format!("address add {NEW}/24 dev eth0"))?;
-        let place = format!("--data-dir % --name new --advertise {NEW}");
+        let flags = format!("--data-dir % --name new --advertise {NEW}");
         control(
             cluster,
-            &format!("backup restore @/a --key-file @/keys {place}"),
+            &format!("backup restore @/a --key-file @/keys {flags}"),
         )?;
         let old = address(MEMBER).context("a member has an address")?;
         let file = cluster.layout().data(NODE).join("agent.toml");
@@ -129,10 +129,10 @@ fn restores_deleted_pods(cluster: &mut Cluster) -> Result<()> {
     kubectl.ok("delete deployment hello -n hello --cascade=foreground")?;
     ensure!(kubectl.ok("get pods -n hello -o name")?.is_empty());
     cluster.kill(MEMBER)?;
-    let place = format!("--data-dir % --name new --advertise {NEW} --replace");
+    let flags = format!("--data-dir % --name new --advertise {NEW} --replace");
     control(
         cluster,
-        &format!("backup restore @/a --key-file @/keys {place}"),
+        &format!("backup restore @/a --key-file @/keys {flags}"),
     )?;
     cluster.restart(MEMBER)?;
     wait_for_api(cluster)?;
@@ -143,7 +143,7 @@ fn restores_deleted_pods(cluster: &mut Cluster) -> Result<()> {
             Host::Client,
             &format!("{}:80 --requests 100", published.vip),
         )?;
-        check_answers(&report, 100, 3).map(Some)
+        check_responses(&report, 100, 3).map(Some)
     })
 }
 
@@ -176,7 +176,7 @@ fn check_restore(
         Host::Client,
         &format!("{}:80 --requests 100", published.vip),
     )?;
-    check_answers(&report, 100, 3)?;
+    check_responses(&report, 100, 3)?;
     let after = kubectl.ok(containers)?;
     ensure!(after == before, "{before} became {after}");
     Ok(())
@@ -185,8 +185,8 @@ fn check_restore(
 fn wait_for_api(cluster: &Cluster) -> Result<()> {
     let kubectl = cluster.kubectl()?;
     cluster.wait_for(Deadline::seconds(60), "the API", || {
-        let answer = kubectl.ok("get namespaces --request-timeout=5s");
-        answer.map(|_| Some(()))
+        let response = kubectl.ok("get namespaces --request-timeout=5s");
+        response.map(|_| Some(()))
     })
 }
 

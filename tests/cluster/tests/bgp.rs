@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Running, Scenario, Step, check_answers, check_contains, check_lossless, netctl, netctl_json,
+    Running, Scenario, Step, check_contains, check_lossless, check_responses, netctl, netctl_json,
 };
 use nix::sys::signal::Signal;
 use serde_json::json;
@@ -54,7 +54,7 @@ fn announce(cluster: &mut Cluster, kind: RouterKind) -> Result<(Router, Vec<IpAd
     router.await_nodes(&vips, &nodes(cluster))?;
     for vip in &vips {
         let target = std::net::SocketAddr::from((*vip, 80));
-        check_answers(
+        check_responses(
             &cluster.traffic(Host::Client, &format!("{target} --requests 100"))?,
             100,
             3,

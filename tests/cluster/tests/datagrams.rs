@@ -8,7 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Running, Scenario, Step, check_answers, check_client_seen, check_datagrams, netctl, netctl_json,
+    Running, Scenario, Step, check_client_seen, check_datagrams, check_responses, netctl,
+    netctl_json,
 };
 use serde_json::{Value, json};
 use testbed::cluster::{CLIENT, Cluster, Host, Spec, address, address_v6, client_of};
@@ -105,7 +106,7 @@ fn cluster_ips_answer(cluster: &mut Cluster) -> Result<()> {
         let datagrams = format!("{target} --flows 40 --each 2");
         for node in cluster.spec().node_hosts() {
             let context = || format!("{target} from {node}");
-            check_answers(&cluster.traffic(node, &connections)?, 60, 3).with_context(context)?;
+            check_responses(&cluster.traffic(node, &connections)?, 60, 3).with_context(context)?;
             let report = cluster.datagrams(node, &datagrams)?;
             check_all_answered(&report, 3).with_context(context)?;
         }
@@ -113,7 +114,7 @@ fn cluster_ips_answer(cluster: &mut Cluster) -> Result<()> {
             let context = || format!("{target} from {name}");
             let pod = cluster.pod_process(&name, Deadline::seconds(10))?;
             let report = cluster.traffic_from_pod(&pod, &connections)?;
-            check_answers(&report, 60, 3).with_context(context)?;
+            check_responses(&report, 60, 3).with_context(context)?;
             let report = cluster.datagrams_from_pod(&pod, &datagrams)?;
             check_all_answered(&report, 3).with_context(context)?;
         }
@@ -150,7 +151,7 @@ fn node_ports_answer_inside(cluster: &mut Cluster) -> Result<()> {
         for &ip in own.iter().chain(&loopbacks) {
             let context = || format!("{ip} from {node}");
             let (connections, datagrams) = targets(ip);
-            check_answers(&cluster.traffic(node, &connections)?, 40, 3).with_context(context)?;
+            check_responses(&cluster.traffic(node, &connections)?, 40, 3).with_context(context)?;
             let report = cluster.datagrams(node, &datagrams)?;
             check_all_answered(&report, 3).with_context(context)?;
         }
@@ -162,7 +163,7 @@ fn node_ports_answer_inside(cluster: &mut Cluster) -> Result<()> {
         let context = || format!("{ip} from {name}");
         let (connections, datagrams) = targets(ip);
         let report = cluster.traffic_from_pod(&pod, &connections)?;
-        check_answers(&report, 40, 3).with_context(context)?;
+        check_responses(&report, 40, 3).with_context(context)?;
         let report = cluster.datagrams_from_pod(&pod, &datagrams)?;
         check_all_answered(&report, 3).with_context(context)?;
     }
@@ -331,7 +332,7 @@ fn affinity_ends(cluster: &mut Cluster) -> Result<()> {
         let report = cluster.datagrams(Host::Client, &arguments)?;
         check_nothing_lost(&report)?;
         let picks: BTreeSet<_> = report
-            .answers()
+            .replies()
             .map(|one| (&one.client, &one.pod))
             .collect();
         ensure!(
@@ -418,8 +419,8 @@ fn agents_are_restarted(cluster: &mut Cluster) -> Result<()> {
             ensure!(flow.answers.len() == 1, "a flow moved: {:#?}", flow.answers);
         }
     }
-    let answers: u64 = kept.connections.iter().map(|one| one.answers).sum();
-    println!("agents restarted: {answers} answers over TCP, {sent_again} segments sent again");
+    let responses: u64 = kept.connections.iter().map(|one| one.answers).sum();
+    println!("agents restarted: {responses} answers over TCP, {sent_again} segments sent again");
     for connection in &kept.connections {
         ensure!(
             connection.end.is_none(),
@@ -481,7 +482,7 @@ fn check_all_answered(report: &DatagramsReport, pods: usize) -> Result<()> {
 fn check_both(cluster: &Cluster, target: SocketAddr, udp: u16) -> Result<()> {
     let client = client_of(target.ip());
     let report = cluster.traffic(Host::Client, &format!("{target} --requests 60"))?;
-    check_answers(&report, 60, 3).with_context(|| format!("TCP {target}"))?;
+    check_responses(&report, 60, 3).with_context(|| format!("TCP {target}"))?;
     check_client_seen(&report, &client.to_string())?;
     let target = SocketAddr::new(target.ip(), udp);
     let report = cluster.datagrams(Host::Client, &format!("{target} --flows 40 --each 2"))?;

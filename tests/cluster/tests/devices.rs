@@ -64,15 +64,18 @@ fn create(cluster: &Cluster, items: &[Value]) -> Result<()> {
 }
 
 fn install(cluster: &mut Cluster) -> Result<ClaimDriver> {
-    let place = Installation {
+    let installation = Installation {
         root: cluster.layout().data(NODE),
         cdi_dir: cluster.layout().run(NODE).join("cdi"),
         instance: "cards".to_owned(),
         version: "v1",
     };
-    cluster.reconfigure(NODE, &format!("[pods]\ncdi_dirs = [{:?}]\n", place.cdi_dir))?;
+    cluster.reconfigure(
+        NODE,
+        &format!("[pods]\ncdi_dirs = [{:?}]\n", installation.cdi_dir),
+    )?;
     let kubectl = cluster.kubectl()?;
-    let driver = ClaimDriver::start(place, move |namespace, name| {
+    let driver = ClaimDriver::start(installation, move |namespace, name| {
         let claim = kubectl.json(&format!("get resourceclaim {name} -n {namespace} -o json"));
         claim.ok()
     })?;

@@ -114,7 +114,7 @@ spec: {type: ExternalName, externalName: plain.names.svc.cluster.local}
 
 static OUTSIDE: OnceLock<NameServer> = OnceLock::new();
 
-/// Question, and the answer: status, the data of all answers in order.
+/// Question, and the response: status, the data of all answers in order.
 type Case = (&'static str, &'static str, &'static [&'static str]);
 
 const CASES: &[Case] = &[
@@ -268,18 +268,18 @@ fn every_record(cluster: &mut Cluster) -> Result<()> {
     let pod = pod(cluster)?;
     for (question, status, data) in CASES {
         for way in ["+notcp", "+tcp"] {
-            let answer = dig(cluster, &pod, &format!("@{SERVER} {way} {question}"))?;
-            answer
+            let response = dig(cluster, &pod, &format!("@{SERVER} {way} {question}"))?;
+            response
                 .check(status, data)
                 .with_context(|| format!("{way} {question}"))?;
         }
     }
-    let answer = dig(
+    let response = dig(
         cluster,
         &pod,
         &format!("@{SERVER_V6} plain.names.svc.cluster.local"),
     )?;
-    answer.check("NOERROR", &["10.96.0.77"])?;
+    response.check("NOERROR", &["10.96.0.77"])?;
     let start = dig(cluster, &pod, &format!("@{SERVER} cluster.local SOA"))?;
     ensure!(start.data[0].starts_with("ns.dns.cluster.local. hostmaster.cluster.local. "));
     let nothing = dig(
@@ -361,11 +361,14 @@ fn others_are_asked(cluster: &mut Cluster) -> Result<()> {
         "WWW.example.ORG A",
         "outside.names.svc.cluster.local A",
     ] {
-        let answer = dig(cluster, &pod, &format!("@{SERVER} {question}"))?;
+        let response = dig(cluster, &pod, &format!("@{SERVER} {question}"))?;
         ensure!(
-            answer.data.last().is_some_and(|data| data == "192.0.2.80"),
+            response
+                .data
+                .last()
+                .is_some_and(|data| data == "192.0.2.80"),
             "{}",
-            answer.text
+            response.text
         );
     }
     ensure!(outside.asked() == asked, "what is kept was asked for again");
@@ -386,7 +389,7 @@ fn node_and_strangers(cluster: &mut Cluster) -> Result<()> {
     let node = cluster.launch(Host::Node(1), "dig")?;
     let arguments = format!("@{SERVER} +time=6 +tries=1 plain.names.svc.cluster.local");
     let output = node.arguments(arguments.split(' ')).command()?.output()?;
-    Answer::read(&output.stdout)?.check("NOERROR", &["10.96.0.77"])?;
+    Response::read(&output.stdout)?.check("NOERROR", &["10.96.0.77"])?;
     // The address where nodes listen is open to pods and nodes alone.
     let at = address(Host::Node(1)).context("a node has an address")?;
     let client = cluster.launch(Host::Client, "dig")?;
@@ -417,7 +420,7 @@ fn agent_is_killed(cluster: &mut Cluster) -> Result<()> {
     cluster.kill(node)?;
     let ask = format!("@{SERVER} plain.names.svc.cluster.local");
     let outcome =
-        dig(cluster, &pod, &ask).and_then(|answer| answer.check("NOERROR", &["10.96.0.77"]));
+        dig(cluster, &pod, &ask).and_then(|response| response.check("NOERROR", &["10.96.0.77"]));
     cluster.restart(node)?;
     outcome?;
     let log = fs::read_to_string(cluster.layout().log(node))?;
@@ -508,14 +511,14 @@ fn pod_and_node(cluster: &Cluster) -> Result<(PodProcess, Host)> {
 }
 
 /// What `dig` printed.
-struct Answer {
+struct Response {
     status: String,
     /// The data of the answers: aliases first, in their original order, then the rest sorted by text.
     data: Vec<String>,
     text: String,
 }
 
-impl Answer {
+impl Response {
     fn read(stdout: &[u8]) -> Result<Self> {
         let text = String::from_utf8_lossy(stdout).into_owned();
         let status = text
@@ -562,7 +565,7 @@ impl Answer {
     }
 }
 
-fn dig(cluster: &Cluster, pod: &PodProcess, arguments: &str) -> Result<Answer> {
+fn dig(cluster: &Cluster, pod: &PodProcess, arguments: &str) -> Result<Response> {
     let output = cluster
         .launch_in_pod(pod, "dig")?
         .arguments(["+time=6", "+tries=1"])
@@ -570,18 +573,21 @@ fn dig(cluster: &Cluster, pod: &PodProcess, arguments: &str) -> Result<Answer> {
         .command()?
         .output()
         .context("run dig")?;
-    Answer::read(&output.stdout).with_context(|| format!("dig {arguments}"))
+    Response::read(&output.stdout).with_context(|| format!("dig {arguments}"))
 }
 
-/// Asks until the answer is this.
+/// Asks until the response is this.
 fn wait_for(cluster: &Cluster, pod: &PodProcess, name: &str, data: &[&str]) -> Result<()> {
     let what = format!("{name} as {data:?}");
     let ask = || dig(cluster, pod, &format!("@{SERVER} {name}"));
     let found = cluster.wait_for(Deadline::seconds(30), &what, || {
-        Ok(ask().ok().filter(|answer| answer.data == data).map(drop))
+        Ok(ask()
+            .ok()
+            .filter(|response| response.data == data)
+            .map(drop))
     });
     found.with_context(|| match ask() {
-        Ok(answer) => answer.text,
+        Ok(response) => response.text,
         Err(error) => format!("{error:#}"),
     })
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Step, check_answers, check_client_seen};
+use cluster_tests::{Step, check_client_seen, check_responses};
 use testbed::cluster::{Cluster, Host, client_of};
 use testbed::{Deadline, Progress};
 
@@ -37,7 +37,7 @@ fn vips_answer(cluster: &mut Cluster) -> Result<()> {
     for vip in published.vips {
         let target = SocketAddr::from((vip, 80));
         let report = cluster.traffic(Host::Client, &format!("{target} --requests 100"))?;
-        check_answers(&report, 100, 3).with_context(|| target.to_string())?;
+        check_responses(&report, 100, 3).with_context(|| target.to_string())?;
         check_client_seen(&report, &client_of(vip).to_string())?;
     }
     Ok(())
@@ -53,12 +53,12 @@ fn cluster_ips_answer(cluster: &mut Cluster) -> Result<()> {
         let arguments = format!("{} --requests 60", SocketAddr::from((ip, 80)));
         for node in cluster.spec().node_hosts() {
             let report = cluster.traffic(node, &arguments)?;
-            check_answers(&report, 60, 3).with_context(|| format!("{ip} from {node}"))?;
+            check_responses(&report, 60, 3).with_context(|| format!("{ip} from {node}"))?;
         }
         for pod in pods(cluster)? {
             let process = cluster.pod_process(&pod.name, Deadline::seconds(10))?;
             let report = cluster.traffic_from_pod(&process, &arguments)?;
-            check_answers(&report, 60, 3).with_context(|| format!("{ip} from {}", pod.name))?;
+            check_responses(&report, 60, 3).with_context(|| format!("{ip} from {}", pod.name))?;
         }
     }
     Ok(())
@@ -74,7 +74,7 @@ fn pods_reach_each_other(cluster: &mut Cluster) -> Result<()> {
                 let target = SocketAddr::from((*other, 8080));
                 let arguments = format!("{target} --requests 10");
                 let report = cluster.traffic_from_pod(&process, &arguments)?;
-                check_answers(&report, 10, 1).with_context(|| format!("{own} to {other}"))?;
+                check_responses(&report, 10, 1).with_context(|| format!("{own} to {other}"))?;
                 check_client_seen(&report, &own.to_string())?;
             }
         }
@@ -86,10 +86,10 @@ fn pods_reach_outside(cluster: &mut Cluster) -> Result<()> {
     for pod in pods(cluster)? {
         let own = pod.ips.into_iter().find(IpAddr::is_ipv6);
         let own = own.context("a pod has an IPv6 address")?;
-        // The outside asks the pod, and gets its answer: both directions are routed.
+        // The outside asks the pod, and gets its response: both directions are routed.
         let target = SocketAddr::from((own, 8080));
         let report = cluster.traffic(Host::Client, &format!("{target} --requests 10"))?;
-        check_answers(&report, 10, 1).with_context(|| format!("the client to {own}"))?;
+        check_responses(&report, 10, 1).with_context(|| format!("the client to {own}"))?;
         check_client_seen(&report, &client_of(own).to_string())?;
     }
     Ok(())

@@ -7,7 +7,8 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Scenario, Step, check_answers, check_clients_own_address, check_datagrams, netctl, netctl_json,
+    Scenario, Step, check_clients_own_address, check_datagrams, check_responses, netctl,
+    netctl_json,
 };
 use nix::{
     sys::signal::{Signal, kill},
@@ -140,7 +141,7 @@ fn wait_for_proxies(cluster: &Cluster, service: &str, vip: &str) -> Result<()> {
         "all pods answer through the proxies",
         || {
             let report = cluster.traffic(Host::Client, &format!("{vip}:80 --requests 60"))?;
-            check_answers(&report, 60, 3).map(Some)
+            check_responses(&report, 60, 3).map(Some)
         },
     )
 }
@@ -185,7 +186,7 @@ fn ingress_answers(cluster: &mut Cluster) -> Result<()> {
         .context("there is no pod")?;
     let pod = cluster.pod_process(name, Deadline::seconds(10))?;
     let report = cluster.traffic_from_pod(&pod, &format!("{vip}:80 --requests 60"))?;
-    check_answers(&report, 60, 3)
+    check_responses(&report, 60, 3)
 }
 
 fn requests_are_seen(cluster: &mut Cluster) -> Result<()> {
@@ -296,7 +297,7 @@ fn nodes_are_isolated(cluster: &mut Cluster) -> Result<()> {
     });
     let served = isolated.and_then(|()| {
         let arguments = format!("{}:80 --requests 60", ingress_vip(cluster)?);
-        check_answers(&cluster.traffic(Host::Client, &arguments)?, 60, 3)
+        check_responses(&cluster.traffic(Host::Client, &arguments)?, 60, 3)
     });
     cluster.kubectl()?.ok("delete nodepolicy closed")?;
     served
@@ -341,7 +342,7 @@ fn gateway_answers(cluster: &mut Cluster) -> Result<()> {
     let vip = vip(cluster, gateway, "/status/addresses/0/value")?;
     wait_for_proxies(cluster, "gateway-door", &vip)?;
     let report = cluster.traffic(Host::Client, &format!("{vip}:81 --requests 60"))?;
-    check_answers(&report, 60, 3)?;
+    check_responses(&report, 60, 3)?;
     check_clients_own_address(&report)?;
     cluster.wait_for(Deadline::seconds(60), "all pods answer datagrams", || {
         let report = cluster.datagrams(Host::Client, &format!("{vip}:81 --flows 60 --each 1"))?;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Answering, Scenario, Step, check_answers};
+use cluster_tests::{Answering, Scenario, Step, check_responses};
 use serde_json::{Value, json};
 use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, Spec};
@@ -103,7 +103,7 @@ fn field(cluster: &Cluster, kind: &str, (namespace, name): Site, path: &str) -> 
     })
 }
 
-/// Asks for a site until the status is `expected`, and returns the body. The status "000" means no answer within 1 s.
+/// Asks for a site until the status is `expected`, and returns the body. The status "000" means no response within 1 s.
 fn wait_for_status(cluster: &Cluster, site: Site, expected: &str) -> Result<String> {
     let vip = field(
         cluster,
@@ -134,18 +134,18 @@ fn wait_for_status(cluster: &Cluster, site: Site, expected: &str) -> Result<Stri
 
 /// Waits until a site answers, and checks which pod did and whom it saw.
 fn check_served(cluster: &Cluster, site: Site) -> Result<()> {
-    let answer: Value = serde_json::from_str(&wait_for_status(cluster, site, "200")?)?;
+    let response: Value = serde_json::from_str(&wait_for_status(cluster, site, "200")?)?;
     let connector = if site.0 == "plain" {
         let range = field(cluster, "node", ("default", "node-1"), ".spec.podCIDR")?;
         range.replace("/24", ":")
     } else {
         "169.254.192.".to_owned()
     };
-    let client = answer["client"].as_str().unwrap_or_default();
-    let is_right = answer["pod"] == host(site) && client.starts_with(&connector);
+    let client = response["client"].as_str().unwrap_or_default();
+    let is_right = response["pod"] == host(site) && client.starts_with(&connector);
     ensure!(
         is_right,
-        "{} answered a request from {connector} with {answer}",
+        "{} answered a request from {connector} with {response}",
         host(site)
     );
     Ok(())
@@ -211,7 +211,7 @@ fn tenants_gateway(cluster: &mut Cluster) -> Result<()> {
         let arguments = format!("{vip}:{port} --requests 10 --timeout 1");
         let report = cluster.wait_for(Deadline::seconds(60), &arguments, || {
             let report = cluster.traffic(Host::Client, &arguments)?;
-            check_answers(&report, 10, 1)?;
+            check_responses(&report, 10, 1)?;
             Ok(Some(report))
         })?;
         let is_own = report.answers.iter().all(|one| one.pod == host(site));

@@ -78,14 +78,14 @@ fn source_ranges_apply(cluster: &mut Cluster) -> Result<()> {
 fn local_policy_applies(cluster: &mut Cluster) -> Result<()> {
     let port = field(cluster, "service/hello", ".spec.ports[0].nodePort")?;
     patch(cluster, &json!({"externalTrafficPolicy": "Local"}))?;
-    for (client, node, answerer) in [
+    for (client, node, responder) in [
         (NEAR, 2, None),
         (NEAR, 1, Some(SERVER)),
         (FAR, 1, Some(SERVER)),
         (FAR, 2, Some(SERVER)),
     ] {
         let node = address(Host::Node(node)).context("a node has an address")?;
-        expect(cluster, client, &format!("{node}:{port}"), answerer)?;
+        expect(cluster, client, &format!("{node}:{port}"), responder)?;
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ fn rule_sees_the_cluster_ip(cluster: &mut Cluster) -> Result<()> {
 
     // A sidecar's own connections pass the rules, and then the pod's policies.
     nft("delete table ip mesh")?;
-    for (peer, answerer) in [(NEAR, None), (SERVER, Some(SERVER))] {
+    for (peer, responder) in [(NEAR, None), (SERVER, Some(SERVER))] {
         let to = json!([{"podSelector": {"matchLabels": {"app": peer}}}]);
         let policy = json!({
             "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "egress"},
@@ -119,7 +119,7 @@ fn rule_sees_the_cluster_ip(cluster: &mut Cluster) -> Result<()> {
             },
         });
         apply(cluster, &policy)?;
-        expect(cluster, FAR, &target, answerer)?;
+        expect(cluster, FAR, &target, responder)?;
     }
     let pod = cluster.process_of("hello", FAR)?;
     // A question for kubernetes.default.svc.cluster.local, type A.
@@ -130,14 +130,14 @@ fn rule_sees_the_cluster_ip(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the pod `answerer` answers all of a client's requests, or nobody answers any.
-fn expect(cluster: &Cluster, client: &str, target: &str, answerer: Option<&str>) -> Result<()> {
+/// Waits until the pod `responder` answers all of a client's requests, or nobody answers any.
+fn expect(cluster: &Cluster, client: &str, target: &str, responder: Option<&str>) -> Result<()> {
     let pod = cluster.process_of("hello", client)?;
-    let what = format!("{answerer:?} to answer {client} at {target}");
+    let what = format!("{responder:?} to answer {client} at {target}");
     cluster.wait_for(Deadline::seconds(30), &what, || {
         let arguments = format!("{target} --requests 2 --timeout 1");
         let report = cluster.traffic_from_pod(&pod, &arguments)?;
-        let is_so = match answerer {
+        let is_so = match responder {
             Some(name) => report.ok == 2 && report.answers.iter().all(|one| one.pod == name),
             None => report.ok == 0,
         };

@@ -308,7 +308,7 @@ fn let_through(cluster: &mut Cluster) -> Result<()> {
 
 fn last_pipeline(cluster: &mut Cluster) -> Result<()> {
     let (layout, node) = (cluster.layout(), Host::Node(1));
-    let (connectors, places) = (
+    let (connectors, positions) = (
         layout.run(node).join("log-legs"),
         layout.data(node).join("state/follower"),
     );
@@ -324,10 +324,9 @@ fn last_pipeline(cluster: &mut Cluster) -> Result<()> {
             Deadline::seconds(60),
             &format!("{count} VPC connectors"),
             || {
-                Ok(
-                    (fs::read_dir(&connectors)?.count() == count && places.exists() == (count > 0))
-                        .then_some(()),
-                )
+                Ok((fs::read_dir(&connectors)?.count() == count
+                    && positions.exists() == (count > 0))
+                    .then_some(()))
             },
         )?;
     }

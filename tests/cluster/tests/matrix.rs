@@ -177,7 +177,7 @@ impl<'a> World<'a> {
         let Ok(report) = serde_json::from_slice::<Value>(&output.stdout) else {
             return Ok(None);
         };
-        let answers = match how {
+        let replies = match how {
             Tcp => &report["answers"],
             Udp => &report["flows"][0]["answers"],
             Icmp => {
@@ -185,7 +185,7 @@ impl<'a> World<'a> {
                 return Ok(Some((from.to_owned(), String::new())));
             }
         };
-        let text = |name| answers[0][name].as_str().map(str::to_owned);
+        let text = |name| replies[0][name].as_str().map(str::to_owned);
         Ok(text("pod").zip(text("client")))
     }
 
@@ -200,8 +200,8 @@ impl<'a> World<'a> {
     ) -> Result<()> {
         // A busy machine delays replies. Only an expected silence costs the whole time.
         let seconds = if expected.is_empty() { 1 } else { 5 };
-        let answer = self.ask(from, to, how, seconds)?;
-        let is_right = match &answer {
+        let reply = self.ask(from, to, how, seconds)?;
+        let is_right = match &reply {
             Some((who, _)) if how == Icmp => !expected.is_empty() && *who == to.ip().to_string(),
             Some((who, client)) => {
                 expected.contains(&who.as_str())
@@ -212,7 +212,7 @@ impl<'a> World<'a> {
         if !is_right {
             writeln!(
                 self.failures,
-                "{from} to {to} by {how:?}: {answer:?}, not {expected:?} seeing {seen:?}"
+                "{from} to {to} by {how:?}: {reply:?}, not {expected:?} seeing {seen:?}"
             )?;
         }
         Ok(())

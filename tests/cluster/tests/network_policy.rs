@@ -136,11 +136,11 @@ impl World {
                     ((from, to), asking)
                 })
                 .collect();
-            let answers = asked.into_iter().map(|(pair, asking)| {
+            let responses = asked.into_iter().map(|(pair, asking)| {
                 let report = asking.join().expect("asking does not panic")?;
                 Ok((pair, report.ok == 1))
             });
-            answers.collect()
+            responses.collect()
         })
     }
 

@@ -181,8 +181,8 @@ fn dns(cluster: &mut Cluster) -> Result<()> {
             })?;
             check_contains(&dig(cluster, &quiet, &name)?, &["NOERROR"])?;
             cluster.wait_for(deadline(), "a refused connection", || {
-                let answer = dig(cluster, &noisy, "+tcp hello.hello.svc.cluster.local")?;
-                Ok((!answer.contains("NOERROR")).then_some(()))
+                let response = dig(cluster, &noisy, "+tcp hello.hello.svc.cluster.local")?;
+                Ok((!response.contains("NOERROR")).then_some(()))
             })?;
             check_others_go_on(cluster)
         })();
@@ -369,8 +369,8 @@ fn check_others_go_on(cluster: &Cluster) -> Result<()> {
     let quiet = cluster.process_of("hello", "idle")?;
     for transport in ["+notcp", "+tcp"].repeat(5) {
         for name in [new_name(), "hello.hello.svc.cluster.local".to_owned()] {
-            let answer = dig(cluster, &quiet, &format!("{transport} {name}"))?;
-            check_contains(&answer, &["NOERROR", "ANSWER: 1"])?;
+            let response = dig(cluster, &quiet, &format!("{transport} {name}"))?;
+            check_contains(&response, &["NOERROR", "ANSWER: 1"])?;
         }
     }
     check_contains(&kubectl.ok("-n hello logs idle")?, &["awake"])?;

@@ -30,7 +30,7 @@ fn follow_the_guide() -> Result<()> {
     let router = connect(&machine)?;
     install(&workspace, &guide, &machine)?;
     deploy_example(&workspace, &machine)?;
-    check_answer(&guide, &router, Deadline::seconds(60))?;
+    check_response(&guide, &router, Deadline::seconds(60))?;
     let status = "netctl --socket /var/lib/fairlead/agent/agent.sock service ls";
     let listed = machine.run(status)?;
     ensure!(listed.contains("hello/hello"), "{listed}");
@@ -42,7 +42,7 @@ fn follow_the_guide() -> Result<()> {
         "{running}"
     );
     machine.run(&guide.command("systemctl enable --now fairlead-agent fairlead-control")?)?;
-    check_answer(&guide, &router, Deadline::seconds(120))?;
+    check_response(&guide, &router, Deadline::seconds(120))?;
 
     // An upgrade restarts the running programs, and traffic continues.
     let started = "systemctl show --property=MainPID --value fairlead-agent fairlead-control";
@@ -51,10 +51,10 @@ fn follow_the_guide() -> Result<()> {
     machine.run("systemctl disable --now fairlead-upgrade.path; dpkg --install ./*.deb")?;
     machine.run("systemctl is-active fairlead-upgrade.path")?;
     ensure!(machine.run(started)? != before, "the old programs run on");
-    check_answer(&guide, &router, Deadline::seconds(30))?;
+    check_response(&guide, &router, Deadline::seconds(30))?;
     machine.run("apt remove --yes fairlead-agent")?;
     ensure!(!machine.run(started)?.is_empty());
-    check_answer(&guide, &router, Deadline::seconds(30))?;
+    check_response(&guide, &router, Deadline::seconds(30))?;
 
     machine.run(
         "bash -c 'source /usr/share/bash-completion/completions/netctl && complete -p netctl'",
@@ -138,7 +138,7 @@ pub(crate) fn connect(machine: &Machine) -> Result<NetNs> {
 
 /// Checks that an outside client is answered at the service's address, and that the pod sees the client's own
 /// address.
-fn check_answer(guide: &Guide, router: &NetNs, deadline: Deadline) -> Result<()> {
+fn check_response(guide: &Guide, router: &NetNs, deadline: Deadline) -> Result<()> {
     let curl = guide.command("curl http://203.0.113.1/")?;
     deadline.wait_for("the example answers", || {
         let mut client = router.command("sh")?;
@@ -147,10 +147,10 @@ fn check_answer(guide: &Guide, router: &NetNs, deadline: Deadline) -> Result<()>
             &format!("{curl} --silent --show-error --noproxy '*' --max-time 2"),
         ]);
         let done = client.output().context("run curl")?;
-        let answer = String::from_utf8_lossy(&done.stdout).into_owned();
+        let response = String::from_utf8_lossy(&done.stdout).into_owned();
         ensure!(
-            answer.contains("192.0.2.1"),
-            "{answer}{}",
+            response.contains("192.0.2.1"),
+            "{response}{}",
             String::from_utf8_lossy(&done.stderr)
         );
         Ok(Some(()))

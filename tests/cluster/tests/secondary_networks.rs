@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Step, check_answers, check_contains};
+use cluster_tests::{Step, check_contains, check_responses};
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host};
 use testbed::{Containerd, Deadline};
@@ -56,7 +56,7 @@ fn create(cluster: &Cluster, manifest: &str) -> Result<()> {
 /// From the other node, because macvlan keeps a pod from its own.
 fn check_reached(cluster: &Cluster) -> Result<()> {
     let report = cluster.traffic(Host::Node(1), &format!("{ADDRESS}:8080 --requests 5"))?;
-    check_answers(&report, 5, 1)
+    check_responses(&report, 5, 1)
 }
 
 fn start(cluster: &mut Cluster) -> Result<()> {

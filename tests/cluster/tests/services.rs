@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Holding, Scenario, Step, check_answers, check_clients_own_address, check_contains, hello_vip,
+    Holding, Scenario, Step, check_clients_own_address, check_contains, check_responses, hello_vip,
     netctl, netctl_json,
 };
 use jiff::Timestamp;
@@ -102,7 +102,7 @@ fn node_port_answers_everywhere(cluster: &mut Cluster) -> Result<()> {
         let target = address(node).context("a node has an address")?;
         let arguments = format!("{target}:{port} --requests 90");
         let report = cluster.traffic(Host::Client, &arguments)?;
-        check_answers(&report, 90, 3).with_context(|| format!("through {node}"))?;
+        check_responses(&report, 90, 3).with_context(|| format!("through {node}"))?;
         check_clients_own_address(&report).with_context(|| format!("through {node}"))?;
     }
     let node = cluster.netns(Host::Node(1))?;
@@ -141,7 +141,7 @@ fn local_policy_stays_on_the_node(cluster: &mut Cluster) -> Result<()> {
                 let is_own = report
                     .answers
                     .iter()
-                    .all(|answer| answer.node == node.to_string());
+                    .all(|response| response.node == node.to_string());
                 let is_done = if has_pod {
                     report.ok == 10 && is_own
                 } else {
@@ -219,7 +219,7 @@ fn affinity_keeps_the_pod(cluster: &mut Cluster) -> Result<()> {
         Ok((report.ok == 100 && report.pods().len() == 1).then_some(report))
     })?;
     let again = cluster.traffic(Host::Client, &arguments)?;
-    check_answers(&again, 100, 1)?;
+    check_responses(&again, 100, 1)?;
     ensure!(
         names(&again) == names(&one),
         "{:?} answered first, then {:?}",
@@ -251,12 +251,12 @@ fn vip_is_taken_over(cluster: &mut Cluster) -> Result<()> {
     router.ip(&format!("route add {vip}/32 dev eth0"))?;
     let member = Host::Control(1);
     let first = Holding::of(cluster, member, &vip)?;
-    let answers = |cluster: &Cluster| {
+    let send_requests = |cluster: &Cluster| {
         let arguments = format!("{vip}:80 --requests 10 --timeout 1");
         cluster.traffic(Host::Client, &arguments)
     };
     cluster.wait_for(Deadline::seconds(30), "answers through the holder", || {
-        Ok((answers(cluster)?.ok == 10).then_some(()))
+        Ok((send_requests(cluster)?.ok == 10).then_some(()))
     })?;
 
     let switch = cluster.netns(Host::Switch)?;
@@ -265,7 +265,7 @@ fn vip_is_taken_over(cluster: &mut Cluster) -> Result<()> {
     let outcome = (|| {
         first.check_taken_over(cluster, member, &vip, died)?;
         cluster.wait_for(Deadline::seconds(30), "answers through the heir", || {
-            Ok((answers(cluster)?.ok > 0).then_some(()))
+            Ok((send_requests(cluster)?.ok > 0).then_some(()))
         })?;
         let answered = Timestamp::now().duration_since(died).unsigned_abs();
         println!(
@@ -338,13 +338,13 @@ fn nodes_with_pods(cluster: &Cluster) -> Result<BTreeSet<String>> {
 }
 
 fn names(report: &Report) -> BTreeSet<String> {
-    let answers = report.answers.iter();
-    answers.map(|answer| answer.pod.clone()).collect()
+    let responses = report.answers.iter();
+    responses.map(|response| response.pod.clone()).collect()
 }
 
 /// The status a client gets for `GET /healthz`, `None` while nobody answers.
 fn http_status(cluster: &Cluster, target: SocketAddr) -> Result<Option<u16>> {
     let client = cluster.netns(Host::Client)?;
     let asked = client.run(|| get(target, "/healthz", Duration::from_secs(1)))?;
-    Ok(asked.ok().map(|answer| answer.status))
+    Ok(asked.ok().map(|response| response.status))
 }

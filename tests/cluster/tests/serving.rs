@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Scenario, Step, check_answers, check_client_seen, check_clients_own_address, check_contains,
-    check_netctl, hello_vip,
+    Scenario, Step, check_client_seen, check_clients_own_address, check_contains, check_netctl,
+    check_responses, hello_vip,
 };
 use nix::sys::signal::Signal;
 use testbed::cluster::{CLIENT, Cluster, Host, Spec, address};
@@ -70,9 +70,13 @@ fn example_answers(cluster: &mut Cluster) -> Result<()> {
         Host::Client,
         &format!("{}:80 --requests 100", published.vip),
     )?;
-    check_answers(&report, 100, 3)?;
+    check_responses(&report, 100, 3)?;
     check_clients_own_address(&report)?;
-    let nodes: BTreeSet<_> = report.answers.iter().map(|answer| &answer.node).collect();
+    let nodes: BTreeSet<_> = report
+        .answers
+        .iter()
+        .map(|response| &response.node)
+        .collect();
     ensure!(
         nodes.len() == 3,
         "the pods are not spread over the nodes: {nodes:?}"
@@ -86,7 +90,7 @@ fn kept_connections_answer(cluster: &mut Cluster) -> Result<()> {
         Host::Client,
         &format!("{vip}:80 --requests 2000 --clients 32 --keep-alive"),
     )?;
-    check_answers(&report, 2000, 3)?;
+    check_responses(&report, 2000, 3)?;
     check_clients_own_address(&report)
 }
 
@@ -99,12 +103,12 @@ fn services_answer_inside(cluster: &mut Cluster) -> Result<()> {
         let arguments = format!("{ip}:80 --requests 60");
         for node in cluster.spec().node_hosts() {
             let report = cluster.traffic(node, &arguments)?;
-            check_answers(&report, 60, 3).with_context(|| format!("{ip} from {node}"))?;
+            check_responses(&report, 60, 3).with_context(|| format!("{ip} from {node}"))?;
         }
         for pod in pods(cluster)? {
             let process = cluster.pod_process(&pod.name, Deadline::seconds(10))?;
             let report = cluster.traffic_from_pod(&process, &arguments)?;
-            check_answers(&report, 60, 3).with_context(|| format!("{ip} from {}", pod.name))?;
+            check_responses(&report, 60, 3).with_context(|| format!("{ip} from {}", pod.name))?;
         }
     }
     Ok(())
@@ -123,7 +127,7 @@ fn pods_reach_each_other(cluster: &mut Cluster) -> Result<()> {
                     from.name, from.node, to.name, to.node
                 )
             };
-            check_answers(&report, 10, 1).with_context(context)?;
+            check_responses(&report, 10, 1).with_context(context)?;
             check_client_seen(&report, &from.ip).with_context(context)?;
         }
     }
@@ -148,7 +152,7 @@ fn pods_reach_outside(cluster: &mut Cluster) -> Result<()> {
             let arguments = format!("{CLIENT}:8080 --requests {requests} --clients 8");
             let report = cluster.traffic_from_pod(&process, &arguments)?;
             let node = address(pod.node.parse()?).context("a node has an address")?;
-            check_answers(&report, requests, 1).with_context(|| pod.name.clone())?;
+            check_responses(&report, requests, 1).with_context(|| pod.name.clone())?;
             check_client_seen(&report, &node.to_string())?;
         }
         Ok(())
@@ -190,8 +194,8 @@ fn agent_killed_under_traffic(cluster: &mut Cluster) -> Result<()> {
         kept.failed,
         new.latency_us_max as f64 / 1000.0
     );
-    check_answers(&new, requests, 3)?;
-    check_answers(&kept, on_kept, 3)?;
+    check_responses(&new, requests, 3)?;
+    check_responses(&kept, on_kept, 3)?;
     check_clients_own_address(&new)?;
     cluster.wait_for_nodes(&Progress::quiet())?;
     cluster.wait_for(Deadline::seconds(30), "the restarted agent's maps", || {
@@ -219,7 +223,7 @@ fn scale_is_published(cluster: &mut Cluster) -> Result<()> {
         );
         cluster.wait_published("hello", "hello", &Progress::quiet())?;
         let report = cluster.traffic(Host::Client, &format!("{vip}:80 --requests 300"))?;
-        check_answers(&report, 300, replicas as usize)?;
+        check_responses(&report, 300, replicas as usize)?;
     }
     Ok(())
 }
@@ -260,7 +264,7 @@ fn deleted_pod_is_replaced(cluster: &mut Cluster) -> Result<()> {
         Host::Client,
         &format!("{}:80 --requests 100", hello_vip(cluster)?),
     )?;
-    check_answers(&report, 100, 3)
+    check_responses(&report, 100, 3)
 }
 
 fn rolling_update(cluster: &mut Cluster) -> Result<()> {
@@ -280,7 +284,7 @@ fn rolling_update(cluster: &mut Cluster) -> Result<()> {
         Host::Client,
         &format!("{}:80 --requests 100", published.vip),
     )?;
-    check_answers(&report, 100, 3)?;
+    check_responses(&report, 100, 3)?;
     check_clients_own_address(&report)
 }
 

@@ -1,11 +1,11 @@
-//! Services that sleep, with real pods: every kind of client wakes them, and gets its answer.
+//! Services that sleep, with real pods: every kind of client wakes them, and gets its response.
 
 mod changes;
 
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_answers, check_client_seen, check_contains, netctl};
+use cluster_tests::{Scenario, Step, check_client_seen, check_contains, check_responses, netctl};
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, Spec, address, address_v6, client_of};
 use testbed::traffic::{Asked, Report};
@@ -259,7 +259,7 @@ fn ingress_services(cluster: &mut Cluster) -> Result<()> {
             Host::Client,
             &format!("{vip}:{port} --requests 8 --timeout 30"),
         )?;
-        check_answers(&report, 8, 1).context(kind)?;
+        check_responses(&report, 8, 1).context(kind)?;
     }
     // The proxy's kept connections must not keep it awake.
     wait_until_asleep(cluster, PLAIN[0]).map(drop)
@@ -386,7 +386,7 @@ fn get(cluster: &Cluster, client: Client, target: SocketAddr) -> Result<()> {
         traffic(cluster, client)?,
         &format!("http {target} --requests 20 --timeout 30"),
     )?;
-    check_answers(&report, 20, report.pods().len())?;
+    check_responses(&report, 20, report.pods().len())?;
     println!(
         "{client:?} waited {} ms for {target}",
         report.latency_us_max / 1000

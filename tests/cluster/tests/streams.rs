@@ -127,8 +127,8 @@ fn ask_api(kubectl: &Kubectl) -> Result<()> {
         done"#;
     let done = shell(kubectl, script).output()?;
     let refusal = "system:serviceaccount:default:default";
-    let answers = String::from_utf8_lossy(&done.stdout);
-    ensure!(answers.matches(refusal).count() == 2, "{done:?}");
+    let responses = String::from_utf8_lossy(&done.stdout);
+    ensure!(responses.matches(refusal).count() == 2, "{done:?}");
     Ok(())
 }
 

@@ -280,13 +280,16 @@ fn paths(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Waits until each URL answers its host, or does not.
-fn check_answers(cluster: &Cluster, cases: &[(Host, String, bool)]) -> Result<()> {
+fn check_responses(cluster: &Cluster, cases: &[(Host, String, bool)]) -> Result<()> {
     cluster.wait_for(Deadline::seconds(40), "the answers", || {
         for (host, url, is_open) in cases {
             let curl = cluster.launch(*host, "curl")?;
             let curl = curl.arguments(["-sfg", "--noproxy", "*", "-m", "1", url]);
-            let answers = curl.command()?.output()?.status.success();
-            ensure!(answers == *is_open, "{url} answers {host}: {answers}");
+            let is_answered = curl.command()?.output()?.status.success();
+            ensure!(
+                is_answered == *is_open,
+                "{url} answers {host}: {is_answered}"
+            );
         }
         Ok(Some(()))
     })
@@ -321,7 +324,7 @@ fn outsiders(cluster: &mut Cluster) -> Result<()> {
         (Host::Node(2), url("two -n ann")?, true),
         (Host::Client, url("two -n ann")?, false),
     ]);
-    check_answers(cluster, &cases)?;
+    check_responses(cluster, &cases)?;
 
     let subject = json!({"namespaces": {"matchLabels": {"kubernetes.io/metadata.name": "ann"}}});
     let ingress = json!([{"action": "Accept", "from": [{"outsiders": {}}]}]);
@@ -330,7 +333,7 @@ fn outsiders(cluster: &mut Cluster) -> Result<()> {
         "spec": {"tier": "Admin", "priority": 100, "subject": subject, "ingress": ingress},
     });
     apply(&admin, &[opening])?;
-    check_answers(cluster, &[(Host::Client, url("two -n ann")?, true)])?;
+    check_responses(cluster, &[(Host::Client, url("two -n ann")?, true)])?;
     admin.ok("delete cnp/ann service/auto service/nat -n ann")?;
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Holding, Scenario, Step, check_answers, check_clients_own_address, hello_vip, leader,
+    Holding, Scenario, Step, check_clients_own_address, check_responses, hello_vip, leader,
 };
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
@@ -87,7 +87,7 @@ fn any_member_killed(cluster: &mut Cluster) -> Result<()> {
                 &format!("{create} at {survivor}"),
                 || {
                     let outcome = kubectl.run(&create)?;
-                    // An answer may have been lost with the member that gave it.
+                    // A response may have been lost with the member that gave it.
                     let there = outcome.success || outcome.stderr.contains("already exists");
                     ensure!(there, "{}", outcome.stderr);
                     Ok(Some(()))
@@ -99,7 +99,7 @@ fn any_member_killed(cluster: &mut Cluster) -> Result<()> {
             killed.elapsed().as_secs_f32()
         );
         let report = cluster.traffic(Host::Client, &format!("{vip}:80 --requests 100"))?;
-        check_answers(&report, 100, 3)?;
+        check_responses(&report, 100, 3)?;
         cluster.restart(*victim)?;
         let kubectl = cluster.kubectl_of(KUBECTL, *victim)?;
         for survivor in members.iter().filter(|member| *member != victim) {
@@ -339,7 +339,7 @@ fn whole_control_plane_killed(cluster: &mut Cluster) -> Result<()> {
         cluster.kill(*member)?;
     }
     let report = cluster.traffic(Host::Client, &format!("{vip}:80 --requests 500"))?;
-    check_answers(&report, 500, 3)?;
+    check_responses(&report, 500, 3)?;
     check_clients_own_address(&report)?;
     for member in &members {
         cluster.restart(*member)?;

@@ -221,8 +221,8 @@ fn check_names(cluster: &Cluster, recorded: &[Value]) -> Result<()> {
         Deadline::seconds(30),
         "the ClusterIP of a recorded name",
         || {
-            let answer = ask_agent(cluster, "dns query nat.shop.svc.cluster.local")?;
-            Ok(answer
+            let response = ask_agent(cluster, "dns query nat.shop.svc.cluster.local")?;
+            Ok(response
                 .contains(text(&service["spec"]["clusterIP"]))
                 .then_some(()))
         },

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Answering, Scenario, Step, check_answers, check_clients_own_address, check_contains, netctl,
+    Answering, Scenario, Step, check_clients_own_address, check_contains, check_responses, netctl,
 };
 use testbed::cluster::{CLIENT, Cluster, Host, KUBECTL, KUBECTL_OLD, Spec};
 use testbed::{Deadline, Kubectl, Progress};
@@ -141,10 +141,10 @@ fn names(cluster: &mut Cluster) -> Result<()> {
             cluster.wait_for(Deadline::seconds(20), &what, || {
                 let question = format!("{name}.svc.cluster.local");
                 let asked = asks()?.arguments(["+short", "+tries=1", "+time=2", &question]);
-                let answer = asked.command()?.output().context("run dig")?;
-                let answer = String::from_utf8_lossy(&answer.stdout).into_owned();
+                let response = asked.command()?.output().context("run dig")?;
+                let response = String::from_utf8_lossy(&response.stdout).into_owned();
                 let is_told =
-                    answer.starts_with(expected) && answer.is_empty() == expected.is_empty();
+                    response.starts_with(expected) && response.is_empty() == expected.is_empty();
                 Ok(is_told.then_some(()))
             })?;
         }
@@ -249,7 +249,7 @@ fn refusals(cluster: &mut Cluster) -> Result<()> {
 
 fn full_subnet(cluster: &mut Cluster) -> Result<()> {
     let kubectl = cluster.kubectl()?;
-    // Room for two pods, on one node.
+    // Capacity for two pods, on one node.
     made(
         &kubectl,
         "Subnet",
@@ -313,7 +313,10 @@ fn seen_outside(cluster: &mut Cluster) -> Result<()> {
         let ask = format!("{CLIENT}:8088 --requests 1 --timeout 1");
         cluster.wait_for(Deadline::seconds(20), &what, || {
             let report = cluster.traffic_from_pod(&process, &ask)?;
-            let seen = report.answers.first().map(|answer| answer.client.as_str());
+            let seen = report
+                .answers
+                .first()
+                .map(|response| response.client.as_str());
             Ok((seen == Some(expected)).then_some(()))
         })?;
     }
@@ -322,7 +325,7 @@ fn seen_outside(cluster: &mut Cluster) -> Result<()> {
         resolves(cluster, pod)?;
     }
     let report = cluster.traffic(Host::Client, "198.18.0.201:8080 --requests 20")?;
-    check_answers(&report, 20, 1)?;
+    check_responses(&report, 20, 1)?;
     check_clients_own_address(&report)?;
     ensure!(report.answers[0].pod == *floating, "{:?}", report.answers);
     let observer = "observe --seconds 5 --vpc tenant";
@@ -334,7 +337,7 @@ fn seen_outside(cluster: &mut Cluster) -> Result<()> {
         let observed = observed.join().expect("netctl's thread does not panic");
         (observed, report)
     });
-    check_answers(&report?, 100, 1)?;
+    check_responses(&report?, 100, 1)?;
     check_contains(&observed?, &["arriving", floating, "forwarded"])?;
     kubectl.ok("delete floatingip front")?;
     kubectl.ok("delete natgateway out")?;
@@ -407,7 +410,10 @@ fn default_way_out(cluster: &mut Cluster) -> Result<()> {
         cluster.wait_for(Deadline::seconds(20), &what, || {
             let ask = format!("{CLIENT}:8088 --requests 1 --timeout 1");
             let report = cluster.traffic_from_pod(&process, &ask)?;
-            let seen = report.answers.first().map(|answer| answer.client.as_str());
+            let seen = report
+                .answers
+                .first()
+                .map(|response| response.client.as_str());
             Ok((seen == expected).then_some(()))
         })
     };
@@ -418,7 +424,7 @@ fn default_way_out(cluster: &mut Cluster) -> Result<()> {
         seen_as(leads)?;
         let report =
             cluster.traffic(Host::Client, &format!("{}:80 --requests 60", published.vip))?;
-        check_answers(&report, 60, 3)?;
+        check_responses(&report, 60, 3)?;
         check_clients_own_address(&report)?;
         resolves(cluster, &pods[0])?;
         kubectl.ok("delete natgateway everybody")?;
@@ -436,8 +442,8 @@ fn resolves(cluster: &Cluster, pod: &str) -> Result<()> {
         let dig = cluster.launch_in_pod(&process, "dig")?;
         let dig = dig.arguments(["@10.96.0.10", "+short", "+tries=1", "+time=2"]);
         let dig = dig.arguments(["kubernetes.default.svc.cluster.local"]);
-        let answer = dig.command()?.output().context("run dig")?;
-        Ok((answer.stdout == b"10.96.0.1\n").then_some(()))
+        let response = dig.command()?.output().context("run dig")?;
+        Ok((response.stdout == b"10.96.0.1\n").then_some(()))
     })
 }
 

@@ -1,4 +1,4 @@
-//! A node's readers of registries' answers.
+//! A node's readers of registries' responses.
 
 use std::path::Component;
 

@@ -70,7 +70,7 @@ fn count_leniently(mut rest: &[u8]) -> Option<u64> {
 /// The input is a pod's side of a connection of HTTP/1.
 ///
 /// # Errors
-/// The proxy refuses the answer.
+/// The proxy refuses the response.
 pub fn http_answer(input: &[u8]) -> Outcome {
     let whole = Decoded::of(&[input]);
     for size in [1, 7] {
@@ -80,7 +80,7 @@ pub fn http_answer(input: &[u8]) -> Outcome {
     let (is_reusable, rest) = whole.end.ok_or_else(|| Refusal::new("it is malformed"))?;
     assert!(input.ends_with(&rest) && whole.body.len() + rest.len() < input.len());
     if is_reusable {
-        // The next answer on the connection is another client's, and must not become part of this one.
+        // The next response on the connection is another client's, and must not become part of this one.
         let (own, next) = (&input[..input.len() - rest.len()], &b"HTTP/1.1 200 OK"[..]);
         let followed = Decoded::of(&[own, next]);
         assert_eq!(followed.body, whole.body);

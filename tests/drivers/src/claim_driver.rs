@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use crate::grpc::{self, Answer, field, fields, text};
+use crate::grpc::{self, Reply, field, fields, text};
 
 /// Where and how one instance of the driver runs.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct ClaimDriver {
 type Lookup = Box<dyn Fn(&str, &str) -> Option<Value> + Send + Sync>;
 
 struct State {
-    place: Installation,
+    installation: Installation,
     lookup: Lookup,
     calls: Mutex<Vec<String>>,
     /// The calls that fail.
@@ -52,16 +52,16 @@ impl ClaimDriver {
     /// # Errors
     /// A directory or a socket cannot be made.
     pub fn start(
-        place: Installation,
+        installation: Installation,
         lookup: impl Fn(&str, &str) -> Option<Value> + Send + Sync + 'static,
     ) -> io::Result<Self> {
-        fs::create_dir_all(&place.cdi_dir)?;
+        fs::create_dir_all(&installation.cdi_dir)?;
         let listeners = [
-            bind(&place.socket("plugins"))?,
-            bind(&place.socket("plugins_registry"))?,
+            bind(&installation.socket("plugins"))?,
+            bind(&installation.socket("plugins_registry"))?,
         ];
         let state = Arc::new(State {
-            place,
+            installation,
             lookup: Box::new(lookup),
             calls: Mutex::default(),
             failing: Mutex::default(),
@@ -82,10 +82,10 @@ impl ClaimDriver {
                         if hangs {
                             locked(&state.calls).push("hang".to_owned());
                         }
-                        let answer = (!hangs).then(|| state.answer(&path, &message));
+                        let reply = (!hangs).then(|| state.respond(&path, &message));
                         async move {
-                            match answer {
-                                Some(answer) => answer,
+                            match reply {
+                                Some(reply) => reply,
                                 None => std::future::pending().await,
                             }
                         }
@@ -123,7 +123,7 @@ impl ClaimDriver {
     /// # Errors
     /// Its socket is gone already.
     pub fn deregister(self) -> io::Result<()> {
-        fs::remove_file(self.state.place.socket("plugins_registry"))
+        fs::remove_file(self.state.installation.socket("plugins_registry"))
     }
 }
 
@@ -143,13 +143,13 @@ impl Installation {
 }
 
 impl State {
-    fn answer(&self, path: &str, request: &[u8]) -> Answer {
-        let version = self.place.version;
+    fn respond(&self, path: &str, request: &[u8]) -> Reply {
+        let version = self.installation.version;
         let service = format!("/k8s.io.kubelet.pkg.apis.dra.{version}.DRAPlugin/");
         let fails = |call: &'static str| locked(&self.failing).contains(&call);
         match path.strip_prefix(&service).unwrap_or(path) {
             "/pluginregistration.Registration/GetInfo" => {
-                let endpoint = self.place.socket("plugins").display().to_string();
+                let endpoint = self.installation.socket("plugins").display().to_string();
                 let service = format!("{version}.DRAPlugin");
                 let info = [
                     field(1, "DRAPlugin"),
@@ -188,7 +188,7 @@ impl State {
     fn prepare(&self, [namespace, uid, name]: &[String; 3]) -> Option<Vec<u8>> {
         let claim = (self.lookup)(namespace, name)?;
         let kind = format!("{}/claim", ClaimDriver::NAME);
-        let (mut answer, mut devices) = (Vec::new(), Vec::new());
+        let (mut reply, mut devices) = (Vec::new(), Vec::new());
         for result in claim["status"]["allocation"]["devices"]["results"].as_array()? {
             let [request, pool, device] =
                 ["request", "pool", "device"].map(|key| result[key].as_str());
@@ -201,7 +201,7 @@ impl State {
                 field(3, device),
                 field(4, cdi_name),
             ];
-            answer.extend(field(1, described.concat()));
+            reply.extend(field(1, described.concat()));
             devices.push(json!({"name": own, "containerEdits": {
                 "env": [format!("DEVICE_{request}={device}")],
                 "deviceNodes": [{"path": format!("/dev/{device}"), "hostPath": "/dev/zero"}],
@@ -212,15 +212,15 @@ impl State {
         let written = fs::write(&draft, file.to_string()).and_then(|()| fs::rename(&draft, path));
         written.ok()?;
         locked(&self.calls).push(format!("prepare {name}"));
-        Some(answer)
+        Some(reply)
     }
 
     fn cdi_file(&self, uid: &str) -> PathBuf {
-        self.place.cdi_dir.join(format!("{uid}.json"))
+        self.installation.cdi_dir.join(format!("{uid}.json"))
     }
 }
 
-/// The answer to a request for several claims. `result` gets a claim's namespace, uid and name.
+/// The response to a request for several claims. `result` gets a claim's namespace, uid and name.
 fn each_claim(request: &[u8], result: impl Fn(&[String; 3]) -> Vec<u8>) -> Vec<u8> {
     let entries = fields(request, 1).into_iter().flat_map(|claim| {
         let names = [1, 2, 3].map(|number| text(&claim, &[number]));

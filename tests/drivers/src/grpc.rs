@@ -12,7 +12,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use tokio::net::UnixListener;
 
 /// An encoded message, or the text of the status `INTERNAL`.
-pub type Answer = Result<Vec<u8>, &'static str>;
+pub type Reply = Result<Vec<u8>, &'static str>;
 
 /// Each occurrence of a field. A number is given in decimal digits.
 pub fn fields(mut message: &[u8], number: u64) -> Vec<Vec<u8>> {
@@ -49,20 +49,20 @@ pub fn field(number: u8, content: impl AsRef<[u8]>) -> Vec<u8> {
     [&bytes, content.as_ref()].concat()
 }
 
-/// Passes each call's path and message to `answer`.
-pub async fn serve<F: Future<Output = Answer> + Send + 'static>(
+/// Passes each call's path and message to `respond`.
+pub async fn serve<F: Future<Output = Reply> + Send + 'static>(
     listener: UnixListener,
-    answer: impl Fn(String, Bytes) -> F + Clone + Send + 'static,
+    respond: impl Fn(String, Bytes) -> F + Clone + Send + 'static,
 ) {
     while let Ok((stream, _)) = listener.accept().await {
-        let answer = answer.clone();
+        let respond = respond.clone();
         let service = service_fn(move |request: Request<Incoming>| {
-            let answer = answer.clone();
+            let respond = respond.clone();
             async move {
                 let method = request.uri().path().to_owned();
                 let body = request.into_body().collect().await;
                 let message = body.expect("a whole request").to_bytes().slice(5..);
-                let pending = answer(method, message);
+                let pending = respond(method, message);
                 let frames = frames(pending.await).into_iter().map(Ok::<_, Infallible>);
                 Response::builder()
                     .header("content-type", "application/grpc")
@@ -81,14 +81,14 @@ pub async fn serve<F: Future<Output = Answer> + Send + 'static>(
     }
 }
 
-fn frames(answer: Answer) -> Vec<Frame<Bytes>> {
-    let (status, text) = answer
+fn frames(reply: Reply) -> Vec<Frame<Bytes>> {
+    let (status, text) = reply
         .as_ref()
         .map_or_else(|text| ("13", *text), |_| ("0", ""));
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", HeaderValue::from_static(status));
     trailers.insert("grpc-message", HeaderValue::from_static(text));
-    let data = answer.ok().map(|data| {
+    let data = reply.ok().map(|data| {
         let framed = [&[0][..], &(data.len() as u32).to_be_bytes(), &data].concat();
         Frame::data(Bytes::from(framed))
     });

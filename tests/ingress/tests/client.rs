@@ -69,22 +69,22 @@ async fn speak_http1(request: &Request, stream: impl AsyncRead + AsyncWrite) -> 
         std::future::pending::<Result<Message>>().await
     };
     tokio::select! {
-        answer = read_answer(request, from) => answer,
+        response = read_response(request, from) => response,
         never = writing => never,
     }
 }
 
-async fn read_answer(request: &Request, stream: impl AsyncRead + Unpin) -> Result<Message> {
+async fn read_response(request: &Request, stream: impl AsyncRead + Unpin) -> Result<Message> {
     let mut stream = BufReader::new(stream);
-    let mut answer = Message::read_head(&mut stream).await?;
-    while answer.status()? == 100 {
-        answer = Message::read_head(&mut stream).await?;
+    let mut response = Message::read_head(&mut stream).await?;
+    while response.status()? == 100 {
+        response = Message::read_head(&mut stream).await?;
     }
-    let has_body = request.method != "HEAD" && ![101, 204, 304].contains(&answer.status()?);
-    if has_body && !answer.read_body(&mut stream).await? {
-        stream.read_to_end(&mut answer.body).await?;
+    let has_body = request.method != "HEAD" && ![101, 204, 304].contains(&response.status()?);
+    if has_body && !response.read_body(&mut stream).await? {
+        stream.read_to_end(&mut response.body).await?;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 async fn speak_http2(

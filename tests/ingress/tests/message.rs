@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-/// A request or an answer.
+/// A request or a response.
 #[derive(Clone, Default)]
 pub(crate) struct Message {
     pub(crate) first_line: String,
@@ -65,7 +65,7 @@ impl Message {
         self.all(name).first().copied()
     }
 
-    /// Of an answer.
+    /// Of a response.
     pub(crate) fn status(&self) -> Result<u16> {
         let status = self.first_line.split(' ').nth(1);
         Ok(status.context("no status")?.parse()?)

@@ -1,6 +1,6 @@
 //! The Services behind the proxies. A request tells each how to answer, by headers that begin with its name:
 //!
-//! - `Web-Status: 404`, or `never` for no answer;
+//! - `Web-Status: 404`, or `never` for no response;
 //! - `Web-Header: Location: /`, any number of times;
 //! - `Web-Body: 2000` or `Web-Chunks: 2000`: the size of a body with or without a length.
 
@@ -74,7 +74,7 @@ impl Pods {
         }
     }
 
-    /// The requests since the last call. Each is here before its answer is sent.
+    /// The requests since the last call. Each is here before its response is sent.
     pub(crate) fn take(&self) -> Vec<Arrival> {
         std::mem::take(&mut *self.log.lock().unwrap())
     }
@@ -128,16 +128,16 @@ async fn serve(
     let mut request = Message::read_head(&mut stream).await?;
     request.read_body(&mut stream).await?;
     request.headers.extend(facts);
-    let answer = answer(service, &request);
+    let response = respond(service, &request);
     log.lock().unwrap().push((service, request));
-    let Some(answer) = answer else {
+    let Some(response) = response else {
         return std::future::pending().await;
     };
-    stream.write_all(answer.as_bytes()).await?;
+    stream.write_all(response.as_bytes()).await?;
     Ok(stream.shutdown().await?)
 }
 
-fn answer(service: &str, request: &Message) -> Option<String> {
+fn respond(service: &str, request: &Message) -> Option<String> {
     let requested = |what: &str| request.header(&format!("{service}-{what}"));
     let status: u16 = requested("status").unwrap_or("200").parse().ok()?;
     let mut lines = vec![

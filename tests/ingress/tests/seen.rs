@@ -13,7 +13,7 @@ const UNCOMPARED: [&str; 3] = ["connection", "date", "keep-alive"];
 const MIXED_CASE: &str = "x-mixed-case";
 
 pub(crate) struct Seen {
-    /// 0 without an answer.
+    /// 0 without a response.
     pub(crate) status: u16,
     /// The Services that were asked, in order.
     pods: Vec<&'static str>,
@@ -22,9 +22,11 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    pub(crate) fn new(answer: Option<Message>, arrivals: Vec<Arrival>) -> Self {
+    pub(crate) fn new(response: Option<Message>, arrivals: Vec<Arrival>) -> Self {
         let mut seen = Self {
-            status: answer.as_ref().map_or(0, |answer| answer.status().unwrap()),
+            status: response
+                .as_ref()
+                .map_or(0, |response| response.status().unwrap()),
             pods: arrivals.iter().map(|(service, _)| *service).collect(),
             aspects: BTreeMap::new(),
         };
@@ -33,12 +35,12 @@ impl Seen {
             seen.aspects
                 .insert(format!("{service} (line)"), request.first_line);
         }
-        if let Some(answer) = answer {
-            seen.add("client", &answer);
+        if let Some(response) = response {
+            seen.add("client", &response);
             seen.aspects.remove("client transfer-encoding");
             // Each proxy has its own words for an error, and its own compressor.
-            let is_own = answer.header("served-by").is_none();
-            if is_own || answer.header("content-encoding").is_some() {
+            let is_own = response.header("served-by").is_none();
+            if is_own || response.header("content-encoding").is_some() {
                 seen.aspects.remove("client (body)");
                 seen.aspects.remove("client content-length");
             }

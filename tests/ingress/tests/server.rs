@@ -76,7 +76,7 @@ impl Server {
             let tls = world.client_tls(&request);
             let sending = client::send(request, self.address, tls);
             let deadline = Deadline::seconds(20);
-            let (mut answer, mut arrivals) = (None, Vec::new());
+            let (mut response, mut arrivals) = (None, Vec::new());
             if stays_open {
                 open.spawn(sending);
                 let has_arrived = async || {
@@ -86,14 +86,14 @@ impl Server {
                 deadline.until_async(&line, has_arrived).await.unwrap();
             } else {
                 // A broken or silent connection shows as the status 0.
-                answer = deadline
+                response = deadline
                     .within(&line, sending)
                     .await
                     .ok()
                     .and_then(Result::ok);
                 arrivals = world.pods.take();
             }
-            all.push(Seen::new(answer, arrivals));
+            all.push(Seen::new(response, arrivals));
         }
         all
     }

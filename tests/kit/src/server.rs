@@ -22,7 +22,7 @@ pub use self::raw::STALL;
 /// How long a dropped server waits for a handler that blocks.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
-/// A handler's answer.
+/// A handler's response.
 pub type Reply = Response<Full<Bytes>>;
 
 /// A reply without headers.
@@ -42,7 +42,7 @@ pub struct ClientChain(pub Vec<CertificateDer<'static>>);
 pub struct Call {
     /// Its body may still be arriving.
     pub request: Request<Incoming>,
-    /// If the test drops this, the client gets no answer.
+    /// If the test drops this, the client gets no response.
     pub reply: oneshot::Sender<Reply>,
 }
 

@@ -84,7 +84,7 @@ fn story(system: &System) -> Result<Vec<String>> {
     system.images.push("claims", &json!({}))?;
     let own = Api(api.0.clone());
     let lookup = move |_: &str, name: &str| own.get(&format!("{CLAIMS}/{name}")).ok();
-    let driver = ClaimDriver::start(system.place_of_driver(), lookup)?;
+    let driver = ClaimDriver::start(system.driver_installation(), lookup)?;
     deadline().until("the driver's registration", || driver.is_registered())?;
     driver.take_calls();
     offer(api)?;

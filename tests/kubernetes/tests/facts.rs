@@ -1,4 +1,4 @@
-//! Turns an answer into facts that can be compared one by one.
+//! Turns a response into facts that can be compared one by one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -22,8 +22,8 @@ impl Noise {
     }
 
     /// If a path occurs with several values, its fact lists them all.
-    pub(crate) fn facts(&self, answer: &Value) -> Facts {
-        let mut text = lines(answer);
+    pub(crate) fn facts(&self, response: &Value) -> Facts {
+        let mut text = lines(response);
         for (pattern, replacement) in &self.0 {
             let (mut replaced, mut end) = (String::new(), 0);
             for found in pattern.captures_iter(&text) {
@@ -91,7 +91,7 @@ fn matches(pattern: &str, text: &str) -> bool {
     })
 }
 
-/// The facts in which two answers differ, with both values.
+/// The facts in which two responses differ, with both values.
 pub(crate) fn differences<'a>(
     left: &'a Facts,
     right: &'a Facts,
@@ -105,5 +105,5 @@ pub(crate) fn differences<'a>(
     both.filter(|(_, [left, right])| left != right)
 }
 
-/// The value of a fact that only the other answer has.
+/// The value of a fact that only the other response has.
 pub(crate) const ABSENT: &str = "(absent)";

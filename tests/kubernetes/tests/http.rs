@@ -75,9 +75,9 @@ impl Api {
 
     /// Like [`Self::send`], but a refusal is an error.
     pub(crate) fn ok(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
-        let answer = self.send(method, path, body)?;
-        ensure!(!is_refusal(&answer), "{method} {path}: {answer}");
-        Ok(answer)
+        let response = self.send(method, path, body)?;
+        ensure!(!is_refusal(&response), "{method} {path}: {response}");
+        Ok(response)
     }
 
     pub(crate) fn get(&self, path: &str) -> Result<Value> {
@@ -85,6 +85,6 @@ impl Api {
     }
 }
 
-pub(crate) fn is_refusal(answer: &Value) -> bool {
-    answer["status"] == "Failure"
+pub(crate) fn is_refusal(response: &Value) -> bool {
+    response["status"] == "Failure"
 }

@@ -1,10 +1,9 @@
-//! Sends the same pods and objects to Fairlead and to Kubernetes, and compares the answers.
+//! Sends the same pods and objects to Fairlead and to Kubernetes, and compares the responses.
 //!
-//! The long suite runs Kubernetes. The short suite takes its answers from `expected.txt`. `differences.yaml` lists the
+//! The long suite runs Kubernetes. The short suite takes its responses from `expected.txt`. `differences.yaml` lists the
 //! differences that are allowed. `docs/reference/differences-from-kubernetes.md` explains them, and the method. `moving`
 //! tests the guide from one system to the other.
 
-mod answers;
 mod cases;
 mod claims;
 mod facts;
@@ -15,6 +14,7 @@ mod moving;
 mod objects;
 mod pods;
 mod recording;
+mod responses;
 mod system;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,9 +52,9 @@ fn fairlead_answers_as_kubernetes_does() -> Result<()> {
     let mut recorded = recording::read(&fs::read_to_string(cases::path(RECORDING))?);
     let noise = Noise::new(&common.noise)?;
     let facts_of = |kind| -> Result<Vec<Result<Facts>>> {
-        let answers = cases.iter().zip(answers::of(kind, &common, &cases)?);
-        let steady = answers.map(|(case, answer)| {
-            let mut facts = noise.facts(&answer?);
+        let responses = cases.iter().zip(responses::of(kind, &common, &cases)?);
+        let steady = responses.map(|(case, response)| {
+            let mut facts = noise.facts(&response?);
             facts.retain(|fact, _| !any_covers(&common.racing, case, fact));
             Ok(facts)
         });

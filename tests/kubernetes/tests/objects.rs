@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cases::{ObjectCase, merge};
 use crate::http::{Api, is_refusal};
 
-pub(crate) fn answer(api: &Api, case: &ObjectCase) -> Result<Value> {
+pub(crate) fn observe(api: &Api, case: &ObjectCase) -> Result<Value> {
     if case.exists {
         let mut object = api.get(&case.path)?;
         object["metadata"]["managedFields"].take();
@@ -25,11 +25,11 @@ pub(crate) fn answer(api: &Api, case: &ObjectCase) -> Result<Value> {
     }
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let path = format!("{}/{name}", case.path);
-    let mut answer = json!({"stored": stored});
+    let mut response = json!({"stored": stored});
     let refused = case.refused_changes.iter().map(|(patch, _)| patch);
     for (number, patch) in (1..).zip(case.changes.iter().chain(refused)) {
         let changed = api.send("MERGE", &format!("{path}?dryRun=All"), patch)?;
-        answer[format!("change-{number}")] = outcome(changed);
+        response[format!("change-{number}")] = outcome(changed);
     }
     api.ok("DELETE", &path, &json!({"propagationPolicy": "Background"}))?;
     for (patch, expected) in &case.invalid {
@@ -38,9 +38,9 @@ pub(crate) fn answer(api: &Api, case: &ObjectCase) -> Result<Value> {
         let created = api.send("POST", &format!("{}?dryRun=All", case.path), &variant)?;
         let field = expected.split(':').next().unwrap_or_default();
         let entry = json!([{"name": field, "outcome": outcome(created)}]);
-        merge(&mut answer["invalid"], &entry);
+        merge(&mut response["invalid"], &entry);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Keeps only the keys, the nulls, and the texts by which a list's items go.
@@ -56,13 +56,13 @@ fn forget_values(value: &mut Value) {
 }
 
 /// Leaves out what controllers may have written in the meantime.
-fn outcome(mut answer: Value) -> Value {
-    if is_refusal(&answer) {
-        return refusal(&answer).into();
+fn outcome(mut response: Value) -> Value {
+    if is_refusal(&response) {
+        return refusal(&response).into();
     }
-    answer["metadata"] = json!({"generation": answer["metadata"]["generation"]});
-    answer["status"].take();
-    answer
+    response["metadata"] = json!({"generation": response["metadata"]["generation"]});
+    response["status"].take();
+    response
 }
 
 /// The code, and the fields that are blamed. Messages change from release to release.

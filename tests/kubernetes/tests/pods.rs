@@ -33,7 +33,7 @@ struct Run<'a> {
     pod: Value,
 }
 
-pub(crate) fn answer(
+pub(crate) fn observe(
     system: &System,
     common: &Common,
     title: &str,
@@ -78,12 +78,12 @@ pub(crate) fn answer(
         watch: api.open("GET", &watch, &Value::Null)?.body,
         pod: stored.clone(),
     };
-    let mut answer = json!({"stored": stored});
+    let mut response = json!({"stored": stored});
     let only = [Step::default()];
     let steps = Some(&case.steps[..]).filter(|steps| !steps.is_empty());
     for (number, step) in (1..).zip(steps.unwrap_or(&only)) {
         let look = run.take(step, &fill);
-        answer[number.to_string()] = look.with_context(|| {
+        response[number.to_string()] = look.with_context(|| {
             let events = json!(run.events().unwrap_or_default());
             format!("step {number}, with {} and {events}", run.pod["status"])
         })?;
@@ -93,10 +93,10 @@ pub(crate) fn answer(
     let of_probes = run.events()?.into_iter().filter(is_of_probe);
     run.delete(&json!({"gracePeriodSeconds": 1}))?;
     let others = run.events()?.into_iter().filter(|one| !is_of_probe(one));
-    answer["events"] = of_probes.chain(others).collect();
+    response["events"] = of_probes.chain(others).collect();
     let released = json!({"metadata": {"finalizers": null}});
     api.ok("MERGE", &run.path, &released)?;
-    let mut text = answer.to_string().replace(digest.hex(), "MANIFEST");
+    let mut text = response.to_string().replace(digest.hex(), "MANIFEST");
     for namespace in &system.namespaces {
         text = text.replace(namespace, "the node's");
     }

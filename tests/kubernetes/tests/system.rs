@@ -109,7 +109,7 @@ impl System {
     }
 
     /// Where the node looks for a driver of claims, and for its CDI files.
-    pub(crate) fn place_of_driver(&self) -> Installation {
+    pub(crate) fn driver_installation(&self) -> Installation {
         let host = self.cluster.layout().host_folder(NODE);
         Installation {
             root: match self.kind {

@@ -6,17 +6,17 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairlead_dataplane::Tc;
-use fairlead_dataplane::loader::{Loaded, Place};
+use fairlead_dataplane::loader::{Loaded, Location};
 use fairlead_dataplane_common::maps;
 use nix::sched::{CloneFlags, unshare};
 use testbed::Deadline;
 
 use crate::{CAPACITIES, is_root_missing};
 
-/// A node's place in the kernel, removed when dropped. The process is in its cgroup, and the thread in its namespace.
+/// A node's location in the kernel, removed when dropped. The process is in its cgroup, and the thread in its namespace.
 pub struct Node {
     /// What is its own.
-    pub place: Place,
+    pub location: Location,
     _turn: MutexGuard<'static, ()>,
 }
 
@@ -38,7 +38,7 @@ impl Node {
         let cgroup = cgroup_root().join(&name);
         fs::create_dir(&cgroup).expect("a cgroup of our own");
         fs::write(cgroup.join("cgroup.procs"), "0").expect("enter the cgroup");
-        let place = Place {
+        let location = Location {
             bpffs: Path::new("/sys/fs/bpf").join(&name),
             uplinks: vec!["uplink".to_owned()],
             cgroup,
@@ -47,14 +47,17 @@ impl Node {
             capacities: CAPACITIES,
             version: maps::SCHEMA_VERSION,
         };
-        Some(Self { place, _turn: turn })
+        Some(Self {
+            location,
+            _turn: turn,
+        })
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         // Programs that other tests have started meanwhile are in the cgroup too, and would keep it from going.
-        let cgroup = &self.place.cgroup;
+        let cgroup = &self.location.cgroup;
         let removed = Deadline::seconds(30).until("the test's cgroup is removed", || {
             let processes = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
             for process in processes.lines() {
@@ -65,7 +68,7 @@ impl Drop for Node {
         if let Err(error) = removed {
             eprintln!("{error}");
         }
-        if let Err(error) = Loaded::remove(&self.place) {
+        if let Err(error) = Loaded::remove(&self.location) {
             eprintln!("{error}");
         }
     }

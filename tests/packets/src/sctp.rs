@@ -49,7 +49,7 @@ pub fn carrying(
     }
 }
 
-/// A packet with one chunk. Its value begins like TCP's option MSS at the place of TCP's options, so that a test
+/// A packet with one chunk. Its value begins like TCP's option MSS at the offset of TCP's options, so that a test
 /// notices if a program takes it for a segment.
 pub fn packet(from: impl Into<SocketAddr>, to: impl Into<SocketAddr>, chunk: Chunk) -> Vec<u8> {
     carrying(from, to, chunk, &[0, 0, 0, 0, 2, 4, 0xff, 0xff, 1, 1, 1, 1])

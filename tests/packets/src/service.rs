@@ -63,18 +63,18 @@ impl World {
             network,
             length: bits,
         };
-        let place = RouteKey {
+        let route_key = RouteKey {
             vpc_be: 0,
             address: network,
         };
-        let place = Key::new(prefix.bits(), place);
-        if self.tables.vip_prefixes.get(&place, 0).is_err() {
+        let route_key = Key::new(prefix.bits(), route_key);
+        if self.tables.vip_prefixes.get(&route_key, 0).is_err() {
             let itself = FrontendKey::of_address(0, network).at_prefix(&prefix);
             self.add_frontend(itself, 0, FRONTEND_ADDRESS);
         }
         self.tables
             .vip_prefixes
-            .insert(&place, &prefix, 0)
+            .insert(&route_key, &prefix, 0)
             .expect("write the prefix");
         let config = self.tables.config.get(&0, 0).expect("read config");
         let config = Config {

@@ -129,7 +129,7 @@ impl Content {
         let (keys, values) = (self.keys.as_mut_ptr(), self.values.as_mut_ptr());
         let count = [self.keys.len() as u32, self.map.as_raw_fd() as u32];
         let pointers = [0, (&raw mut cursor) as u64, keys as u64, values as u64];
-        // SAFETY: the layout is `bpf_attr.batch`, and both buffers have room for all elements.
+        // SAFETY: the layout is `bpf_attr.batch`, and both buffers have space for all elements.
         unsafe { bpf(command, &mut Attributes(pointers, count)) }.expect("copy an array");
     }
 
@@ -182,7 +182,7 @@ pub(crate) fn read_all<V: Pod + Default>(array: &PerCpuArray<MapData, V>) -> Vec
         keys.as_mut_ptr() as u64,
         values.as_mut_ptr() as u64,
     ];
-    // SAFETY: the layout is `bpf_attr.batch`, and both buffers have room for all elements.
+    // SAFETY: the layout is `bpf_attr.batch`, and both buffers have space for all elements.
     unsafe { bpf(MAP_LOOKUP_BATCH, &mut Attributes(pointers, count)) }.expect("read an array");
     values
 }

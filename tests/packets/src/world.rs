@@ -436,7 +436,7 @@ impl World {
             .expect("write the node");
     }
 
-    /// Adds a frontend in a free place. Tests have so few frontends that no entry has to move.
+    /// Adds a frontend in a free slot. Tests have so few frontends that no entry has to move.
     pub fn add_frontend(&mut self, key: FrontendKey, service: u32, flags: u32) {
         for bucket in key.buckets() {
             let index = FrontendKey::index(0, bucket);
@@ -522,7 +522,7 @@ impl World {
             .insert(&VETH, &pod, 0)
             .expect("write the pod");
 
-        let places: [(u32, Address, u32); 6] = [
+        let locations: [(u32, Address, u32); 6] = [
             (1, POD_1.into(), 0),
             (2, POD_2.into(), 1),
             (3, POD_3.into(), 2),
@@ -530,7 +530,7 @@ impl World {
             (12, POD_2_V6.into(), 1),
             (13, POD_3_V6.into(), 2),
         ];
-        for (slot, address, node) in places {
+        for (slot, address, node) in locations {
             let backend = BackendEntry {
                 address,
                 id: 100 + slot,

@@ -47,9 +47,9 @@ fn send(world: &mut World, port: u16) -> Option<u32> {
 fn age(world: &mut World, port: u16) {
     let key = packet_tests::key_of(&Client::V4.flow(protocol::UDP, port, PORT));
     let recent = &mut world.tables.recent;
-    let places = [0, 1].map(|half| Mark::of(key, half, CAPACITIES.flows).index);
-    let [even, odd] = places.map(|index| recent.get(&index, 0).unwrap());
-    for (index, word) in places.into_iter().zip([odd, even]) {
+    let indices = [0, 1].map(|half| Mark::of(key, half, CAPACITIES.flows).index);
+    let [even, odd] = indices.map(|index| recent.get(&index, 0).unwrap());
+    for (index, word) in indices.into_iter().zip([odd, even]) {
         recent.set(index, &word.wrapping_sub(1 << 56), 0).unwrap();
     }
 }
@@ -150,7 +150,7 @@ fn flow_that_sends_in_every_period_is_old_and_an_idle_one_is_new() {
 }
 
 #[test]
-fn flows_without_room_for_an_entry_keep_their_backends() {
+fn flows_without_capacity_for_an_entry_keep_their_backends() {
     let Some((mut world, slot)) = world() else {
         return;
     };

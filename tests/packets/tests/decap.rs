@@ -180,7 +180,7 @@ fn broken_tunnel_is_malformed_and_what_is_no_tunnel_passes() {
     };
     let inner = tcp((CLIENT, 1), (VIP, 81), ACK, b"data");
     for (description, mut tunnel) in tunnels(&inner) {
-        // An inner packet longer than the outer one, with room behind in the frame.
+        // An inner packet longer than the outer one, with space behind in the frame.
         let length = if tunnel[12..14] == [0x08, 0] { 16 } else { 18 };
         let shorter = u16::from_be_bytes([tunnel[length], tunnel[length + 1]]) - 4;
         tunnel[length..length + 2].copy_from_slice(&shorter.to_be_bytes());

@@ -36,7 +36,7 @@ fn at(address: impl Into<IpAddr>, port: u16) -> SocketAddr {
     SocketAddr::new(address.into(), port)
 }
 
-fn place(address: IpAddr, vpc: u32) -> EndpointKey {
+fn endpoint_key(address: IpAddr, vpc: u32) -> EndpointKey {
     EndpointKey {
         address: address.into(),
         vpc,
@@ -48,11 +48,11 @@ fn world(pod: [IpAddr; 2], vpc: u32) -> Option<World> {
     let mut world = World::open()?;
     world.add_node_v6();
     world.set_uplink(1500);
-    let known = place(POD_1.into(), 0);
+    let known = endpoint_key(POD_1.into(), 0);
     let endpoint = world.tables.endpoints.get(&known, 0).unwrap();
     let floating: [IpAddr; 2] = [FLOATING.into(), FLOATING_V6.into()];
     for (floating, pod) in floating.into_iter().zip(pod) {
-        let (outer, inner) = (place(floating, 0), place(pod, vpc));
+        let (outer, inner) = (endpoint_key(floating, 0), endpoint_key(pod, vpc));
         world.tables.floating.insert(&outer, &inner, 0).unwrap();
         world.tables.floating.insert(&inner, &outer, 0).unwrap();
         world.tables.endpoints.insert(&inner, &endpoint, 0).unwrap();
@@ -132,7 +132,7 @@ fn other_packets_for_a_floating_address_are_masqueraded() {
     let from = |source: Ipv4Addr| DATAGRAM(at(source, 5000), at(FLOATING, 53));
     let own = redirected(&mut world, FROM_POD, &from(POD_1));
     let forwarded = world.run_forwarded(OUT, &from(VIP)).frame;
-    let router = place(POD_1.into(), 0);
+    let router = endpoint_key(POD_1.into(), 0);
     world.tables.routers.insert(&router, &1, 0).unwrap();
     let routed = redirected(&mut world, FROM_POD, &from(VIP));
     for (name, frame) in [("own", own), ("forwarded", forwarded), ("routed", routed)] {

@@ -109,7 +109,7 @@ fn fragments_that_come_encapsulated_reach_the_backend_they_name() {
 }
 
 #[test]
-fn fragments_of_a_pods_answer_leave_in_the_vips_name() {
+fn fragments_of_a_pods_reply_leave_in_the_vips_name() {
     let Some(mut world) = World::open() else {
         return;
     };
@@ -148,7 +148,7 @@ fn fragments_of_a_pods_own_traffic_are_left_as_they_are() {
 }
 
 #[test]
-fn fragments_are_masqueraded_and_their_answers_come_back() {
+fn fragments_are_masqueraded_and_their_replies_come_back() {
     let Some(mut world) = World::open() else {
         return;
     };

@@ -254,8 +254,8 @@ fn local_connections_count_for_the_pod_with_the_address() {
         set_local_pod(&mut world, neighbour.into(), ifindex);
         for port in ports {
             world.run(FROM_POD, &tcp((POD_1, port), (neighbour, 80), SYN, b""));
-            let answer = tcp((POD_1, 443), (neighbour, port), SYN | ACK, b"");
-            world.run(FROM_POD, &answer);
+            let reply = tcp((POD_1, 443), (neighbour, port), SYN | ACK, b"");
+            world.run(FROM_POD, &reply);
         }
     }
     let at = |ifindex, port, role| Key::new(ifindex, words_of(&POD_1.into()), TCP, port, role);

@@ -116,8 +116,8 @@ fn packets_that_begin_nothing_wake_nobody() {
     };
     let slot = world.add(&asleep(protocol::TCP, 0));
     let segment = |flags| Client::V4.tcp(1, PORT, flags);
-    let answer = world.run(IN, &segment(ACK));
-    assert_eq!(answer.frame[frame::TRANSPORT + 13], RST);
+    let reply = world.run(IN, &segment(ACK));
+    assert_eq!(reply.frame[frame::TRANSPORT + 13], RST);
     assert_eq!(
         world.run(IN, &segment(RST)).verdict,
         Verdict::Drop(DropReason::NoBackend)

@@ -6,12 +6,12 @@ use std::fs;
 use std::process::Command;
 
 use fairlead_dataplane::Tc;
-use fairlead_dataplane::loader::{Loaded, Place};
+use fairlead_dataplane::loader::{Loaded, Location};
 use fairlead_dataplane_common::{Config, Meta};
 use packet_tests::node::{Node, ip};
 
-fn link_names(place: &Place) -> Vec<String> {
-    let mut names: Vec<_> = fs::read_dir(place.pins().join("links"))
+fn link_names(location: &Location) -> Vec<String> {
+    let mut names: Vec<_> = fs::read_dir(location.pins().join("links"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
@@ -28,7 +28,7 @@ fn shown(program: &str, arguments: &[&str]) -> String {
 #[test]
 fn second_loader_adopts_maps_and_replaces_programs_in_their_links() {
     let Some(node) = Node::new() else { return };
-    let mut first = Loaded::open(&node.place).expect("load and attach");
+    let mut first = Loaded::open(&node.location).expect("load and attach");
     let meta = Meta {
         generation: 7,
         ..Meta::default()
@@ -43,7 +43,7 @@ fn second_loader_adopts_maps_and_replaces_programs_in_their_links() {
     assert_eq!(before.len(), 3 + 8, "{before:?}");
     drop(first);
 
-    let second = Loaded::open(&node.place).expect("adopt and replace");
+    let second = Loaded::open(&node.location).expect("adopt and replace");
     assert_eq!(second.tables.meta.get(&0, 0).unwrap(), meta);
     assert_eq!(second.tables.config.get(&0, 0).unwrap(), config);
     let after = second.attachments().expect("what is attached");
@@ -58,9 +58,9 @@ fn second_loader_adopts_maps_and_replaces_programs_in_their_links() {
 #[test]
 fn filters_are_replaced_in_place_and_leave_others_filters_alone() {
     let Some(mut node) = Node::new() else { return };
-    node.place.tc = Tc::Filters;
+    node.location.tc = Tc::Filters;
     let filters = |side: &str| shown("tc", &["filter", "show", "dev", "uplink", side]);
-    drop(Loaded::open(&node.place).expect("load and attach"));
+    drop(Loaded::open(&node.location).expect("load and attach"));
     assert!(filters("ingress").contains("tc_uplink_in direct-action"));
     assert!(filters("egress").contains("tc_uplink_out direct-action"));
     let program = || {
@@ -73,7 +73,7 @@ fn filters_are_replaced_in_place_and_leave_others_filters_alone() {
     let added = Command::new("tc").args(other.split(' ')).status();
     assert!(added.expect("run tc").success(), "tc {other}");
 
-    drop(Loaded::open(&node.place).expect("adopt and replace"));
+    drop(Loaded::open(&node.location).expect("adopt and replace"));
     assert_eq!(filters("ingress").matches("direct-action").count(), 1);
     assert_ne!(
         program().expect("it is there still"),
@@ -81,7 +81,7 @@ fn filters_are_replaced_in_place_and_leave_others_filters_alone() {
         "the old program"
     );
 
-    Loaded::remove(&node.place).expect("remove everything");
+    Loaded::remove(&node.location).expect("remove everything");
     assert!(!filters("ingress").contains("tc_uplink_in"));
     assert!(filters("ingress").contains("u32"), "another's filter stays");
     assert_eq!(filters("egress"), "");
@@ -90,23 +90,23 @@ fn filters_are_replaced_in_place_and_leave_others_filters_alone() {
 #[test]
 fn the_last_filter_takes_its_queueing_discipline_with_it() {
     let Some(mut node) = Node::new() else { return };
-    node.place.tc = Tc::Filters;
-    let loaded = Loaded::open(&node.place).expect("load and attach");
+    node.location.tc = Tc::Filters;
+    let loaded = Loaded::open(&node.location).expect("load and attach");
     let disciplines = || shown("tc", &["qdisc", "show", "dev", "uplink"]);
     assert!(disciplines().contains("clsact"), "{}", disciplines());
     drop(loaded);
-    Loaded::remove(&node.place).expect("remove everything");
+    Loaded::remove(&node.location).expect("remove everything");
     assert!(!disciplines().contains("clsact"), "{}", disciplines());
 }
 
 #[test]
 fn programs_stay_attached_without_a_loader_and_go_with_their_pins() {
     let Some(node) = Node::new() else { return };
-    drop(Loaded::open(&node.place).expect("load and attach"));
+    drop(Loaded::open(&node.location).expect("load and attach"));
     let link = || shown("ip", &["link", "show", "uplink"]);
     assert!(link().contains("prog/xdp"), "{}", link());
-    Loaded::remove(&node.place).expect("remove everything");
-    assert!(!node.place.bpffs.exists());
+    Loaded::remove(&node.location).expect("remove everything");
+    assert!(!node.location.bpffs.exists());
     // The kernel releases a link asynchronously after its last pin is removed.
     let detached =
         testbed::Deadline::seconds(10).until("no program", || !link().contains("prog/xdp"));
@@ -126,20 +126,20 @@ fn pod_filter_is_made_once_and_forgotten_with_its_veth() {
 /// Runs the test for a pod whose programs are attached by `tc`, and whose pins' names begin with `prefix`.
 fn forgets_a_pod(tc: Tc, prefix: &str) {
     let Some(mut node) = Node::new() else { return };
-    node.place.tc = tc;
-    let loaded = Loaded::open(&node.place).expect("load and attach");
+    node.location.tc = tc;
+    let loaded = Loaded::open(&node.location).expect("load and attach");
     ip("link add pod type veth peer name inside");
     let ifindex = nix::net::if_::if_nametoindex("pod").unwrap();
     loaded.attach_pod_veth(ifindex).expect("attach");
     loaded.attach_pod_veth(ifindex).expect("attach again");
     let pin = format!("{prefix}pod-{ifindex}");
-    assert!(link_names(&node.place).contains(&pin));
+    assert!(link_names(&node.location).contains(&pin));
 
     ip("link del pod");
     drop(loaded);
-    let loaded = Loaded::open(&node.place).expect("adopt");
+    let loaded = Loaded::open(&node.location).expect("adopt");
     assert!(
-        !link_names(&node.place).contains(&pin),
+        !link_names(&node.location).contains(&pin),
         "the dead link was removed"
     );
     loaded

@@ -230,7 +230,7 @@ fn echo_request_to_the_vip_is_answered() {
 }
 
 #[test]
-fn client_of_a_vip_is_translated_to_the_local_pod_and_the_answer_back() {
+fn client_of_a_vip_is_translated_to_the_local_pod_and_the_reply_back() {
     let Some(mut world) = World::open() else {
         return;
     };

@@ -1,4 +1,4 @@
-//! The limits on a flood. It creates no entries at stable slots, and elsewhere leaves room for other services.
+//! The limits on a flood. It creates no entries at stable slots, and elsewhere leaves capacity for other services.
 
 use fairlead_dataplane::loader::{Programs, open_object};
 use fairlead_dataplane::object;
@@ -49,9 +49,9 @@ fn flood(world: &mut World, port: u16) {
     }
 }
 
-/// Sets the counts as if other services' flows left only `room` entries free.
-fn leave_room(world: &mut World, room: u32) {
-    let flows = CAPACITIES.flows - room;
+/// Sets the counts as if other services' flows left only `free` entries.
+fn leave_capacity(world: &mut World, free: u32) {
+    let flows = CAPACITIES.flows - free;
     let entry = FlowCount {
         flows,
         ..FlowCount::default()
@@ -78,7 +78,7 @@ fn flooded_service_fills_its_share_of_the_table_and_no_more() {
         return;
     };
     world.limit_tracking(0, 75);
-    leave_room(&mut world, 1_000);
+    leave_capacity(&mut world, 1_000);
     let known = Client::V4.tcp(80, FLOODED, SYN);
     world.run(XDP, &known);
     flood(&mut world, FLOODED);
@@ -110,7 +110,7 @@ fn tracked_flows_survive_a_flood_and_a_change_of_the_table() {
         return;
     };
     world.limit_tracking(0, 50);
-    leave_room(&mut world, 100);
+    leave_capacity(&mut world, 100);
     let service = |table| Service {
         protocol: protocol::TCP,
         port: FLOODED,
@@ -164,7 +164,7 @@ fn limits_of_zero_are_none() {
     let Some((mut world, [flooded, _])) = world(SERVICE_TRACK) else {
         return;
     };
-    leave_room(&mut world, 0);
+    leave_capacity(&mut world, 0);
     flood(&mut world, FLOODED);
     assert_eq!(world.tracked(flooded), 2 * u32::from(FLOOD));
     for counter in [Counter::FlowRateExceeded, Counter::FlowShareFull] {
@@ -186,7 +186,7 @@ fn moving_slot_beyond_the_limit_sends_all_to_the_base_as_with_a_full_table() {
     };
     world.change(flooded, &moving);
     world.limit_tracking(0, 50);
-    leave_room(&mut world, 4);
+    leave_capacity(&mut world, 4);
     let backends = [1, 2, 3, 4].map(|port| {
         let outcome = world.run(XDP, &Client::V4.tcp(port, FLOODED, SYN));
         outcome.named()
@@ -205,7 +205,7 @@ fn flood_of_a_translated_service_takes_no_entries_of_nat_beyond_its_share() {
         return;
     };
     world.limit_tracking(0, 50);
-    leave_room(&mut world, 40);
+    leave_capacity(&mut world, 40);
     let mut dropped = 0;
     for port in 1024..1124 {
         let outcome = world.run(XDP, &Client::V4.tcp(port, FLOODED, SYN));

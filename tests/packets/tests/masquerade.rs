@@ -283,7 +283,7 @@ fn connection_of_a_version_without_marks_goes_on() {
 }
 
 #[test]
-fn reset_or_answer_of_an_unknown_connection_takes_no_port() {
+fn reset_or_reply_of_an_unknown_connection_takes_no_port() {
     let Some(mut world) = world() else {
         return;
     };

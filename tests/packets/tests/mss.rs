@@ -56,7 +56,7 @@ fn reply(flags: u8, options: &[u8]) -> Vec<u8> {
     frame::tcp_with_options((POD_1, 8080), (CLIENT, 40_000), flags, options)
 }
 
-fn answer_v6(flags: u8, options: &[u8]) -> Vec<u8> {
+fn reply_v6(flags: u8, options: &[u8]) -> Vec<u8> {
     frame_v6::tcp_with_options((POD_1_V6, 8080), (CLIENT_V6, 40_000), flags, options)
 }
 
@@ -77,7 +77,7 @@ fn larger_segment_size_is_lowered_wherever_it_stands() {
         frame::assert_checksums(&outcome.frame);
 
         let expected = &arrangements(FITS_V6)[index].1;
-        let outcome = world.run(POD, &answer_v6(SYN | ACK, options));
+        let outcome = world.run(POD, &reply_v6(SYN | ACK, options));
         assert_eq!(outcome.frame[74..], expected[..], "{description}");
         assert_eq!(frame_v6::ends(&outcome.frame).0, (VIP_V6, 81));
         frame_v6::assert_checksums(&outcome.frame);
@@ -96,7 +96,7 @@ fn segment_size_that_fits_is_left_as_it_is() {
         frame::assert_checksums(&outcome.frame);
     }
     for value in [536, FITS_V6] {
-        let outcome = world.run(POD, &answer_v6(SYN | ACK, &size(value)));
+        let outcome = world.run(POD, &reply_v6(SYN | ACK, &size(value)));
         assert_eq!(outcome.frame[74..], size(value));
         frame_v6::assert_checksums(&outcome.frame);
     }

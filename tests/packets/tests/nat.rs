@@ -2,7 +2,7 @@
 
 mod errors;
 mod established;
-mod places;
+mod interfaces;
 mod ports;
 
 use std::collections::HashSet;
@@ -216,7 +216,7 @@ fn both_directions_are_translated_in_xdp() {
 }
 
 #[test]
-fn answers_are_counted_for_the_backend_that_gave_them() {
+fn replies_are_counted_for_the_backend_that_gave_them() {
     let Some(mut world) = world(Some(SERVER_MAC)) else {
         return;
     };

@@ -49,7 +49,7 @@ fn deliver(world: &mut World, frame: &[u8]) {
 }
 
 /// Panics unless the pod's packet leaves in the VIP's name.
-fn assert_answers(world: &mut World, client: Client, frame: &[u8], from: u16, to: u16) {
+fn assert_replies(world: &mut World, client: Client, frame: &[u8], from: u16, to: u16) {
     let outcome = world.run(POD, frame);
     assert_eq!(outcome.verdict, Verdict::Pass, "{client:?}");
     match client {
@@ -68,9 +68,9 @@ fn is_taken(world: &World, flow: &FlowKey) -> bool {
 /// Opens a connection from `port`, up to the pod's first segment that is no SYN.
 fn open(world: &mut World, client: Client, port: u16) {
     deliver(world, &client.tcp(port, TCP, SYN));
-    assert_answers(world, client, &segment(client, port, SYN | ACK), TCP, port);
+    assert_replies(world, client, &segment(client, port, SYN | ACK), TCP, port);
     deliver(world, &client.tcp(port, TCP, ACK));
-    assert_answers(world, client, &segment(client, port, ACK), TCP, port);
+    assert_replies(world, client, &segment(client, port, ACK), TCP, port);
 }
 
 /// Sends twice as many SYNs as `replies` holds, each from another client.
@@ -91,11 +91,11 @@ fn pod_takes_a_connection_with_its_first_segment_that_is_neither_syn_nor_reset()
         let flow = |port| reply(client, protocol::TCP, port);
         for (port, flags) in [(1, SYN | ACK), (2, RST), (3, RST | ACK)] {
             deliver(&mut world, &client.tcp(port, TCP, SYN));
-            assert_answers(&mut world, client, &segment(client, port, flags), TCP, port);
+            assert_replies(&mut world, client, &segment(client, port, flags), TCP, port);
             assert!(!is_taken(&world, &flow(port)), "{client:?}, {flags}");
         }
         for (port, flags) in [(1, ACK), (2, FIN | ACK)] {
-            assert_answers(&mut world, client, &segment(client, port, flags), TCP, port);
+            assert_replies(&mut world, client, &segment(client, port, flags), TCP, port);
             assert!(is_taken(&world, &flow(port)), "{client:?}, {flags}");
         }
         let taken = world.tables.replies.get(&flow(1), 0).expect("an entry");
@@ -116,7 +116,7 @@ fn pod_accepts_a_udp_flow_longer_than_one_exchange() {
         for is_last in [false, true] {
             deliver(&mut world, &client.udp(7, UDP));
             assert!(!is_taken(&world, &flow), "{client:?}");
-            assert_answers(&mut world, client, &datagram(client, 7), UDP, 7);
+            assert_replies(&mut world, client, &datagram(client, 7), UDP, 7);
             assert_eq!(is_taken(&world, &flow), is_last, "{client:?}");
         }
     }
@@ -136,13 +136,13 @@ fn client_that_turns_to_another_service_of_the_pod_is_answered_by_that() {
         world.add_service_at(vip, protocol::TCP, port, &[backend]);
         deliver(&mut world, &client.tcp(5, port, SYN));
         for flags in [SYN | ACK, ACK] {
-            assert_answers(&mut world, client, &segment(client, 5, flags), port, 5);
+            assert_replies(&mut world, client, &segment(client, 5, flags), port, 5);
         }
     }
 }
 
 #[test]
-fn flood_of_syns_costs_no_open_connection_its_answers() {
+fn flood_of_syns_costs_no_open_connection_its_replies() {
     let Some(mut world) = World::open() else {
         return;
     };
@@ -150,20 +150,20 @@ fn flood_of_syns_costs_no_open_connection_its_answers() {
         open(&mut world, client, 1);
         for _ in 0..2 {
             deliver(&mut world, &client.udp(2, UDP));
-            assert_answers(&mut world, client, &datagram(client, 2), UDP, 2);
+            assert_replies(&mut world, client, &datagram(client, 2), UDP, 2);
         }
         // In the middle of its handshake.
         deliver(&mut world, &client.tcp(3, TCP, SYN));
-        assert_answers(&mut world, client, &segment(client, 3, SYN | ACK), TCP, 3);
+        assert_replies(&mut world, client, &segment(client, 3, SYN | ACK), TCP, 3);
     }
     flood(&mut world);
     let taken = world.tables.replies.keys().count();
     assert_eq!(taken, 2 * Client::ALL.len(), "the flood is not among them");
     for client in Client::ALL {
         // The pods speak first.
-        assert_answers(&mut world, client, &segment(client, 1, ACK), TCP, 1);
-        assert_answers(&mut world, client, &datagram(client, 2), UDP, 2);
+        assert_replies(&mut world, client, &segment(client, 1, ACK), TCP, 1);
+        assert_replies(&mut world, client, &datagram(client, 2), UDP, 2);
         deliver(&mut world, &client.tcp(3, TCP, ACK));
-        assert_answers(&mut world, client, &segment(client, 3, ACK), TCP, 3);
+        assert_replies(&mut world, client, &segment(client, 3, ACK), TCP, 3);
     }
 }

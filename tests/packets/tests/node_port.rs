@@ -17,7 +17,7 @@ const SLOT: u32 = 21;
 const NODE_PORT: u16 = 30_080;
 
 #[test]
-fn packet_for_a_node_port_is_translated_for_a_server_and_its_answer_back() {
+fn packet_for_a_node_port_is_translated_for_a_server_and_its_reply_back() {
     for flags in [SERVICE_DR, 0, SERVICE_GUE] {
         let Some(mut world) = World::open() else {
             return;

@@ -114,7 +114,7 @@ fn check(world: &mut World, cases: &[(&str, &'static str, Vec<u8>, Verdict)]) {
 }
 
 #[test]
-fn isolated_pod_gets_what_rules_allow_and_answers_to_what_it_asked() {
+fn isolated_pod_gets_what_rules_allow_and_replies_to_what_it_asked() {
     let Some(mut world) = World::open() else {
         return;
     };

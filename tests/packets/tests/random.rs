@@ -26,7 +26,7 @@ use packet_tests::World;
 use packet_tests::frame::NETWORK;
 
 use self::generate::Generator;
-use self::judge::{Fate, Place, judge};
+use self::judge::{Fate, Location, judge};
 use self::services::Services;
 
 /// The packets of each of the two tests, in the short suite and in the long one.
@@ -104,7 +104,13 @@ fn run(hook: &Hook) {
             let fate = if verdict == hook.drop {
                 Ok(Fate::Dropped)
             } else if verdict == hook.pass || hook.send.contains(&verdict) {
-                judge(&services, &frame, output, verdict != hook.pass, place(name))
+                judge(
+                    &services,
+                    &frame,
+                    output,
+                    verdict != hook.pass,
+                    location(name),
+                )
             } else {
                 Err("no verdict that the program may give".to_owned())
             };
@@ -169,7 +175,7 @@ fn deliver(
     if is_pods(inner) && output.get(NETWORK..) == inner.get(NETWORK..) {
         return Ok(Fate::Unwrapped);
     }
-    let fate = judge(services, inner, output, is_sent, Place::EntryOfStack)?;
+    let fate = judge(services, inner, output, is_sent, Location::EntryOfStack)?;
     // The exception is a second chance, which carries a mark.
     let is_second_chance = packet::layers(output).get(1).is_some_and(|inside| {
         let source = &output[inside.start - 8..inside.start - 2];
@@ -188,11 +194,11 @@ fn is_pods(frame: &[u8]) -> bool {
     mac::pods_of(source).is_some()
 }
 
-fn place(program: &str) -> Place {
+fn location(program: &str) -> Location {
     match program {
-        "xdp_ingress" => Place::Entry,
-        "tc_uplink_in" => Place::EntryOfStack,
-        _ => Place::Elsewhere,
+        "xdp_ingress" => Location::Entry,
+        "tc_uplink_in" => Location::EntryOfStack,
+        _ => Location::Elsewhere,
     }
 }
 

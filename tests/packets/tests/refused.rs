@@ -45,7 +45,7 @@ fn assert_told(world: &World, service: u32, reason: DropReason, frame: &[u8], wh
 }
 
 #[test]
-fn frame_without_room_for_outer_headers_is_dropped_and_told() {
+fn frame_without_space_for_outer_headers_is_dropped_and_told() {
     let modes = [
         ("VXLAN", 2, 0),
         ("IP in IP", SERVER, 0),
@@ -68,7 +68,7 @@ fn frame_without_room_for_outer_headers_is_dropped_and_told() {
 }
 
 #[test]
-fn frame_that_leaves_as_it_is_needs_no_room() {
+fn frame_that_leaves_as_it_is_needs_no_space() {
     let Some((mut world, _)) = world(SERVER, SERVICE_DR) else {
         return;
     };
@@ -81,7 +81,7 @@ fn frame_that_leaves_as_it_is_needs_no_room() {
 }
 
 #[test]
-fn frame_without_room_for_the_answer_that_it_is_too_big_is_dropped_and_told() {
+fn frame_without_space_for_the_reply_that_it_is_too_big_is_dropped_and_told() {
     let payload = [0x5a; 1_460];
     let packets = [
         frame::tcp((CLIENT, 1), (VIP, 7000), ACK, &payload),

@@ -99,7 +99,7 @@ fn client_of_a_gone_backend_gets_a_reset_for_each_segment() {
     };
     for (port, (hook, verdict)) in (1..).zip(HOOKS) {
         for client in Client::ALL {
-            // The answer to the first may be lost.
+            // The reply to the first may be lost.
             for flags in [ACK, ACK, FIN, ACK | FIN] {
                 let what = format!("{hook}, {client:?}, flags {flags:#x}");
                 let sent = client.tcp(port, 90, flags);

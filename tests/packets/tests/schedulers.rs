@@ -174,28 +174,28 @@ fn connections_spread_by_load_alone() {
 }
 
 /// The backends that packets reached, by the address that was hashed.
-type Places = BTreeMap<u32, BTreeSet<u32>>;
+type Reached = BTreeMap<u32, BTreeSet<u32>>;
 
 /// Sends packets of client `number` from several ports to TCP 90 of VIP `vip`, in both families. Returns the
 /// backends that they reached.
-fn places(world: &mut World, vip: u8, number: u8) -> [BTreeSet<u32>; 2] {
+fn reached_backends(world: &mut World, vip: u8, number: u8) -> [BTreeSet<u32>; 2] {
     let (client, vip_v4) = (
         Ipv4Addr::new(198, 18, 7, number),
         Ipv4Addr::new(198, 18, 101, vip),
     );
     let v6 = |net, host: u8| Ipv6Addr::new(0x2001, 0xdb8, net, 0, 0, 0, 0, host.into());
     let (client_v6, vip_v6) = (v6(7, number), v6(0x101, vip));
-    let mut places = [BTreeSet::new(), BTreeSet::new()];
+    let mut reached = [BTreeSet::new(), BTreeSet::new()];
     for (port, flags) in [(1000, SYN), (1001, ACK), (1002, ACK)] {
         let frames = [
             frame::tcp((client, port), (vip_v4, 90), flags, b""),
             frame_v6::tcp((client_v6, port), (vip_v6, 90), flags, b""),
         ];
-        for (places, frame) in places.iter_mut().zip(frames) {
-            places.insert(picked(world, &frame));
+        for (reached, frame) in reached.iter_mut().zip(frames) {
+            reached.insert(picked(world, &frame));
         }
     }
-    places
+    reached
 }
 
 #[test]
@@ -203,11 +203,11 @@ fn source_and_destination_hashes_look_at_one_address_only() {
     const CLIENTS: u8 = 200;
     const VIPS: u8 = 8;
     // Checks that each address reaches one backend, and counts the addresses of each backend.
-    let spread = |places: &Places| {
+    let spread = |reached: &Reached| {
         let mut spread = BTreeMap::<u32, usize>::new();
-        for (address, places) in places {
-            assert_eq!(places.len(), 1, "address {address} went to {places:?}");
-            *spread.entry(*places.first().expect("one")).or_default() += 1;
+        for (address, reached) in reached {
+            assert_eq!(reached.len(), 1, "address {address} went to {reached:?}");
+            *spread.entry(*reached.first().expect("one")).or_default() += 1;
         }
         spread
     };
@@ -224,15 +224,18 @@ fn source_and_destination_hashes_look_at_one_address_only() {
                 world.set_flags(slot, flags);
             }
         }
-        let mut by_client = <[Places; 2]>::default();
-        let mut by_vip = <[Places; 2]>::default();
+        let mut by_client = <[Reached; 2]>::default();
+        let mut by_vip = <[Reached; 2]>::default();
         for vip in 1..=VIPS {
             for client in 1..=CLIENTS {
-                let places = places(&mut world, vip, client);
-                for (family, places) in places.into_iter().enumerate() {
+                let reached = reached_backends(&mut world, vip, client);
+                for (family, reached) in reached.into_iter().enumerate() {
                     let of_client = by_client[family].entry(client.into()).or_default();
-                    of_client.extend(&places);
-                    by_vip[family].entry(vip.into()).or_default().extend(places);
+                    of_client.extend(&reached);
+                    by_vip[family]
+                        .entry(vip.into())
+                        .or_default()
+                        .extend(reached);
                 }
             }
         }

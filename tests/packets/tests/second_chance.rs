@@ -456,7 +456,7 @@ fn segment_for_a_backend_that_has_left_goes_to_who_may_have_its_connection_or_is
             assert_eq!(outcome.frame[transport + 13], RST, "{what}");
         }
 
-        // A reset gets no answer.
+        // A reset gets no reply.
         let frame = passed(&client.tcp(1000, port, RST), LEFT, node);
         let dropped = Verdict::Drop(DropReason::UnknownBackend);
         assert_eq!(world.run(IN, &frame).verdict, dropped, "{client:?}");

@@ -72,11 +72,11 @@ impl Sockets {
     fn new() -> Option<Self> {
         let node = Node::new()?;
         let object = object::embedded().expect("the object is built");
-        let ebpf = open_object(object, None, node.place.capacities).expect("make the maps");
+        let ebpf = open_object(object, None, node.location.capacities).expect("make the maps");
         let names = ebpf.programs().map(|(name, _)| name.to_owned());
         let names = Vec::from_iter(names.filter(|name| name.starts_with("sock_")));
         let (mut programs, tables) = Programs::of(ebpf).expect("take the maps");
-        let cgroup = File::open(&node.place.cgroup).expect("open the cgroup");
+        let cgroup = File::open(&node.location.cgroup).expect("open the cgroup");
         for name in names {
             let program = programs.get_mut(name.leak()).expect("load");
             let program: &mut CgroupSockAddr = program.try_into().expect("a program for sockets");
@@ -89,7 +89,7 @@ impl Sockets {
     /// As [`Self::new`], with all programs, which the agent's loader attaches.
     fn by_the_loader() -> Option<Self> {
         let node = Node::new()?;
-        let loaded = Loaded::open(&node.place).expect("load and attach");
+        let loaded = Loaded::open(&node.location).expect("load and attach");
         Some(Self::with_servers(node, loaded.tables, None))
     }
 
@@ -160,13 +160,13 @@ impl Sockets {
             network,
             length: bits,
         };
-        let place = RouteKey {
+        let route_key = RouteKey {
             vpc_be: 0,
             address: network,
         };
         let tables = &mut self.tables;
-        let place = Key::new(prefix.bits(), place);
-        let written = tables.vip_prefixes.insert(&place, &prefix, 0);
+        let route_key = Key::new(prefix.bits(), route_key);
+        let written = tables.vip_prefixes.insert(&route_key, &prefix, 0);
         written.expect("write the prefix");
         let mut config = tables.config.get(&0, 0).expect("read config");
         config.flags = CONFIG_VIP_PREFIXES;

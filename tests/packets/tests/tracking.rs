@@ -337,7 +337,7 @@ fn leaving_backend_keeps_its_flows_and_gets_no_new_ones() {
     }
 }
 
-/// Leaves no room for an entry of the flows from port 7 to the service at port 90.
+/// Leaves no capacity for an entry of the flows from port 7 to the service at port 90.
 fn fill_up(world: &mut World) {
     for client in Client::ALL {
         world.fill_bucket(&client.flow(protocol::TCP, 7, 90));

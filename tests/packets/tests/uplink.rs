@@ -133,7 +133,7 @@ fn received_packets_that_are_not_rewritten_get_their_verdict() {
 }
 
 #[test]
-fn client_of_a_vip_is_translated_to_the_local_pod_and_the_answer_back() {
+fn client_of_a_vip_is_translated_to_the_local_pod_and_the_reply_back() {
     let Some(mut world) = World::open() else {
         return;
     };
@@ -407,7 +407,7 @@ fn node_reaches_a_pod_of_another_node_encapsulated() {
 }
 
 #[test]
-fn pod_is_masqueraded_to_the_outside_and_the_answer_finds_it() {
+fn pod_is_masqueraded_to_the_outside_and_the_reply_finds_it() {
     let Some(mut world) = World::open() else {
         return;
     };
@@ -496,7 +496,7 @@ fn flows_to_one_destination_never_share_a_port_and_are_refused_when_none_is_left
 }
 
 #[test]
-fn answer_that_was_forgotten_is_remembered_by_the_next_packet_sent() {
+fn reply_that_was_forgotten_is_remembered_by_the_next_packet_sent() {
     let Some(mut world) = World::open() else {
         return;
     };

@@ -78,7 +78,7 @@ fn tc_answers_and_passes_on_what_xdp_would() {
 }
 
 #[test]
-fn tc_takes_in_the_answer_to_this_nodes_probe() {
+fn tc_takes_in_the_reply_to_this_nodes_probe() {
     let Some(mut world) = world() else { return };
     let entry = ProbeEntry {
         nonce: 9,

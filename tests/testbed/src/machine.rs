@@ -1,5 +1,5 @@
 //! What a virtual machine and whoever runs it say to each other, over the machine's serial console: one request a line,
-//! and one answer. `machine-init` is the machine's side.
+//! and one reply. `machine-init` is the machine's side.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ pub struct Request {
 
 /// What became of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Output {
     /// What it printed on standard output.
     pub output: String,
     /// Why it failed, with what it printed on standard error.

@@ -117,8 +117,8 @@ pub(crate) fn open_tun(name: &str) -> io::Result<File> {
     // SAFETY: the struct holds only numbers and a raw pointer, for which zeros are valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     let letters = name.bytes().take(libc::IFNAMSIZ - 1);
-    for (place, letter) in request.ifr_name.iter_mut().zip(letters) {
-        *place = libc::c_char::from_ne_bytes([letter]);
+    for (slot, letter) in request.ifr_name.iter_mut().zip(letters) {
+        *slot = libc::c_char::from_ne_bytes([letter]);
     }
     request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
     // SAFETY: the kernel reads and writes the request, which lives as long as the call.

@@ -1,5 +1,5 @@
 //! Traffic that is counted: HTTP requests, connections that are kept, numbered datagrams that are
-//! answered, one whose answer is looked at, a flood of datagrams, large transfers both ways, and
+//! answered, one whose response is looked at, a flood of datagrams, large transfers both ways, and
 //! probes of many paths at once. Also the relay of a VPN.
 
 mod ask;
@@ -28,6 +28,6 @@ pub use ping::{Ping, Pong};
 pub use probe::{Exchange, Probe, Probed, Reached};
 pub use rate::{Rate, Transport};
 pub use relay::relay;
-pub use report::{Answer, Report};
+pub use report::{Reply, Report};
 pub use transfer::{Transfer, TransferReport, echo};
 pub use udp::{Flood, FloodReport, Sink, SinkReport};

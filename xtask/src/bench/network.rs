@@ -222,7 +222,8 @@ impl Side<'_> {
             kept_connections_per_s: kept.per_second(),
             kept_connection_us_p50: kept.latency_us_p50,
             datagrams_per_s: self.flood()?,
-            client_address_kept: (new.answers.iter()).all(|answer| answer.client == own_address),
+            client_address_kept: (new.answers.iter())
+                .all(|response| response.client == own_address),
         })
     }
 

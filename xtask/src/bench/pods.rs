@@ -286,7 +286,7 @@ impl Api {
         Ok(api)
     }
 
-    /// Returns the body of a successful answer.
+    /// Returns the body of a successful response.
     fn send(&self, method: &str, path: &str, body: &str) -> Result<impl Read + use<>> {
         let mut stream = UnixStream::connect(self.folder.path().join("api"))?;
         stream.set_read_timeout(Some(Duration::from_secs(120)))?;
@@ -295,10 +295,10 @@ impl Api {
             "{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
         );
         stream.write_all(request.as_bytes())?;
-        let (mut answer, mut head) = (BufReader::new(stream), String::new());
-        while !head.ends_with("\r\n\r\n") && answer.read_line(&mut head)? > 0 {}
+        let (mut response, mut head) = (BufReader::new(stream), String::new());
+        while !head.ends_with("\r\n\r\n") && response.read_line(&mut head)? > 0 {}
         ensure!(head.contains(" 20"), "{method} {path}: {head}");
-        Ok(answer)
+        Ok(response)
     }
 
     fn watch(&self) -> Result<Lines<impl BufRead + use<>>> {
@@ -312,7 +312,7 @@ impl Api {
         cluster.wait_gone("pods", Deadline::seconds(300))
     }
 
-    /// Creates pods, and returns the milliseconds from the last answer until all are running.
+    /// Creates pods, and returns the milliseconds from the last response until all are running.
     fn start(&self, watch: &mut Lines<impl BufRead>, image: &str, names: &[String]) -> Result<f64> {
         for name in names {
             let container =

@@ -277,7 +277,7 @@ impl Proof<'_> {
         http.args(["http", &format!("{vip}:80"), "--requests", "4"]);
         let report: Report = serde_json::from_slice(&http.output()?.stdout)?;
         let own = wiring::CONTROL.to_string();
-        let is_seen = report.answers.iter().all(|answer| answer.client == own);
+        let is_seen = report.answers.iter().all(|response| response.client == own);
         ensure!(report.failed == 0 && is_seen, "at the VIP: {report:?}");
         Ok(())
     }

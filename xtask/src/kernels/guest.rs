@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
-use testbed::machine::{Answer, MARK, Request};
+use testbed::machine::{MARK, Output, Request};
 use testbed::{Deadline, NetNs, Progress, Workspace};
 
 use super::control::{Control, VIPS};
@@ -76,7 +76,7 @@ impl Guest {
     /// Waits until a booting machine takes requests.
     pub(super) fn listening(machine: Machine) -> Result<Self> {
         let mut guest = Self { machine };
-        guest.answer().context("wait for the machine")?;
+        guest.read_output().context("wait for the machine")?;
         Ok(guest)
     }
 
@@ -285,15 +285,15 @@ impl Guest {
     pub(super) fn ask(&mut self, request: Request) -> Result<String> {
         let json = serde_json::to_string(&request).context("write a request")?;
         self.machine.type_line(&json)?;
-        self.answer()
+        self.read_output()
     }
 
-    fn answer(&mut self) -> Result<String> {
-        let answer = self.machine.wait_for(MARK)?;
-        let answer: Answer =
-            serde_json::from_str(&answer).context("understand the machine's answer")?;
-        match answer.error {
-            None => Ok(answer.output),
+    fn read_output(&mut self) -> Result<String> {
+        let json = self.machine.wait_for(MARK)?;
+        let response: Output =
+            serde_json::from_str(&json).context("understand the machine's answer")?;
+        match response.error {
+            None => Ok(response.output),
             Some(error) => bail!("in the machine: {error}"),
         }
     }

@@ -195,7 +195,7 @@ impl Guest {
             report.errors
         );
         let own = address(number, End::Client).to_string();
-        let is_seen = report.answers.iter().all(|answer| answer.client == own);
+        let is_seen = report.answers.iter().all(|response| response.client == own);
         ensure!(
             is_seen,
             "the pod saw another address than {own}: {:?}",

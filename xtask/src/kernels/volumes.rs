@@ -60,7 +60,7 @@ pub(super) struct Choice {
 enum Step {
     /// `fairlead disk add` refuses a disk that holds anything, and can be repeated.
     Disk,
-    /// A claim outlasts its pod, needs room, and frees it.
+    /// A claim outlasts its pod, needs space, and frees it.
     Claim,
     /// A claim restores from a snapshot.
     Snapshot,

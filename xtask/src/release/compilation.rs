@@ -2,7 +2,7 @@
 //!
 //! Remapping paths is not enough for that. The eBPF programs are a workspace of their own, so cargo mixes the absolute
 //! path of `lib/dataplane-common` into their symbols, and their BTF quotes each source line by its real path. So the
-//! commit is copied to a fixed place, and cargo's home gets a fixed name there.
+//! commit is copied to a fixed path, and cargo's home gets a fixed name there.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::setup;
 const PROFILE: &str = "published";
 /// Cargo obeys `.cargo/config.toml` in each folder above the sources, so no other user may write to any of them.
 const PARENT: &str = "/var/cache/fairlead-release";
-const PLACE: &str = "/var/cache/fairlead-release/build";
+const BUILD_FOLDER: &str = "/var/cache/fairlead-release/build";
 /// The API server reads it when it is compiled.
 const MANUAL_URL: &str = "FAIRLEAD_MANUAL_URL";
 
@@ -45,19 +45,19 @@ impl<'a> Compilation<'a> {
         setup::ensure(workspace, progress)?;
         fs::create_dir_all(PARENT)
             .with_context(|| format!("run `sudo install -d -o $USER {PARENT}` once"))?;
-        fs::create_dir(PLACE).with_context(|| {
-            format!("make {PLACE}; if no other release is being made, remove it")
+        fs::create_dir(BUILD_FOLDER).with_context(|| {
+            format!("make {BUILD_FOLDER}; if no other release is being made, remove it")
         })?;
         let compilation = Self { workspace };
         git(&[
             "checkout-index",
             "--all",
-            &format!("--prefix={PLACE}/source/"),
+            &format!("--prefix={BUILD_FOLDER}/source/"),
         ])?;
         let home = env::var_os("CARGO_HOME").map(PathBuf::from);
         let home = home.or_else(|| Some(env::home_dir()?.join(".cargo")));
         let home = std::path::absolute(home.context("set CARGO_HOME")?)?;
-        symlink(home, Path::new(PLACE).join("cargo")).context("link cargo's home")?;
+        symlink(home, Path::new(BUILD_FOLDER).join("cargo")).context("link cargo's home")?;
         Ok(compilation)
     }
 
@@ -85,8 +85,8 @@ impl<'a> Compilation<'a> {
             );
             setup::ensure_arm64(self.workspace, progress)?;
         }
-        let place = Path::new(PLACE);
-        let target = place.join("target");
+        let build_folder = Path::new(BUILD_FOLDER);
+        let target = build_folder.join("target");
         let mut rustc = Command::new("rustc");
         let sysroot = output(rustc.args(["--print", "sysroot"]), "rustc")?;
         let compile = |architecture: &Architecture| {
@@ -97,8 +97,8 @@ impl<'a> Compilation<'a> {
             let mut build = architecture.build(self.workspace, &target);
             build
                 .args(["--profile", PROFILE])
-                .current_dir(place.join("source"))
-                .env("CARGO_HOME", place.join("cargo"))
+                .current_dir(build_folder.join("source"))
+                .env("CARGO_HOME", build_folder.join("cargo"))
                 // rustup keeps the standard library's sources in the user's home. This also displaces the user's flags.
                 .env(
                     "CARGO_ENCODED_RUSTFLAGS",
@@ -121,8 +121,8 @@ impl<'a> Compilation<'a> {
 
 impl Drop for Compilation<'_> {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(PLACE) {
-            eprintln!("warning: remove {PLACE}: {error}");
+        if let Err(error) = fs::remove_dir_all(BUILD_FOLDER) {
+            eprintln!("warning: remove {BUILD_FOLDER}: {error}");
         }
     }
 }

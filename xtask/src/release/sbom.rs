@@ -95,18 +95,18 @@ fn imported_packages(code: &str, locked: &Value) -> Result<Components> {
     let (mut seen, mut components) = (BTreeSet::new(), Components::new());
     while let Some((user, name)) = wanted.pop() {
         // Node.js looks in the user's own `node_modules` first, and then in those above it.
-        let places = Path::new(&user).ancestors();
-        let mut places = places.map(|place| place.join("node_modules").join(&name));
-        let place = places.find_map(|place| {
-            let place = place.to_string_lossy().into_owned();
-            locked.get(&place).map(|package| (place, package))
+        let paths = Path::new(&user).ancestors();
+        let mut paths = paths.map(|path| path.join("node_modules").join(&name));
+        let path = paths.find_map(|path| {
+            let path = path.to_string_lossy().into_owned();
+            locked.get(&path).map(|package| (path, package))
         });
-        let (place, package) = place.with_context(|| format!("package-lock.json lacks {name}"))?;
-        if seen.insert(place.clone()) {
+        let (path, package) = path.with_context(|| format!("package-lock.json lacks {name}"))?;
+        if seen.insert(path.clone()) {
             let text = |field: &str| package[field].as_str().unwrap_or_default();
             components.extend([component("npm", &name, text("version"), text("license"))]);
             let needs = names(package, "dependencies").into_iter();
-            wanted.extend(needs.map(|name| (place.clone(), name)));
+            wanted.extend(needs.map(|name| (path.clone(), name)));
         }
     }
     Ok(components)

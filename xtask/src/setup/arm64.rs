@@ -47,8 +47,8 @@ pub(super) fn install(workspace: &Workspace) -> Result<()> {
             &unpacked,
         )?;
     }
-    let place = root(workspace);
-    if place.is_dir() {
+    let destination = root(workspace);
+    if destination.is_dir() {
         return Ok(());
     }
     let folder = super::fresh_folder(workspace, "arm64")?;
@@ -56,7 +56,7 @@ pub(super) fn install(workspace: &Workspace) -> Result<()> {
     let mut arrange = Command::new("sh");
     arrange.current_dir(folder.join("root"));
     run_to_end(arrange.args(["-ec", ARRANGE]), "arrange the tools")?;
-    fs::rename(folder.join("root"), &place)
+    fs::rename(folder.join("root"), &destination)
         .and_then(|()| fs::remove_dir_all(&folder))
-        .with_context(|| format!("place {}", place.display()))
+        .with_context(|| format!("place {}", destination.display()))
 }

@@ -47,12 +47,12 @@ pub(super) fn find_python_client(workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// The Python package index is out of reach, or a file has another checksum.
 pub(super) fn install_python_client(workspace: &Workspace) -> Result<()> {
-    let place = workspace.python_packages();
+    let destination = workspace.python_packages();
     pip::install(
         workspace,
         "python3",
         REQUIREMENTS,
         &["--no-compile"],
-        &place,
+        &destination,
     )
 }

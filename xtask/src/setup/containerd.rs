@@ -43,8 +43,8 @@ pub(super) fn install(workspace: &Workspace) -> Result<()> {
 pub(super) fn install_newer(workspace: &Workspace) -> Result<()> {
     let folder = super::fresh_folder(workspace, "containerd-1.7")?;
     TRIXIE.unpack(&folder, "containerd", "containerd")?;
-    let place = Containerd::newer_root(workspace);
-    fs::rename(folder.join("root"), &place)
+    let destination = Containerd::newer_root(workspace);
+    fs::rename(folder.join("root"), &destination)
         .and_then(|()| fs::remove_dir_all(&folder))
-        .with_context(|| format!("place {}", place.display()))
+        .with_context(|| format!("place {}", destination.display()))
 }

@@ -39,16 +39,16 @@ pub(super) const WITH_DNF: Root = Root {
 };
 
 impl Root {
-    fn place(&self, workspace: &Workspace) -> PathBuf {
+    fn folder(&self, workspace: &Workspace) -> PathBuf {
         workspace.tools().with_file_name(self.folder)
     }
 
     /// Its version, if it has all its packages.
     pub(super) fn find(&self, workspace: &Workspace) -> Option<String> {
-        let place = self.place(workspace);
-        let version = fs::read_to_string(place.join("etc/debian_version")).ok()?;
+        let destination = self.folder(workspace);
+        let version = fs::read_to_string(destination.join("etc/debian_version")).ok()?;
         let has = |name| {
-            place
+            destination
                 .join(format!("var/lib/dpkg/info/{name}.list"))
                 .exists()
         };
@@ -61,12 +61,13 @@ impl Root {
     pub(super) fn install(&self, workspace: &Workspace) -> Result<()> {
         let made = super::fresh_folder(workspace, self.folder)?;
         bootstrap(self.release, self.packages, &made)?;
-        let place = self.place(workspace);
-        if place.exists() {
-            fs::remove_dir_all(&place).with_context(|| format!("remove {}", place.display()))?;
+        let destination = self.folder(workspace);
+        if destination.exists() {
+            fs::remove_dir_all(&destination)
+                .with_context(|| format!("remove {}", destination.display()))?;
         }
         // Only what is whole is there.
-        fs::rename(&made, &place).with_context(|| format!("place {}", place.display()))
+        fs::rename(&made, &destination).with_context(|| format!("place {}", destination.display()))
     }
 }
 

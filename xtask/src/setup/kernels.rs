@@ -124,17 +124,17 @@ pub(super) fn take(
     package: &str,
     unpacked: &Path,
 ) -> Result<()> {
-    let place = folder(workspace, series);
-    let modules = place.join(MODULES);
+    let destination = folder(workspace, series);
+    let modules = destination.join(MODULES);
     let release = package.trim_start_matches("linux-image-");
     let kernel = unpacked.join(format!("boot/vmlinuz-{release}"));
     fs::create_dir_all(&modules)
         .and_then(|()| fs::rename(kernel, image(workspace, series)))
         .and_then(|()| take_modules(&unpacked.join("lib/modules"), &modules))
-        .and_then(|()| fs::write(place.join(SOURCE), package))
-        .and_then(|()| fs::write(place.join(WANTED), wanted().join(" ")))
+        .and_then(|()| fs::write(destination.join(SOURCE), package))
+        .and_then(|()| fs::write(destination.join(WANTED), wanted().join(" ")))
         .and_then(|()| fs::remove_dir_all(unpacked))
-        .with_context(|| format!("place {}", place.display()))
+        .with_context(|| format!("place {}", destination.display()))
 }
 
 fn wanted() -> Vec<&'static str> {

@@ -41,7 +41,7 @@ pub(super) fn install_current(workspace: &Workspace) -> Result<()> {
     }
     let folder = super::fresh_folder(workspace, KUBECTL)?;
     archive::TRIXIE.unpack(&folder, "kubectl", "kubectl")?;
-    place(workspace, &folder, KUBECTL)
+    install_as(workspace, &folder, KUBECTL)
 }
 
 /// # Errors
@@ -50,7 +50,7 @@ pub(super) fn install_old(workspace: &Workspace) -> Result<()> {
     let folder = super::fresh_folder(workspace, KUBECTL_OLD)?;
     packages::unpack(workspace, "kubernetes-client", &folder.join("root"))
         .context("Debian 12 has kubectl 1.20; another release may not")?;
-    place(workspace, &folder, KUBECTL_OLD)
+    install_as(workspace, &folder, KUBECTL_OLD)
 }
 
 /// The version of a kubectl, if it is at least 1.`minor_min`.
@@ -63,7 +63,7 @@ fn version(program: &Path, minor_min: u32) -> Option<String> {
 }
 
 /// Moves the kubectl that is unpacked in `folder/root` among the tools, and removes `folder`.
-fn place(workspace: &Workspace, folder: &Path, name: &str) -> Result<()> {
+fn install_as(workspace: &Workspace, folder: &Path, name: &str) -> Result<()> {
     let to = workspace.tools().join(name);
     fs::rename(folder.join("root/usr/bin/kubectl"), &to)
         .and_then(|()| fs::remove_dir_all(folder))

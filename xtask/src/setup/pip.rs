@@ -10,7 +10,7 @@ use testbed::Workspace;
 use super::packages;
 use crate::cargo::{probe, run_to_end};
 
-/// Replaces the folder `place` by one with the packages of `requirements`, which is a path in the work tree.
+/// Replaces the folder `destination` by one with the packages of `requirements`, which is a path in the work tree.
 ///
 /// # Errors
 /// The Python package index is out of reach, or a file has another checksum.
@@ -19,7 +19,7 @@ pub(super) fn install(
     python: &str,
     requirements: &str,
     flags: &[&str],
-    place: &Path,
+    destination: &Path,
 ) -> Result<()> {
     if probe(python, &["-m", "pip", "--version"]).is_none() {
         packages::install(&["python3-pip"])?;
@@ -38,6 +38,6 @@ pub(super) fn install(
         &mut pip,
         &format!("pip install --requirement {requirements}"),
     )?;
-    let _ = fs::remove_dir_all(place);
-    fs::rename(&folder, place).with_context(|| format!("place {}", place.display()))
+    let _ = fs::remove_dir_all(destination);
+    fs::rename(&folder, destination).with_context(|| format!("place {}", destination.display()))
 }

@@ -137,14 +137,15 @@ pub(super) fn install(release: Debian, workspace: &Workspace) -> Result<()> {
         fs::remove_dir_all(tree.join(folder)).with_context(|| format!("remove {folder}"))?;
     }
 
-    let place = release.folder(workspace);
-    fs::create_dir_all(&place).with_context(|| format!("make {}", place.display()))?;
+    let destination = release.folder(workspace);
+    fs::create_dir_all(&destination).with_context(|| format!("make {}", destination.display()))?;
     for file in ["vmlinuz", "initrd.img"] {
-        fs::copy(tree.join(file), place.join(file)).with_context(|| format!("copy {file}"))?;
+        fs::copy(tree.join(file), destination.join(file))
+            .with_context(|| format!("copy {file}"))?;
     }
-    make_disk(&tree, &place.join("disk"))?;
+    make_disk(&tree, &destination.join("disk"))?;
     fs::remove_dir_all(&tree).with_context(|| format!("remove {}", tree.display()))?;
-    write(&place.join("settings"), &settings(release))
+    write(&destination.join("settings"), &settings(release))
 }
 
 /// Makes a disk with ext4 that holds `tree`.

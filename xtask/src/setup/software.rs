@@ -62,10 +62,16 @@ pub(super) fn find_jupyterhub(workspace: &Workspace) -> Option<String> {
 /// # Errors
 /// As [`pip::install`].
 pub(super) fn install_jupyterhub(workspace: &Workspace) -> Result<()> {
-    let place = folder(workspace, "jupyterhub");
+    let destination = folder(workspace, "jupyterhub");
     // The image gets Debian's Python, whichever is first on the PATH.
-    pip::install(workspace, "/usr/bin/python3", REQUIREMENTS, &[], &place)?;
+    pip::install(
+        workspace,
+        "/usr/bin/python3",
+        REQUIREMENTS,
+        &[],
+        &destination,
+    )?;
     let required = workspace.root().join(REQUIREMENTS);
-    let copied = fs::copy(required, place.join("requirements.txt"));
+    let copied = fs::copy(required, destination.join("requirements.txt"));
     copied.map(drop).context("copy the requirements")
 }

@@ -65,7 +65,7 @@ pub(super) enum Part {
     Upgrades,
     /// An upgrade from the last release, under load.
     Skew,
-    /// 500 faults in clusters of 3 and 5 members, while clients check every answer.
+    /// 500 faults in clusters of 3 and 5 members, while clients check every response.
     Chaos,
     /// Thirty minutes of objects and pods that come and go, with flat memory and disk.
     Churn,

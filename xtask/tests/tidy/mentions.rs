@@ -11,7 +11,7 @@ const EXTENSIONS: [&str; 13] = [
     "yaml",
 ];
 
-/// The tests in these places invent pages.
+/// The tests under these paths invent pages.
 const EXEMPT: [&str; 2] = ["xtask/src/manual", "xtask/tests/tidy"];
 
 /// A page from the repository's root, and the anchor of one of its headings.

@@ -61,8 +61,8 @@ fn encode_path(resource: &Resource) -> Vec<u8> {
     } else {
         ""
     };
-    let place = super::place(&resource.group, &resource.version);
-    let path = format!("/{place}{namespace}/{}/{{name}}", resource.plural);
+    let prefix = super::group_version_path(&resource.group, &resource.version);
+    let path = format!("/{prefix}{namespace}/{}/{{name}}", resource.plural);
     field(2, &named(&path, &field(8, &operation)))
 }
 

@@ -6,7 +6,7 @@ use super::field_set::FieldSet;
 use super::managers::Managers;
 use crate::status::Status;
 
-/// The answer counts all conflicts, and names this many.
+/// The response counts all conflicts, and names this many.
 const NAMED_MAX: usize = 1000;
 
 /// Answers 409 if one of `others` owns an overwritten path. `overwritten` returns those of an API version.

@@ -69,7 +69,7 @@ pub fn strategic_merge(resource: &Resource, base: &Value, patch: &Value) -> Resu
 /// A merge under way.
 #[derive(Default)]
 struct Merge {
-    /// The fields that lead to the place that is being merged.
+    /// The fields that lead to the location that is being merged.
     path: Vec<String>,
     warnings: Vec<String>,
     comparisons: usize,

@@ -121,7 +121,7 @@ impl Subresource {
         }
     }
 
-    /// Whether a node's agent provides the answer.
+    /// Whether a node's agent provides the response.
     pub fn needs_node(&self) -> bool {
         matches!(
             self,

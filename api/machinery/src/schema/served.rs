@@ -111,7 +111,7 @@ pub fn as_served(kind: Option<&Type>, object: Value) -> Value {
     }
 }
 
-/// The changes, in the order of their places. There are none for what is not compact JSON.
+/// The changes, in the order of their positions. There are none for what is not compact JSON.
 fn splices(kind: &Type, json: &[u8]) -> Vec<Splice> {
     let mut walk = Walk {
         json,

@@ -10,7 +10,7 @@ use crate::status::FieldError;
 use crate::validation::{generic_metadata, kind_name};
 use fairlead_syntax::names;
 
-/// The walk stops at this many errors, so that a large invalid object gets a short answer.
+/// The walk stops at this many errors, so that a large invalid object gets a short response.
 pub(super) const ERRORS_MAX: usize = 100;
 
 impl Structural {

@@ -24,7 +24,7 @@ pub static CSI_DRIVER: Builtin = Builtin::new(|| {
         default: Box::new(default),
         validate: Box::new(validate),
         warnings: Box::new(warnings),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<CSIDriver>()
     })
 });

@@ -21,7 +21,7 @@ pub static CSI_NODE: Builtin = Builtin::new(|| {
     Resource::new(Definition {
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<CSINode>()
     })
 });

@@ -28,7 +28,7 @@ const IDENTIFIER_RULE: &str = "a valid C identifier must start with alphabetic c
 /// A kind of the group.
 pub(super) fn kind(kind: &Kind) -> Definition {
     Definition {
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..untyped(kind)
     }
 }

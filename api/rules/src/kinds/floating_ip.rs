@@ -64,7 +64,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
     );
     errors.extend(at!(spec.pod.namespace).not_empty("name the namespace of the pod"));
     errors.extend(at!(spec.pod.name).not_empty("name the pod"));
-    errors.extend(fixed(new, old, &[address.place]));
+    errors.extend(fixed(new, old, &[address.location]));
     errors
 }
 

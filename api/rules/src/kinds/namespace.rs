@@ -36,7 +36,7 @@ pub static NAMESPACE: Builtin = Builtin::new(|| {
             namespace["status"]["phase"] = "Terminating".into();
             Ok(Vec::new())
         }),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<Namespace>()
     })
 });

@@ -62,7 +62,7 @@ pub(super) fn ranges(
     let mut found = Vec::new();
     for item in list.items() {
         match range(item.text(), &item.path) {
-            Ok(range) => found.push((item.place.path, range)),
+            Ok(range) => found.push((item.location.path, range)),
             Err(error) => errors.push(error),
         }
     }
@@ -98,7 +98,7 @@ pub(super) fn special_ranges() -> impl Iterator<Item = (IpNetwork, &'static str)
         .map(|(range, what)| (range.parse().expect("written as a range above"), what))
 }
 
-/// Refuses ranges for pods that have no room for one, or contain addresses that never are a pod's.
+/// Refuses ranges for pods that have no space for one, or contain addresses that never are a pod's.
 pub(super) fn for_pods(ranges: &[(String, IpNetwork)]) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (field, range) in ranges {

@@ -1,7 +1,7 @@
 //! A [`Located`] value with its Rust type. The checks of our own kinds reach fields only through it, with
 //! [`at!`](fairlead_api::field::at), so neither the values that they read nor the paths in their errors can differ from the type.
 
-use fairlead_api::field::{Place, Typed, Within};
+use fairlead_api::field::{Location, Typed, Within};
 use serde_json::Value;
 
 use super::located::Located;
@@ -9,7 +9,7 @@ use super::located::Located;
 /// A part of an object that holds a `T`, unless it is absent.
 pub(super) type Part<'a, T> = Typed<Located<'a>, T>;
 
-impl Place for Located<'_> {
+impl Location for Located<'_> {
     fn member(&self, name: &str) -> Self {
         self.get(name)
     }

@@ -33,7 +33,7 @@ pub static PERSISTENT_VOLUME: Builtin = Builtin::new(|| {
         }),
         validate: Box::new(validate),
         warnings: Box::new(warnings),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<PersistentVolume>()
     })
 });

@@ -35,7 +35,7 @@ pub static PERSISTENT_VOLUME_CLAIM: Builtin = Builtin::new(|| {
         warnings: Box::new(|claim| {
             volume::warnings(claim, &["spec.resources.requests", "spec.resources.limits"])
         }),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<PersistentVolumeClaim>()
     })
 });

@@ -77,7 +77,7 @@ pub static POD: Builtin = Builtin::new(|| {
         prepare: Box::new(lifecycle::prepare),
         grace_seconds: Box::new(lifecycle::grace_seconds),
         deletion_warning: Box::new(|_, pod| mirror::deletion_warning(pod)),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<Pod>()
     })
 });

@@ -22,7 +22,7 @@ pub static POD_TEMPLATE: Builtin = Builtin::new(|| {
         warnings: Box::new(|new| pod_warnings(&new["template"], "template.")),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<PodTemplate>()
     })
 });

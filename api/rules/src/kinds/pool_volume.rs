@@ -64,8 +64,13 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         errors.push(nodes.forbidden(why));
     }
     let (is_block, is_snapshot) = (at!(spec.is_block), at!(spec.is_snapshot));
-    let places = [port.place, source.place, is_block.place, is_snapshot.place];
-    errors.extend(fixed(new, old, &places));
+    let locations = [
+        port.location,
+        source.location,
+        is_block.location,
+        is_snapshot.location,
+    ];
+    errors.extend(fixed(new, old, &locations));
     errors
 }
 

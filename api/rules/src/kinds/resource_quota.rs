@@ -23,7 +23,7 @@ pub static RESOURCE_QUOTA: Builtin = Builtin::new(|| {
         subresources: vec![Subresource::Status],
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<ResourceQuota>()
     })
 });

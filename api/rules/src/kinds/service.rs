@@ -38,7 +38,7 @@ pub static SERVICE: Builtin = Builtin::new(|| {
         checks_take_long: |service| service["spec"]["externalIPs"].is_array(),
         admit: Box::new(admit),
         claims: Box::new(|service| Claim::of_service(service).iter().map(Claim::key).collect()),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         update_creates: true,
         ..builtin::<Service>()
     })

@@ -17,7 +17,7 @@ pub static SERVICE_ACCOUNT: Builtin = Builtin::new(|| {
         subresources: vec![Subresource::Token],
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<ServiceAccount>()
     })
 });

@@ -24,7 +24,7 @@ pub static STORAGE_CLASS: Builtin = Builtin::new(|| {
         default: Box::new(default),
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<StorageClass>()
     })
 });

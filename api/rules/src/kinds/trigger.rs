@@ -242,15 +242,18 @@ fn check_job(job: &Part<'_, JobSpec>, errors: &mut Vec<FieldError>) {
     }
     errors.extend(validate_job_spec(job, None));
     for (field, why) in [
-        (at!(job.selector).place, "the selector is generated"),
-        (at!(job.manual_selector).place, "the selector is generated"),
-        (at!(job.suspend).place, "use spec.suspend of the Trigger"),
+        (at!(job.selector).location, "the selector is generated"),
         (
-            at!(job.active_deadline_seconds).place,
+            at!(job.manual_selector).location,
+            "the selector is generated",
+        ),
+        (at!(job.suspend).location, "use spec.suspend of the Trigger"),
+        (
+            at!(job.active_deadline_seconds).location,
             "use the action's timeoutSeconds",
         ),
         (
-            at!(job.ttl_seconds_after_finished).place,
+            at!(job.ttl_seconds_after_finished).location,
             "a Job is deleted when its run leaves the status",
         ),
     ] {

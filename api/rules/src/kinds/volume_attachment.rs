@@ -22,7 +22,7 @@ pub static VOLUME_ATTACHMENT: Builtin = Builtin::new(|| {
         status_keeps: ALL_METADATA,
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<VolumeAttachment>()
     })
 });

@@ -20,7 +20,7 @@ pub static VOLUME_ATTRIBUTES_CLASS: Builtin = Builtin::new(|| {
         short_names: vec!["vac".into()],
         columns: COLUMNS.to_vec(),
         validate: Box::new(validate),
-        answers_delete_with_object: true,
+        responds_to_delete_with_object: true,
         ..builtin::<VolumeAttributesClass>()
     })
 });

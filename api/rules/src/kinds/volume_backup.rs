@@ -53,9 +53,9 @@ const COLUMNS: &[Column] = &[
     }),
     AGE,
     wide("Destination", |backup, _| {
-        let places = ["/s3/url", "/sftp/server", "/directory/claimName"];
-        let places = places.map(|place| text(&backup["spec"]["destination"], place));
-        or_none(places.concat())
+        let locations = ["/s3/url", "/sftp/server", "/directory/claimName"];
+        let locations = locations.map(|pointer| text(&backup["spec"]["destination"], pointer));
+        or_none(locations.concat())
     }),
 ];
 

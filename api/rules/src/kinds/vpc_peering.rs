@@ -48,7 +48,7 @@ fn validate(new: &Value, old: Option<&Value>) -> Vec<FieldError> {
             errors.push(vpcs.invalid(rule));
         }
     }
-    errors.extend(fixed(new, old, &[vpcs.place]));
+    errors.extend(fixed(new, old, &[vpcs.location]));
     errors
 }
 

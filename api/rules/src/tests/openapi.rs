@@ -1,4 +1,4 @@
-use fairlead_api::openapi::{definitions_v2, document, index, name_of, place};
+use fairlead_api::openapi::{definitions_v2, document, group_version_path, index, name_of};
 use serde_json::{Value, json};
 
 use crate::kinds;
@@ -12,8 +12,8 @@ fn the_index_lists_every_group_version() {
         "/openapi/v3/apis/apps/v1?hash=abc"
     );
     for resource in catalog.iter() {
-        let place = place(&resource.group, &resource.version);
-        assert!(index["paths"][place].is_object(), "{resource:?}");
+        let prefix = group_version_path(&resource.group, &resource.version);
+        assert!(index["paths"][prefix].is_object(), "{resource:?}");
     }
 }
 

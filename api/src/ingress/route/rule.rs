@@ -66,7 +66,7 @@ enum Matcher {
     Any,
 }
 
-/// Each lists places in [`Parser::matchers`].
+/// Each lists indices in [`Parser::matchers`].
 type Alternatives = Vec<Vec<usize>>;
 
 struct Parser<'a> {
@@ -91,7 +91,7 @@ pub(super) fn parse(text: &str, has_middlewares: bool) -> Option<(Vec<Term>, Opt
     if !parser.rest.trim().is_empty() {
         return None;
     }
-    let terms = Vec::from_iter(all.iter().filter_map(|places| parser.term(places)));
+    let terms = Vec::from_iter(all.iter().filter_map(|indices| parser.term(indices)));
     Some((terms, parser.flaw))
 }
 
@@ -145,8 +145,8 @@ impl<'a> Parser<'a> {
         if self.is_negated {
             let found = self.negate(name, &arguments);
             self.matchers.extend(found);
-            let places = Vec::from_iter(first..self.matchers.len());
-            return (places.len() <= PARTS_MAX).then(|| vec![places]);
+            let indices = Vec::from_iter(first..self.matchers.len());
+            return (indices.len() <= PARTS_MAX).then(|| vec![indices]);
         }
         let found = self.interpret(name, &arguments);
         self.matchers.extend(found);
@@ -294,10 +294,10 @@ impl<'a> Parser<'a> {
     }
 
     /// `None` if no request has all its hosts.
-    fn term(&mut self, places: &[usize]) -> Option<Term> {
+    fn term(&mut self, indices: &[usize]) -> Option<Term> {
         let (mut term, mut is_repeated) = (Term::default(), false);
-        for place in places {
-            let matcher = &self.matchers[*place];
+        for index in indices {
+            let matcher = &self.matchers[*index];
             if let Matcher::Host(host, _) = matcher
                 && ![host.as_str(), ""].contains(&term.host.as_str())
                 && !host.starts_with('*')

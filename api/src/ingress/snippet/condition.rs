@@ -3,7 +3,7 @@
 use super::{
     Context, Rewrite,
     directive::Directive,
-    location::{answer, unanchored},
+    location::{parse_return, unanchored},
 };
 use crate::ingress::{at_start, pattern::first_match, variables::name_in};
 
@@ -56,7 +56,7 @@ pub(super) fn redirect(
     let words = Vec::from_iter(words.iter().map(String::as_str));
     let mut rewrite = match &words[..] {
         ["return", arguments @ ..] => {
-            let (status, url) = answer(arguments)?;
+            let (status, url) = parse_return(arguments)?;
             Rewrite::of_all(status, url)
         }
         ["rewrite", arguments @ ..] if variable == "$host" => Rewrite::of(arguments, context)?,

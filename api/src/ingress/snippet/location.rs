@@ -16,7 +16,7 @@ use crate::ingress::{
 pub struct Location {
     /// As in nginx, a pattern wins over every prefix.
     pub path: Path,
-    /// Of the answer.
+    /// Of the response.
     pub status: u16,
     /// Of a redirect. Otherwise it is empty.
     pub url: String,
@@ -56,7 +56,9 @@ impl Location {
         let (mut returned, mut denied) = (None, None);
         for directive in block {
             match Vec::from_iter(directive.words.iter().map(String::as_str))[..] {
-                ["return", ref arguments @ ..] => returned = returned.or(Some(answer(arguments)?)),
+                ["return", ref arguments @ ..] => {
+                    returned = returned.or(Some(parse_return(arguments)?))
+                }
                 ["deny", "all"] => denied = denied.or(Some((403, String::new()))),
                 // The location has no `proxy_pass`, so nginx looks for a file of its own, and finds none.
                 ["allow", "all"] => denied = denied.or(Some((404, String::new()))),
@@ -117,7 +119,7 @@ impl Rewrite {
 }
 
 /// The status and the URL of a `return`.
-pub(super) fn answer(arguments: &[&str]) -> Result<(u16, String), String> {
+pub(super) fn parse_return(arguments: &[&str]) -> Result<(u16, String), String> {
     let status = arguments.first().and_then(|text| text.parse().ok());
     match (status, arguments) {
         (Some(status @ (301..=303 | 307 | 308)), [_, url]) => Ok((status, url::location(url)?)),

@@ -19,21 +19,21 @@ impl Http1 {
     /// [`get`](Self::get) on a connection of its own. Waits until the server closes it, with or without a TLS alert.
     pub(crate) async fn get_once(door: &Door, request: &Request) -> Result<()> {
         let mut this = Self::open_with(door, request, &request.http1).await?;
-        check(request, this.answer().await?)?;
+        check(request, this.read_response().await?)?;
         this.buffer.clear();
         let _end = this.read().await;
         Ok(())
     }
 
-    /// Fails unless the answer is a 200 with the backend's body.
+    /// Fails unless the response is a 200 with the backend's body.
     pub(crate) async fn get(&mut self, request: &Request) -> Result<()> {
         check(request, self.ask(request).await?)
     }
 
-    /// The answer's status, and the size of its body.
+    /// The response's status, and the size of its body.
     pub(crate) async fn ask(&mut self, request: &Request) -> Result<(u16, usize)> {
         self.stream.send(&request.http1).await?;
-        self.answer().await
+        self.read_response().await
     }
 
     async fn open_with(door: &Door, request: &Request, first: &[u8]) -> Result<Self> {
@@ -44,7 +44,7 @@ impl Http1 {
         })
     }
 
-    async fn answer(&mut self) -> Result<(u16, usize)> {
+    async fn read_response(&mut self) -> Result<(u16, usize)> {
         self.buffer.clear();
         let head_bytes = loop {
             self.read().await?;

@@ -68,7 +68,7 @@ impl Http2 {
         Ok(open - self.streams.open.len())
     }
 
-    /// Waits for the answers of all open streams.
+    /// Waits for the responses of all open streams.
     pub(crate) async fn finish(&mut self) -> Result<()> {
         while !self.streams.open.is_empty() {
             self.step(0).await?;
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_200_counts_as_an_answer() {
+    fn only_a_whole_200_counts_as_a_response() {
         let head: Frame = (HEADERS, END_HEADERS, 3, &[STATUS_200]);
         let half: Frame = (DATA, 0, 3, &[0; 512]);
         let last: Frame = (DATA, END_STREAM, 3, &[0; 512]);

@@ -61,7 +61,7 @@ impl Stream {
                 trickle,
             });
         };
-        // Only with TLS does a write follow another without an answer in between.
+        // Only with TLS does a write follow another without a response in between.
         socket.set_nodelay(true)?;
         let tls = Some(Tls::connect(&mut socket, config, buffer_bytes).await?);
         let mut stream = Self {

@@ -133,14 +133,14 @@ fn serve_http(stream: TcpStream, tally: &Tally) -> Result<()> {
         }
         stream.read_exact(&mut body[..length])?;
         let (lines, _) = tally.count(&body[..length]);
-        let answer = if head.starts_with("POST /_bulk") {
+        let content = if head.starts_with("POST /_bulk") {
             let items = r#"{"create":{"status":201}},"#.repeat(lines);
             format!(r#"{{"items":[{}]}}"#, items.trim_end_matches(','))
         } else {
             String::new()
         };
-        let length = answer.len();
-        let reply = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{answer}");
+        let length = content.len();
+        let reply = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{content}");
         stream.get_mut().write_all(reply.as_bytes())?;
     }
 }

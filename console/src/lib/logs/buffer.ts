@@ -120,8 +120,8 @@ export class LogBuffer {
   }
 }
 
-/** The place of the first row whose id is at least `id`. */
-export function placeOf(rows: readonly Entry[], id: number): number {
+/** The position of the first row whose id is at least `id`. */
+export function indexOf(rows: readonly Entry[], id: number): number {
   let [low, high] = [0, rows.length];
   while (low < high) {
     const middle = (low + high) >> 1;

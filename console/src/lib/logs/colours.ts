@@ -38,7 +38,7 @@ const SWITCHES: Partial<Record<number, Look>> = {
   49: { background: undefined },
 };
 
-/** The nearest hue. The bits of its place in `HUES` are red, green and blue. */
+/** The nearest hue. The bits of its position in `HUES` are red, green and blue. */
 function ofChannels(channels: number[]): Hue {
   const [most, least] = [Math.max(...channels), Math.min(...channels)];
   if (most - least < 40) return most < 200 ? 'grey' : undefined;

@@ -20,7 +20,7 @@ const BY_WORD = new Map(
   LEVELS.flatMap((level) => WORDS[level].split(' ').map((word) => [word, level] as const)),
 );
 
-const PLACES = new RegExp(
+const PATTERNS = new RegExp(
   [
     // klog
     /^([IWEF])\d{4} /,
@@ -42,7 +42,7 @@ const PLACES = new RegExp(
 
 /** `text` has no colours. */
 export function levelOfText(text: string): Level | undefined {
-  for (const [, ...words] of text.slice(0, HEAD_CHARACTERS).matchAll(PLACES)) {
+  for (const [, ...words] of text.slice(0, HEAD_CHARACTERS).matchAll(PATTERNS)) {
     const level = BY_WORD.get(words.join('').toLowerCase());
     if (level) return level;
   }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { LogBuffer, placeOf } from './buffer';
+import { LogBuffer, indexOf } from './buffer';
 import { indented, summaryOf } from './json';
 import { piecesOf, visible } from './pieces';
 import { Progress } from './progress';
@@ -142,7 +142,7 @@ test("a level's filter keeps a stack trace with its line, and counts follow the 
     ' WARN slow',
   ]);
   expect(buffer.counts).toEqual({ debug: 0, info: 1, warning: 1, error: 3, json: 0 });
-  expect([0, 3, 4, 7].map((id) => placeOf(rows, id))).toEqual([0, 2, 2, 4]);
+  expect([0, 3, 4, 7].map((id) => indexOf(rows, id))).toEqual([0, 2, 2, 4]);
 });
 
 test('a JSON line is one row, and keeps its long numbers', () => {

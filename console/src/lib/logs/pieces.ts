@@ -16,7 +16,7 @@ const CONTROL = /((?!\t)[\p{Cc}\p{Bidi_Control}\u2028\u2029])/u;
 export function piecesOf(written: string, marked?: RegExp, first?: Look): Piece[] {
   const { text, runs } = coloured(written, first);
   const matches = marked ? [...text.matchAll(marked)] : [];
-  // A match lasts from an even place to the next.
+  // A match lasts from an even position to the next.
   const borders = matches.flatMap((match) => [match.index, match.index + match[0].length]);
   const pieces: Piece[] = [];
   let passed = 0;
@@ -25,8 +25,8 @@ export function piecesOf(written: string, marked?: RegExp, first?: Look): Piece[
     for (let start = run.start; start < end;) {
       while ((borders[passed] ?? Infinity) <= start) passed += 1;
       const part = text.slice(start, Math.min(end, borders[passed] ?? end));
-      part.split(CONTROL).forEach((piece, place) => {
-        if (place % 2 === 1) pieces.push({ text: escaped(piece), kind: 'control', look: '' });
+      part.split(CONTROL).forEach((piece, position) => {
+        if (position % 2 === 1) pieces.push({ text: escaped(piece), kind: 'control', look: '' });
         else if (piece !== '')
           pieces.push({ text: piece, kind: passed % 2 ? 'match' : 'plain', look });
       });
@@ -39,7 +39,7 @@ export function piecesOf(written: string, marked?: RegExp, first?: Look): Piece[
 /** A message with all its control characters written out. Line breaks stay. */
 export function visible(message: string): string {
   const written = (line: string) =>
-    line.split(CONTROL).map((piece, place) => (place % 2 === 1 ? escaped(piece) : piece));
+    line.split(CONTROL).map((piece, position) => (position % 2 === 1 ? escaped(piece) : piece));
   return message
     .split(/\r?\n/)
     .map((line) => written(line).join(''))

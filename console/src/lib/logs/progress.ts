@@ -5,7 +5,7 @@ import type { Line } from './search';
 /** A search resumes this long before its latest line, because other nodes' lines and clocks may lag. */
 const OVERLAP_MS = 60_000;
 
-interface Place {
+interface Position {
   time: string;
   /** The numbers of lines with this time: in all, and since the search was resumed. */
   shown: number;
@@ -13,7 +13,7 @@ interface Place {
 }
 
 export class Progress {
-  readonly #places = new Map<string, Place>();
+  readonly #positions = new Map<string, Position>();
   /** The tail has left out the lines before this time, so they must not come later. */
   #earliest = '';
   #isResumed = false;
@@ -21,28 +21,28 @@ export class Progress {
   /** Returns whether the line is new. */
   take(line: Line): boolean {
     const time = sortable(line.time);
-    if (this.#places.size === 0) this.#earliest = time;
+    if (this.#positions.size === 0) this.#earliest = time;
     if (this.#isResumed && time < this.#earliest) return false;
-    const place = this.#places.get(line.node);
-    if (!place || time > place.time) {
-      this.#places.set(line.node, { time, shown: 1, seen: 1 });
+    const position = this.#positions.get(line.node);
+    if (!position || time > position.time) {
+      this.#positions.set(line.node, { time, shown: 1, seen: 1 });
       return true;
     }
-    // An older line is a repeat until the resumed search has reached the place. After that, it is merely late.
-    if (time < place.time) return place.seen >= place.shown;
-    place.seen += 1;
-    const isNew = place.seen > place.shown;
-    if (isNew) place.shown = place.seen;
+    // An older line is a repeat until the resumed search has reached the position. After that, it is merely late.
+    if (time < position.time) return position.seen >= position.shown;
+    position.seen += 1;
+    const isNew = position.seen > position.shown;
+    if (isNew) position.shown = position.seen;
     return isNew;
   }
 
   /** Returns the time to resume at, or nothing if there was no line. */
   rewind(): string | undefined {
-    const places = [...this.#places.values()];
-    if (places.length === 0) return undefined;
+    const positions = [...this.#positions.values()];
+    if (positions.length === 0) return undefined;
     this.#isResumed = true;
-    for (const place of places) place.seen = 0;
-    const latestMs = Math.max(...places.map(({ time }) => Date.parse(time)));
+    for (const position of positions) position.seen = 0;
+    const latestMs = Math.max(...positions.map(({ time }) => Date.parse(time)));
     const time = sortable(new Date(latestMs - OVERLAP_MS).toISOString());
     return time > this.#earliest ? time : this.#earliest;
   }

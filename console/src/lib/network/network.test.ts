@@ -3,9 +3,9 @@ import { targetOf } from './ports';
 import { curvesOf, quantile } from './requests';
 import {
   addressOf,
-  answerOf,
+  parentStatusOf,
   isValidFor,
-  placesOf,
+  accessPointsOf,
   rulesOf,
   urlsTo,
   using,
@@ -69,7 +69,7 @@ test("a route has its listeners' URLs, and shares by weight", () => {
 test('only a port of the web is a link', () => {
   const ports = [{ port: 8080 }, { port: 53, protocol: 'UDP' }];
   const service: Service = { ...object('Service', 'web'), spec: { ports }, status };
-  expect(placesOf(service).map(({ text, isUrl }) => [text, isUrl])).toEqual([
+  expect(accessPointsOf(service).map(({ text, isUrl }) => [text, isUrl])).toEqual([
     ['http://[2001:db8::1]:8080/', true],
     ['web.shop:8080', false],
     ['[2001:db8::1]:53/UDP', false],
@@ -131,8 +131,8 @@ test.each([
 test("a Gateway does not answer for another namespace's with its name", () => {
   const parents = [{ parentRef: { kind: 'Gateway', namespace: 'shop', name: 'front' } }];
   const route: Route = { ...object('HTTPRoute', 'api'), status: { parents } };
-  expect(answerOf(route, { name: 'front' })).toBe(parents[0]);
-  expect(answerOf(route, { name: 'front', namespace: 'edge' })).toBeUndefined();
+  expect(parentStatusOf(route, { name: 'front' })).toBe(parents[0]);
+  expect(parentStatusOf(route, { name: 'front', namespace: 'edge' })).toBeUndefined();
 });
 
 test("a route's hosts must resolve to its own Gateway", () => {

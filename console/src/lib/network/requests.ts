@@ -1,4 +1,4 @@
-// The answer of /fairlead/v1/namespaces/NAMESPACE/requests, as curves.
+// The response of /fairlead/v1/namespaces/NAMESPACE/requests, as curves.
 
 export interface History {
   now: number;

@@ -245,7 +245,7 @@ export function isOrdered({ metadata }: Ingress | Gateway | Route): boolean {
 }
 
 /** The status that a route has got from one of its parents. */
-export function answerOf({ metadata, status }: Route, parent: Link) {
+export function parentStatusOf({ metadata, status }: Route, parent: Link) {
   const identity = ({
     kind = 'Gateway',
     namespace = metadata.namespace,
@@ -268,8 +268,8 @@ function urlsOf(
   return hosts
     .filter((host) => /^[\w.:-]+$/.test(host))
     .map((host) => {
-      const place = socketAddress(host, port ?? usual).replace(new RegExp(`:${usual}$`), '');
-      return `${isSecure ? 'https' : 'http'}://${place}${start}`;
+      const authority = socketAddress(host, port ?? usual).replace(new RegExp(`:${usual}$`), '');
+      return `${isSecure ? 'https' : 'http'}://${authority}${start}`;
     });
 }
 
@@ -281,8 +281,8 @@ function addressesOf({ status }: Service | Ingress | Gateway): string[] {
   return [...balanced, ...addresses.map(({ value }) => value)];
 }
 
-/** A place at which an application answers. Only a URL is a link. */
-export interface Place {
+/** An address at which an application answers. Only a URL is a link. */
+export interface AccessPoint {
   text: string;
   isUrl: boolean;
   note: string;
@@ -290,7 +290,7 @@ export interface Place {
 
 const WEB_PORTS = [80, 443, 3000, 8000, 8080, 8443];
 
-export function placesOf(service: Service): Place[] {
+export function accessPointsOf(service: Service): AccessPoint[] {
   const { name, namespace } = service.metadata;
   return (service.spec?.ports ?? []).flatMap((one) => {
     const { port, protocol = 'TCP', nodePort } = one;

@@ -40,7 +40,7 @@ export function watchApplication(workload: () => Row<Workload> | undefined): App
       .filter(({ facts }) => selects(facts.selector, labels))
       .map(({ name }) => name),
   );
-  // A list has fewer places for whole objects, so a second one follows only the likely ones.
+  // A list has fewer slots for whole objects, so a second one follows only the likely ones.
   const likely = watch<Service>(
     () =>
       names.length > 0

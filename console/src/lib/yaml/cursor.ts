@@ -1,6 +1,6 @@
-// The place of the cursor in a manifest. It goes by indentation, because text that is being typed rarely parses.
+// The position of the cursor in a manifest. It goes by indentation, because text that is being typed rarely parses.
 
-export interface Place {
+export interface Location {
   apiVersion?: string;
   kind?: string;
   /** The keys above the cursor's line. Lists add nothing. */
@@ -14,7 +14,7 @@ function read(line: string): { depth: number; key?: string } {
   return { depth: indent.length, key };
 }
 
-export function placeAt(text: string, offset: number): Place {
+export function locationAt(text: string, offset: number): Location {
   const above =
     text
       .slice(0, offset)

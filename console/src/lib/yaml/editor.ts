@@ -14,7 +14,7 @@ import { searchKeymap } from '@codemirror/search';
 import { EditorState } from '@codemirror/state';
 import { EditorView, highlightSpecialChars, keymap, lineNumbers } from '@codemirror/view';
 import { tags } from '@lezer/highlight';
-import { placeAt } from './cursor';
+import { locationAt } from './cursor';
 import { fieldsAt, schemasOf } from './schema';
 import { syntaxErrors } from './text';
 
@@ -49,7 +49,7 @@ const COLOURS = HighlightStyle.define([
 ]);
 
 async function surroundings(state: EditorState, offset: number) {
-  const { apiVersion = '', kind = '', parents, key } = placeAt(state.doc.toString(), offset);
+  const { apiVersion = '', kind = '', parents, key } = locationAt(state.doc.toString(), offset);
   const fields = fieldsAt(await schemasOf(apiVersion), apiVersion, kind, parents);
   return { parents, key, fields, field: fields.find(({ name }) => name === key) };
 }

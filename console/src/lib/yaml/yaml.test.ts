@@ -1,7 +1,7 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import type { ApiObject } from '../api';
 import { commit, edit, preview } from './change';
-import { placeAt } from './cursor';
+import { locationAt } from './cursor';
 import { diff, mergePatch } from './diff';
 import { fieldsAt } from './schema';
 import { objectsIn, toYaml } from './text';
@@ -17,7 +17,7 @@ const secret = (data: object, resourceVersion?: string) =>
   }) as ApiObject;
 
 /** Answers the next requests in order, and returns the list of those made. */
-function answer(...objects: ApiObject[]) {
+function respondWith(...objects: ApiObject[]) {
   const requests: { path: string; body?: string }[] = [];
   vi.stubGlobal('localStorage', { getItem: () => null });
   vi.stubGlobal('fetch', async (path: string, { body }: { body?: string }) => {
@@ -84,7 +84,7 @@ test.each([
   ['spec:\n  a:\n    b: 1\n\n# c: d\n  |', ['spec'], undefined],
 ])('the cursor finds its parents: %#', (body, parents, key) => {
   const text = `kind: Other\n---\n${HEAD}${body}`;
-  expect(placeAt(text.replace('|', ''), text.indexOf('|'))).toEqual({
+  expect(locationAt(text.replace('|', ''), text.indexOf('|'))).toEqual({
     apiVersion: 'v1',
     kind: 'Pod',
     parents,
@@ -122,7 +122,7 @@ test('an edit cannot rename its object', () => {
 
 test('a preview is a dry run, and hides the values of a Secret', async () => {
   const [before, after] = [secret({ key: 'b2xk' }), secret({ key: 'bmV3' })];
-  const requests = answer(before, after);
+  const requests = respondWith(before, after);
   const { lines } = await preview(edit(TARGET, before, [after]));
   expect(requests[1]?.path).toContain('dryRun=All');
   expect(lines.filter(({ mark }) => '+-'.includes(mark)).map(({ text }) => text.trim())).toEqual([
@@ -134,7 +134,7 @@ test('a preview is a dry run, and hides the values of a Secret', async () => {
 test('a commit fails only if the reviewed fields have changed', async () => {
   const before = secret({ key: 'b2xk' }, '1');
   const reviewed = { change: edit(TARGET, before, [secret({})]), before, lines: [] };
-  const requests = answer(secret({ key: 'eA==' }, '2'), secret({ key: 'b2xk' }, '3'), before);
+  const requests = respondWith(secret({ key: 'eA==' }, '2'), secret({ key: 'b2xk' }, '3'), before);
   await expect(commit(reviewed)).rejects.toThrow('has changed');
   await commit(reviewed);
   expect(requests.flatMap(({ body }) => body ?? [])).toEqual([

@@ -142,7 +142,7 @@
   const isKnown = $derived(
     GROUPS.flatMap((group) => group.lists)
       .map(mayWatch)
-      .every((answer) => answer !== undefined),
+      .every((verdict) => verdict !== undefined),
   );
   const groups = $derived(GROUPS.filter((group) => group.lists.some(mayWatch)));
   pollFindings(() => scope.namespace);

@@ -19,7 +19,7 @@
 
 {#if history.failure && !history.value}
   <p class="muted">
-    The charts of usage need an answer of the node: <Prose text={history.failure.message} />
+    The charts of usage need a response from the node: <Prose text={history.failure.message} />
   </p>
 {:else}
   <UsageCharts

@@ -7,7 +7,7 @@ the scroller returns to the row that was at its top.
 <script lang="ts">
   import { untrack } from 'svelte';
   import { SvelteSet } from 'svelte/reactivity';
-  import { placeOf, type Entry } from '../../lib/logs/buffer';
+  import { indexOf, type Entry } from '../../lib/logs/buffer';
   import { PODS } from '../../lib/pods/pod';
   import { hrefOf } from '../../lib/router.svelte';
   import LogJson from './LogJson.svelte';
@@ -55,10 +55,10 @@ the scroller returns to the row that was at its top.
   const opened = new SvelteSet<number>();
 
   const fitting = $derived(Math.ceil(heightPx / ROW_PX));
-  const place = $derived(
-    isAtEnd ? rows.length - fitting : Math.min(placeOf(rows, top.id), rows.length - 1),
+  const position = $derived(
+    isAtEnd ? rows.length - fitting : Math.min(indexOf(rows, top.id), rows.length - 1),
   );
-  const first = $derived(Math.max(0, (Math.floor(place / STEP) - 1) * STEP));
+  const first = $derived(Math.max(0, (Math.floor(position / STEP) - 1) * STEP));
   const drawn = $derived(rows.slice(first, first + fitting + 3 * STEP));
 
   const elements = () => [...list.children] as HTMLElement[];
@@ -68,7 +68,7 @@ the scroller returns to the row that was at its top.
     if (!scroller) return;
     const wantedPx = isAtEnd
       ? scroller.scrollHeight
-      : untrack(() => (elements()[place - first]?.offsetTop ?? 0) + top.hiddenPx);
+      : untrack(() => (elements()[position - first]?.offsetTop ?? 0) + top.hiddenPx);
     // Setting it would end a swipe's momentum.
     if (Math.abs(wantedPx - scroller.scrollTop) >= 1) scroller.scrollTop = wantedPx;
     drawnPx = scroller.scrollTop;

@@ -12,7 +12,7 @@
   const { source, main, empty }: { source: Source | undefined; main?: boolean; empty?: Snippet } =
     $props();
 
-  /** A printer column of pods, by its place after Name. The time of the last restart is left out. */
+  /** A printer column of pods, by its position after Name. The time of the last restart is left out. */
   function printed(title: string, index: number, minPx: number, spare: number) {
     const text = (row: Row) => String(row.cells[index] ?? '').split(' ')[0];
     return { title, sort: title, optional: true, number: true, width: { minPx }, spare, text };

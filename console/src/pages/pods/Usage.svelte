@@ -30,7 +30,7 @@
   async function askNodes(signal: AbortSignal) {
     const [namespace, requests] = JSON.parse(asked) as [string, typeof nodes];
     const silent: string[] = [];
-    const answers = requests.map(({ node, pod }) =>
+    const responses = requests.map(({ node, pod }) =>
       api
         .get<{ series: Series[] }>(
           `/fairlead/v1/namespaces/${encodeURIComponent(namespace)}/history/${encodeURIComponent(node)}`,
@@ -42,7 +42,7 @@
         .catch(() => void silent.push(node)),
     );
     return {
-      series: (await Promise.all(answers)).flatMap((answer) => answer?.series ?? []),
+      series: (await Promise.all(responses)).flatMap((response) => response?.series ?? []),
       silent,
     };
   }

@@ -6,7 +6,7 @@
   import { watchParents } from '../../lib/network/gateways.svelte';
   import {
     SERVICES,
-    answerOf,
+    parentStatusOf,
     faultIn,
     isOrdered,
     rulesOf,
@@ -122,7 +122,7 @@
   <Section title="Gateways">
     <div class="panel padded stack">
       {#each parentRefs as parent, index (index)}
-        {const told = $derived(answerOf(object as Route, parent))}
+        {const told = $derived(parentStatusOf(object as Route, parent))}
         {const fault = $derived(
           faultIn(told?.conditions?.filter(({ type }) => type === 'Accepted')),
         )}
@@ -137,7 +137,7 @@
             />
           </span>
           {#if parent.sectionName}<span class="tag">{parent.sectionName}</span>{/if}
-          {#if !told}<Status state="warning" label="No answer" /><span class="muted">
+          {#if !told}<Status state="warning" label="No response" /><span class="muted">
               Check that it exists.
             </span>
           {:else if fault}<Status state="failing" label={fault.reason} /><span class="muted">

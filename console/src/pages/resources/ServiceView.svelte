@@ -10,7 +10,7 @@
   import Section from '../../ui/Section.svelte';
   import Status from '../../ui/Status.svelte';
   import PodTable from '../pods/PodTable.svelte';
-  import Places from './Places.svelte';
+  import AccessPoints from './AccessPoints.svelte';
   import Requests from './Requests.svelte';
 
   const { object, row }: { object: Service; row: Row } = $props();
@@ -66,7 +66,7 @@
     </div>
   </Section>
   <Section title="Addresses">
-    <Places services={[{ ...row, object }]} entrances={entrances.all} />
+    <AccessPoints services={[{ ...row, object }]} entrances={entrances.all} />
   </Section>
 {/if}
 {#if entrances.all.length > 0}<Requests {namespace} services={[row.name]} />{/if}

@@ -68,7 +68,7 @@
           isPartial: !!traffic?.silentNodes,
         };
       }
-      // The page's entries are those of the last answer, because a problem needs two samples.
+      // The page's entries are those of the last response, because a problem needs two samples.
       const detailed = (sample: Sample): Entry[] =>
         byNodes
           ? pathsOf(loaded.value ? entries : judged(entriesOf(sample, namespace, () => 0))).items

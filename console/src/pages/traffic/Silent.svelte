@@ -7,6 +7,6 @@
   <p class="notice warning">
     The traffic of {nodes.slice(0, SHOWN).join(', ')}{nodes.length > SHOWN
       ? ` and ${nodes.length - SHOWN} more nodes`
-      : ''} is missing, for lack of an answer. If this lasts, run netctl doctor.
+      : ''} is missing, for lack of a response. If this lasts, run netctl doctor.
   </p>
 {/if}

@@ -1,4 +1,4 @@
-// Columns of boxes with edges between them, and their places in a picture.
+// Columns of boxes with edges between them, and their positions in a picture.
 
 import { compact } from '../../lib/format';
 import type { Target } from '../../lib/routes';
@@ -16,7 +16,7 @@ export interface Box {
   target?: Target;
   /** Instead of a target: the filter that shows what this box stands for. */
   filter?: string;
-  /** Its place from the top, in boxes. Without one it follows its sources. */
+  /** Its position from the top, in boxes. Without one it follows its sources. */
   row?: number;
 }
 
@@ -76,7 +76,7 @@ export function failing({ drops, errors }: Rates = {}): string | undefined {
 export const BOX_PX = 46;
 const STEP_PX = BOX_PX + 10;
 const HEAD_PX = 28;
-/** The room between two bands, in rows. */
+/** The space between two bands, in rows. */
 export const BAND_GAP = 0.2;
 
 const LABEL_LETTER_PX = 6;
@@ -90,7 +90,7 @@ interface Point {
 /** A label's middle, and half of its width. */
 type Label = Point & { half: number };
 
-/** Finds a place on the curve between two points that no earlier label has, and notes it in `taken`. */
+/** Finds a position on the curve between two points that no earlier label has, and notes it in `taken`. */
 function placeLabel(label: string, from: Point, to: Point, taken: Label[]): Label {
   const half = (label.length * LABEL_LETTER_PX) / 2 + 6;
   const [left, right] = [Math.min(from.x, to.x) + half, Math.max(from.x, to.x) - half];
@@ -101,10 +101,10 @@ function placeLabel(label: string, from: Point, to: Point, taken: Label[]): Labe
   });
   const isFree = ({ x, y }: Point) =>
     taken.every((one) => Math.abs(one.x - x) > one.half + half || Math.abs(one.y - y) > LABEL_PX);
-  const place =
+  const position =
     (from.y === to.y ? [0.5] : [0.15, 0.3, 0.5, 0.7, 0.85]).map(at).find(isFree) ?? at(0.5);
-  if (label) taken.push(place);
-  return place;
+  if (label) taken.push(position);
+  return position;
 }
 
 export interface Layout {
@@ -124,7 +124,7 @@ export interface Layout {
   })[];
 }
 
-/** Each box is as near to the middle of its sources as the others allow. Places never depend on traffic. */
+/** Each box is as near to the middle of its sources as the others allow. Positions never depend on traffic. */
 export function layout(graph: Graph, width: number): Layout {
   const gaps = graph.columns.length - 1;
   const boxWidth = Math.min(300, Math.floor(width / (gaps * 1.55 + 1)));

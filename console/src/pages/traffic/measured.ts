@@ -257,7 +257,7 @@ export async function takeSample(
     askAll('services', {}, signal, asked),
     // Older agents lack this view.
     askAll('http', {}, signal, asked).then(
-      (answers) => answers.replies,
+      (responses) => responses.replies,
       () => [],
     ),
   ]);

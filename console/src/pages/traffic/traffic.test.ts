@@ -17,10 +17,10 @@ function replies<V extends keyof Replies>(view: V) {
   });
 }
 
-function serve(answer: (url: URL) => unknown) {
+function serve(respond: (url: URL) => unknown) {
   vi.stubGlobal('localStorage', { getItem: () => null });
   vi.stubGlobal('fetch', async (path: string) => {
-    const body = answer(new URL(path, 'https://api.example'));
+    const body = respond(new URL(path, 'https://api.example'));
     return body instanceof Response ? body : Response.json(body);
   });
 }

@@ -29,7 +29,7 @@
   });
   let values = $state<Values>({});
   const manual = $derived(manualRun(namespace, name, values));
-  /** A request that is repeated after a lost answer has the same id, and runs once. */
+  /** A request that is repeated after a lost response has the same id, and runs once. */
   let id = '';
 
   function prepare() {

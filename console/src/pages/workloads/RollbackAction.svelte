@@ -50,7 +50,7 @@
     <label class="field">
       Revision
       <select bind:value={index}>
-        {#each offered as { uid, facts, object }, place (uid)}<option value={place}>
+        {#each offered as { uid, facts, object }, position (uid)}<option value={position}>
             {facts.revision}: {facts.changeCause ?? imagesOf(object)}
           </option>{/each}
       </select>

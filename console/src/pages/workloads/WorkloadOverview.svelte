@@ -14,7 +14,7 @@
   import ContainerSpec from '../pods/ContainerSpec.svelte';
   import PodTable from '../pods/PodTable.svelte';
   import Usage from '../pods/Usage.svelte';
-  import Places from '../resources/Places.svelte';
+  import AccessPoints from '../resources/AccessPoints.svelte';
   import Requests from '../resources/Requests.svelte';
   import Volumes from '../resources/Volumes.svelte';
   import Rollout from './Rollout.svelte';
@@ -38,7 +38,7 @@
 </script>
 
 {#if services.length > 0}
-  <Section title="Addresses"><Places {services} {entrances} /></Section>
+  <Section title="Addresses"><AccessPoints {services} {entrances} /></Section>
 {/if}
 {#if entrances.length > 0}<Requests {namespace} services={services.map(({ name }) => name)} />{/if}
 {#if row.kind === 'CronJob'}

@@ -5,7 +5,7 @@
   const { lines }: { lines: Line[] } = $props();
 </script>
 
-{#each lines as { mark, text }, place (place)}
+{#each lines as { mark, text }, position (position)}
   <pre class={{ added: mark === '+', removed: mark === '-' }}>{mark} {text}</pre>
 {/each}
 

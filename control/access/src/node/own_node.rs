@@ -24,6 +24,8 @@ use super::{
 /// On `kube-system`: the CIDRs, separated by commas, in which nodes may have addresses. Without it they may have any.
 pub const NODE_RANGES: &str = "fairlead.io/node-ranges";
 
+/// The reason of the condition `Ready` of a node whose reported addresses were taken back.
+const ADDRESS_REFUSED: &str = "AddressRefused";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The labels of Kubernetes' own domains that a node may set.
 const OWN_LABELS: [&str; 11] = [
@@ -240,13 +242,20 @@ fn set_unready(old: &Node, status: &mut NodeStatus, message: &str) {
     let mut conditions = status.conditions.iter_mut().flatten();
     if let Some(ready) = conditions.find(|it| it.type_ == "Ready") {
         "False".clone_into(&mut ready.status);
-        ready.reason = Some("AddressRefused".to_owned());
+        ready.reason = Some(ADDRESS_REFUSED.to_owned());
         ready.message = Some(message.to_owned());
         if let Some(earlier) = earlier {
             let since = &earlier.last_transition_time;
             ready.last_transition_time.clone_from(since);
         }
     }
+}
+
+/// Whether the node is not ready because its reported addresses were taken back.
+pub fn has_refused_address(node: &Node) -> bool {
+    let statuses = node.status.iter();
+    let mut conditions = statuses.flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|it| it.type_ == "Ready" && it.reason.as_deref() == Some(ADDRESS_REFUSED))
 }
 
 pub(super) fn addresses_of(node: &Node) -> &[NodeAddress] {

@@ -88,7 +88,7 @@ pub(super) fn is_related(snapshot: &Snapshot, node: &str, objects: &Objects<'_>)
 
 /// The images that the pods of a node name. Mirror pods do not count, because the node itself wrote them.
 pub fn images_of(node: &str, snapshot: &Snapshot) -> Vec<String> {
-    const PLACES: [&str; 4] = [
+    const PATHS: [&str; 4] = [
         "spec.initContainers.*.image",
         "spec.containers.*.image",
         "spec.ephemeralContainers.*.image",
@@ -98,7 +98,7 @@ pub fn images_of(node: &str, snapshot: &Snapshot) -> Vec<String> {
     pods.filter(|pod| is_on(pod, node))
         .map(|pod| decode(Some(pod)))
         .filter(|pod| fairlead_api::kinds::pod::mirror::static_uid(pod).is_none())
-        .flat_map(|pod| PLACES.map(|path| texts_at(&pod, path)))
+        .flat_map(|pod| PATHS.map(|path| texts_at(&pod, path)))
         .flatten()
         .collect()
 }
@@ -149,18 +149,20 @@ fn generates(pod: &Value, claim: &str) -> bool {
 
 /// Whether the control plane has made a ResourceClaim for the pod. A node cannot write these fields.
 fn was_given(pod: &Value, claim: &str) -> bool {
-    let places = [
+    let field_paths = [
         "status.resourceClaimStatuses.*.resourceClaimName",
         "status.extendedResourceClaimStatus.resourceClaimName",
     ];
-    let mut given = places.into_iter().flat_map(|path| values_at(pod, path));
+    let mut given = field_paths
+        .into_iter()
+        .flat_map(|path| values_at(pod, path));
     given.any(|name| *name == claim)
 }
 
 fn names(spec: &Value, resource: &str, name: &str) -> bool {
-    let in_any = |root, places: &[(&str, &str)]| {
-        let places = places.iter().filter(|(kind, _)| *kind == resource);
-        let mut named = places.flat_map(|(_, path)| values_at(root, path));
+    let in_any = |root, field_paths: &[(&str, &str)]| {
+        let field_paths = field_paths.iter().filter(|(kind, _)| *kind == resource);
+        let mut named = field_paths.flat_map(|(_, path)| values_at(root, path));
         named.any(|named| *named == name)
     };
     let lists = ["initContainers.*", "containers.*", "ephemeralContainers.*"];

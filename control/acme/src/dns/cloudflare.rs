@@ -43,7 +43,7 @@ impl Cloudflare<'_> {
         Ok(())
     }
 
-    /// Returns the answer's `result`.
+    /// Returns the response's `result`.
     async fn call(
         &self,
         method: Method,
@@ -63,13 +63,13 @@ impl Cloudflare<'_> {
         let mut response = self.client.request(request).await?;
         let bytes = response.body.into_bytes().await;
         let bytes = bytes.map_err(|error| Failure::new(error.to_string()))?;
-        let answer: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-        let error = &answer["errors"][0];
+        let parsed: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let error = &parsed["errors"][0];
         let is_duplicate = error["code"]
             .as_u64()
             .is_some_and(|code| DUPLICATE.contains(&code));
-        if answer["success"] == true || is_duplicate {
-            return Ok(answer["result"].clone());
+        if parsed["success"] == true || is_duplicate {
+            return Ok(parsed["result"].clone());
         }
         let (status, message) = (response.parts.status, error["message"].as_str());
         let message = message.unwrap_or_default();
@@ -126,7 +126,7 @@ mod tests {
     }
 
     /// Cloudflare with the zone `a.test`. `contents` are the TXT records of one name, and are their own identifiers.
-    fn answer(contents: &mut Vec<String>, request: &Request<Bytes>) -> Reply {
+    fn respond(contents: &mut Vec<String>, request: &Request<Bytes>) -> Reply {
         let refuse = |status: u16, code: u64, message: &str| {
             let errors = json!([{"code": code, "message": message}]);
             reply(
@@ -169,8 +169,8 @@ mod tests {
     async fn only_our_own_records_come_and_go() {
         let contents = Arc::new(Mutex::new(vec!["theirs".to_owned()]));
         let shared = Arc::clone(&contents);
-        let server =
-            Listener::loopback().serve(move |request| answer(&mut shared.lock().unwrap(), request));
+        let server = Listener::loopback()
+            .serve(move |request| respond(&mut shared.lock().unwrap(), request));
         let client = Plain(server.address());
         for (token, zone, change, value, expected) in [
             ("right", "a.test", Change::Add, "a", "theirs a"),

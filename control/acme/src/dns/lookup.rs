@@ -22,7 +22,7 @@ use tokio::{
 use super::Record;
 use crate::failure::Failure;
 
-const ANSWER_WAIT: Duration = Duration::from_secs(3);
+const RESPONSE_WAIT: Duration = Duration::from_secs(3);
 /// A datagram can be lost.
 const ROUNDS: usize = 2;
 const ALIASES_MAX: usize = 8;
@@ -138,7 +138,7 @@ fn has_text(found: &[RData], value: &str) -> bool {
     found.iter().any(is_it)
 }
 
-/// The answer of the first of `servers` that has one. It is empty for a name that does not exist.
+/// The response of the first of `servers` that has one. It is empty for a name that does not exist.
 async fn ask_any(
     servers: &[SocketAddr],
     name: &str,
@@ -147,10 +147,10 @@ async fn ask_any(
     let query = Query::query(absolute(name)?, kind);
     let mut why = "the server has no address".to_owned();
     for server in servers.repeat(ROUNDS) {
-        why = match timeout(ANSWER_WAIT, ask(server, &query)).await {
-            Ok(Ok(answer)) => match answer.metadata.response_code {
+        why = match timeout(RESPONSE_WAIT, ask(server, &query)).await {
+            Ok(Ok(response)) => match response.metadata.response_code {
                 ResponseCode::NoError | ResponseCode::NXDomain => {
-                    return Ok(answer.answers.into_iter().map(|one| one.data).collect());
+                    return Ok(response.answers.into_iter().map(|one| one.data).collect());
                 }
                 code => format!("{server} says \"{code}\""),
             },
@@ -173,9 +173,9 @@ async fn ask(server: SocketAddr, query: &Query) -> io::Result<Message> {
     };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
     socket.connect(server).await?;
-    let answer = over_udp(&socket, &question, id, query).await?;
-    if !answer.metadata.truncation {
-        return Ok(answer);
+    let response = over_udp(&socket, &question, id, query).await?;
+    if !response.metadata.truncation {
+        return Ok(response);
     }
     over_tcp(TcpStream::connect(server).await?, &question, id, query).await
 }

@@ -23,7 +23,7 @@ use tokio::{net::TcpStream, time::timeout};
 use super::{Change, Record, TTL_SECONDS, lookup::absolute};
 use crate::failure::Failure;
 
-const ANSWER_WAIT: Duration = Duration::from_secs(10);
+const RESPONSE_WAIT: Duration = Duration::from_secs(10);
 /// How far the clocks may differ (RFC 8945 §10).
 const FUDGE_SECONDS: u16 = 300;
 
@@ -55,7 +55,7 @@ impl Primary {
         })
     }
 
-    /// The answer's signature is not checked: an addition counts only once the zone's servers show the record.
+    /// The response's signature is not checked: an addition counts only once the zone's servers show the record.
     pub(super) async fn change(&self, record: &Record, change: Change) -> Result<(), Failure> {
         let zone = Query::query(absolute(&record.zone)?, RecordType::SOA);
         let mut message = Message::query();
@@ -67,11 +67,11 @@ impl Primary {
         let signed = signed.map_err(|error| Failure::new(error.to_string()))?;
         let exchange =
             async { over_tcp(TcpStream::connect(server).await?, &signed, id, &zone).await };
-        let why = match timeout(ANSWER_WAIT, exchange).await {
-            Ok(Ok(answer)) if answer.metadata.response_code == ResponseCode::NoError => {
+        let why = match timeout(RESPONSE_WAIT, exchange).await {
+            Ok(Ok(response)) if response.metadata.response_code == ResponseCode::NoError => {
                 return Ok(());
             }
-            Ok(Ok(answer)) => refusal(&answer),
+            Ok(Ok(response)) => refusal(&response),
             Ok(Err(error)) => error.to_string(),
             Err(_elapsed) => "it does not answer".to_owned(),
         };
@@ -113,13 +113,13 @@ fn instruction(record: &Record, change: Change) -> Result<rr::Record, Failure> {
     Ok(instruction)
 }
 
-fn refusal(answer: &Message) -> String {
-    let mut additionals = answer.additionals.iter();
+fn refusal(response: &Message) -> String {
+    let mut additionals = response.additionals.iter();
     let error = additionals.find_map(|record| match &record.data {
         RData::TSIG(signature) => signature.error,
         _ => None,
     });
-    let why = match (error, answer.metadata.response_code) {
+    let why = match (error, response.metadata.response_code) {
         (Some(TsigError::BadKey), _) => "it has no key with this name and algorithm",
         (Some(TsigError::BadSig), _) => "its key of this name differs from the Secret's",
         (Some(TsigError::BadTime), _) => "its clock differs from the leader's by over 5 minutes",

@@ -6,14 +6,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use fairlead_store::{Answer, Entry, Key, Member, Snapshot, Store};
+use fairlead_store::{Entry, Key, Member, Reply, Snapshot, Store};
 use fairlead_upgrade::Version;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use crate::cache::Cache;
 
-/// How long the members' answers count.
+/// How long the members' replies count.
 const SURVEY_LIFETIME: Duration = Duration::from_secs(5);
 
 /// A member, or a node that has an agent.
@@ -110,10 +110,10 @@ impl Machines {
         {
             return Arc::clone(&last.members);
         }
-        let answers = store.survey().await.into_iter().map(|(named, answer)| {
-            let version = match answer {
-                Answer::Described(description) => Some(description.version),
-                Answer::Silent => store.recorded_version(named.member.id),
+        let replies = store.survey().await.into_iter().map(|(named, reply)| {
+            let version = match reply {
+                Reply::Described(description) => Some(description.version),
+                Reply::Silent => store.recorded_version(named.member.id),
             };
             Machine {
                 role: "member",
@@ -121,7 +121,7 @@ impl Machines {
                 release: version.and_then(|text| text.parse().ok()),
             }
         });
-        let members: Arc<[Machine]> = answers.collect();
+        let members: Arc<[Machine]> = replies.collect();
         *last = Some(Survey {
             asked,
             ended: Instant::now(),

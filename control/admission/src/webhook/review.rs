@@ -1,4 +1,4 @@
-//! `AdmissionReview`: what is sent to a webhook, and what its answer means.
+//! `AdmissionReview`: what is sent to a webhook, and what its response means.
 
 use std::collections::BTreeMap;
 
@@ -33,11 +33,11 @@ const REASONS: &[&str] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     V1,
-    /// Its answers need not repeat the uid, the kind and the type of the patch.
+    /// Its responses need not repeat the uid, the kind and the type of the patch.
     V1Beta1,
 }
 
-/// A well-formed answer.
+/// A well-formed response.
 #[derive(Debug, PartialEq)]
 pub(super) struct Verdict {
     /// The webhook's `status` if it refuses; that may be null.
@@ -102,16 +102,16 @@ pub(super) fn request(
     review.to_string()
 }
 
-/// Reads an answer. `Err` counts as a failed call, so the failure policy applies.
+/// Reads a response. `Err` counts as a failed call, so the failure policy applies.
 pub(super) fn verdict(
     version: Version,
     uid: &str,
     is_mutating: bool,
-    answer: &[u8],
+    body: &[u8],
 ) -> Result<Verdict, String> {
     let invalid = |why: String| format!("received invalid webhook response: {why}");
     let review: Review =
-        serde_json::from_slice(answer).map_err(|error| invalid(error.to_string()))?;
+        serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
     if version == Version::V1 {
         check(&review, uid, is_mutating).map_err(invalid)?;
     }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_answer_is_a_failed_call() {
+    fn malformed_response_is_a_failed_call() {
         let patch = BASE64_STANDARD.encode("[{}]");
         for (is_mutating, response, expected) in [
             (true, Value::Null, "webhook response was absent"),

@@ -23,7 +23,7 @@ use fairlead_api::{
     service_cidr::added_ranges,
     state::{State, list},
     status::{FieldError, Status},
-    tenancy::Standing,
+    tenancy::TrustLevel,
 };
 use fairlead_objects::api_address;
 use fairlead_registry::{Author, Context, SnapshotState, step_aside};
@@ -155,7 +155,7 @@ struct Owners {
     namespace: String,
     /// The namespace's VPC.
     vpc: String,
-    standing: Standing,
+    trust_level: TrustLevel,
     /// The cluster's own ranges, each with its purpose.
     ranges: Vec<(IpNetwork, String)>,
     /// The nodes' names.
@@ -172,13 +172,13 @@ impl Owners {
         let stored = state.object("", "namespaces", None, namespace);
         let home = stored.and_then(|stored| Namespace::from_json(stored.value).ok());
         let labels = home.and_then(|home| home.metadata.labels);
-        let standing = Standing::of(state, namespace);
+        let trust_level = TrustLevel::of(state, namespace);
         let (mut own_pools, closed_pools): (Vec<_>, Vec<_>) = list::<AddressPool>(state)
             .into_iter()
             .partition(|pool| pool.spec.admits_namespace(namespace, labels.as_ref()));
         // No quota counts external IPs, so a tenant could take every address of a pool that is open to all.
         own_pools.retain(|AddressPool { spec, .. }| {
-            standing != Standing::Tenant
+            trust_level != TrustLevel::Tenant
                 || !spec.namespaces.is_empty()
                 || spec.namespace_selector.is_some()
         });
@@ -218,7 +218,7 @@ impl Owners {
         Self {
             namespace: namespace.to_owned(),
             vpc,
-            standing,
+            trust_level,
             ranges,
             nodes: nodes.collect(),
             services: list::<Service>(state).iter().map(Claim::of).collect(),
@@ -275,7 +275,7 @@ impl Owners {
     fn is_given(&self, address: IpAddr, holders: &[(&Claim, bool)]) -> bool {
         let mut ranges = self.own_pools.iter().flat_map(|pool| pool.spec.ranges());
         let mut holders = holders.iter();
-        self.standing == Standing::Trusted
+        self.trust_level == TrustLevel::Trusted
             || ranges.any(|range| range.contains(&address))
             || holders.any(|(holder, is_vip)| *is_vip && holder.namespace == self.namespace)
     }

@@ -20,7 +20,7 @@ use fairlead_api::{
     resource::Resource,
     state::State,
     status::Status,
-    tenancy::Standing,
+    tenancy::TrustLevel,
 };
 use fairlead_registry::{Context, Decision, SnapshotState, step_aside};
 use fairlead_store::Key;
@@ -56,7 +56,7 @@ pub(super) fn check_write(
             stored.and_then(|entry| decoded(&entry.value)),
         );
         let namespace = context.subject.namespace.unwrap_or_default();
-        if Standing::of(&SnapshotState(context.snapshot), namespace) == Standing::Tenant {
+        if TrustLevel::of(&SnapshotState(context.snapshot), namespace) == TrustLevel::Tenant {
             return check_tenants_route(context, old.as_ref(), new);
         }
         let is_other = old.as_ref().is_none_or(|old| old["spec"] != new["spec"]);

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::response;
 
-/// Orphaned claims would no longer hold one of the namespace's places, which are their only bound.
+/// Orphaned claims would no longer hold one of the namespace's slots, which are their only bound.
 const NO_ORPHANS: &str = "its pods and claims must end with it: delete it without --cascade=orphan";
 
 /// Checks a client's write.

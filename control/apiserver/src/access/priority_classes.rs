@@ -9,7 +9,7 @@ use fairlead_api::{
     kinds::{TRIGGER, priority_class::SYSTEM_CLASSES},
     state::{State, list},
     status::Status,
-    tenancy::{SETTINGS_NAMESPACE, Standing},
+    tenancy::{SETTINGS_NAMESPACE, TrustLevel},
 };
 use fairlead_registry::Subject;
 use serde_json::Value;
@@ -18,7 +18,7 @@ const GROUP: &str = "scheduling.k8s.io";
 const RESOURCE: &str = "priorityclasses";
 const USE: &str = "use";
 
-/// The kinds from which pods are made: their group, their plural, and the place of the pod's spec.
+/// The kinds from which pods are made: their group, their plural, and the path of the pod's spec.
 const WORKLOADS: [(&str, &str, &str); 8] = [
     ("", "pods", "/spec"),
     ("", "replicationcontrollers", "/spec/template/spec"),
@@ -92,15 +92,15 @@ fn refusal(
         name: class,
         ..Objects::default()
     };
-    let needs_use = match Standing::of(state, namespace) {
-        Standing::Tenant if is_system => {
+    let needs_use = match TrustLevel::of(state, namespace) {
+        TrustLevel::Tenant if is_system => {
             return Some(format!(
                 "a tenant's pods cannot have the class {class}: name another, or none"
             ));
         }
-        Standing::Tenant => outranks_default(state, class),
-        Standing::Separated => is_system && !runs_system_pods(may),
-        Standing::Trusted => false,
+        TrustLevel::Tenant => outranks_default(state, class),
+        TrustLevel::Separated => is_system && !runs_system_pods(may),
+        TrustLevel::Trusted => false,
     };
     (needs_use && !may(&Action::Resource(USE, objects))).then(|| needs_grant(class))
 }

@@ -200,7 +200,7 @@ fn check(
     for (field, verb, objects) in needs {
         let path = [objects.resource, objects.subresource, objects.name];
         let path = Vec::from_iter(path.into_iter().filter(|part| !part.is_empty())).join("/");
-        let place = match objects.namespace {
+        let scope = match objects.namespace {
             "" => "all namespaces".to_owned(),
             namespace => format!("the namespace {namespace:?}"),
         };
@@ -209,7 +209,7 @@ fn check(
                 "impersonate" => "it acts only as an account that its writer may use",
                 _ => "it sends only what its writer may read",
             };
-            let why = format!("{field}: {rule}: ask for the verb {verb:?} on {path} in {place}");
+            let why = format!("{field}: {rule}: ask for the verb {verb:?} on {path} in {scope}");
             return Err(subject.resource.forbidden_because(subject.name, &why));
         }
     }

@@ -70,7 +70,7 @@ pub(crate) async fn aside<F: Future>(user: &str, mut work: Pin<&mut F>) -> F::Ou
     }
 }
 
-/// As [`aside`], in a task of its own. A client can stop the polling of an answer's body, which must not keep a core.
+/// As [`aside`], in a task of its own. A client can stop the polling of a response's body, which must not keep a core.
 pub(crate) async fn detached<T: Send + 'static>(
     user: &str,
     work: impl Future<Output = T> + Send + 'static,

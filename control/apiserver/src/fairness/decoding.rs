@@ -25,7 +25,7 @@ const LIGHT_BYTES_MAX: usize = 2 << 20;
 /// Every stored object must remain writable.
 const STORED_BYTES_MAX: usize = 100 << 20;
 
-/// Returns the charge of a heavy write. Answers 413 for a body that is too heavy, and 429 if the sender has no room.
+/// Returns the charge of a heavy write. Answers 413 for a body that is too heavy, and 429 if the sender has no capacity.
 pub(super) async fn charge(
     api: &Api,
     request: &Request,

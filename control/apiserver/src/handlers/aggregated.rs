@@ -45,14 +45,14 @@ pub(crate) async fn forward(
     }
     let target = request.uri().path_and_query();
     let target = remote.target(target.map_or("/", |target| target.as_str()));
-    let answer = forwarding::send(api, &target, request, forwarding::identity(user)?).await?;
-    let location = answer.headers().get(header::LOCATION);
+    let response = forwarding::send(api, &target, request, forwarding::identity(user)?).await?;
+    let location = response.headers().get(header::LOCATION);
     // A client would follow a redirect with its credentials. OpenAPI redirects from an old hash.
     let leaves =
         location.is_some_and(|to| !to.as_bytes().starts_with(format!("{path}?").as_bytes()));
-    if answer.status().is_redirection() && leaves {
+    if response.status().is_redirection() && leaves {
         let message = "the backend attempted to redirect this request, which is not permitted";
         return Ok(response::text(StatusCode::BAD_GATEWAY, message));
     }
-    Ok(answer)
+    Ok(response)
 }

@@ -17,7 +17,7 @@ use crate::{
 /// A GET answers with the [`Progress`](rotation::Progress). So does a POST of an [`Advance`], after the attempt.
 pub const AUTHORITIES_PATH: &str = "/fairlead/v1/authorities";
 
-pub(crate) async fn answer(api: &Api, request: &Request) -> Result<Response, Status> {
+pub(crate) async fn respond(api: &Api, request: &Request) -> Result<Response, Status> {
     let first = api.trust.as_ref().ok_or_else(Status::unknown_path)?;
     let advance: Option<Advance> = match request.method {
         Method::GET | Method::HEAD => None,

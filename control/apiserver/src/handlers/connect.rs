@@ -182,7 +182,7 @@ pub(super) fn upgrade<F: Future<Output = io::Result<()>> + Send>(
         request.session.clone(),
         headers,
         move |io| {
-            let serving = fairlead_connect::with_room(grant, Box::pin(serve(io)));
+            let serving = fairlead_connect::with_capacity(grant, Box::pin(serve(io)));
             async move {
                 let _passage = passage;
                 serving.await

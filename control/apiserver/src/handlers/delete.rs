@@ -131,7 +131,7 @@ pub(crate) async fn delete(
         (subject.resource.deletion_warning)(&SnapshotState(&api.store.snapshot()), object)
     };
     match options.apply(api, &subject, request).await? {
-        Outcome::Removed(object) if !subject.resource.answers_delete_with_object => {
+        Outcome::Removed(object) if !subject.resource.responds_to_delete_with_object => {
             let mut details = json!({
                 "name": subject.name,
                 "kind": subject.resource.plural,

@@ -34,10 +34,11 @@ pub(crate) async fn delete_collection(
         .select(&snapshot, (&prefix, None), &selection, usize::MAX);
     let selected = selected.await?;
     let sizes = || selected.iter().map(|entry| entry.value.len());
-    // A real deletion frees what its answer takes.
-    let answer_bytes = usize::from(options.dry_run) * sizes().sum::<usize>();
-    let bytes =
-        versions::own_bytes(&selected) + answer_bytes + DECODED_GROWTH * sizes().max().unwrap_or(0);
+    // A real deletion frees what its response takes.
+    let response_bytes = usize::from(options.dry_run) * sizes().sum::<usize>();
+    let bytes = versions::own_bytes(&selected)
+        + response_bytes
+        + DECODED_GROWTH * sizes().max().unwrap_or(0);
     let _charge = api.open.keep_for_read(&request.user, bytes)?;
     for entry in selected {
         let subject = Subject {

@@ -28,7 +28,7 @@ enum Check {
 const ALL: [Check; 3] = [Check::Ping, Check::Store, Check::Shutdown];
 
 /// Answers for `healthz`, `livez` or `readyz`, or for the one check named `single`.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     api: &Api,
     query: &Query,
     endpoint: &str,

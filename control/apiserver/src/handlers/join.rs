@@ -83,8 +83,8 @@ pub(crate) async fn command(api: &Api, request: &Request) -> Result<Response, St
     let ranges = Vec::from_iter(target.ranges.iter().map(ToString::to_string)).join(",");
     let server = target.server;
     let command = format!("fairlead join --server {server} --ranges {ranges} --token {token}");
-    let answer = json!({"command": command, "expires": expires});
-    Ok(response::json_value(StatusCode::OK, &answer))
+    let created = json!({"command": command, "expires": expires});
+    Ok(response::json_value(StatusCode::OK, &created))
 }
 
 fn internal(error: impl std::error::Error + 'static) -> Status {

@@ -102,7 +102,7 @@ async fn continued(api: &Api, token: &Continuation) -> Result<Result<Snapshot, R
     }
 }
 
-/// What one answer holds of a collection.
+/// What one response holds of a collection.
 struct Page<'a> {
     entries: Vec<Cow<'a, Entry>>,
     /// Where the next page begins, and the number of remaining objects. With a selector, that number is not counted.

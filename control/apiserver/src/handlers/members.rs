@@ -1,7 +1,7 @@
 //! `/fairlead/v1/members`: lists and changes the members of the control plane.
 
 use fairlead_api::status::Status;
-use fairlead_store::{Answer, ChangeError, Description, MemberId, NamedMember};
+use fairlead_store::{ChangeError, Description, MemberId, NamedMember, Reply};
 use http::StatusCode;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use crate::{
 
 /// A POST of `{"member": NAME_OR_ID}` removes that member.
 pub const REMOVAL_PATH: &str = "/fairlead/v1/members/remove";
-/// A POST of `{"member": NAME_OR_ID}` makes that member the leader, and one of `{}` any other voter. The answer is
+/// A POST of `{"member": NAME_OR_ID}` makes that member the leader, and one of `{}` any other voter. The response is
 /// `{"leader": NAME}`.
 pub const HAND_OVER_PATH: &str = "/fairlead/v1/members/hand-over";
 
@@ -116,22 +116,22 @@ fn status(error: ChangeError) -> Status {
     }
 }
 
-fn rows(survey: &[(NamedMember, Answer)]) -> Vec<MemberRow> {
-    let described = survey.iter().filter_map(|(_, answer)| description(answer));
+fn rows(survey: &[(NamedMember, Reply)]) -> Vec<MemberRow> {
+    let described = survey.iter().filter_map(|(_, reply)| description(reply));
     let newest = described.map(|it| it.applied).max().unwrap_or(0);
-    let rows = survey.iter().map(|(NamedMember { name, member }, answer)| {
-        let (leads, state) = match answer {
-            Answer::Silent => (false, "silent"),
-            Answer::Described(it) if it.is_cut_off => (false, "no-quorum"),
-            Answer::Described(it) if it.is_stopping => (it.is_leader, "stopping"),
-            Answer::Described(it) => (it.is_leader, "ready"),
+    let rows = survey.iter().map(|(NamedMember { name, member }, reply)| {
+        let (leads, state) = match reply {
+            Reply::Silent => (false, "silent"),
+            Reply::Described(it) if it.is_cut_off => (false, "no-quorum"),
+            Reply::Described(it) if it.is_stopping => (it.is_leader, "stopping"),
+            Reply::Described(it) => (it.is_leader, "ready"),
         };
         let role = match (member.voter, leads) {
             (true, true) => "leader",
             (true, false) => "follower",
             (false, _) => "learner",
         };
-        let described = description(answer);
+        let described = description(reply);
         MemberRow {
             name: name.clone(),
             id: member.id.0,
@@ -146,9 +146,9 @@ fn rows(survey: &[(NamedMember, Answer)]) -> Vec<MemberRow> {
     rows.collect()
 }
 
-fn description(answer: &Answer) -> Option<&Description> {
-    match answer {
-        Answer::Described(description) => Some(description),
-        Answer::Silent => None,
+fn description(reply: &Reply) -> Option<&Description> {
+    match reply {
+        Reply::Described(description) => Some(description),
+        Reply::Silent => None,
     }
 }

@@ -23,7 +23,11 @@ use crate::{
 /// Each node gets a copy of the names.
 const NAMES_BYTES_MAX: usize = 4096;
 
-pub(crate) async fn answer(api: &Api, query: &Query, route: Route<'_>) -> Result<Response, Status> {
+pub(crate) async fn respond(
+    api: &Api,
+    query: &Query,
+    route: Route<'_>,
+) -> Result<Response, Status> {
     api.require_leader()?;
     match route {
         Route::History { namespace, node } => {
@@ -44,9 +48,9 @@ async fn traffic(api: &Api, namespace: &str) -> Response {
     let nodes = api.nodes.status().await;
     let connected = nodes.iter().filter(|one| one.connected);
     let connected = Vec::from_iter(connected.map(|one| one.node.clone()));
-    let answers = ask_nodes::<Vec<Traffic>>(&*api.nodes, connected, TRAFFIC).await;
+    let responses = ask_nodes::<Vec<Traffic>>(&*api.nodes, connected, TRAFFIC).await;
     let mut sums = BTreeMap::<&str, [u64; 3]>::new();
-    for traffic in answers.values().flatten() {
+    for traffic in responses.values().flatten() {
         let service = traffic.service.split(':').next().unwrap_or_default();
         if let Some((own, name)) = service.split_once('/')
             && own == namespace
@@ -67,7 +71,7 @@ async fn traffic(api: &Api, namespace: &str) -> Response {
             "connectionsPerSecond": connections,
         })
     });
-    let silent = nodes.len() - answers.len();
+    let silent = nodes.len() - responses.len();
     let body = json!({"services": Vec::from_iter(services), "silentNodes": silent});
     response::json_value(StatusCode::OK, &body)
 }
@@ -96,10 +100,10 @@ async fn history_of_requests(
     let nodes = api.nodes.status().await;
     let connected = nodes.iter().filter(|one| one.connected);
     let asked = Vec::from_iter(connected.map(|one| (one.node.clone(), selection.clone())));
-    let answers = ask_each::<History>(&*api.nodes, asked, requests::STREAM).await;
+    let responses = ask_each::<History>(&*api.nodes, asked, requests::STREAM).await;
     let now = Timestamp::now().as_second();
     let mut sum = History::default();
-    for history in answers.values().filter(|one| !one.steps.is_empty()) {
+    for history in responses.values().filter(|one| !one.steps.is_empty()) {
         sum.bounds_us.clone_from(&history.bounds_us);
         for (start, counts) in &history.steps {
             if (now - span.length_s()..=now).contains(start) {
@@ -109,7 +113,7 @@ async fn history_of_requests(
     }
     let body = json!({
         "now": now, "stepSeconds": span.step_s(), "boundsUs": sum.bounds_us, "steps": sum.steps,
-        "silentNodes": nodes.len() - answers.len(),
+        "silentNodes": nodes.len() - responses.len(),
     });
     Ok(response::json_value(StatusCode::OK, &body))
 }

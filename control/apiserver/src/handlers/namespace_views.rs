@@ -1,4 +1,4 @@
-//! One namespace's part of the nodes' views. The member filters the answers.
+//! One namespace's part of the nodes' views. The member filters the responses.
 
 mod own;
 mod trace;
@@ -26,12 +26,16 @@ use crate::{
 };
 
 const NODE_WAIT: Duration = Duration::from_secs(20);
-const ANSWER_BYTES_MAX: usize = 32 << 20;
-/// By [`weight`]: about a million values. Two bytes of an answer can take hundreds once they are decoded.
-const ANSWER_WEIGHT_MAX: usize = 512 << 20;
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+/// By [`weight`]: about a million values. Two bytes of a response can take hundreds once they are decoded.
+const RESPONSE_WEIGHT_MAX: usize = 512 << 20;
 const LESS: &str = "ask for a shorter time, or for one object";
 
-pub(crate) async fn answer(api: &Api, query: &Query, route: Route<'_>) -> Result<Response, Status> {
+pub(crate) async fn respond(
+    api: &Api,
+    query: &Query,
+    route: Route<'_>,
+) -> Result<Response, Status> {
     api.require_leader()?;
     let body = match route.view {
         Some((node, view)) => {
@@ -54,7 +58,7 @@ fn encode(reply: &impl Serialize) -> Result<Vec<u8>, Status> {
 }
 
 fn decode<T: DeserializeOwned>(node: &str, json: &[u8]) -> Result<T, Status> {
-    if weight::of_json(json) > ANSWER_WEIGHT_MAX {
+    if weight::of_json(json) > RESPONSE_WEIGHT_MAX {
         let why = format!("the node's response has too many values: {LESS}");
         return Err(Status::bad_request(why));
     }
@@ -187,8 +191,8 @@ impl Node<'_> {
                 return Ok(json);
             };
             json.extend_from_slice(&chunk.data);
-            if json.len() > ANSWER_BYTES_MAX {
-                let mebibytes = ANSWER_BYTES_MAX >> 20;
+            if json.len() > RESPONSE_BYTES_MAX {
+                let mebibytes = RESPONSE_BYTES_MAX >> 20;
                 return Err(Status::bad_request(format!(
                     "the node's response exceeds {mebibytes} MiB: {LESS}"
                 )));
@@ -202,11 +206,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_answer_of_too_many_values_is_refused() {
+    fn small_response_of_too_many_values_is_refused() {
         let list = |count: usize| format!("[{}0]", "0,".repeat(count - 1)).into_bytes();
         assert_eq!(decode::<Vec<u8>>("n1", &list(3)).unwrap(), [0, 0, 0]);
-        let heavy = list(ANSWER_WEIGHT_MAX / weight::VALUE_BYTES);
-        assert!(heavy.len() < ANSWER_BYTES_MAX);
+        let heavy = list(RESPONSE_WEIGHT_MAX / weight::VALUE_BYTES);
+        assert!(heavy.len() < RESPONSE_BYTES_MAX);
         assert_eq!(decode::<Vec<u8>>("n1", &heavy).unwrap_err().code, 400);
     }
 }

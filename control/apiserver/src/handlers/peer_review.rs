@@ -17,7 +17,7 @@ use crate::{
     response::{self, Response},
 };
 
-pub(crate) async fn answer(api: &Api, request: &Request) -> Result<Response, Status> {
+pub(crate) async fn respond(api: &Api, request: &Request) -> Result<Response, Status> {
     let question: Question = serde_json::from_slice(&request.body)
         .map_err(|error| Status::bad_request(format!("the body is no question: {error}")))?;
     let no_node = || Status::bad_request("certificate: it is not a node's");

@@ -11,7 +11,7 @@ use fairlead_access::User;
 use fairlead_api::{
     resource::{Proxied, Resource},
     status::Status,
-    tenancy::Standing,
+    tenancy::TrustLevel,
 };
 use fairlead_outbound::{Cause, Destination, Endpoint, PodPort, Port, Target, Tls, Trust};
 use fairlead_registry::{SnapshotState, Subject};
@@ -71,7 +71,7 @@ pub(crate) async fn proxy(
         Proxied::Service => of_service(api, &subject, &address, given).await?,
         Proxied::Node => {
             let query = Query::parse(uri.query());
-            return node::answer(api, &subject, request.method(), rest, &query).await;
+            return node::respond(api, &subject, request.method(), rest, &query).await;
         }
     };
     let query = uri
@@ -87,7 +87,7 @@ pub(crate) async fn proxy(
         return Ok(response);
     }
     let rest = if rest.is_empty() { "/" } else { rest };
-    let standing = Standing::of(&SnapshotState(&api.store.snapshot()), &port.namespace);
+    let trust_level = TrustLevel::of(&SnapshotState(&api.store.snapshot()), &port.namespace);
     // HTTP/2 has the host in the request's target.
     let host = request
         .headers()
@@ -110,13 +110,13 @@ pub(crate) async fn proxy(
         destination: Destination::Endpoint(Endpoint::Pod(port)),
         path: format!("{rest}{query}"),
     };
-    let answer = forwarding::send(api, &target, request, added).await?;
-    let answer = (links.clone())
-        .rewrite(answer, &api.buffers, Payer::of(user))
+    let response = forwarding::send(api, &target, request, added).await?;
+    let response = (links.clone())
+        .rewrite(response, &api.buffers, Payer::of(user))
         .await?;
-    Ok(match standing {
-        Standing::Tenant => confinement::confine(answer, &links, is_below),
-        Standing::Separated | Standing::Trusted => answer,
+    Ok(match trust_level {
+        TrustLevel::Tenant => confinement::confine(response, &links, is_below),
+        TrustLevel::Separated | TrustLevel::Trusted => response,
     })
 }
 

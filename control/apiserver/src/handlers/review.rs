@@ -53,7 +53,7 @@ pub(crate) async fn review(
         Review::Access => access(api, &typed(spec)?, spec).await?,
         Review::Token => token(api, spec).await?,
     };
-    Ok(answer(resource, posted, status))
+    Ok(respond(resource, posted, status))
 }
 
 /// Decodes and validates an object that is not stored.
@@ -75,7 +75,7 @@ pub(super) fn read_unstored(
     Ok(decoded)
 }
 
-pub(super) fn answer(resource: &Resource, mut posted: Decoded, status: Value) -> Response {
+pub(super) fn respond(resource: &Resource, mut posted: Decoded, status: Value) -> Response {
     // The empty lists of a status stay lists, as in Kubernetes.
     posted.value["status"] = status;
     if let Some(kind) = resource.go_type() {

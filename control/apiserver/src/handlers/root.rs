@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fairlead_api::openapi::place;
+use fairlead_api::openapi::group_version_path;
 use http::StatusCode;
 use serde_json::json;
 
@@ -22,7 +22,7 @@ pub(crate) fn index(api: &Api) -> Response {
             .map(|group| format!("/apis/{group}")),
     );
     for (group, version) in catalog.group_versions() {
-        paths.insert(format!("/{}", place(group, version)));
+        paths.insert(format!("/{}", group_version_path(group, version)));
     }
     paths.extend(super::health::paths());
     response::json_value(StatusCode::OK, &json!({"paths": paths}))

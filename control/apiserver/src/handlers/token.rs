@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::review::{answer, read_unstored, typed};
+use super::review::{read_unstored, respond, typed};
 use crate::{
     admission,
     api::Api,
@@ -72,7 +72,7 @@ pub(crate) async fn create(
         api.authenticator.tokens.sign(&claims).await?
     };
     let expires = metadata::timestamp(claims.expires());
-    Ok(answer(
+    Ok(respond(
         resource,
         posted,
         json!({"token": token, "expirationTimestamp": expires}),

@@ -77,7 +77,7 @@ pub(crate) async fn hook(
         dry_runs: DryRuns::default(),
     };
     let work = pin!(async {
-        // All of these give the same answer, so that a stranger does not learn which Triggers exist.
+        // All of these give the same response, so that a stranger does not learn which Triggers exist.
         let trigger = read(api, route).await?.ok_or_else(Status::unauthorized)?;
         let webhook = trigger
             .spec
@@ -164,7 +164,7 @@ async fn deliver(
             "it has started run {number}, which has left the status"
         )),
         // GitLab disables a hook that fails, and Distribution would repeat the push until the Trigger resumes.
-        Receipt::Suspended if !delivery.awaits_answer() => {
+        Receipt::Suspended if !delivery.awaits_response() => {
             ignored(format!("the Trigger {name} is suspended"))
         }
         Receipt::Suspended => Err(Status {

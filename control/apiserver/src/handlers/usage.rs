@@ -35,7 +35,7 @@ pub(crate) fn discovery(version: &str) -> Response {
 }
 
 /// Gets or lists the metrics of nodes or pods.
-pub(crate) async fn answer(
+pub(crate) async fn respond(
     api: &Api,
     method: &Method,
     query: &Query,

@@ -481,7 +481,7 @@ impl Encoder {
     }
 }
 
-/// One line of a watch's answer.
+/// One line of a watch's response.
 fn frame(piece: &mut Vec<u8>, kind: &str, object: &Served<'_>) {
     piece.reserve(object.bytes_max() + r#"{"type":"","object":}\n"#.len() + kind.len());
     piece.extend_from_slice(br#"{"type":""#);

@@ -68,7 +68,7 @@ impl Sampler {
     }
 }
 
-/// `None` without the permission or an answer. The rows then lack their usage, and the list goes on.
+/// `None` without the permission or a response. The rows then lack their usage, and the list goes on.
 async fn ask(caller: &Caller, uri: &Uri) -> Option<Bytes> {
     let (api, target, query) = (
         &caller.api,
@@ -85,7 +85,7 @@ async fn ask(caller: &Caller, uri: &Uri) -> Option<Bytes> {
     };
     let method = Method::GET;
     let flow = fairness::classify(api, &user, &method, target, false);
-    let answering = pin!(usage::answer(api, &method, &query, path, false));
+    let answering = pin!(usage::respond(api, &method, &query, path, false));
     let answered = fairness::over_objects(api, &flow, &user, 1, answering).await;
     let body = answered.ok()?.ok()?.into_body();
     Some(body.collect().await.ok()?.to_bytes())

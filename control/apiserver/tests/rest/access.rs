@@ -103,8 +103,8 @@ async fn user_may_ask_what_it_may() {
     assert_eq!(may["status"]["allowed"], true);
     let table = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
     let (admin, body) = (server.admin(), review.to_string());
-    let answer = admin.send("POST", path, &table, &body).await;
-    assert_eq!(answer.expect(406)["reason"], "NotAcceptable");
+    let response = admin.send("POST", path, &table, &body).await;
+    assert_eq!(response.expect(406)["reason"], "NotAcceptable");
     let may = server
         .client("jane", None)
         .post(path, &review)
@@ -125,11 +125,11 @@ async fn user_may_ask_what_it_may() {
 }
 
 #[tokio::test]
-async fn every_answer_has_an_audit_id() {
+async fn every_response_has_an_audit_id() {
     let server = Server::start().await;
     for path in ["/version", "/nothing", "/api/v1/pods"] {
-        let answer = server.admin().get(path).await;
-        assert!(answer.headers.contains_key("audit-id"), "{path}");
+        let response = server.admin().get(path).await;
+        assert!(response.headers.contains_key("audit-id"), "{path}");
     }
 }
 
@@ -148,10 +148,10 @@ async fn unknown_paths_methods_and_forms_are_told_apart() {
         .send("POST", "/api/v1/pods", &[], "{}")
         .await
         .expect(405);
-    let answer = client
+    let response = client
         .send("GET", "/api/v1/pods", &[("accept", "text/html")], "")
         .await;
-    assert_eq!(answer.code, 406);
+    assert_eq!(response.code, 406);
 }
 
 #[tokio::test]
@@ -176,9 +176,9 @@ async fn member_without_a_leader_is_alive_but_not_ready() {
     server.client("jane", None).get("/apis").await.expect(200);
     assert_eq!(client.get("/livez").await.code, 200);
     assert_eq!(client.get("/readyz").await.code, 500);
-    let answer = client.get("/api/v1/pods").await;
-    assert_eq!(answer.header(RETRY_AFTER), "1");
-    assert_eq!(answer.expect(503)["reason"], "ServiceUnavailable");
+    let response = client.get("/api/v1/pods").await;
+    assert_eq!(response.header(RETRY_AFTER), "1");
+    assert_eq!(response.expect(503)["reason"], "ServiceUnavailable");
     let status = client.get("/fairlead/v1/status").await.expect(503);
     assert!(
         status["message"].as_str().unwrap().contains("no leader"),

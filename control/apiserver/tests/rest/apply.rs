@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, Client, Server};
+use crate::fixture::{ApiResponse, Client, Server};
 
 const MAP: &str = "/api/v1/namespaces/default/configmaps/x";
 const SERVICE: &str = "/api/v1/namespaces/default/services/x";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/x";
 
 /// Further parameters may follow the name in `manager`.
-async fn apply(client: &Client, path: &str, manager: &str, yaml: &str) -> Answer {
+async fn apply(client: &Client, path: &str, manager: &str, yaml: &str) -> ApiResponse {
     let headers = [("content-type", "application/apply-patch+yaml")];
     client
         .send(
@@ -122,10 +122,10 @@ async fn bad_apply_is_refused_and_changes_nothing() {
         ),
         ("a", map("data: {a/b: c}"), 422, "is invalid"),
     ] {
-        let answer = apply(&client, MAP, manager, &body).await;
+        let response = apply(&client, MAP, manager, &body).await;
         assert!(
-            answer.code == code && answer.text.contains(text),
-            "{answer:?}"
+            response.code == code && response.text.contains(text),
+            "{response:?}"
         );
     }
     client

@@ -7,7 +7,7 @@ use http::HeaderName;
 use serde_json::{Value, json};
 use testkit::Deadline;
 
-use crate::fixture::{Answer, Server, Setting, TIMEOUT};
+use crate::fixture::{ApiResponse, Server, Setting, TIMEOUT};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -55,8 +55,8 @@ pub(crate) async fn events(
     found.await.unwrap()
 }
 
-pub(crate) async fn events_of(path: &Path, answer: &Answer) -> Vec<Value> {
-    let id = answer.header(HeaderName::from_static("audit-id"));
+pub(crate) async fn events_of(path: &Path, response: &ApiResponse) -> Vec<Value> {
+    let id = response.header(HeaderName::from_static("audit-id"));
     events(path, "ResponseComplete", |event| event["auditID"] == id).await
 }
 
@@ -108,8 +108,8 @@ async fn refusals_impersonation_and_watches_are_recorded() {
         ("impersonate-user", "jane"),
         ("x-forwarded-for", "192.0.2.1"),
     ];
-    let answer = server.admin().send("GET", SECRETS, &headers, "").await;
-    let event = &events_of(&path, &answer).await[0];
+    let response = server.admin().send("GET", SECRETS, &headers, "").await;
+    let event = &events_of(&path, &response).await[0];
     assert_eq!(event["user"]["username"], "admin");
     assert_eq!(event["impersonatedUser"]["username"], "jane");
     assert_eq!(event["sourceIPs"], json!(["192.0.2.1", "127.0.0.1"]));

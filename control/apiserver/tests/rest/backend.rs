@@ -47,13 +47,13 @@ impl Secured {
     }
 }
 
-/// Answers with `answer`. A request has the client's verified `Identity` as an extension.
+/// Answers with `respond`. A request has the client's verified `Identity` as an extension.
 pub(crate) fn serve<F: Future<Output = Reply> + Send + 'static>(
     secured: Option<Secured>,
-    answer: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    respond: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
 ) -> Backend {
     let Some(secured) = secured else {
-        return Listener::loopback().serve_async(answer);
+        return Listener::loopback().serve_async(respond);
     };
     let clients = Arc::new(Clients::of_authority(&secured.clients_pem).unwrap());
     let config = fairlead_pki::server_config(&secured.leaf, Arc::clone(&clients)).unwrap();
@@ -63,7 +63,7 @@ pub(crate) fn serve<F: Future<Output = Reply> + Send + 'static>(
         if let Some(identity) = chain.and_then(|chain| clients.identity(&chain.0)) {
             request.extensions_mut().insert(identity);
         }
-        answer(request)
+        respond(request)
     })
 }
 

@@ -169,9 +169,9 @@ async fn approving_and_signing_each_need_their_verb_on_the_signer() {
         ),
     ] {
         let (client, path) = (server.client(user, None), format!("{REQUESTS}/r/{below}"));
-        let answer = client.patch(&path, "merge", &patch).await;
-        assert!(answer.text.contains(says), "{}", answer.text);
-        answer.expect(code);
+        let response = client.patch(&path, "merge", &patch).await;
+        assert!(response.text.contains(says), "{}", response.text);
+        response.expect(code);
     }
     let stored = server
         .admin()

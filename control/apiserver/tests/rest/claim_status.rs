@@ -64,8 +64,8 @@ async fn scheduler_allocates_and_each_driver_reports_for_itself() {
                 node,
             ),
         ];
-        let answer = admin.send("PATCH", &path, &headers, &body).await;
-        assert!(answer.text.contains(refusal), "{user}: {}", answer.text);
-        answer.expect(if refusal.is_empty() { 200 } else { 422 });
+        let response = admin.send("PATCH", &path, &headers, &body).await;
+        assert!(response.text.contains(refusal), "{user}: {}", response.text);
+        response.expect(if refusal.is_empty() { 200 } else { 422 });
     }
 }

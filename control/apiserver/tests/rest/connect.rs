@@ -168,12 +168,12 @@ async fn get_needs_the_verb_create() {
     for target in TARGETS {
         for watch in [false, true] {
             let path = format!("{PODS}/p/{target}&watch={watch}");
-            let answer = server.client("jane", None).get(&path).await;
-            assert_eq!(answer.code, 403);
+            let response = server.client("jane", None).get(&path).await;
+            assert_eq!(response.code, 403);
             assert!(
-                answer.text.contains("cannot create resource"),
+                response.text.contains("cannot create resource"),
                 "{}",
-                answer.text
+                response.text
             );
         }
     }
@@ -195,11 +195,11 @@ async fn bad_requests_never_reach_the_node() {
         ("p/portforward", 400, "from 1 to 128 ports"),
         ("p/portforward?ports=80,0", 400, "from 1 to 65535"),
     ] {
-        let answer = client
+        let response = client
             .send("GET", &format!("{PODS}/{target}"), WEBSOCKET, "")
             .await;
-        assert_eq!(answer.code, code, "{target}");
-        assert!(answer.text.contains(message), "{}", answer.text);
+        assert_eq!(response.code, code, "{target}");
+        assert!(response.text.contains(message), "{}", response.text);
     }
     for target in TARGETS {
         let path = format!("{PODS}/p/{target}");

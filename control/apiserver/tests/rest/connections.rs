@@ -29,8 +29,8 @@ impl Kept {
         tokio::spawn(connection);
         let token = token.map(str::to_owned);
         let mut kept = Self { sender, token };
-        let answer = kept.ask().await.unwrap();
-        assert_eq!(answer.0, code, "{}", answer.1);
+        let response = kept.ask().await.unwrap();
+        assert_eq!(response.0, code, "{}", response.1);
         kept
     }
 
@@ -42,9 +42,9 @@ impl Kept {
         }
         let request = request.body(Empty::new()).unwrap();
         self.sender.ready().await.ok()?;
-        let answer = self.sender.send_request(request).await.ok()?;
-        let code = answer.status().as_u16();
-        let body = answer.into_body().collect().await.ok()?.to_bytes();
+        let response = self.sender.send_request(request).await.ok()?;
+        let code = response.status().as_u16();
+        let body = response.into_body().collect().await.ok()?.to_bytes();
         Some((code, String::from_utf8_lossy(&body).into_owned()))
     }
 }
@@ -62,8 +62,8 @@ async fn token(admin: &Client, namespace: &str, name: &str) -> String {
     let account = json!({"metadata": {"name": name}});
     admin.post(&accounts, &account).await.expect(201);
     let path = format!("{accounts}/{name}/token");
-    let answer = admin.post(&path, &json!({"spec": {}})).await.expect(201);
-    answer["status"]["token"].as_str().unwrap().to_owned()
+    let response = admin.post(&path, &json!({"spec": {}})).await.expect(201);
+    response["status"]["token"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::{
     audit::{audited, events},
     backend::{self, echo, expose},
-    fixture::{Answer, Client, Server},
+    fixture::{ApiResponse, Client, Server},
     members::leader_and_follower,
     rbac::{bind, grant},
     tokens::send,
@@ -27,18 +27,18 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) async fn sign_in(server: &Server, proof: &Value) -> Self {
-        let answer = post_as_page(server, SESSION, proof).await;
-        assert_eq!(answer.code, 200, "{}", answer.text);
-        let set = answer.header(header::SET_COOKIE);
+        let response = post_as_page(server, SESSION, proof).await;
+        assert_eq!(response.code, 200, "{}", response.text);
+        let set = response.header(header::SET_COOKIE);
         assert!(set.ends_with("; Path=/; Secure; HttpOnly; SameSite=Strict"));
         let (_, cookie) = set.split(';').next().unwrap().split_once('=').unwrap();
         Self {
             cookie: cookie.to_owned(),
-            key: answer.body["key"].as_str().unwrap().to_owned(),
+            key: response.body["key"].as_str().unwrap().to_owned(),
         }
     }
 
-    pub(crate) async fn send(&self, server: &Server, method: &str, path: &str) -> Answer {
+    pub(crate) async fn send(&self, server: &Server, method: &str, path: &str) -> ApiResponse {
         let (cookie, origin) = (self.cookie_for(server), origin(server));
         let headers = [
             ("cookie", &*cookie),
@@ -65,7 +65,7 @@ impl Browser {
     }
 }
 
-pub(crate) async fn post_as_page(server: &Server, path: &str, body: &Value) -> Answer {
+pub(crate) async fn post_as_page(server: &Server, path: &str, body: &Value) -> ApiResponse {
     let (origin, body) = (origin(server), body.to_string());
     let headers = [("origin", &*origin)];
     server.stranger().send("POST", path, &headers, &body).await
@@ -75,7 +75,7 @@ fn origin(server: &Server) -> String {
     format!("https://{}", server.address)
 }
 
-fn proof_of(link: Answer) -> Value {
+fn proof_of(link: ApiResponse) -> Value {
     let link = link.expect(200);
     let path = link["path"].as_str().unwrap();
     json!({"link": path.strip_prefix("/console/sign-in#link=").unwrap()})
@@ -199,17 +199,21 @@ async fn pods_page_can_neither_see_nor_set_nor_use_the_cookie() {
     // A browser with a client certificate, and then one behind `kubectl proxy`.
     let cookies = format!("own=1; {}", browser.cookie_for(&server));
     let mut headers = vec![("cookie", &*cookies), ("sec-fetch-mode", "navigate")];
-    let answer = admin.send("GET", &page, &headers, "").await;
-    assert_eq!(answer.body["headers"]["cookie"], "own=1");
+    let response = admin.send("GET", &page, &headers, "").await;
+    assert_eq!(response.body["headers"]["cookie"], "own=1");
     assert_eq!(
-        Vec::from_iter(answer.headers.get_all(header::SET_COOKIE)),
+        Vec::from_iter(response.headers.get_all(header::SET_COOKIE)),
         ["own=2"]
     );
-    let policy = answer.header(header::CONTENT_SECURITY_POLICY);
+    let policy = response.header(header::CONTENT_SECURITY_POLICY);
     assert!(policy.starts_with("sandbox ") && !policy.contains("allow-same-origin"));
     headers.push(("x-forwarded-for", "127.0.0.1"));
-    let answer = admin.send("GET", &page, &headers, "").await;
-    assert!(!answer.headers.contains_key(header::CONTENT_SECURITY_POLICY));
+    let response = admin.send("GET", &page, &headers, "").await;
+    assert!(
+        !response
+            .headers
+            .contains_key(header::CONTENT_SECURITY_POLICY)
+    );
 }
 
 #[tokio::test]
@@ -254,9 +258,9 @@ async fn only_a_cluster_admin_gets_a_join_command() {
         .await
         .expect(403);
 
-    let answer = admin.post(path, &json!({})).await.expect(200);
+    let response = admin.post(path, &json!({})).await.expect(200);
     let start = "fairlead join --server 127.0.0.1 --ranges 10.244.0.0/16 --token ";
-    let token = answer["command"].as_str().unwrap().strip_prefix(start);
+    let token = response["command"].as_str().unwrap().strip_prefix(start);
     let token: JoinToken = token.unwrap().parse().unwrap();
     let secret = format!(
         "/api/v1/namespaces/kube-system/secrets/join-token-{}",

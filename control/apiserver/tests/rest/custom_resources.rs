@@ -207,8 +207,8 @@ async fn apply_merges_by_the_schemas_list_keys() {
             r#"line 7: key \"size\" already set in map"#,
         ),
     ] {
-        let answer = apply("two", body).await;
-        assert!(answer.text.contains(expected), "{}", answer.text);
+        let response = apply("two", body).await;
+        assert!(response.text.contains(expected), "{}", response.text);
     }
 }
 

@@ -25,15 +25,15 @@ async fn discovery_is_served_in_both_forms() {
         );
     }
     for path in ["/api", "/apis"] {
-        let answer = client
+        let response = client
             .send("GET", path, &[("accept", AGGREGATED)], "")
             .await;
         assert!(
-            answer
+            response
                 .header(CONTENT_TYPE)
                 .contains("as=APIGroupDiscoveryList")
         );
-        assert_eq!(answer.expect(200)["kind"], "APIGroupDiscoveryList");
+        assert_eq!(response.expect(200)["kind"], "APIGroupDiscoveryList");
     }
     client.get("/api/v2").await.expect(404);
     client.get("/apis/none/v1").await.expect(404);
@@ -45,8 +45,8 @@ async fn client_that_has_a_document_is_not_sent_it_again() {
     let server = Server::start().await;
     let client = server.admin();
     for path in ["/apis", "/openapi/v3", "/openapi/v3/api/v1", "/openapi/v2"] {
-        let answer = client.get(path).await;
-        let tag = answer.header(ETAG).to_owned();
+        let response = client.get(path).await;
+        let tag = response.header(ETAG).to_owned();
         assert!(!tag.is_empty(), "{path}");
         let again = client
             .send("GET", path, &[("if-none-match", &tag)], "")
@@ -64,27 +64,27 @@ async fn schema_under_its_hash_may_be_kept_for_ever() {
     let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"]
         .as_str()
         .unwrap();
-    let answer = client.get(url).await;
-    assert!(answer.header(CACHE_CONTROL).contains("immutable"));
-    assert!(answer.expect(200)["paths"].is_object());
-    let answer = client.get("/openapi/v3/apis/apps/v1").await;
-    assert!(!answer.header(CACHE_CONTROL).contains("immutable"));
+    let response = client.get(url).await;
+    assert!(response.header(CACHE_CONTROL).contains("immutable"));
+    assert!(response.expect(200)["paths"].is_object());
+    let response = client.get("/openapi/v3/apis/apps/v1").await;
+    assert!(!response.header(CACHE_CONTROL).contains("immutable"));
 }
 
 #[tokio::test]
 async fn schema_of_version_two_is_served_as_protobuf() {
     let server = Server::start().await;
     let accept = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
-    let answer = server
+    let response = server
         .admin()
         .send("GET", "/openapi/v2", &[("accept", accept)], "")
         .await;
-    assert_eq!(answer.code, 200);
+    assert_eq!(response.code, 200);
     assert_eq!(
-        answer.header(CONTENT_TYPE),
+        response.header(CONTENT_TYPE),
         "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
     );
-    assert!(answer.text.contains("2.0"));
+    assert!(response.text.contains("2.0"));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Answers in YAML, in protobuf, indented and compressed.
+//! Responses in YAML, in protobuf, indented and compressed.
 
 use bytes::Bytes;
 use fairlead_api::decode;
@@ -92,7 +92,7 @@ async fn media_type_that_cannot_be_served_changes_nothing() {
 }
 
 #[tokio::test]
-async fn only_large_answers_are_compressed() {
+async fn only_large_responses_are_compressed() {
     let (_server, admin) = with_map(&"large ".repeat(50_000)).await;
     let plain = admin.get(MAPS).await.text;
 
@@ -105,8 +105,8 @@ async fn only_large_answers_are_compressed() {
     assert!(inflated == plain.as_bytes());
 
     for (path, encodings) in [(MAPS, "gzip;q=0"), ("/api/v1/namespaces", "gzip")] {
-        let answer = get(&admin, path, ("accept-encoding", encodings)).await;
-        assert_eq!(answer.headers().get(CONTENT_ENCODING), None, "{path}");
+        let response = get(&admin, path, ("accept-encoding", encodings)).await;
+        assert_eq!(response.headers().get(CONTENT_ENCODING), None, "{path}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, Client, Server};
+use crate::fixture::{ApiResponse, Client, Server};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
@@ -32,7 +32,7 @@ async fn set_up(client: &Client, pods: &[&str]) {
         .expect(200);
 }
 
-async fn evict(client: &Client, name: &str, options: Value) -> Answer {
+async fn evict(client: &Client, name: &str, options: Value) -> ApiResponse {
     let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options});
     client
         .post(&format!("{PODS}/{name}/eviction"), &eviction)
@@ -45,23 +45,23 @@ async fn of_evictions_at_once_the_budget_grants_its_number() {
     let client = server.admin();
     let names = ["a", "b", "c"];
     set_up(&client, &names).await;
-    let answers =
+    let responses =
         futures::future::join_all(names.map(|name| evict(&client, name, json!({})))).await;
     let (granted, refused): (Vec<_>, Vec<_>) = names
         .into_iter()
-        .zip(answers)
-        .partition(|(_, answer)| answer.code == 201);
+        .zip(responses)
+        .partition(|(_, response)| response.code == 201);
     let [(name, _)] = granted[..] else {
         panic!("{granted:?}")
     };
-    for (_, answer) in refused {
+    for (_, response) in refused {
         assert_eq!(
-            answer.header(http::header::RETRY_AFTER),
+            response.header(http::header::RETRY_AFTER),
             "",
             "clients would repeat it"
         );
         assert_eq!(
-            answer.expect(429)["details"]["causes"][0]["reason"],
+            response.expect(429)["details"]["causes"][0]["reason"],
             "DisruptionBudget"
         );
     }

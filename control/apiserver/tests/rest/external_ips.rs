@@ -2,14 +2,14 @@ use fairlead_api::balancing::ANNOUNCE_EXTERNAL_IPS;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, Server},
+    fixture::{ApiResponse, Client, Server},
     identity::{make_strict, make_tenant},
     rbac::{assert_refused, bind, grant},
 };
 
 const NETWORKS: &str = "/apis/net.fairlead.io/v1alpha1";
 
-async fn expose(client: &Client, namespace: &str, address: &str, port: u16) -> Answer {
+async fn expose(client: &Client, namespace: &str, address: &str, port: u16) -> ApiResponse {
     let service = json!({
         "metadata": {"generateName": "s"},
         "spec": {"externalIPs": [address], "ports": [{"port": port}]},
@@ -80,9 +80,9 @@ async fn of_namespaces_that_race_for_an_address_one_gets_it() {
         let metadata = json!({"name": name});
         create(&admin, "/api/v1/namespaces", metadata, json!({})).await;
     }
-    let answers = names.map(|name| expose(&admin, name, "203.0.113.1", 80));
-    let answers = futures::future::join_all(answers).await;
-    let mut codes = Vec::from_iter(answers.iter().map(|answer| answer.code));
+    let responses = names.map(|name| expose(&admin, name, "203.0.113.1", 80));
+    let responses = futures::future::join_all(responses).await;
+    let mut codes = Vec::from_iter(responses.iter().map(|response| response.code));
     codes.sort_unstable();
     assert_eq!(codes, [201, 422, 422, 422]);
 }

@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     backend::{self, Secured},
-    fixture::{Answer, Client, Server, TIMEOUT},
+    fixture::{ApiResponse, Client, Server, TIMEOUT},
 };
 
 const FLOW_SCHEMAS: &str = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas";
@@ -69,35 +69,35 @@ async fn call_webhook(admin: &Client, operation: &str, port: u16, authority: imp
     admin.post(path, &configuration).await.expect(201);
 }
 
-fn uid(answer: &Answer, of: &str) -> String {
+fn uid(response: &ApiResponse, of: &str) -> String {
     let name = HeaderName::try_from(format!("x-kubernetes-pf-{of}-uid")).unwrap();
-    answer.header(name).to_owned()
+    response.header(name).to_owned()
 }
 
 /// Without the header, Flux limits its own rate of requests.
 #[tokio::test]
 async fn flux_learns_that_the_server_queues_requests() {
     let server = server(json!({})).await;
-    let answer = server.admin().send("HEAD", "/livez/ping", &[], "").await;
-    assert_ne!(uid(&answer, "flowschema"), "");
-    answer.expect(200);
+    let response = server.admin().send("HEAD", "/livez/ping", &[], "").await;
+    assert_ne!(uid(&response, "flowschema"), "");
+    response.expect(200);
 }
 
 #[tokio::test]
-async fn answer_names_its_schema_and_level() {
+async fn response_names_its_schema_and_level() {
     let server = server(json!({})).await;
     let admin = server.admin();
     for (client, name) in [
         (server.client("jane", None), "global-default"),
         (server.admin(), "exempt"),
     ] {
-        let answer = client.get(&format!("{CONFIG_MAPS}/none")).await;
+        let response = client.get(&format!("{CONFIG_MAPS}/none")).await;
         for (path, of) in [
             (FLOW_SCHEMAS, "flowschema"),
             (PRIORITY_LEVELS, "prioritylevel"),
         ] {
             let object = admin.get(&format!("{path}/{name}")).await.expect(200);
-            assert_eq!(object["metadata"]["uid"], uid(&answer, of));
+            assert_eq!(object["metadata"]["uid"], uid(&response, of));
         }
     }
 }
@@ -172,9 +172,9 @@ async fn consoles_link_needs_a_seat() {
     let refusing = json!({"type": "Reject", "queuing": null});
     let server = server(json!({"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": refusing})).await;
     for (client, code) in [(server.client("jane", None), 429), (server.admin(), 200)] {
-        let answer = client.post("/console/api/link", &json!({})).await;
-        assert!(!uid(&answer, "flowschema").is_empty());
-        answer.expect(code);
+        let response = client.post("/console/api/link", &json!({})).await;
+        assert!(!uid(&response, "flowschema").is_empty());
+        response.expect(code);
     }
 }
 
@@ -210,7 +210,7 @@ async fn user_whose_bodies_do_not_arrive_hinders_no_other() {
 }
 
 #[tokio::test]
-async fn user_who_does_not_read_large_answers_gets_no_more_of_them() {
+async fn user_who_does_not_read_large_responses_gets_no_more_of_them() {
     let server = server(json!({})).await;
     let jane = server.client("jane", None);
     let object =
@@ -222,10 +222,10 @@ async fn user_who_does_not_read_large_answers_gets_no_more_of_them() {
     }
     let mut unread = Vec::new();
     for number in 0..=17 {
-        let answer = timeout(TIMEOUT, jane.request("GET", CONFIG_MAPS, &[], "")).await;
-        let answer = answer.unwrap();
-        assert_eq!(answer.status(), if number < 17 { 200 } else { 429 });
-        unread.push(answer);
+        let response = timeout(TIMEOUT, jane.request("GET", CONFIG_MAPS, &[], "")).await;
+        let response = response.unwrap();
+        assert_eq!(response.status(), if number < 17 { 200 } else { 429 });
+        unread.push(response);
     }
     let one = format!("{CONFIG_MAPS}/m0");
     let refusal = jane.get(&one).await;
@@ -273,9 +273,9 @@ async fn small_body_that_decodes_to_too_many_values_is_refused() {
     }
     let jane = server.client("jane", None);
     let headers = [("content-type", "application/yaml")];
-    let answer = jane.send("POST", CONFIG_MAPS, &headers, &body).await;
-    assert_eq!(answer.code, 413);
-    assert!(answer.text.contains("about 262144 values"));
+    let response = jane.send("POST", CONFIG_MAPS, &headers, &body).await;
+    assert_eq!(response.code, 413);
+    assert!(response.text.contains("about 262144 values"));
 }
 
 #[tokio::test]
@@ -303,6 +303,6 @@ async fn review_of_too_many_rules_is_incomplete() {
         json!({"spec": {"namespace": "default"}}),
     );
     let reviews = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
-    let answer = jane.post(reviews, &review).await.expect(201);
-    assert_eq!(answer["status"]["incomplete"], true);
+    let response = jane.post(reviews, &review).await.expect(201);
+    assert_eq!(response["status"]["incomplete"], true);
 }

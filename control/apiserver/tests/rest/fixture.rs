@@ -399,18 +399,18 @@ pub(crate) struct Client {
     tls: TlsConnector,
 }
 
-/// A whole answer.
+/// A whole response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ApiResponse {
     pub(crate) code: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) text: String,
-    /// `Null` when the answer is not JSON.
+    /// `Null` when the response is not JSON.
     pub(crate) body: Value,
 }
 
-impl Answer {
-    /// The answer's body, which must have this code.
+impl ApiResponse {
+    /// The response's body, which must have this code.
     #[track_caller]
     pub(crate) fn expect(self, code: u16) -> Value {
         assert_eq!(self.code, code, "{}", self.text);
@@ -425,24 +425,24 @@ impl Answer {
 }
 
 impl Client {
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> ApiResponse {
         self.send("GET", path, &[], "").await
     }
 
-    pub(crate) async fn post(&self, path: &str, body: &Value) -> Answer {
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> ApiResponse {
         self.send("POST", path, &[], &body.to_string()).await
     }
 
-    pub(crate) async fn put(&self, path: &str, body: &Value) -> Answer {
+    pub(crate) async fn put(&self, path: &str, body: &Value) -> ApiResponse {
         self.send("PUT", path, &[], &body.to_string()).await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Answer {
+    pub(crate) async fn delete(&self, path: &str) -> ApiResponse {
         self.send("DELETE", path, &[], "").await
     }
 
     /// `kind` is `merge`, `strategic-merge` or `json`.
-    pub(crate) async fn patch(&self, path: &str, kind: &str, body: &Value) -> Answer {
+    pub(crate) async fn patch(&self, path: &str, kind: &str, body: &Value) -> ApiResponse {
         let content_type = match kind {
             "json" => "application/json-patch+json".to_owned(),
             kind => format!("application/{kind}-patch+json"),
@@ -457,12 +457,12 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: &str,
-    ) -> Answer {
+    ) -> ApiResponse {
         let answered = async {
             let response = self.request(method, path, headers, body).await;
             let (parts, incoming) = response.into_parts();
             let bytes = incoming.collect().await.unwrap().to_bytes();
-            Answer {
+            ApiResponse {
                 code: parts.status.as_u16(),
                 headers: parts.headers,
                 body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),

@@ -11,7 +11,7 @@ use http::header::WARNING;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Server},
+    fixture::{ApiResponse, Server},
     members::leader_and_follower,
 };
 
@@ -51,9 +51,9 @@ fn template(name: &str, image: &str) -> Value {
 }
 
 #[track_caller]
-fn warnings(answer: Answer) -> Vec<String> {
-    assert!(answer.code < 300, "{}", answer.text);
-    let values = answer.headers.get_all(WARNING).iter();
+fn warnings(response: ApiResponse) -> Vec<String> {
+    assert!(response.code < 300, "{}", response.text);
+    let values = response.headers.get_all(WARNING).iter();
     let texts = values.map(|value| {
         value
             .to_str()

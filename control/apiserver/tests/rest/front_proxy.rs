@@ -46,25 +46,25 @@ type Reply = oneshot::Sender<Response<Full<Bytes>>>;
 struct Members {
     _leader: Server,
     follower: Server,
-    in_the_leaders_place: testkit::Server<Call>,
+    mock_leader: testkit::Server<Call>,
 }
 
 impl Members {
     async fn start() -> Self {
         let (leader, follower) = leader_and_follower().await;
         let listener = Listener::loopback().tls(leader.tls.clone());
-        let in_the_leaders_place = listener.serve_calls();
-        leader.advertise(in_the_leaders_place.address());
+        let mock_leader = listener.serve_calls();
+        leader.advertise(mock_leader.address());
         Self {
             _leader: leader,
             follower,
-            in_the_leaders_place,
+            mock_leader,
         }
     }
 
     /// Accepts the next request that the follower forwards.
     async fn forwarded(&self) -> (Request<Incoming>, Reply) {
-        let call = within(self.in_the_leaders_place.next()).await;
+        let call = within(self.mock_leader.next()).await;
         (call.request, call.reply)
     }
 
@@ -146,8 +146,8 @@ async fn body_is_forwarded_in_the_name_of_the_user() {
         let body = request.collect().await.unwrap().to_bytes();
         reply.send(Response::new(body.into())).unwrap();
     };
-    let (answer, ()) = tokio::join!(client.send("POST", PATH, &headers, "hello"), leader);
-    assert_eq!((answer.code, answer.text.as_str()), (200, "hello"));
+    let (response, ()) = tokio::join!(client.send("POST", PATH, &headers, "hello"), leader);
+    assert_eq!((response.code, response.text.as_str()), (200, "hello"));
 }
 
 #[tokio::test]
@@ -228,6 +228,6 @@ async fn upgrade_is_cut_off_when_the_follower_stops() {
 #[tokio::test]
 async fn refused_upgrade_is_an_ordinary_response() {
     let (_leader, follower) = leader_and_follower().await;
-    let answer = follower.admin().send("POST", PATH, SPDY, "").await;
-    assert_eq!(answer.expect(405)["reason"], "MethodNotAllowed");
+    let response = follower.admin().send("POST", PATH, SPDY, "").await;
+    assert_eq!(response.expect(405)["reason"], "MethodNotAllowed");
 }

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, Server},
+    fixture::{ApiResponse, Client, Server},
     rbac::{assert_refused, bind, grant},
 };
 
@@ -15,7 +15,7 @@ fn rules(host: &str) -> Value {
     json!({"spec": {"ingressClassName": "ours", "rules": [{"host": host}]}})
 }
 
-async fn create(client: &Client, namespace: &str, name: &str, host: &str) -> Answer {
+async fn create(client: &Client, namespace: &str, name: &str, host: &str) -> ApiResponse {
     let mut ingress = rules(host);
     ingress["metadata"] = json!({"name": name});
     client.post(&ingresses(namespace), &ingress).await
@@ -35,8 +35,8 @@ async fn cluster(separation: &str) -> Server {
     let admin = server.admin();
     for name in ["kube-system", "bank"] {
         let namespace = json!({"metadata": {"name": name}});
-        let answer = admin.post("/api/v1/namespaces", &namespace).await;
-        assert!(matches!(answer.code, 201 | 409));
+        let response = admin.post("/api/v1/namespaces", &namespace).await;
+        assert!(matches!(response.code, 201 | 409));
     }
     let labels = json!({"labels": {"fairlead.io/separation": separation}});
     mark(&admin, "kube-system", labels).await;
@@ -160,12 +160,12 @@ async fn administrator_who_creates_one_host_in_several_namespaces_at_once_shares
     ];
     let writes = hosts.map(|(namespace, host)| create(&admin, namespace, "both", host));
     let mut first_claims = 0;
-    for (answer, (_, host)) in futures::future::join_all(writes)
+    for (response, (_, host)) in futures::future::join_all(writes)
         .await
         .into_iter()
         .zip(hosts)
     {
-        let ingress = answer.expect(201);
+        let ingress = response.expect(201);
         if ingress["metadata"]["annotations"].is_null() {
             first_claims += 1;
         } else {

@@ -7,7 +7,7 @@ use fairlead_api::{
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, Server},
+    fixture::{ApiResponse, Client, Server},
     rbac::{assert_refused, bind, grant},
 };
 
@@ -66,7 +66,7 @@ fn workloads(class: &str) -> Vec<(String, Value)> {
     }))
 }
 
-async fn deploy(client: &Client, class: &str) -> Answer {
+async fn deploy(client: &Client, class: &str) -> ApiResponse {
     let mut all = workloads(class).into_iter();
     let (path, object) = all.find(|(path, _)| path.ends_with("deployments")).unwrap();
     client.post(&path, &object).await

@@ -134,8 +134,8 @@ async fn discovery_and_openapi_follow_the_registry() {
             ("/openapi/v3/apis/example.com/v1", "*/*", r#""maximum":5"#),
             ("/openapi/v2", protobuf, "com.example.v1.Widget"),
         ] {
-            let answer = client.send("GET", path, &[("accept", accept)], "").await;
-            assert_eq!(answer.text.contains(text), is_served, "{path}");
+            let response = client.send("GET", path, &[("accept", accept)], "").await;
+            assert_eq!(response.text.contains(text), is_served, "{path}");
         }
     };
     let kind = widgets(5);
@@ -192,12 +192,12 @@ async fn write_of_a_kind_that_nothing_enforces_warns() {
         object["metadata"] = json!({"name": "a"});
         let one = format!("{path}/a");
         let label = json!({"metadata": {"labels": {"a": "b"}}});
-        for (answer, code) in [
+        for (response, code) in [
             (client.post(path, &object).await, 201),
             (client.patch(&one, "strategic-merge", &label).await, 200),
         ] {
-            let warning = answer.header(WARNING).to_owned();
-            answer.expect(code);
+            let warning = response.header(WARNING).to_owned();
+            response.expect(code);
             assert_eq!(warning.contains("not enforced"), warns, "{path}");
         }
         client.delete(&one).await.expect(200);

@@ -235,11 +235,11 @@ async fn items_repeat_their_kind_only_if_the_setting_asks() {
         let server = Server::with(setting).await;
         let client = server.admin();
         with_config_maps(&client, &["a"]).await;
-        for answer in [
+        for response in [
             client.get(CONFIG_MAPS).await,
             client.delete(CONFIG_MAPS).await,
         ] {
-            let list = answer.expect(200);
+            let list = response.expect(200);
             assert_eq!(names(&list), ["a"]);
             let has = ["kind", "apiVersion"].map(|key| list["items"][0].get(key).is_some());
             assert_eq!(has, [kind_in_list_items; 2]);
@@ -276,8 +276,8 @@ async fn tables_and_metadata_hold_any_number_of_items() {
     for (accept, member) in [(TABLE, "rows"), (metadata, "items")] {
         for (query, count) in [("labelSelector=none", 0), ("limit=2", 2)] {
             let path = format!("{CONFIG_MAPS}?{query}");
-            let answer = client.send("GET", &path, &[("accept", accept)], "").await;
-            let list = answer.expect(200);
+            let response = client.send("GET", &path, &[("accept", accept)], "").await;
+            let list = response.expect(200);
             assert_eq!(list[member].as_array().map(Vec::len), Some(count));
             assert_eq!(list["metadata"]["continue"].is_string(), count > 0);
         }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     audit::{audited, events_of},
-    fixture::{Answer, Server},
+    fixture::{ApiResponse, Server},
     members::leader_and_follower,
     objects::pod,
     rbac::grant,
@@ -41,8 +41,8 @@ async fn script(server: &Server, first: Bytes, second: Result<Bytes, &str>) {
     *server.nodes.pieces.lock().unwrap() = vec![second.map_err(str::to_owned)];
 }
 
-fn shown(answer: &Answer) -> String {
-    let items = Decoder::default().decode(answer.text.as_bytes()).unwrap();
+fn shown(response: &ApiResponse) -> String {
+    let items = Decoder::default().decode(response.text.as_bytes()).unwrap();
     let words = items.into_iter().map(|item| match item {
         Item::Line(line) => format!("{}@{}", line.time.as_second(), line.node),
         Item::Warning { message, .. } => format!("({message})"),
@@ -75,11 +75,11 @@ async fn any_member_merges_lines_and_names_a_failed_node() {
         ),
     ] {
         script(&leader, reply(1, &[1, 4]), second).await;
-        let answer = follower
+        let response = follower
             .admin()
             .get(&format!("{LOGS}/deploy/web?{query}"))
             .await;
-        assert_eq!(shown(&answer), expected);
+        assert_eq!(shown(&response), expected);
     }
     let namespace = leader
         .admin()
@@ -111,12 +111,12 @@ async fn search_is_authorised_and_audited_as_pods_log() {
         ("none", "/pod/web", 403),
     ] {
         script(&server, reply(1, &[]), Err("unasked")).await;
-        let answer = server
+        let response = server
             .client(user, None)
             .get(&format!("{LOGS}{below}"))
             .await;
-        assert_eq!(answer.code, code, "{user} {below}: {}", answer.text);
-        let event = events_of(&log, &answer).await.pop().unwrap();
+        assert_eq!(response.code, code, "{user} {below}: {}", response.text);
+        let event = events_of(&log, &response).await.pop().unwrap();
         let object = &event["objectRef"];
         assert_eq!(
             [
@@ -160,13 +160,13 @@ async fn typo_gets_a_helpful_error() {
     let rule = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods/log"]});
     grant(&server, "one", rule).await;
     script(&server, reply(0, &[]), Err("unasked")).await;
-    let answer = server
+    let response = server
         .client("one", None)
         .get(&format!("{LOGS}/pod/wbe"))
         .await;
     assert!(
-        answer.code == 404 && !answer.text.contains("pod/web"),
-        "{answer:?}"
+        response.code == 404 && !response.text.contains("pod/web"),
+        "{response:?}"
     );
 }
 
@@ -174,8 +174,8 @@ async fn typo_gets_a_helpful_error() {
 async fn follower_resumes_after_a_nodes_last_line() {
     let server = Server::start().await;
     script(&server, reply(1, &[1]), Ok(reply(1, &[1, 1, 2]))).await;
-    let answer = server.admin().get(&format!("{LOGS}?follow&limit=3")).await;
-    let shown = shown(&answer);
+    let response = server.admin().get(&format!("{LOGS}?follow&limit=3")).await;
+    let shown = shown(&response);
     assert!(
         shown.starts_with("1@node-1 (node node-1: ") && shown.ends_with(") 1@node-1 2@node-1 End"),
         "{shown}"

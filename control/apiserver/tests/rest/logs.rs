@@ -25,11 +25,11 @@ async fn log_comes_from_the_node_that_runs_the_pod() {
     running_pod(&client).await;
     let pieces = ["one\n", "two\n"].map(|text| Ok(Bytes::from(text)));
     *server.nodes.pieces.lock().unwrap() = pieces.to_vec();
-    let answer = client
+    let response = client
         .get(&format!("{PODS}/p/log?tailLines=2&timestamps=true"))
         .await;
-    assert_eq!(answer.code, 200);
-    assert_eq!(answer.text, "one\ntwo\n");
+    assert_eq!(response.code, 200);
+    assert_eq!(response.text, "one\ntwo\n");
     let asked = server.nodes.asked.lock().unwrap();
     let (node, kind, request) = &asked[0];
     assert_eq!((node.as_str(), kind.as_str()), ("node-1", "logs"));
@@ -91,11 +91,11 @@ async fn nodes_own_logs_come_from_its_agent() {
         ("node-1/proxy/logs/none", Err("no such file"), 404, "/none"),
     ] {
         *server.nodes.pieces.lock().unwrap() = vec![piece.map(Bytes::from).map_err(str::to_owned)];
-        let answer = client.get(&format!("/api/v1/nodes/{path}")).await;
+        let response = client.get(&format!("/api/v1/nodes/{path}")).await;
         let (Ok(text) | Err(text)) = piece;
         assert!(
-            answer.code == code && answer.text.contains(text),
-            "{answer:?}"
+            response.code == code && response.text.contains(text),
+            "{response:?}"
         );
         let (_, kind, request) = server.nodes.asked.lock().unwrap().pop().unwrap();
         assert_eq!(

@@ -62,11 +62,11 @@ async fn health_is_answered_while_openapi_is_rendered() {
     }
     let admin = server.admin();
     let rendering = futures::future::join_all([(); 3].map(|()| admin.get("/openapi/v3")));
-    let mut answers = 0;
+    let mut responses = 0;
     let checking = async {
         loop {
             admin.get("/livez").await.expect(200);
-            answers += 1;
+            responses += 1;
         }
     };
     tokio::select! {
@@ -74,5 +74,5 @@ async fn health_is_answered_while_openapi_is_rendered() {
         () = checking => {}
     }
     // A blocked server answers only the one or two checks that come before the rendering.
-    assert!(answers >= 5, "{answers}");
+    assert!(responses >= 5, "{responses}");
 }

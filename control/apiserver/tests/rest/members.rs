@@ -61,10 +61,10 @@ async fn follower_passes_on_what_needs_the_nodes() {
     bound_pod(&client).await;
 
     *leader.nodes.pieces.lock().unwrap() = vec![Ok(Bytes::from("one\n"))];
-    let answer = client.get(&format!("{PODS}/p/log?tailLines=1")).await;
-    assert_eq!((answer.code, answer.text.as_str()), (200, "one\n"));
+    let response = client.get(&format!("{PODS}/p/log?tailLines=1")).await;
+    assert_eq!((response.code, response.text.as_str()), (200, "one\n"));
     assert_eq!(
-        answer.header(http::header::CONTENT_TYPE),
+        response.header(http::header::CONTENT_TYPE),
         "text/plain; charset=utf-8"
     );
     assert_eq!(leader.nodes.asked.lock().unwrap()[0].2["tailLines"], 1);
@@ -157,8 +157,8 @@ async fn impersonation_applies_on_every_member() {
     let headers = [("impersonate-user", "jane")];
     for server in [&leader, &follower] {
         for path in ["/fairlead/v1/status", PODS] {
-            let answer = server.admin().send("GET", path, &headers, "").await;
-            assert_eq!(answer.expect(403)["reason"], "Forbidden");
+            let response = server.admin().send("GET", path, &headers, "").await;
+            assert_eq!(response.expect(403)["reason"], "Forbidden");
         }
     }
 }
@@ -171,11 +171,11 @@ async fn request_is_passed_on_once() {
         ("x-remote-user", "root"),
         ("x-remote-group", "system:masters"),
     ];
-    let answer = proxy
+    let response = proxy
         .send("GET", "/fairlead/v1/status", &in_the_name_of, "")
         .await;
-    assert_eq!(answer.header(http::header::RETRY_AFTER), "1");
-    let status = answer.expect(503);
+    assert_eq!(response.header(http::header::RETRY_AFTER), "1");
+    let status = response.expect(503);
     let message = status["message"].as_str().unwrap();
     assert!(message.contains("connected to the leader"), "{message}");
 }
@@ -184,9 +184,9 @@ async fn request_is_passed_on_once() {
 async fn leader_that_cannot_be_reached_is_named() {
     let (mut leader, follower) = leader_and_follower().await;
     leader.stop().await;
-    let answer = follower.admin().get("/fairlead/v1/status").await;
-    assert_eq!(answer.header(http::header::RETRY_AFTER), "1");
-    let status = answer.expect(503);
+    let response = follower.admin().get("/fairlead/v1/status").await;
+    assert_eq!(response.header(http::header::RETRY_AFTER), "1");
+    let status = response.expect(503);
     let message = status["message"].as_str().unwrap();
     assert!(
         message.contains("cannot ask the leader, member 1"),

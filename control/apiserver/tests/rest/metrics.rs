@@ -58,10 +58,10 @@ async fn checks_are_listed_excluded_and_run_alone() {
         ),
         ("/healthz/a", 404, "{"),
     ] {
-        let answer = client.get(path).await;
+        let response = client.get(path).await;
         assert!(
-            answer.code == code && answer.text.starts_with(text),
-            "{path}: {answer:?}"
+            response.code == code && response.text.starts_with(text),
+            "{path}: {response:?}"
         );
     }
 }

@@ -87,10 +87,10 @@ async fn node_reads_only_what_concerns_it() {
         ("/api/v1/services", None),
         ("/apis/apps/v1/deployments", Some("cannot list")),
     ] {
-        let answer = node.get(&path.replace('~', DEFAULT)).await;
+        let response = node.get(&path.replace('~', DEFAULT)).await;
         match refusal {
-            Some(says) => assert_refused(answer, 403, says),
-            None => drop(answer.expect(200)),
+            Some(says) => assert_refused(response, 403, says),
+            None => drop(response.expect(200)),
         }
     }
     let outsider = server.client("system:node:a", None);
@@ -99,10 +99,10 @@ async fn node_reads_only_what_concerns_it() {
         let asked =
             json!({"verb": "get", "resource": "secrets", "namespace": "default", "name": name});
         let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-        let answer = node
+        let response = node
             .post(path, &json!({"spec": {"resourceAttributes": asked}}))
             .await;
-        assert_eq!(answer.expect(201)["status"]["allowed"], allowed);
+        assert_eq!(response.expect(201)["status"]["allowed"], allowed);
     }
 }
 
@@ -202,12 +202,12 @@ async fn node_writes_only_its_own_objects_whatever_its_roles() {
         ),
         ("~/pods/a", labelled("app2"), Some("cannot patch pods")),
     ] {
-        let answer = node
+        let response = node
             .patch(&path.replace('~', DEFAULT), "merge", &patch)
             .await;
         match refusal {
-            Some(says) => assert_refused(answer, 403, says),
-            None => drop(answer.expect(200)),
+            Some(says) => assert_refused(response, 403, says),
+            None => drop(response.expect(200)),
         }
     }
     let pods = format!("{DEFAULT}/pods");
@@ -238,22 +238,22 @@ async fn node_cannot_remove_a_foreign_pod_that_appears_during_its_request() {
         let mut stream = BufReader::new(node.connect().await);
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.flush().await.unwrap();
-        let mut answer = String::new();
-        while !answer.ends_with("\r\n\r\n") {
-            let read = timeout(TIMEOUT, stream.read_line(&mut answer)).await;
-            assert_ne!(read.unwrap().unwrap(), 0, "{answer}");
+        let mut response = String::new();
+        while !response.ends_with("\r\n\r\n") {
+            let read = timeout(TIMEOUT, stream.read_line(&mut response)).await;
+            assert_ne!(read.unwrap().unwrap(), 0, "{response}");
         }
-        assert!(answer.contains(" 100 "), "{answer}");
+        assert!(response.contains(" 100 "), "{response}");
 
         let mut foreign = pod(name);
         foreign["spec"]["nodeName"] = "b".into();
         admin.post(&pods, &foreign).await.expect(201);
         stream.write_all(b"{}").await.unwrap();
         stream.flush().await.unwrap();
-        answer.clear();
-        let read = timeout(TIMEOUT, stream.read_line(&mut answer)).await;
+        response.clear();
+        let read = timeout(TIMEOUT, stream.read_line(&mut response)).await;
         read.unwrap().unwrap();
-        assert!(answer.contains(" 403 "), "{method}: {answer}");
+        assert!(response.contains(" 403 "), "{method}: {response}");
         let stored = admin.get(&format!("{pods}/{name}")).await.expect(200);
         assert!(stored["metadata"]["deletionTimestamp"].is_null());
     }
@@ -289,8 +289,8 @@ async fn node_cannot_take_the_last_finalizer_of_a_deleted_object() {
             format!("{path}/status"),
         );
         admin.delete(&at_once).await.expect(200);
-        let answer = node.patch(&status, "merge", &released).await;
-        assert_refused(answer, 403, "finalizers");
+        let response = node.patch(&status, "merge", &released).await;
+        assert_refused(response, 403, "finalizers");
         admin.get(path).await.expect(200);
     }
 }
@@ -304,10 +304,10 @@ async fn node_cannot_grow_an_object_by_its_managed_fields() {
     for manager in ["one", "two"] {
         let path = format!("{DEFAULT}/pods/a/status?fieldManager={manager}");
         let headers = [("content-type", "application/apply-patch+yaml")];
-        let answer = node
+        let response = node
             .send("PATCH", &path, &headers, &status.to_string())
             .await;
-        let pod = answer.expect(200);
+        let pod = response.expect(200);
         counts.push(pod["metadata"]["managedFields"].as_array().unwrap().len());
     }
     assert_eq!(counts[0], counts[1]);
@@ -337,8 +337,8 @@ async fn node_cannot_add_large_statuses_without_end() {
     let path = format!("{DEFAULT}/pods/a/status");
     let status = |kib: usize| json!({"status": {"message": "x".repeat(kib << 10)}});
     node.patch(&path, "merge", &status(200)).await.expect(200);
-    let answer = node.patch(&path, "merge", &status(220)).await;
-    assert_refused(answer, 403, "192 KiB in sum");
+    let response = node.patch(&path, "merge", &status(220)).await;
+    assert_refused(response, 403, "192 KiB in sum");
 }
 
 #[tokio::test]
@@ -479,8 +479,8 @@ async fn node_has_only_its_pods_resource_claims_and_its_own_slices() {
         .patch(&status, "merge", &given("made"))
         .await
         .expect(200);
-    let answer = node.patch(&status, "merge", &given("other")).await;
-    assert_refused(answer, 403, "cannot update resource claim statuses");
+    let response = node.patch(&status, "merge", &given("other")).await;
+    assert_refused(response, 403, "cannot update resource claim statuses");
     let claims = format!("{GROUP}/namespaces/default/resourceclaims");
     for (name, code) in [("named", 200), ("made", 200), ("other", 403)] {
         admin.post(&claims, &named(name)).await.expect(201);

@@ -150,7 +150,7 @@ async fn body_must_fit_the_path() {
         .put(&format!("{CONFIG_MAPS}/a"), &config_map("b"))
         .await
         .expect(400);
-    let answer = client
+    let response = client
         .send(
             "POST",
             CONFIG_MAPS,
@@ -158,7 +158,7 @@ async fn body_must_fit_the_path() {
             "<html>",
         )
         .await;
-    assert_eq!(answer.code, 415);
+    assert_eq!(response.code, 415);
     let huge = "x".repeat(4 << 20);
     assert_eq!(client.send("POST", CONFIG_MAPS, &[], &huge).await.code, 413);
 }
@@ -168,7 +168,7 @@ async fn yaml_is_taken_as_a_body() {
     let server = Server::start().await;
     let client = server.admin();
     let yaml = "kind: ConfigMap\napiVersion: v1\nmetadata:\n  name: a\ndata:\n  color: red\n";
-    let answer = client
+    let response = client
         .send(
             "POST",
             CONFIG_MAPS,
@@ -176,7 +176,7 @@ async fn yaml_is_taken_as_a_body() {
             yaml,
         )
         .await;
-    assert_eq!(answer.expect(201)["data"]["color"], "red");
+    assert_eq!(response.expect(201)["data"]["color"], "red");
 
     let yaml = "metadata:\n  name: b\n  labels: &common {team: shop, tier: web}\n\
                 data:\n  <<: *common\n  tier: api\n";
@@ -338,12 +338,12 @@ async fn patches_of_each_kind_are_applied() {
     let stale = json!({"metadata": {"resourceVersion": "1"}, "spec": {"replicas": 1}});
     client.patch(&path, "merge", &stale).await.expect(409);
 
-    let answer = client.patch(&path, "apply", &json!({})).await;
-    assert_eq!(answer.code, 415, "{}", answer.text);
+    let response = client.patch(&path, "apply", &json!({})).await;
+    assert_eq!(response.code, 415, "{}", response.text);
     let headers = [("content-type", "application/apply-patch+cbor")];
-    let answer = client.send("PATCH", &path, &headers, "{}").await;
-    assert_eq!(answer.code, 415);
-    assert!(answer.text.contains("application/apply-patch+yaml"));
+    let response = client.send("PATCH", &path, &headers, "{}").await;
+    assert_eq!(response.code, 415);
+    assert!(response.text.contains("application/apply-patch+yaml"));
     client
         .patch(&format!("{DEPLOYMENTS}/none"), "merge", &json!({}))
         .await
@@ -431,10 +431,10 @@ async fn deletion_of_another_incarnation_is_a_conflict() {
     created(&client, CONFIG_MAPS, &config_map("a")).await;
     let path = format!("{CONFIG_MAPS}/a");
     let options = json!({"preconditions": {"uid": "another"}});
-    let answer = client
+    let response = client
         .send("DELETE", &path, &[], &options.to_string())
         .await;
-    assert_eq!(answer.expect(409)["reason"], "Conflict");
+    assert_eq!(response.expect(409)["reason"], "Conflict");
     client
         .delete(&format!("{path}?uid=another"))
         .await
@@ -583,10 +583,10 @@ async fn stalled_body_gets_504_and_loses_its_connection() {
     let head =
         "POST /api/v1/namespaces?timeout=50ms HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n{";
     stream.write_all(head.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    let closed = stream.read_to_string(&mut answer);
+    let mut response = String::new();
+    let closed = stream.read_to_string(&mut response);
     let closed = tokio::time::timeout(std::time::Duration::from_secs(30), closed).await;
     closed.unwrap().unwrap();
-    assert!(answer.starts_with("HTTP/1.1 504"), "{answer}");
-    assert!(answer.contains("body did not arrive"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 504"), "{response}");
+    assert!(response.contains("body did not arrive"), "{response}");
 }

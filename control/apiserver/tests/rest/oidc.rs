@@ -149,8 +149,8 @@ async fn code_flow_signs_in_only_the_page_that_began_it() {
 }
 
 async fn reason(server: &Server, token: &str) -> String {
-    let answer = send(server, token, "GET", "/api").await.expect(401);
-    answer["message"].as_str().unwrap().to_owned()
+    let response = send(server, token, "GET", "/api").await.expect(401);
+    response["message"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -204,8 +204,8 @@ async fn id_token_names_a_user_and_follows_the_providers_keys() {
     let server = Server::with(setting).await;
 
     let user = json!({"username": "id:jane", "groups": ["dev", "system:authenticated"]});
-    let answer = send(&server, &old, "POST", WHOAMI).await.expect(201);
-    assert_eq!(answer["status"]["userInfo"], user);
+    let response = send(&server, &old, "POST", WHOAMI).await.expect(201);
+    assert_eq!(response["status"]["userInfo"], user);
     send(&server, &old, "GET", "/api/v1/pods").await.expect(403);
     for refused in [&new, &token(&first, "https://other.example")] {
         send(&server, refused, "GET", "/api").await.expect(401);
@@ -213,8 +213,8 @@ async fn id_token_names_a_user_and_follows_the_providers_keys() {
     for (audiences, expected) in [(json!([]), user), (json!(["vault"]), json!({}))] {
         let review = json!({"spec": {"token": old, "audiences": audiences}});
         let path = "/apis/authentication.k8s.io/v1/tokenreviews";
-        let answer = server.admin().post(path, &review).await.expect(201);
-        assert_eq!(answer["status"]["user"], expected);
+        let response = server.admin().post(path, &review).await.expect(201);
+        assert_eq!(response["status"]["user"], expected);
     }
 
     *keys.lock().unwrap() = key_set(&second);

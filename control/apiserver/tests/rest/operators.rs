@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use crate::custom_resources::{define, listed};
-use crate::fixture::{Answer, Client, Server};
+use crate::fixture::{ApiResponse, Client, Server};
 use crate::rbac::bind;
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const APPLY: (&str, &str) = ("content-type", "application/apply-patch+yaml");
 
-async fn apply(client: &Client, path: &str, object: &Value) -> Answer {
+async fn apply(client: &Client, path: &str, object: &Value) -> ApiResponse {
     let body = object.to_string();
     client.send("PATCH", path, &[APPLY], &body).await
 }
@@ -36,8 +36,8 @@ async fn flux_finds_drift_and_takes_over_kubectls_fields() {
     let sync = async |query: &str| {
         let path = format!("{path}?fieldManager=flux&force=true{query}");
         let headers = [APPLY, ("impersonate-user", ACCOUNT)];
-        let answer = admin.send("PATCH", &path, &headers, &wanted).await;
-        answer.expect(200)
+        let response = admin.send("PATCH", &path, &headers, &wanted).await;
+        response.expect(200)
     };
 
     let forecast = sync("&dryRun=All").await;

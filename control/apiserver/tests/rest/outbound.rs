@@ -49,7 +49,7 @@ async fn post(server: &Server, config: &Value, body: &str, timeout: Duration) ->
     let target = Target::from_client_config(config).unwrap();
     let body = Bytes::from(body.to_owned());
     match server.outbound.post_json(&target, body, timeout).await {
-        Ok(answer) => String::from_utf8(answer.to_vec()).unwrap(),
+        Ok(response) => String::from_utf8(response.to_vec()).unwrap(),
         Err(error) => error.to_string(),
     }
 }
@@ -64,8 +64,11 @@ async fn every_member_reaches_a_service_and_reuses_connections() {
     let body = "x".repeat(100_000);
     for server in [&leader, &follower] {
         for _ in 0..10 {
-            let answer = post(server, &config, &body, TIMEOUT).await;
-            assert!(answer == format!("/a?timeout=20s {body}"), "{answer:.300}");
+            let response = post(server, &config, &body, TIMEOUT).await;
+            assert!(
+                response == format!("/a?timeout=20s {body}"),
+                "{response:.300}"
+            );
         }
     }
     let asked = leader.nodes.asked.lock().unwrap();
@@ -101,8 +104,8 @@ async fn call_through_a_leader_that_stops_is_repeated() {
         leader.store.retire().await;
         leader.stop().await;
     };
-    let (answer, ()) = tokio::join!(post(&follower, &config, "{}", TIMEOUT), restart);
-    assert_eq!(answer, "/a?timeout=20s {}");
+    let (response, ()) = tokio::join!(post(&follower, &config, "{}", TIMEOUT), restart);
+    assert_eq!(response, "/a?timeout=20s {}");
 }
 
 #[tokio::test]
@@ -118,8 +121,8 @@ async fn url_is_dialled_directly() {
             "url": format!("https://127.0.0.1:{}/b", backend.port()),
             "caBundle": BASE64_STANDARD.encode(bundle),
         });
-        let answer = post(&server, &config, "{}", TIMEOUT).await;
-        assert_eq!(answer, "/b?timeout=20s {}");
+        let response = post(&server, &config, "{}", TIMEOUT).await;
+        assert_eq!(response, "/b?timeout=20s {}");
     }
     assert!(server.nodes.asked.lock().unwrap().is_empty());
 }
@@ -179,8 +182,8 @@ async fn relay_is_only_for_administrators() {
         server.admin().post(&path, &object).await.expect(201);
     }
     for (client, code) in [(server.client("jane", None), 403), (server.admin(), 400)] {
-        let answer = client.post("/fairlead/v1/relay", &json!({})).await;
-        answer.expect(code);
+        let response = client.post("/fairlead/v1/relay", &json!({})).await;
+        response.expect(code);
     }
 }
 

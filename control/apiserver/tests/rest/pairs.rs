@@ -1,4 +1,4 @@
-//! Requests and their expected answers for every stored kind. The cases are data, in `pairs/*.yaml`.
+//! Requests and their expected responses for every stored kind. The cases are data, in `pairs/*.yaml`.
 //!
 //! Every kind gets the same requests: create, create again, create under a bad name, patch, update with a stale
 //! version, and delete. Its entry adds the rest, each as a JSON merge patch of its valid object.
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::custom_resources::listed;
-use crate::fixture::{Answer, Client, Server};
+use crate::fixture::{ApiResponse, Client, Server};
 
 const FILES: &[&str] = &[
     // Before the LimitRange of `core.yaml` exists, which would complete their resources.
@@ -36,7 +36,7 @@ struct Kind {
     path: String,
     /// A valid object. Its name is `x` unless it has one.
     object: Value,
-    /// A part of the answer to its creation.
+    /// A part of the response to its creation.
     created: Value,
     /// A part of a warning about its creation.
     warning: String,
@@ -59,13 +59,13 @@ struct Kind {
 #[serde(default, deny_unknown_fields)]
 struct Subresource {
     name: String,
-    /// Patches and a part of their answers. They are accepted one after the other.
+    /// Patches and a part of their responses. They are accepted one after the other.
     changes: Vec<(Value, Value)>,
     /// Sent after the changes.
     refused: Vec<Refusal>,
 }
 
-/// Counts the answers, and collects the wrong ones so that one run shows them all.
+/// Counts the responses, and collects the wrong ones so that one run shows them all.
 struct Run {
     client: Client,
     pairs: usize,
@@ -92,26 +92,26 @@ impl Kind {
 }
 
 impl Run {
-    fn check(&mut self, is_right: bool, request: &str, answer: &Answer) {
+    fn check(&mut self, is_right: bool, request: &str, response: &ApiResponse) {
         self.pairs += 1;
         if !is_right {
-            let shown = answer.body["message"].as_str().unwrap_or(&answer.text);
+            let shown = response.body["message"].as_str().unwrap_or(&response.text);
             self.failures
-                .push(format!("{request}\n    got {} {shown}", answer.code));
+                .push(format!("{request}\n    got {} {shown}", response.code));
         }
     }
 
-    fn expect(&mut self, request: &str, answer: &Answer, code: u16, part: &Value) {
+    fn expect(&mut self, request: &str, response: &ApiResponse, code: u16, part: &Value) {
         let request = format!("{request}: expected {code} with {part}");
         self.check(
-            answer.code == code && contains(&answer.body, part),
+            response.code == code && contains(&response.body, part),
             &request,
-            answer,
+            response,
         );
     }
 
-    fn expect_invalid(&mut self, path: &str, answer: &Answer, (patch, expected): &Refusal) {
-        let causes = answer.body["details"]["causes"]
+    fn expect_invalid(&mut self, path: &str, response: &ApiResponse, (patch, expected): &Refusal) {
+        let causes = response.body["details"]["causes"]
             .as_array()
             .into_iter()
             .flatten();
@@ -120,11 +120,11 @@ impl Run {
             format!("{field}: {message}").starts_with(expected)
                 && cause["reason"] == reason_of(message)
         });
-        let is_right = answer.code == 422 && answer.body["reason"] == "Invalid" && is_told;
+        let is_right = response.code == 422 && response.body["reason"] == "Invalid" && is_told;
         self.check(
             is_right,
             &format!("{path} {patch}: expected {expected}"),
-            answer,
+            response,
         );
     }
 
@@ -135,63 +135,63 @@ impl Run {
             r#"metadata.name: Invalid value: "a%b""#.to_owned(),
         );
         for refusal in kind.invalid.iter().chain([&bad_name]) {
-            let answer = self.client.post(path, &kind.object(&refusal.0)).await;
-            self.expect_invalid(path, &answer, refusal);
+            let response = self.client.post(path, &kind.object(&refusal.0)).await;
+            self.expect_invalid(path, &response, refusal);
         }
         let object = kind.object(&json!({}));
-        let answer = self
+        let response = self
             .client
             .post(&format!("{path}?fieldValidation=Strict"), &object)
             .await;
-        self.expect(path, &answer, 201, &kind.created);
-        let warnings = format!("{:?}", Vec::from_iter(answer.headers.get_all(WARNING)));
+        self.expect(path, &response, 201, &kind.created);
+        let warnings = format!("{:?}", Vec::from_iter(response.headers.get_all(WARNING)));
         if !warnings.contains(&kind.warning) {
             self.failures.push(format!(
                 "{path}: expected a warning with {}, got {warnings}",
                 kind.warning
             ));
         }
-        let answer = self.client.post(path, &object).await;
-        self.expect(path, &answer, 409, &json!({"reason": "AlreadyExists"}));
+        let response = self.client.post(path, &object).await;
+        self.expect(path, &response, 409, &json!({"reason": "AlreadyExists"}));
     }
 
     async fn change(&mut self, kind: &Kind) {
         let path = &kind.own_path();
         let before = self.client.get(path).await.body;
         let label = json!({"metadata": {"labels": {"patched": "yes"}}});
-        let answer = self.client.patch(path, "strategic-merge", &label).await;
-        self.expect(path, &answer, 200, &label);
-        let answer = self.client.put(path, &before).await;
-        self.expect(path, &answer, 409, &json!({"reason": "Conflict"}));
+        let response = self.client.patch(path, "strategic-merge", &label).await;
+        self.expect(path, &response, 200, &label);
+        let response = self.client.put(path, &before).await;
+        self.expect(path, &response, 409, &json!({"reason": "Conflict"}));
         for refusal in &kind.refused_changes {
-            let answer = self.client.patch(path, "merge", &refusal.0).await;
-            self.expect_invalid(path, &answer, refusal);
+            let response = self.client.patch(path, "merge", &refusal.0).await;
+            self.expect_invalid(path, &response, refusal);
         }
         self.change_status(kind).await;
         if !kind.row.is_empty() {
-            let mut answer = self
+            let mut response = self
                 .client
                 .send("GET", path, &[("accept", TABLE)], "")
                 .await;
-            let columns = answer.body["columnDefinitions"]
+            let columns = response.body["columnDefinitions"]
                 .as_array()
                 .into_iter()
                 .flatten();
             let cells = columns.zip(
-                answer.body["rows"][0]["cells"]
+                response.body["rows"][0]["cells"]
                     .as_array()
                     .into_iter()
                     .flatten(),
             );
             let cells =
                 cells.filter(|(column, _)| column["name"] != "Name" && column["name"] != "Age");
-            answer.body = cells.map(|(_, cell)| cell.clone()).collect();
-            answer.text = answer.body.to_string();
-            self.expect(path, &answer, 200, &json!(kind.row));
+            response.body = cells.map(|(_, cell)| cell.clone()).collect();
+            response.text = response.body.to_string();
+            self.expect(path, &response, 200, &json!(kind.row));
         }
         for change in &kind.changes {
-            let answer = self.client.patch(path, "merge", change).await;
-            self.expect(path, &answer, 200, change);
+            let response = self.client.patch(path, "merge", change).await;
+            self.expect(path, &response, 200, change);
         }
         for subresource in &kind.subresources {
             self.change_through(&format!("{path}/{}", subresource.name), subresource)
@@ -201,56 +201,56 @@ impl Run {
 
     async fn change_through(&mut self, path: &str, subresource: &Subresource) {
         for (patch, expected) in &subresource.changes {
-            let answer = self.client.patch(path, "strategic-merge", patch).await;
-            self.expect(path, &answer, 200, expected);
+            let response = self.client.patch(path, "strategic-merge", patch).await;
+            self.expect(path, &response, 200, expected);
         }
         for refusal in &subresource.refused {
-            let answer = self.client.patch(path, "strategic-merge", &refusal.0).await;
-            self.expect_invalid(path, &answer, refusal);
+            let response = self.client.patch(path, "strategic-merge", &refusal.0).await;
+            self.expect_invalid(path, &response, refusal);
         }
         if !subresource.changes.is_empty() {
             let before = self.client.get(path).await.body;
-            let answer = self.client.put(path, &before).await;
-            self.expect(path, &answer, 200, &before);
+            let response = self.client.put(path, &before).await;
+            self.expect(path, &response, 200, &before);
         }
     }
 
     async fn change_status(&mut self, kind: &Kind) {
         let path = &format!("{}/status", kind.own_path());
         if kind.status.is_null() {
-            let answer = self.client.get(path).await;
-            return self.expect(path, &answer, 404, &json!({"reason": "NotFound"}));
+            let response = self.client.get(path).await;
+            return self.expect(path, &response, 404, &json!({"reason": "NotFound"}));
         }
         let status = json!({"status": kind.status});
-        let answer = self.client.patch(&kind.own_path(), "merge", &status).await;
-        let is_ignored = answer.code == 200 && !contains(&answer.body, &status);
+        let response = self.client.patch(&kind.own_path(), "merge", &status).await;
+        let is_ignored = response.code == 200 && !contains(&response.body, &status);
         self.check(
             is_ignored,
             &format!("{}: expected {status} to be ignored", kind.own_path()),
-            &answer,
+            &response,
         );
-        let answer = self.client.patch(path, "merge", &status).await;
-        self.expect(path, &answer, 200, &status);
+        let response = self.client.patch(path, "merge", &status).await;
+        self.expect(path, &response, 200, &status);
         for refusal in &kind.refused_statuses {
-            let answer = self
+            let response = self
                 .client
                 .patch(path, "merge", &json!({"status": refusal.0}))
                 .await;
-            self.expect_invalid(path, &answer, refusal);
+            self.expect_invalid(path, &response, refusal);
         }
     }
 
     async fn delete(&mut self, kind: &Kind) {
         let path = &kind.own_path();
-        let answer = self
+        let response = self
             .client
             .delete(&format!("{path}?propagationPolicy=Background"))
             .await;
-        self.expect(path, &answer, 200, &Value::Null);
-        let answer = self.client.get(path).await;
+        self.expect(path, &response, 200, &Value::Null);
+        let response = self.client.get(path).await;
         self.expect(
             path,
-            &answer,
+            &response,
             if kind.outlives_deletion { 200 } else { 404 },
             &Value::Null,
         );

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     custom_resources::define,
-    fixture::{Answer, Client, Server},
+    fixture::{ApiResponse, Client, Server},
     members::leader_and_follower,
     objects::{deployment, pod},
 };
@@ -17,7 +17,7 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const QUOTA: &str = "/api/v1/namespaces/default/resourcequotas/a";
 
 /// Creates the object `a` in a collection.
-async fn create(client: &Client, path: &str, mut object: Value) -> Answer {
+async fn create(client: &Client, path: &str, mut object: Value) -> ApiResponse {
     object["metadata"]["name"] = "a".into();
     client.post(path, &object).await
 }
@@ -58,11 +58,11 @@ async fn new_pod_is_completed_and_can_be_updated() {
     ] {
         create(&client, path, object).await.expect(201);
     }
-    let answer = client
+    let response = client
         .post(PODS, &pod_with("p", "runtimeClassName", json!("a")))
         .await;
-    assert_eq!(answer.header(WARNING), "");
-    let mut created = answer.expect(201);
+    assert_eq!(response.header(WARNING), "");
+    let mut created = response.expect(201);
     for (pointer, expected) in [
         ("/spec/priority", json!(7)),
         ("/spec/overhead/cpu", json!("10m")),
@@ -83,9 +83,9 @@ async fn new_pod_is_completed_and_can_be_updated() {
     );
 
     created["spec"]["containers"][0]["image"] = "other".into();
-    let answer = client.put(&format!("{PODS}/p"), &created).await;
-    assert_eq!(answer.header(WARNING), "");
-    answer.expect(200);
+    let response = client.put(&format!("{PODS}/p"), &created).await;
+    assert_eq!(response.header(WARNING), "");
+    response.expect(200);
 }
 
 #[tokio::test]
@@ -115,8 +115,13 @@ async fn concurrent_creates_fill_a_quota_exactly() {
     let clients = [leader.admin(), follower.admin()];
     limit(&clients[0], json!({"configmaps": "40"})).await;
     let map = json!({"metadata": {"generateName": "m-"}});
-    let answers = join_all((0..60).map(|index| clients[index % 2].post(MAPS, &map))).await;
-    let count = |code| answers.iter().filter(|answer| answer.code == code).count();
+    let responses = join_all((0..60).map(|index| clients[index % 2].post(MAPS, &map))).await;
+    let count = |code| {
+        responses
+            .iter()
+            .filter(|response| response.code == code)
+            .count()
+    };
     assert_eq!((count(201), count(403)), (40, 20));
     assert_eq!(used(&clients[1]).await, json!({"configmaps": "40"}));
     let listed = clients[1].get(MAPS).await.expect(200);
@@ -135,12 +140,12 @@ async fn concurrent_creates_share_a_charge_and_names_count_once() {
     let before = revision(&client.get(QUOTA).await.expect(200));
     let map = |index| json!({"metadata": {"name": format!("m-{}", index / 2)}});
     let maps = Vec::from_iter((0..60).map(map));
-    let answers = join_all(maps.iter().map(|map| client.post(MAPS, map))).await;
+    let responses = join_all(maps.iter().map(|map| client.post(MAPS, map))).await;
     let mut created = 0;
-    for (answer, map) in answers.into_iter().zip(&maps) {
-        if answer.code != 409 {
+    for (response, map) in responses.into_iter().zip(&maps) {
+        if response.code != 409 {
             assert_eq!(
-                answer.expect(201)["metadata"]["name"],
+                response.expect(201)["metadata"]["name"],
                 map["metadata"]["name"]
             );
             created += 1;
@@ -297,15 +302,15 @@ async fn custom_objects_count_across_their_versions() {
 }
 
 #[track_caller]
-fn check_forbidden(answer: Answer, why: &str) {
-    let refusal = answer.expect(403);
+fn check_forbidden(response: ApiResponse, why: &str) {
+    let refusal = response.expect(403);
     assert!(
         refusal["message"].as_str().unwrap().contains(why),
         "{refusal}"
     );
 }
 
-async fn debug(client: &Client, mut container: Value) -> Answer {
+async fn debug(client: &Client, mut container: Value) -> ApiResponse {
     container["name"] = "e".into();
     container["image"] = "b".into();
     let patch = json!({"spec": {"ephemeralContainers": [container]}});
@@ -337,11 +342,11 @@ async fn ephemeral_container_obeys_pod_security_and_its_account() {
         "ephemeral container e with envFrom",
     );
     let labelled = json!({"securityContext": {"seLinuxOptions": {"level": "s0"}}});
-    let answer = debug(&client, labelled).await;
+    let response = debug(&client, labelled).await;
     assert!(
-        answer.header(WARNING).contains("has no effect"),
+        response.header(WARNING).contains("has no effect"),
         "{}",
-        answer.text
+        response.text
     );
 }
 
@@ -417,8 +422,8 @@ async fn no_client_makes_a_mirror_pod() {
     const MIRROR: &str = "kubernetes.io/config.mirror";
     let server = Server::start().await;
     let client = server.admin();
-    let refused = |answer: Answer| {
-        let message = answer.expect(422)["message"].to_string();
+    let refused = |response: ApiResponse| {
+        let message = response.expect(422)["message"].to_string();
         assert!(message.contains(MIRROR), "{message}");
     };
     let node = json!({"apiVersion": "v1", "kind": "Node", "name": "node-1", "uid": "n"});

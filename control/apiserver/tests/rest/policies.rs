@@ -73,12 +73,12 @@ fn deployment(replicas: u32) -> Value {
 /// The code of a dry run of a new ConfigMap, and the policy's part of the message.
 async fn try_map(client: &Client, data: Value) -> (u16, String) {
     let map = json!({"metadata": {"name": "a"}, "data": data});
-    let answer = client.post(&format!("{MAPS}?dryRun=All"), &map).await;
-    let message = answer.body["message"].as_str().unwrap_or_default();
+    let response = client.post(&format!("{MAPS}?dryRun=All"), &map).await;
+    let message = response.body["message"].as_str().unwrap_or_default();
     let why = message
         .split_once("denied request: ")
         .map_or(message, |(_, why)| why);
-    (answer.code, why.to_owned())
+    (response.code, why.to_owned())
 }
 
 #[tokio::test]
@@ -204,10 +204,10 @@ async fn binding_conditions_and_failure_policy_narrow_a_policy() {
         json!({"validationActions": ["Warn", "Audit"]}),
     )
     .await;
-    let answer = admin.post(MAPS, &json!({"metadata": {"name": "a"}})).await;
+    let response = admin.post(MAPS, &json!({"metadata": {"name": "a"}})).await;
     let warning = "Validation failed for ValidatingAdmissionPolicy 'p' with binding 'p': failed expression: false";
     assert_eq!(
-        (answer.code, answer.header(WARNING)),
+        (response.code, response.header(WARNING)),
         (201, format!("299 - \"{warning}\"").as_str())
     );
 }

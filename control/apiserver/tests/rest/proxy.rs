@@ -89,12 +89,12 @@ async fn links_and_redirects_stay_inside_the_proxy() {
         ("HEAD", "", 301, "/"),
         ("GET", "/old", 302, "/new?a"),
     ] {
-        let answer = client
+        let response = client
             .send(method, &format!("{proxy}{rest}"), &[], "")
             .await;
-        assert_eq!(answer.code, code);
+        assert_eq!(response.code, code);
         assert_eq!(
-            answer.header(header::LOCATION),
+            response.header(header::LOCATION),
             format!("{proxy}{location}")
         );
     }
@@ -199,10 +199,10 @@ async fn node_proxy_serves_health_and_pods() {
         ("node-1/proxy/logsx", 404, "is not served"),
         ("none/proxy/healthz", 404, "not found"),
     ] {
-        let answer = client.get(&format!("/api/v1/nodes/{path}")).await;
+        let response = client.get(&format!("/api/v1/nodes/{path}")).await;
         assert!(
-            answer.code == code && answer.text.contains(text),
-            "{answer:?}"
+            response.code == code && response.text.contains(text),
+            "{response:?}"
         );
     }
 }

@@ -2,7 +2,7 @@ use fairlead_store::Limits;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, Server, Setting},
+    fixture::{ApiResponse, Client, Server, Setting},
     members::leader_and_follower,
 };
 
@@ -35,7 +35,7 @@ fn binding(role: &str, user: &str) -> Value {
 }
 
 /// Binds a ClusterRole in the namespace `default`.
-pub(crate) async fn bind(client: &Client, role: &str, user: &str) -> Answer {
+pub(crate) async fn bind(client: &Client, role: &str, user: &str) -> ApiResponse {
     client.post(BINDINGS, &binding(role, user)).await
 }
 
@@ -53,8 +53,8 @@ pub(crate) async fn grant(server: &Server, user: &str, rule: Value) {
 }
 
 #[track_caller]
-pub(crate) fn assert_refused(answer: Answer, code: u16, says: &str) {
-    let status = answer.expect(code);
+pub(crate) fn assert_refused(response: ApiResponse, code: u16, says: &str) {
+    let status = response.expect(code);
     assert!(
         status["message"].as_str().unwrap().contains(says),
         "{status}"
@@ -207,10 +207,10 @@ async fn resource_names_allow_only_lists_of_that_name() {
         ("GET", "/b?watch=true&fieldSelector=metadata.name=a", 403),
         ("POST", "?fieldSelector=metadata.name=a", 403),
     ] {
-        let answer = jane
+        let response = jane
             .send(method, &format!("{SECRETS}{rest}"), &[], "")
             .await;
-        assert_eq!(answer.code, code, "{method} {rest}");
+        assert_eq!(response.code, code, "{method} {rest}");
     }
 }
 
@@ -308,8 +308,8 @@ async fn aggregation_and_join_tokens_need_cluster_admin() {
         (SECRETS, json!({"type": "net.fairlead.io/join-token"})),
     ] {
         object["metadata"] = json!({"name": "x"});
-        let answer = server.client("jane", None).post(path, &object).await;
-        assert_refused(answer, 403, "must have cluster-admin privileges");
+        let response = server.client("jane", None).post(path, &object).await;
+        assert_refused(response, 403, "must have cluster-admin privileges");
         server
             .client("root", None)
             .post(path, &object)
@@ -369,13 +369,16 @@ async fn reviews_report_the_roles_of_a_user() {
         json!({"spec": {"user": user, "resourceAttributes": action}})
     };
     let local = format!("{REVIEWS}/namespaces/default/localsubjectaccessreviews");
-    let answer = jane
+    let response = jane
         .post(&local, &review("jane", "default"))
         .await
         .expect(201);
     let reason =
         r#"RBAC: allowed by RoleBinding "admin/default" of ClusterRole "admin" to User "jane""#;
-    assert_eq!(answer["status"], json!({"allowed": true, "reason": reason}));
+    assert_eq!(
+        response["status"],
+        json!({"allowed": true, "reason": reason})
+    );
     for (body, says) in [
         (review("jane", "other"), "must match metadata.namespace"),
         (review("", "default"), "at least one of user or group"),
@@ -389,15 +392,18 @@ async fn reviews_report_the_roles_of_a_user() {
         review("jane", "other"),
     );
     jane.post(&global, &body).await.expect(403);
-    let answer = server.admin().post(&global, &body).await.expect(201);
-    assert_eq!(answer["status"], json!({"allowed": false}));
+    let response = server.admin().post(&global, &body).await.expect(201);
+    assert_eq!(response["status"], json!({"allowed": false}));
 
     let rules = format!("{REVIEWS}/selfsubjectrulesreviews");
     for (namespace, expected) in [("default", true), ("other", false)] {
-        let answer = jane
+        let response = jane
             .post(&rules, &json!({"spec": {"namespace": namespace}}))
             .await;
-        assert_eq!(answer.expect(201).to_string().contains("secrets"), expected);
+        assert_eq!(
+            response.expect(201).to_string().contains("secrets"),
+            expected
+        );
     }
 }
 

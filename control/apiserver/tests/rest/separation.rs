@@ -40,10 +40,10 @@ async fn long_selector_is_refused_only_with_separation() {
             (ROBOT, "pods", true),
         ] {
             let path = format!("/api/v1/{below}?{query}");
-            let answer = server.client(user, None).get(&path).await;
+            let response = server.client(user, None).get(&path).await;
             let is_refused = is_of_tenant || separation == "strict";
             let expected = if is_refused { 400 } else { 200 };
-            assert_eq!(answer.code, expected, "{separation} {user} {below}");
+            assert_eq!(response.code, expected, "{separation} {user} {below}");
             server.admin().get(&path).await.expect(200);
         }
     }
@@ -63,8 +63,8 @@ async fn open_searches_are_limited_only_with_separation() {
         for _ in 0..21 {
             open.push(jane.watch(&path).await);
         }
-        let answer = jane.request("GET", &path, &[], "").await;
-        assert_eq!(answer.status().as_u16(), last, "{separation} {namespace}");
+        let response = jane.request("GET", &path, &[], "").await;
+        assert_eq!(response.status().as_u16(), last, "{separation} {namespace}");
         drop(open);
     }
 }

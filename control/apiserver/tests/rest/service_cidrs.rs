@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, Client, Server, Setting};
+use crate::fixture::{ApiResponse, Client, Server, Setting};
 
 const RANGES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 
-async fn add(client: &Client, name: &str, range: &str) -> Answer {
+async fn add(client: &Client, name: &str, range: &str) -> ApiResponse {
     let metadata = json!({"name": name, "finalizers": ["example.com/hold"]});
     client
         .post(
@@ -16,7 +16,7 @@ async fn add(client: &Client, name: &str, range: &str) -> Answer {
         .await
 }
 
-async fn service(client: &Client, address: Value) -> Answer {
+async fn service(client: &Client, address: Value) -> ApiResponse {
     let spec = json!({"clusterIP": address, "ports": [{"port": 80}]});
     let service = json!({"metadata": {"generateName": "s"}, "spec": spec});
     client

@@ -1,6 +1,6 @@
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, Client, Server, Setting};
+use crate::fixture::{ApiResponse, Client, Server, Setting};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 
@@ -39,7 +39,7 @@ async fn sctp_with_another_target_port_is_taken_with_a_warning() {
     let server = Server::start().await;
     let client = server.admin();
     let port = |protocol: &str| json!([{"port": 2905, "targetPort": 2906, "protocol": protocol}]);
-    let warning = |answer: &Answer| answer.header(http::header::WARNING).to_owned();
+    let warning = |response: &ApiResponse| response.header(http::header::WARNING).to_owned();
     let expected = r#"299 - "spec.ports[0].targetPort: an SCTP port cannot be translated, so nobody answers at this port: make port and targetPort equal""#;
 
     let object = service("ss7", json!({"ports": port("SCTP")}));

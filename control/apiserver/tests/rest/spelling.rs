@@ -79,7 +79,7 @@ fn stored_spec(server: &Server, resource: &Resource) -> Value {
 }
 
 #[tokio::test]
-async fn unset_times_are_null_in_every_answer() {
+async fn unset_times_are_null_in_every_response() {
     const EVENTS: &str = "/api/v1/namespaces/default/events";
     let server = Server::start().await;
     let admin = server.admin();

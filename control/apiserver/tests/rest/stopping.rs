@@ -36,9 +36,9 @@ async fn requests_on_open_connections_are_answered_while_it_stops() {
         }
         for sender in [&mut kept, &mut unused] {
             sender.ready().await.unwrap();
-            let answer = sender.send_request(request()).await.unwrap();
-            assert_eq!(answer.status(), 200);
-            assert_eq!(answer.headers()[header::CONNECTION], "close");
+            let response = sender.send_request(request()).await.unwrap();
+            assert_eq!(response.status(), 200);
+            assert_eq!(response.headers()[header::CONNECTION], "close");
         }
         let greeted = http2::handshake(TokioExecutor::new(), before_preface).await;
         let (mut sender, connection) = greeted.unwrap();

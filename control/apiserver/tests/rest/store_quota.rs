@@ -29,7 +29,7 @@ async fn small_server() -> Server {
 }
 
 #[tokio::test]
-async fn large_namespace_leaves_room_for_the_others() {
+async fn large_namespace_leaves_space_for_the_others() {
     let server = small_server().await;
     let client = server.admin();
     client
@@ -88,8 +88,8 @@ async fn full_store_refuses_growth_and_lets_the_cluster_work() {
     let lease = format!("{LEASES}/a");
     let renewal = |day| json!({"spec": {"renewTime": format!("2030-01-0{day}T00:00:00.000000Z")}});
     client.patch(&lease, "merge", &renewal(1)).await.expect(200);
-    let room = QUOTA_BYTES * 5 / 4 - server.store.bytes();
-    let filling = padded("a", 5_000 + room as usize);
+    let space = QUOTA_BYTES * 5 / 4 - server.store.bytes();
+    let filling = padded("a", 5_000 + space as usize);
     client.patch(&lease, "merge", &filling).await.expect(200);
     client.patch(&lease, "merge", &renewal(2)).await.expect(200);
     let pod = format!("{PODS}/p");

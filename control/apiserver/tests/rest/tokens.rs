@@ -2,7 +2,7 @@ use fairlead_apiserver::ROTATION_PATH;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Server},
+    fixture::{ApiResponse, Server},
     members::leader_and_follower,
     objects::pod,
     rbac::{WHOAMI, assert_refused, bind, grant},
@@ -16,17 +16,17 @@ fn robot() -> Value {
     json!({"metadata": {"name": "robot"}})
 }
 
-async fn request_token(server: &Server, spec: Value) -> Answer {
+async fn request_token(server: &Server, spec: Value) -> ApiResponse {
     let path = format!("{ACCOUNTS}/robot/token");
     server.admin().post(&path, &json!({"spec": spec})).await
 }
 
 async fn issue(server: &Server, spec: Value) -> String {
-    let answer = request_token(server, spec).await.expect(201);
-    answer["status"]["token"].as_str().unwrap().to_owned()
+    let response = request_token(server, spec).await.expect(201);
+    response["status"]["token"].as_str().unwrap().to_owned()
 }
 
-pub(crate) async fn send(server: &Server, token: &str, method: &str, path: &str) -> Answer {
+pub(crate) async fn send(server: &Server, token: &str, method: &str, path: &str) -> ApiResponse {
     let headers = [("authorization", &*format!("Bearer {token}"))];
     server.stranger().send(method, path, &headers, "{}").await
 }
@@ -101,10 +101,10 @@ async fn token_is_valid_only_for_its_audiences() {
         (json!([]), Value::Null),
     ] {
         let review = json!({"spec": {"token": token, "audiences": asked}});
-        let answer = admin
+        let response = admin
             .post("/apis/authentication.k8s.io/v1/tokenreviews", &review)
             .await;
-        let status = &answer.expect(201)["status"];
+        let status = &response.expect(201)["status"];
         assert_eq!(status["audiences"], confirmed);
         assert_eq!(status["authenticated"] == true, confirmed.is_array());
         assert_eq!(status["user"]["username"] == ROBOT, confirmed.is_array());

@@ -91,9 +91,9 @@ async fn suspended_trigger_fails_a_user_but_not_a_forge() {
 
     let push = r#"{"ref": "refs/heads/main", "after": "abcdef01"}"#;
     let (forge, headers) = (server.stranger(), [("x-gitlab-token", "right")]);
-    let answer = forge.send("POST", "/hooks/default/shop", &headers, push);
+    let response = forge.send("POST", "/hooks/default/shop", &headers, push);
     let ignored = json!({"ignored": "the Trigger default/shop is suspended"});
-    assert_eq!(answer.await.expect(200), ignored);
+    assert_eq!(response.await.expect(200), ignored);
     let path = "/fairlead/v1/namespaces/default/triggers/shop/run";
     admin.post(path, &json!({})).await.expect(409);
 }
@@ -120,9 +120,9 @@ async fn writer_and_runner_need_their_rights() {
     ann.post(path, &json!({})).await.expect(403);
     grant(&server, "run", "create", "net.fairlead.io", "triggers/run").await;
     ann.get(path).await.expect(405);
-    let answer = ann.post(path, &json!({"tag": "v1"})).await.expect(202);
+    let response = ann.post(path, &json!({"tag": "v1"})).await.expect(202);
     assert_eq!(
-        [&answer["run"]["cause"], &answer["run"]["user"]],
+        [&response["run"]["cause"], &response["run"]["user"]],
         ["Manual", "ann"]
     );
 }

@@ -96,8 +96,8 @@ async fn every_field_that_a_namespaces_roles_can_write_is_classified() {
     );
     for (group, version) in versions(&admin).await {
         let may_write = |name: &str| writable.contains(&(group.clone(), name.to_owned()));
-        let place = fairlead_api::openapi::place(&group, &version);
-        let served = admin.get(&format!("/{place}")).await.expect(200);
+        let prefix = fairlead_api::openapi::group_version_path(&group, &version);
+        let served = admin.get(&format!("/{prefix}")).await.expect(200);
         let served = list(&served, "/resources");
         let mut kinds = Vec::new();
         for resource in served.iter().filter(|it| it["namespaced"] == true) {
@@ -115,7 +115,10 @@ async fn every_field_that_a_namespaces_roles_can_write_is_classified() {
         if kinds.is_empty() {
             continue;
         }
-        let document = admin.get(&format!("/openapi/v3/{place}")).await.expect(200);
+        let document = admin
+            .get(&format!("/openapi/v3/{prefix}"))
+            .await
+            .expect(200);
         for (kind, skips_status) in kinds {
             let identity = json!([{"group": group, "version": version, "kind": kind}]);
             walk.kind(&document["components"]["schemas"], &identity, skips_status);

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, Server, Setting},
+    fixture::{ApiResponse, Client, Server, Setting},
     objects::pod,
 };
 
@@ -72,7 +72,7 @@ fn annotated(key: &str, value: &str) -> Value {
     json!({"metadata": {"name": "m", "annotations": {key: value}}})
 }
 
-async fn apply(client: &Client, path: &str, object: &Value) -> Answer {
+async fn apply(client: &Client, path: &str, object: &Value) -> ApiResponse {
     let headers = [("content-type", "application/apply-patch+yaml")];
     let path = format!("{path}?fieldManager=test&force=true");
     client
@@ -82,8 +82,8 @@ async fn apply(client: &Client, path: &str, object: &Value) -> Answer {
 
 /// The fields that a refusal of the gate names.
 #[track_caller]
-fn refused_fields(answer: Answer) -> String {
-    let status = answer.expect(422);
+fn refused_fields(response: ApiResponse) -> String {
+    let status = response.expect(422);
     let causes = status["details"]["causes"].as_array().unwrap().iter();
     let fields = causes.map(|cause| {
         assert!(
@@ -118,7 +118,7 @@ async fn every_verb_on_every_member_waits_for_the_last_node() {
     changed["spec"]["poll"]["range"] = range["range"].clone();
     let [a, b] = ["a", "b"].map(|name| format!("{TRIGGERS}/{name}"));
     for client in [leader.admin(), follower.admin()] {
-        for answer in [
+        for response in [
             client.post(TRIGGERS, &trigger("b", &range)).await,
             client
                 .post(&format!("{TRIGGERS}?dryRun=All"), &trigger("b", &range))
@@ -134,8 +134,8 @@ async fn every_verb_on_every_member_waits_for_the_last_node() {
                 "needs Fairlead {OWN} on all members and nodes: upgrade node old ({}),",
                 behind(1)
             );
-            assert!(answer.text.contains(&remedy), "{}", answer.text);
-            assert_eq!(refused_fields(answer), "spec.poll.range");
+            assert!(response.text.contains(&remedy), "{}", response.text);
+            assert_eq!(refused_fields(response), "spec.poll.range");
         }
     }
     assert_eq!(admin.get(&a).await.expect(200), stored);
@@ -191,11 +191,11 @@ async fn only_new_things_are_refused_wherever_they_are() {
         (LISTS, list, "kind"),
     ];
     for (path, object, expected) in cases {
-        let answer = admin.post(&format!("{path}?dryRun=All"), &object).await;
+        let response = admin.post(&format!("{path}?dryRun=All"), &object).await;
         if expected.is_empty() {
-            answer.expect(201);
+            response.expect(201);
         } else {
-            assert_eq!(refused_fields(answer), expected);
+            assert_eq!(refused_fields(response), expected);
         }
     }
 }
@@ -339,13 +339,13 @@ async fn member_that_is_down_counts_with_its_recorded_release() {
             .commit(Transaction { checks, ops })
             .await
             .unwrap();
-        let answer = server
+        let response = server
             .admin()
             .post(MAPS, &annotated("example.io/new", ""))
             .await;
         match refusal {
-            Some(text) => assert!(answer.text.contains(text), "{}", answer.text),
-            None => drop(answer.expect(201)),
+            Some(text) => assert!(response.text.contains(text), "{}", response.text),
+            None => drop(response.expect(201)),
         }
     }
 }

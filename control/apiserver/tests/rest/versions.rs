@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     backend::{self, Backend, Secured},
     custom_resources::{DEFINITION, define, listed},
-    fixture::{Answer, Client, Server},
+    fixture::{ApiResponse, Client, Server},
 };
 
 const V1: &str = "/apis/example.com/v1/namespaces/default/widgets";
@@ -317,7 +317,7 @@ async fn apply(
     (path, kind): (&str, &str),
     manager: &str,
     mut fields: Value,
-) -> Answer {
+) -> ApiResponse {
     let api_version: Vec<&str> = path.split('/').skip(2).take(2).collect();
     fields["apiVersion"] = api_version.join("/").into();
     fields["kind"] = kind.into();

@@ -201,9 +201,9 @@ async fn validating_webhooks_run_in_parallel_and_may_warn() {
         .to_vec();
     for (name, code) in [("a", 201), ("b", 403)] {
         configure(&client, VALIDATING, &webhooks).await;
-        let answer = client.post(MAPS, &named(name)).await;
-        assert_eq!(answer.header(WARNING), "299 - \"mind the gap\"");
-        answer.expect(code);
+        let response = client.post(MAPS, &named(name)).await;
+        assert_eq!(response.header(WARNING), "299 - \"mind the gap\"");
+        response.expect(code);
         webhooks.push(hooks.webhook("deny", &["configmaps"], json!({})));
     }
 }
@@ -236,8 +236,8 @@ async fn audit_log_has_patches_only_where_it_has_bodies() {
         .map(|path| hooks.webhook(path, &["*"], json!({"failurePolicy": "Ignore"})));
     configure(&client, MUTATING, &webhooks).await;
     for (path, has_bodies) in [(MAPS, true), ("/api/v1/namespaces/default/secrets", false)] {
-        let answer = client.post(path, &named("a")).await;
-        let event = events_of(&log, &answer).await.pop().unwrap();
+        let response = client.post(path, &named("a")).await;
+        let event = events_of(&log, &response).await.pop().unwrap();
         let note = |prefix: &str, index: u8| {
             event["annotations"][format!("{prefix}.webhook.admission.k8s.io/round_0_index_{index}")]
                 .as_str()

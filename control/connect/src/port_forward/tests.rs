@@ -57,7 +57,7 @@ async fn half_closed_connection_outlives_a_failed_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reset_frees_a_place_in_a_full_session() {
+async fn reset_frees_a_slot_in_a_full_session() {
     let (client, mut accepted) = start(Protocol::Spdy);
     let mut client = Spdy::new(client);
     for id in (1..).step_by(4).take(CONNECTIONS_MAX) {

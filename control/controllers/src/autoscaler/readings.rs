@@ -59,24 +59,24 @@ const OF_SERVICES: [(&str, Pick); 4] = [
     }),
 ];
 
-/// The nodes' latest answers, which all autoscalers share.
+/// The nodes' latest responses, which all autoscalers share.
 #[derive(Default)]
 pub(super) struct Readers {
-    usage: Answers<Usage>,
-    traffic: Answers<Vec<Traffic>>,
-    route_rates: Answers<Vec<RouteRate>>,
+    usage: Responses<Usage>,
+    traffic: Responses<Vec<Traffic>>,
+    route_rates: Responses<Vec<RouteRate>>,
 }
 
 /// By node.
 #[derive(Default)]
-struct Answers<T>(Mutex<HashMap<String, Answer<T>>>);
+struct Responses<T>(Mutex<HashMap<String, CachedResponse<T>>>);
 
 /// A node's reply, with the time of the request. `None` if the node did not answer. All metrics that need it wait for
 /// the same request.
-type Answer<T> = (Instant, Arc<OnceCell<Option<Arc<T>>>>);
+type CachedResponse<T> = (Instant, Arc<OnceCell<Option<Arc<T>>>>);
 
-impl<T: DeserializeOwned> Answers<T> {
-    /// Asks those of `nodes` whose answers are older than a third of the autoscalers' period.
+impl<T: DeserializeOwned> Responses<T> {
+    /// Asks those of `nodes` whose responses are older than a third of the autoscalers' period.
     async fn of(
         &self,
         context: &Context,
@@ -90,25 +90,27 @@ impl<T: DeserializeOwned> Answers<T> {
         {
             let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let age_max = context.config.autoscaler_period / 3;
-            known.retain(|_, (asked, answer)| !answer.initialized() || asked.elapsed() < age_max);
+            known.retain(|_, (asked, response)| {
+                !response.initialized() || asked.elapsed() < age_max
+            });
             for &node in nodes {
                 let (node, new) = (node.to_owned(), || (Instant::now(), Arc::default()));
-                let answer = Arc::clone(&known.entry(node.clone()).or_insert_with(new).1);
+                let response = Arc::clone(&known.entry(node.clone()).or_insert_with(new).1);
                 asks.push(async move {
                     let ask = || async {
                         let mut fresh = ask_nodes::<T>(connected, vec![node.clone()], kind).await;
                         fresh.remove(&node).map(Arc::new)
                     };
-                    let answer = answer.get_or_init(ask).await.clone()?;
-                    Some((node, answer))
+                    let response = response.get_or_init(ask).await.clone()?;
+                    Some((node, response))
                 });
             }
         }
-        let answers: Vec<_> = stream::iter(asks)
+        let responses: Vec<_> = stream::iter(asks)
             .buffer_unordered(NODES_AT_ONCE)
             .collect()
             .await;
-        answers.into_iter().flatten().collect()
+        responses.into_iter().flatten().collect()
     }
 }
 
@@ -215,8 +217,8 @@ impl MetricReader<'_> {
             escaped(self.selector),
             selector_of(metric)
         );
-        let answer = self.ask_adapter(CUSTOM, &path).await?;
-        let samples = list(&answer, "/items").iter().map(|item| {
+        let response = self.ask_adapter(CUSTOM, &path).await?;
+        let samples = list(&response, "/items").iter().map(|item| {
             let name = item["describedObject"]["name"].as_str().unwrap_or_default();
             Ok((
                 name.to_owned(),
@@ -234,7 +236,7 @@ impl MetricReader<'_> {
         let (group, version) = scale::split(object.api_version.as_deref().unwrap_or("v1"));
         let built_in = OF_SERVICES.iter().find(|(name, _)| *name == metric.name);
         let name = ObjectName::new(self.namespace, object.name.as_str());
-        let place = match (group, object.kind.as_str(), built_in) {
+        let object_path = match (group, object.kind.as_str(), built_in) {
             ("", "Service", Some((_, pick))) => {
                 return self.traffic(&object.name, metric, *pick).await;
             }
@@ -259,7 +261,7 @@ impl MetricReader<'_> {
             }
         };
         let path = format!(
-            "{place}/{}?metricLabelSelector={}",
+            "{object_path}/{}?metricLabelSelector={}",
             escaped(&metric.name),
             selector_of(metric)
         );
@@ -293,10 +295,10 @@ impl MetricReader<'_> {
             .await
     }
 
-    /// Asks all ready nodes for `kind`, and sums the thousandths that `millis` finds in each answer.
+    /// Asks all ready nodes for `kind`, and sums the thousandths that `millis` finds in each response.
     async fn sum_over_nodes<T: DeserializeOwned>(
         &self,
-        known: &Answers<T>,
+        known: &Responses<T>,
         kind: &str,
         millis: impl Fn(&T) -> u64,
     ) -> Result<Reading, String> {
@@ -304,14 +306,14 @@ impl MetricReader<'_> {
         let nodes: BTreeSet<&str> = ready
             .filter_map(|node| node.metadata.name.as_deref())
             .collect();
-        let answers = known.of(self.context, &nodes, kind).await;
-        if answers.is_empty() {
+        let responses = known.of(self.context, &nodes, kind).await;
+        if responses.is_empty() {
             return Err("no node has reported its traffic".to_owned());
         }
-        let all = answers.values().map(|answer| millis(answer));
+        let all = responses.values().map(|response| millis(response));
         Ok(Reading::Traffic {
             millis: i64::try_from(all.fold(0, u64::saturating_add)).unwrap_or(i64::MAX),
-            is_complete: answers.len() == nodes.len(),
+            is_complete: responses.len() == nodes.len(),
         })
     }
 
@@ -342,13 +344,13 @@ impl MetricReader<'_> {
             "/apis/{group}/{version}/namespaces/{}/{path}",
             self.namespace
         ));
-        let answer = self
+        let response = self
             .context
             .outbound
             .fetch(&target, &headers, ADAPTER_WAIT)
             .await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        serde_json::from_slice(&answer)
+        let response = response.map_err(|error| error.to_string())?;
+        serde_json::from_slice(&response)
             .map_err(|error| format!("the response of {group} is not JSON: {error}"))
     }
 }
@@ -383,8 +385,8 @@ fn value_of(item: &Value) -> Result<i64, String> {
         .map_err(|_| format!("the adapter's value {} is not a quantity", item["value"]))
 }
 
-fn total(answer: &Value) -> Result<Reading, String> {
-    let values: Vec<i64> = list(answer, "/items")
+fn total(response: &Value) -> Result<Reading, String> {
+    let values: Vec<i64> = list(response, "/items")
         .iter()
         .map(value_of)
         .collect::<Result<_, _>>()?;

@@ -228,11 +228,11 @@ fn new_size(deployment: &Deployment, sets: &Sets, index: usize) -> i32 {
     if is_recreate(deployment) || size > desired {
         return desired;
     }
-    let room = sets.total_max() - sets.total();
-    if room <= 0 {
+    let capacity = sets.total_max() - sets.total();
+    if capacity <= 0 {
         size
     } else {
-        size + room.min(desired - size)
+        size + capacity.min(desired - size)
     }
 }
 

@@ -120,13 +120,13 @@ pub(super) fn plan(
     }
     for (kind, (ports, mut left)) in wanted {
         let mut slices = kept.remove(&kind).unwrap_or_default();
-        // The fullest slice with room takes the new ones, so that few slices change.
+        // The fullest slice with capacity takes the new ones, so that few slices change.
         slices.sort_by_key(|(_, next)| std::cmp::Reverse(count(next)));
         for (_, next) in &mut slices {
-            let room = ENDPOINTS_MAX.saturating_sub(count(next)).min(left.len());
+            let capacity = ENDPOINTS_MAX.saturating_sub(count(next)).min(left.len());
             next.endpoints
                 .get_or_insert_default()
-                .extend(left.drain(..room));
+                .extend(left.drain(..capacity));
         }
         let is_first = slices.is_empty();
         let mut full = 0;

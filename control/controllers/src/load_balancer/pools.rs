@@ -141,7 +141,7 @@ impl<'a> Pools<'a> {
             let message = format!("{address} is a node's, which no tenant gets: ask for another");
             return Err(Shortfall::new("AddressInUse", message));
         }
-        let (pools, place) = match named {
+        let (pools, location) = match named {
             Some(name) => (
                 self.open_to(service, named)?,
                 format!("not in AddressPool {name}"),
@@ -149,7 +149,7 @@ impl<'a> Pools<'a> {
             None => (self.all.iter().collect(), "in no address pool".to_owned()),
         };
         let pool = pools.into_iter().find(|pool| pool.has(address));
-        let outside = || Shortfall::new("AddressNotInPool", format!("{address} is {place}"));
+        let outside = || Shortfall::new("AddressNotInPool", format!("{address} is {location}"));
         self.admit(pool.ok_or_else(outside)?, service)
     }
 

@@ -69,18 +69,18 @@ pub(super) fn divide(range: IpNetwork, prefix: u8, held: &[Part], demand: &Deman
         if !demand.nodes.contains(node) {
             continue;
         }
-        let mut room = room(&parts, node);
-        while room < count(subnet_pods) {
+        let mut capacity = capacity(&parts, node);
+        while capacity < count(subnet_pods) {
             let Some(range) = free.next() else { break };
             parts.push(Part {
                 range,
                 node: node.clone(),
                 releasing: false,
             });
-            room += pod_addresses(range);
+            capacity += pod_addresses(range);
         }
         let missing =
-            usize::try_from(count(subnet_pods).saturating_sub(room)).unwrap_or(usize::MAX);
+            usize::try_from(count(subnet_pods).saturating_sub(capacity)).unwrap_or(usize::MAX);
         if missing > 0 {
             in_want += 1;
             let waiting = subnet_pods.iter().rev().filter(|one| !has_any(one, range));
@@ -117,7 +117,7 @@ fn keep(part: &Part, held: &[Part], demand: &Demand) -> Option<Part> {
         return Some(part.clone());
     }
     let are_all_known = subnet_pods.iter().all(|one| is_informed(one, part.range));
-    let is_missed = room(held, &part.node) < count(subnet_pods);
+    let is_missed = capacity(held, &part.node) < count(subnet_pods);
     (!are_all_known || is_missed).then(|| Part {
         releasing: !is_missed,
         ..part.clone()
@@ -130,12 +130,12 @@ fn is_spare(part: &Part, parts: &[Part], demand: &Demand) -> bool {
     let is_free = |subnet_pod: &SubnetPod| {
         !has_any(subnet_pod, part.range) && is_informed(subnet_pod, part.range)
     };
-    let others = room(parts, &part.node).saturating_sub(pod_addresses(part.range));
+    let others = capacity(parts, &part.node).saturating_sub(pod_addresses(part.range));
     !part.releasing && others >= count(subnet_pods) && subnet_pods.iter().all(is_free)
 }
 
-/// How many pods have room in what a node has.
-fn room(parts: &[Part], node: &str) -> u64 {
+/// How many pods fit into what a node has.
+fn capacity(parts: &[Part], node: &str) -> u64 {
     let own = parts
         .iter()
         .filter(|part| part.node == node && !part.releasing);

@@ -59,15 +59,15 @@ impl Controller for GatewayController {
             let written = context.writer.update(&name, Some(gateway.uid()), change);
             outcome.wrote(written.await?);
         }
-        for (gateway, place) in gateways.iter().zip(plan(&gateways, &nodes)) {
-            if status(gateway, &place) == gateway.status {
+        for (gateway, placement) in gateways.iter().zip(plan(&gateways, &nodes)) {
+            if status(gateway, &placement) == gateway.status {
                 continue;
             }
             let name = gateway.object_name();
-            let change = |gateway: &mut NatGateway| gateway.status = status(gateway, &place);
+            let change = |gateway: &mut NatGateway| gateway.status = status(gateway, &placement);
             let written = context.writer.update(&name, Some(gateway.uid()), change);
             outcome.wrote(written.await?);
-            tell(context, gateway, &place).await;
+            tell(context, gateway, &placement).await;
         }
         Ok(outcome)
     }
@@ -75,7 +75,7 @@ impl Controller for GatewayController {
 
 /// A gateway's new node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
+struct Placement {
     /// Empty: nowhere.
     node: String,
     /// Whether the node can do it.
@@ -104,7 +104,7 @@ fn is_selected(node: &Node, gateway: &NatGateway) -> bool {
 /// A node for each gateway, in the gateways' order. A gateway stays as long as its node can serve, and a new one
 /// goes to the node with the fewest. If no node can take over, the gateway stays, because its node may still
 /// forward.
-fn plan(gateways: &[&NatGateway], nodes: &[&Node]) -> Vec<Place> {
+fn plan(gateways: &[&NatGateway], nodes: &[&Node]) -> Vec<Placement> {
     let able: BTreeMap<String, &Node> = nodes
         .iter()
         .filter(|node| can_serve(node))
@@ -119,11 +119,11 @@ fn plan(gateways: &[&NatGateway], nodes: &[&Node]) -> Vec<Place> {
     for gateway in gateways.iter().filter(|gateway| stays(gateway)) {
         *load.entry(gateway.status.node.as_str()).or_default() += 1;
     }
-    let mut places = Vec::new();
+    let mut placements = Vec::new();
     for gateway in gateways {
         let held = &gateway.status.node;
         if stays(gateway) {
-            places.push(Place {
+            placements.push(Placement {
                 node: held.clone(),
                 serves: true,
             });
@@ -134,22 +134,22 @@ fn plan(gateways: &[&NatGateway], nodes: &[&Node]) -> Vec<Place> {
         if let Some((name, _)) = best {
             *load.entry(name.as_str()).or_default() += 1;
         }
-        places.push(match best {
-            Some((name, _)) => Place {
+        placements.push(match best {
+            Some((name, _)) => Placement {
                 node: name.clone(),
                 serves: true,
             },
-            None => Place {
+            None => Placement {
                 node: known.get(held).cloned().unwrap_or_default(),
                 serves: false,
             },
         });
     }
-    places
+    placements
 }
 
-fn status(gateway: &NatGateway, place: &Place) -> NatGatewayStatus {
-    let finding = if place.serves {
+fn status(gateway: &NatGateway, placement: &Placement) -> NatGatewayStatus {
+    let finding = if placement.serves {
         Finding::fine("Placed")
     } else {
         let message = match gateway.spec.node_selector.is_empty() {
@@ -159,7 +159,7 @@ fn status(gateway: &NatGateway, place: &Place) -> NatGatewayStatus {
         Finding::lacking("NoNode", message)
     };
     let mut status = NatGatewayStatus {
-        node: place.node.clone(),
+        node: placement.node.clone(),
         ..gateway.status.clone()
     };
     let generation = gateway.metadata.generation;
@@ -168,11 +168,11 @@ fn status(gateway: &NatGateway, place: &Place) -> NatGatewayStatus {
 }
 
 /// Records an event about a gateway's new node.
-async fn tell(context: &Context, gateway: &NatGateway, place: &Place) {
-    let (before, now) = (&gateway.status.node, &place.node);
+async fn tell(context: &Context, gateway: &NatGateway, placement: &Placement) {
+    let (before, now) = (&gateway.status.node, &placement.node);
     let recorder = context.recorder.speaking_as("nat-gateway-controller", None);
     let addresses = gateway.spec.addresses.join(", ");
-    let (event_type, reason, message) = if !place.serves {
+    let (event_type, reason, message) = if !placement.serves {
         let message = format!("no node can take over {addresses}");
         (EventType::Warning, "NoNode", message)
     } else if before == now {
@@ -245,13 +245,17 @@ mod tests {
             let gateways: Vec<_> = held.iter().map(gateway).collect();
             let there: Vec<_> = nodes.split(' ').map(node).collect();
             let gateways: Vec<&NatGateway> = gateways.iter().collect();
-            let places = plan(&gateways, &there.iter().collect::<Vec<_>>());
-            let text = |place: &Place| {
-                let mark = if place.serves { "" } else { "!" };
-                format!("{}{mark}", place.node)
+            let placements = plan(&gateways, &there.iter().collect::<Vec<_>>());
+            let text = |placement: &Placement| {
+                let mark = if placement.serves { "" } else { "!" };
+                format!("{}{mark}", placement.node)
             };
-            let places: Vec<_> = places.iter().map(text).collect();
-            assert_eq!(places.join(" "), expected, "{held:?} {selector} {nodes}");
+            let placements: Vec<_> = placements.iter().map(text).collect();
+            assert_eq!(
+                placements.join(" "),
+                expected,
+                "{held:?} {selector} {nodes}"
+            );
         }
     }
 }

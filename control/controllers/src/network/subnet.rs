@@ -201,7 +201,7 @@ fn plan(subnet: &Subnet, demand: &Demand) -> (SubnetStatus, BTreeMap<ObjectName,
         let division = divide(range, prefix, &own, demand);
         status.blocks.extend(division.parts.iter().map(block));
         left_out.extend(division.left_out);
-        total = total.min(room(range, prefix));
+        total = total.min(capacity(range, prefix));
     }
     let used = demand.subnet_pods.values().map(Vec::len).sum::<usize>();
     status.addresses = SubnetAddresses {
@@ -226,8 +226,8 @@ fn plan(subnet: &Subnet, demand: &Demand) -> (SubnetStatus, BTreeMap<ObjectName,
     (status, left_out)
 }
 
-/// How many pods a range has room for, when all its blocks are given out.
-fn room(range: IpNetwork, prefix: u8) -> u64 {
+/// How many pods a range has capacity for, when all its blocks are given out.
+fn capacity(range: IpNetwork, prefix: u8) -> u64 {
     let block = IpNetwork::new(range.network(), prefix);
     let each = block.map_or(0, pod_addresses);
     let blocks = 1_u64 << (prefix - range.prefix()).min(32);

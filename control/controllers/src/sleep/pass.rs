@@ -192,9 +192,9 @@ impl Pass<'_> {
         if let Some(nodes) = context.outbound.nodes().filter(|_| waited < LISTENING_WAIT) {
             let requests = Vec::from_iter(arrivals.into_iter().map(|(node, it)| (node, json!(it))));
             // A node that does not answer must not keep the clients from the other nodes' pods.
-            let answers: BTreeMap<String, bool> = ask_each(nodes, requests, ARRIVAL).await;
-            if answers.values().any(|is_listening| !is_listening)
-                || answers.is_empty() && waited < OTHERS_WAIT
+            let responses: BTreeMap<String, bool> = ask_each(nodes, requests, ARRIVAL).await;
+            if responses.values().any(|is_listening| !is_listening)
+                || responses.is_empty() && waited < OTHERS_WAIT
             {
                 self.outcome.again_after(Duration::from_millis(20));
                 return Ok(());
@@ -253,8 +253,8 @@ impl Pass<'_> {
         let times = self.times();
         let request = json!(Vec::from_iter(times.keys()));
         let requests = Vec::from_iter(names.iter().map(|name| (name.clone(), request.clone())));
-        let answers = ask_each(nodes, requests, USE).await;
-        plan::judge(&times, &names, &answers, must_hold)
+        let responses = ask_each(nodes, requests, USE).await;
+        plan::judge(&times, &names, &responses, must_hold)
     }
 
     /// Whether an autoscaler would start the pods again at once.

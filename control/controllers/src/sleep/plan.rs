@@ -1,4 +1,4 @@
-//! The next step of a group, and the meaning of the nodes' answers. Both are pure.
+//! The next step of a group, and the meaning of the nodes' responses. Both are pure.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -68,7 +68,7 @@ pub(super) fn step(observed: Observed) -> Step {
 #[derive(Debug, PartialEq)]
 pub(super) enum Verdict {
     Idle,
-    /// The group cannot be idle for so long, by the answer of this node.
+    /// The group cannot be idle for so long, by the response of this node.
     Busy(Duration, String),
     /// This node has not answered for every Service.
     Unknown(String),
@@ -78,19 +78,19 @@ pub(super) enum Verdict {
 pub(super) fn judge(
     services: &BTreeMap<String, Duration>,
     nodes: &[String],
-    answers: &BTreeMap<String, Uses>,
+    responses: &BTreeMap<String, Uses>,
     must_hold: bool,
 ) -> Verdict {
     let (mut longest, mut unknown) = (None, None);
     for node in nodes {
         for (service, after) in services {
-            let answer = answers.get(node).and_then(|uses| uses.get(service));
-            let Some(answer) = answer.filter(|it| it.holds || !must_hold) else {
+            let response = responses.get(node).and_then(|uses| uses.get(service));
+            let Some(response) = response.filter(|it| it.holds || !must_hold) else {
                 unknown = Some(node);
                 continue;
             };
-            let mut left = after.saturating_sub(Duration::from_millis(answer.idle_ms));
-            if answer.is_connected {
+            let mut left = after.saturating_sub(Duration::from_millis(response.idle_ms));
+            if response.is_connected {
                 left = left.max(CONNECTION_WAIT);
             }
             if !left.is_zero() {
@@ -212,7 +212,7 @@ mod tests {
         };
         let busy = |left| Verdict::Busy(seconds(left), "b".to_owned());
         let unknown = || Verdict::Unknown("b".to_owned());
-        for (answer, must_hold, expected) in [
+        for (response, must_hold, expected) in [
             (Some(idle(60)), true, Verdict::Idle),
             (Some(idle(45)), false, busy(15)),
             (Some(connected), false, busy(1)),
@@ -220,15 +220,15 @@ mod tests {
             (Some(passing), true, unknown()),
             (None, false, unknown()),
         ] {
-            let uses = |answer: Use| Uses::from([("shop/web".to_owned(), answer)]);
-            let mut answers = BTreeMap::from([("a".to_owned(), uses(idle(90)))]);
-            answers.extend(answer.map(|it| ("b".to_owned(), uses(it))));
+            let uses = |response: Use| Uses::from([("shop/web".to_owned(), response)]);
+            let mut responses = BTreeMap::from([("a".to_owned(), uses(idle(90)))]);
+            responses.extend(response.map(|it| ("b".to_owned(), uses(it))));
             let services = [("shop/web".to_owned(), seconds(60))].into();
             let nodes = ["a", "b"].map(str::to_owned);
             assert_eq!(
-                judge(&services, &nodes, &answers, must_hold),
+                judge(&services, &nodes, &responses, must_hold),
                 expected,
-                "{answer:?}"
+                "{response:?}"
             );
         }
     }

@@ -56,7 +56,7 @@ pub(super) fn pod(
         .filter(|service| !service.is_empty());
     let templates = set.spec.volume_claim_templates.iter().flatten();
     let mut claimed = BTreeSet::new();
-    // Of several templates with one name, the last decides the volume's place.
+    // Of several templates with one name, the last decides the volume's position.
     let volumes = templates.rev().map(|template| template.object_name().name);
     let volumes = Vec::from_iter(volumes.filter(|volume| claimed.insert(volume.clone())));
     if let Some(own) = &mut spec.volumes {

@@ -27,7 +27,7 @@ pub(crate) struct CopiesController;
 
 impl Controller for CopiesController {
     const NAME: &'static str = "volume-copies";
-    /// Only one, so that each new copy sees the room that earlier ones took.
+    /// Only one, so that each new copy sees the space that earlier ones took.
     const WORKERS: usize = 1;
 
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {

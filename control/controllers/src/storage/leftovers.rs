@@ -3,7 +3,7 @@
 //! No quota counts them. They stay if their class retains them, or for as long as their node or their driver is away.
 //! Those that an administrator has made do not count here.
 
-use fairlead_api::tenancy::Standing;
+use fairlead_api::tenancy::TrustLevel;
 use fairlead_objects::{Cache, Object, ObjectName, Table, annotation};
 use k8s_openapi::api::core::v1::ObjectReference;
 
@@ -52,7 +52,7 @@ fn check<'a, K: Object>(
         ));
         owner.is_none_or(|owner| Some(owner.uid()) != one.uid.as_deref())
     });
-    if cache.standing_of(namespace) != Standing::Tenant || left.count() < LEFTOVERS_MAX {
+    if cache.trust_level_of(namespace) != TrustLevel::Tenant || left.count() < LEFTOVERS_MAX {
         return Ok(());
     }
     Err(format!(

@@ -17,7 +17,7 @@ use fairlead_objects::{Cache, Change, Changed, Object, ObjectName, pools, truste
 use fairlead_writer::{Grace, WriteError};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 
-pub(super) use self::placement::{check_backlog, check_room};
+pub(super) use self::placement::{check_backlog, check_capacity};
 use self::plan::{Plan, Seen};
 pub(crate) use self::plan::{has_lease, is_dead};
 use super::binder::{record, replace};
@@ -28,7 +28,7 @@ pub(crate) struct PoolVolumeController;
 
 impl Controller for PoolVolumeController {
     const NAME: &'static str = "pool-volume";
-    /// Only one, so that each plan sees the room and the ports that earlier plans took.
+    /// Only one, so that each plan sees the space and the ports that earlier plans took.
     const WORKERS: usize = 1;
 
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {
@@ -61,7 +61,7 @@ impl Controller for PoolVolumeController {
                 let names = sources.chain([change.name.name.as_str(), ""]);
                 names.map(ObjectName::cluster).collect()
             }
-            Changed::StoragePool(delta) if pools::changes_room(delta) => {
+            Changed::StoragePool(delta) if pools::changes_capacity(delta) => {
                 let waiting = cache.persistent_volumes.iter().filter(|volume| {
                     let wanted = storage::capacity_bytes(volume);
                     pools::record(volume, cache).is_some_and(|it| it.spec.size_bytes < wanted)

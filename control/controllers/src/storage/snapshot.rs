@@ -41,7 +41,7 @@ impl Drivers {
 
 impl Controller for SnapshotController {
     const NAME: &'static str = "snapshot";
-    /// Only one, so that each plan sees the room that earlier plans took.
+    /// Only one, so that each plan sees the space that earlier plans took.
     const WORKERS: usize = 1;
 
     fn affected(&self, change: &Change, cache: &Cache) -> Vec<ObjectName> {

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::{
     hooks,
-    mover::{self, Mover, Place},
+    mover::{self, Mover, Placement},
     parts::{self, Parts},
     plan::{Plan, Write},
     readiness,
@@ -74,7 +74,7 @@ pub(super) fn prepare(
         let dump = Mover {
             part: parts::DUMP,
             hooks: Some(hooks),
-            place: pod_state::node(target).map_or(Place::Anywhere, Place::Beside),
+            placement: pod_state::node(target).map_or(Placement::Anywhere, Placement::Beside),
             ..Mover::new(work(EXTRA_SERIES_SUFFIX))
         };
         return dump.create(plan, run, settings);
@@ -82,7 +82,7 @@ pub(super) fn prepare(
     let mut mover = Mover::new(work(""));
     let has_affinity = volume.spec.iter().any(|spec| spec.node_affinity.is_some());
     if has_affinity || pool::handle(volume).is_some() {
-        mover.place = Place::AtVolume;
+        mover.placement = Placement::AtVolume;
     }
     if status.method == SNAPSHOT {
         if status.backup_time.is_none() {
@@ -101,7 +101,7 @@ pub(super) fn prepare(
     }
     let user = target.or_else(|| user_of(claim, plan.cache));
     if let Some(node) = user.and_then(pod_state::node) {
-        mover.place = Place::Beside(node);
+        mover.placement = Placement::Beside(node);
     }
     (mover.hooks, mover.data) = (hooks, (!is_dump).then_some(claim));
     mover.create(plan, run, settings)
@@ -213,7 +213,7 @@ fn take_snapshot(
         let hold = Mover {
             part: parts::HOLD,
             hooks: Some(hooks),
-            place: pod_state::node(target).map_or(Place::Anywhere, Place::Beside),
+            placement: pod_state::node(target).map_or(Placement::Anywhere, Placement::Beside),
             ..Mover::new(Work::Hold)
         };
         return hold.create(plan, run, settings);

@@ -41,18 +41,18 @@ pub(super) struct Mover<'a> {
     pub(super) hooks: Option<Hooks>,
     /// The claim that it reads or fills.
     pub(super) data: Option<&'a PersistentVolumeClaim>,
-    pub(super) place: Place<'a>,
+    pub(super) placement: Placement<'a>,
 }
 
 /// A mover that has no choice of nodes gets [`tolerations`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place<'a> {
+pub(super) enum Placement<'a> {
     Anywhere,
     /// The scheduler follows the volume.
     AtVolume,
     /// On this node, by the scheduler, which also binds the claims that wait for a pod.
     Scheduled(&'a str),
-    /// On the node of the application's pod, even if that has no room to spare.
+    /// On the node of the application's pod, even if that has no capacity to spare.
     Beside(&'a str),
 }
 
@@ -63,7 +63,7 @@ impl Mover<'_> {
             work,
             hooks: None,
             data: None,
-            place: Place::Anywhere,
+            placement: Placement::Anywhere,
         }
     }
 
@@ -78,7 +78,7 @@ impl Mover<'_> {
             "restartPolicy": "Never", "terminationGracePeriodSeconds": GRACE_SECONDS,
             "automountServiceAccountToken": false, "enableServiceLinks": false,
         });
-        if self.place != Place::Anywhere {
+        if self.placement != Placement::Anywhere {
             spec["tolerations"] = tolerations(plan, run);
         }
         let mut container = self.bare_container(run, settings);
@@ -87,14 +87,14 @@ impl Mover<'_> {
                 json!({"tcpSocket": {"port": HOLD_PORT}, "periodSeconds": 1});
         } else {
             let store = store(plan, settings, self.data)?;
-            if let Place::Beside(node) = self.place
+            if let Placement::Beside(node) = self.placement
                 && store.is_some_and(|claim| plan.cache.volume_of(claim).is_none())
             {
-                self.place = Place::Scheduled(node);
+                self.placement = Placement::Scheduled(node);
             }
             self.mount(&mut spec, &mut container, settings, store);
         }
-        nodes::confine(&mut spec, self.place, run, settings, plan.cache);
+        nodes::confine(&mut spec, self.placement, run, settings, plan.cache);
         spec["containers"] = json!([container]);
         let mut metadata = parts::metadata(run, self.part);
         let doubt = readiness::doubt(plan, run, Parts::of(run, plan.cache));
@@ -102,7 +102,7 @@ impl Mover<'_> {
         metadata.labels = Some([(LABEL.to_owned(), "true".to_owned())].into());
         let pod = codec::from_value(&json!({"metadata": metadata, "spec": spec}));
         let pod: Box<Pod> = pod.expect("it has the fields of a pod");
-        nodes::check(&pod, self.place, self.data, settings, plan.cache)?;
+        nodes::check(&pod, self.placement, self.data, settings, plan.cache)?;
         plan.writes.push(Write::CreatePod(pod));
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Mover<'_> {
     }
 }
 
-/// Removes the deleted movers of dead nodes, which would hold their repositories and places for ever. One that still
+/// Removes the deleted movers of dead nodes, which would hold their repositories and slots for ever. One that still
 /// runs harms nothing: restic locks the repository, and no claim gets the volume of a failed restore.
 pub(super) fn abandon_lost(plan: &mut Plan<'_>) {
     let (cache, namespace) = (plan.cache, plan.namespace);

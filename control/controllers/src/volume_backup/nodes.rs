@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{
 };
 use serde_json::{Value, json};
 
-use super::mover::Place;
+use super::mover::Placement;
 
 /// A volume that more nodes reach does not lie on the nodes' own disks.
 const HOME_NODES_MAX: usize = 2;
@@ -18,7 +18,7 @@ const HOME_NODES_MAX: usize = 2;
 /// Writes a pod's `nodeName`, `nodeSelector` and `affinity`.
 pub(super) fn confine(
     spec: &mut Value,
-    place: Place<'_>,
+    placement: Placement<'_>,
     run: &VolumeBackupRun,
     settings: &VolumeBackup,
     cache: &Cache,
@@ -27,16 +27,16 @@ pub(super) fn confine(
         spec["nodeSelector"] = json!(settings.spec.node_selector);
     }
     let mut terms = trusted_terms(run, cache);
-    match place {
-        Place::Anywhere if run.spec.operation == BackupOperation::Restore => {
+    match placement {
+        Placement::Anywhere if run.spec.operation == BackupOperation::Restore => {
             if let Some(preferred) = near_source(run, cache) {
                 spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
                     preferred;
             }
         }
-        Place::Anywhere | Place::AtVolume => {}
-        Place::Beside(node) => spec["nodeName"] = node.into(),
-        Place::Scheduled(node) => {
+        Placement::Anywhere | Placement::AtVolume => {}
+        Placement::Beside(node) => spec["nodeName"] = node.into(),
+        Placement::Scheduled(node) => {
             if terms.is_empty() {
                 terms.push(NodeSelectorTerm::default());
             }
@@ -55,7 +55,7 @@ pub(super) fn confine(
     }
 }
 
-/// Whether a pod has the place [`Place::Scheduled`].
+/// Whether a pod has the placement [`Placement::Scheduled`].
 pub(super) fn is_pinned(pod: &Pod) -> bool {
     let mut terms = trusted::required_terms(pod).iter();
     terms.any(|term| term.match_fields.is_some())
@@ -65,7 +65,7 @@ pub(super) fn is_pinned(pod: &Pod) -> bool {
 /// That the pod's rules allow none of the nodes on which it could do its work.
 pub(super) fn check(
     pod: &Pod,
-    place: Place<'_>,
+    placement: Placement<'_>,
     data: Option<&PersistentVolumeClaim>,
     settings: &VolumeBackup,
     cache: &Cache,
@@ -75,9 +75,11 @@ pub(super) fn check(
         return Ok(());
     }
     let nodes = cache.nodes.iter().map(|node| &**node);
-    let possible = Vec::from_iter(nodes.filter(|node| match place {
-        Place::Beside(name) | Place::Scheduled(name) => node.object_name().name == name,
-        Place::Anywhere | Place::AtVolume => data.is_none_or(|claim| reaches(claim, node, cache)),
+    let possible = Vec::from_iter(nodes.filter(|node| match placement {
+        Placement::Beside(name) | Placement::Scheduled(name) => node.object_name().name == name,
+        Placement::Anywhere | Placement::AtVolume => {
+            data.is_none_or(|claim| reaches(claim, node, cache))
+        }
     }));
     if possible.is_empty() || possible.iter().any(|node| placement::allows(pod, node)) {
         return Ok(());

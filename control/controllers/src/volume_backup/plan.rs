@@ -142,7 +142,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The reason of the event about a failed run. Only its author waits for a question's answer.
+/// The reason of the event about a failed run. Only its author waits for a question's response.
 pub(super) fn failure_reason(operation: BackupOperation) -> Option<&'static str> {
     match operation {
         BackupOperation::Backup => Some("BackupFailed"),

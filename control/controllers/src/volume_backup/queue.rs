@@ -14,7 +14,7 @@ use super::{backup, mover, plan::Plan, readiness, restore};
 
 /// How many runs of a namespace work at a time. As many more may answer questions. Temporary claims count towards no
 /// quota, so this is their bound.
-const PLACES: usize = 2;
+const RUNS_MAX: usize = 2;
 
 /// What runs hold: while they run, and afterwards while their pods or claims exist.
 #[derive(Default)]
@@ -109,7 +109,7 @@ impl Held {
             let Some(owner) = any_controller(&**pod) else {
                 continue;
             };
-            // An answer stays in the log of an ended pod.
+            // A response stays in the log of an ended pod.
             let has_ended = pod_state::has_ended(pod);
             match by_uid.get(owner.uid.as_str()) {
                 Some(run) if is_question(run) && has_ended => {}
@@ -168,7 +168,8 @@ impl Held {
                 "waiting until the run {rival} and its pods have ended"
             ));
         }
-        (taken.len() >= PLACES)
-            .then(|| format!("waiting for its turn: a namespace has {PLACES} such runs at a time"))
+        (taken.len() >= RUNS_MAX).then(|| {
+            format!("waiting for its turn: a namespace has {RUNS_MAX} such runs at a time")
+        })
     }
 }

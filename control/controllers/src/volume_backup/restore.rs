@@ -22,7 +22,7 @@ use k8s_openapi::{
 };
 
 use super::{
-    mover::{Mover, Place},
+    mover::{Mover, Placement},
     nodes,
     parts::{self, Parts},
     plan::{Plan, Write},
@@ -82,7 +82,7 @@ pub(super) fn order(plan: &mut Plan<'_>, runs: &[&VolumeBackupRun]) {
             .max()
             .zip(waits.max())
             .map(|(end, wait)| after(end.0, wait));
-        if waits_for_place(claim, cache) || retry.is_some_and(|time| !plan.is_due(time)) {
+        if waits_for_node(claim, cache) || retry.is_some_and(|time| !plan.is_due(time)) {
             continue;
         }
         let metadata = ObjectMeta {
@@ -161,7 +161,8 @@ pub(super) fn prepare(
     };
     let mover = Mover {
         data: parts.claim,
-        place: annotation(claim, SELECTED_NODE).map_or(Place::Anywhere, Place::Scheduled),
+        placement: annotation(claim, SELECTED_NODE)
+            .map_or(Placement::Anywhere, Placement::Scheduled),
         ..Mover::new(work)
     };
     mover.create(plan, run, settings)
@@ -269,7 +270,7 @@ fn is_at_once(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Whether the claim lacks its class or its first pod. The binder's events say so.
-fn waits_for_place(claim: &PersistentVolumeClaim, cache: &Cache) -> bool {
+fn waits_for_node(claim: &PersistentVolumeClaim, cache: &Cache) -> bool {
     let Some(class) = volume_matching::class(claim, cache) else {
         return volume_matching::class_name(claim).is_some_and(|name| !name.is_empty());
     };

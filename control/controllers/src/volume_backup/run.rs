@@ -29,7 +29,7 @@ use crate::{
 
 /// A run fails if its mover has not started after this time.
 const START_SECONDS_MAX: i64 = 30 * 60;
-/// How long a question may take, and how long its answer is kept.
+/// How long a question may take, and how long its response is kept.
 const QUESTION_SECONDS: i64 = 10 * 60;
 /// How many ended runs of one VolumeBackup, claim and operation are kept.
 const HISTORY: usize = 3;
@@ -208,10 +208,10 @@ fn check_time(
     Ok(())
 }
 
-/// Pods hold claims, so they go at once. Only the answer to a question stays, in its pod's log.
+/// Pods hold claims, so they go at once. Only the response to a question stays, in its pod's log.
 fn clean_up(plan: &mut Plan<'_>, run: &VolumeBackupRun, parts: Parts<'_>) {
-    let is_answer = is_question(run) && run.status.phase == Some(BackupPhase::Succeeded);
-    plan.delete(parts.mover.filter(|_| !is_answer));
+    let is_response = is_question(run) && run.status.phase == Some(BackupPhase::Succeeded);
+    plan.delete(parts.mover.filter(|_| !is_response));
     plan.delete(parts.dump);
     plan.delete(parts.hold);
     plan.delete(parts.snapshot);

@@ -21,8 +21,8 @@ use crate::{
     workloads::{job, workload},
 };
 
-/// Returns the members of the answer to an `AdmissionRequest`; `None` never answers.
-type Answer = fn(&Value) -> Option<Value>;
+/// Returns the members of the response to an `AdmissionRequest`; `None` never answers.
+type Responder = fn(&Value) -> Option<Value>;
 
 impl Cluster {
     /// Serves and registers a mutating webhook. The channel reports each call.
@@ -30,9 +30,9 @@ impl Cluster {
         &self,
         operation: &str,
         resource: &str,
-        answer: Answer,
+        respond: Responder,
     ) -> mpsc::UnboundedReceiver<()> {
-        let (client_config, calls) = serve(answer);
+        let (client_config, calls) = serve(respond);
         let configuration = json!({"webhooks": [{
             "name": "test.example.com",
             "clientConfig": client_config,
@@ -88,11 +88,11 @@ impl Cluster {
     }
 }
 
-fn serve(answer: Answer) -> (Value, mpsc::UnboundedReceiver<()>) {
+fn serve(respond: Responder) -> (Value, mpsc::UnboundedReceiver<()>) {
     let (called, calls) = mpsc::unbounded_channel();
     let (address, authority) = https::serve(move |_, review| {
         let _unheard = called.send(());
-        Some(json!({"response": answer(&review["request"])?}))
+        Some(json!({"response": respond(&review["request"])?}))
     });
     let client_config = json!({"url": format!("https://{address}/"), "caBundle": BASE64_STANDARD.encode(authority)});
     (client_config, calls)
@@ -107,7 +107,7 @@ const DENIED: &str = "admission webhook \"test.example.com\" denied the request:
 #[tokio::test]
 async fn webhook_injects_a_sidecar_into_a_replica_sets_pod() {
     let cluster = Cluster::start().await;
-    let inject: Answer = |request| {
+    let inject: Responder = |request| {
         let sidecar =
             json!({"name": "sidecar", "image": "proxy", "args": [request["userInfo"]["username"]]});
         let patch = json!([{"op": "add", "path": "/spec/containers/-", "value": sidecar}]);
@@ -246,7 +246,7 @@ async fn cron_job_whose_next_job_is_refused_still_deletes_old_ones() {
 #[tokio::test]
 async fn refused_deletion_stops_no_creation() {
     let cluster = Cluster::start().await;
-    let protect: Answer = |request| match request["name"].as_str() {
+    let protect: Responder = |request| match request["name"].as_str() {
         Some("web-2" | "old") => deny(request),
         _ => Some(json!({"allowed": true})),
     };
@@ -297,7 +297,7 @@ async fn refused_deletion_stops_no_creation() {
 async fn object_adopted_during_its_collection_stays() {
     static ADOPTED: std::sync::Barrier = std::sync::Barrier::new(2);
     let cluster = Cluster::start().await;
-    let wait_for_the_adoption: Answer = |_| {
+    let wait_for_the_adoption: Responder = |_| {
         tokio::task::block_in_place(|| ADOPTED.wait());
         Some(json!({"allowed": true}))
     };

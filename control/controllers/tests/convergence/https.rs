@@ -8,11 +8,11 @@ use http_body_util::BodyExt;
 use serde_json::Value;
 use testkit::{Listener, reply};
 
-/// Returns its address and its authority's certificate. If `answer` returns `None`, the request waits for ever.
+/// Returns its address and its authority's certificate. If `respond` returns `None`, the request waits for ever.
 ///
 /// It serves until the test ends.
 pub(crate) fn serve(
-    answer: impl Fn(&Parts, Value) -> Option<Value> + Clone + Send + Sync + 'static,
+    respond: impl Fn(&Parts, Value) -> Option<Value> + Clone + Send + Sync + 'static,
 ) -> (SocketAddr, String) {
     fairlead_pki::install_crypto_provider();
     let authority = Authority::generate("test").unwrap();
@@ -25,10 +25,10 @@ pub(crate) fn serve(
     let clients = Arc::new(Clients::of_authority(authority.certificate_pem()).unwrap());
     let tls = Arc::new(fairlead_pki::server_config(&leaf, clients).unwrap());
     let server = Listener::loopback().tls(tls).serve_async(move |call| {
-        let (answer, (head, body)) = (answer.clone(), call.into_parts());
+        let (respond, (head, body)) = (respond.clone(), call.into_parts());
         async move {
             let body = serde_json::from_slice(&body.collect().await.unwrap().to_bytes());
-            match answer(&head, body.unwrap_or_default()) {
+            match respond(&head, body.unwrap_or_default()) {
                 Some(body) => reply(200, body.to_string()),
                 None => pending().await,
             }

@@ -179,7 +179,7 @@ impl Cluster {
         .await
     }
 
-    /// A node as its agent registers it, with room for `pods` pods.
+    /// A node as its agent registers it, with capacity for `pods` pods.
     async fn node(&self, name: &str, pods: &str) {
         self.exists::<Namespace>(&ObjectName::cluster("kube-node-lease"))
             .await;

@@ -18,8 +18,8 @@ use tonic::transport::server::Connected;
 
 use super::{
     Caller, Gate, Holder,
+    capacity::{Limit, Stay},
     inbox::{Inbox, Scanner},
-    room::{Room, Stay},
 };
 
 /// A TLS stream that fails once its [`Gate`] has cut it.
@@ -30,7 +30,7 @@ pub struct Connection {
     scanner: Scanner,
     pass: Option<(Gate, Arc<Pass>)>,
     pub(super) switch: Arc<Switch>,
-    /// One for each room in which it counts.
+    /// One for each limit towards which it counts.
     stays: Vec<Stay>,
 }
 
@@ -108,11 +108,11 @@ impl Connection {
         self.stays.push(stay);
     }
 
-    /// Also counts in `room` from now on, for its address.
-    pub(super) fn enter(&mut self, room: Arc<Room>) -> io::Result<()> {
+    /// Also counts towards `limit` from now on, for its address.
+    pub(super) fn enter(&mut self, limit: Arc<Limit>) -> io::Result<()> {
         let address = self.tls.get_ref().0.peer_addr()?.ip();
-        let entry = room.enter(address)?;
-        let stay = room.stay(entry, address, None, Arc::clone(&self.switch))?;
+        let entry = limit.enter(address)?;
+        let stay = limit.stay(entry, address, None, Arc::clone(&self.switch))?;
         self.keep(stay);
         Ok(())
     }
@@ -152,7 +152,7 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         self.switch.reader.register(context.waker());
         self.uncut()?;
-        ready!(self.inbox.poll_room(context));
+        ready!(self.inbox.poll_capacity(context));
         let start = buffer.filled().len();
         ready!(Pin::new(&mut self.tls).poll_read(context, buffer))?;
         let arrival = self.scanner.scan(&buffer.filled()[start..]);

@@ -101,19 +101,19 @@ impl Inbox {
     }
 
     /// Is ready if the connection may be read. A reader that waits is woken, so that it finds its body empty again.
-    pub(super) fn poll_room(&self, context: &Context<'_>) -> Poll<()> {
+    pub(super) fn poll_capacity(&self, context: &Context<'_>) -> Poll<()> {
         let mut state = self.state();
-        let mut room = Poll::Ready(());
+        let mut capacity = Poll::Ready(());
         for account in state.accounts.values_mut() {
             if account.unread > account.frames_max {
-                room = Poll::Pending;
+                capacity = Poll::Pending;
                 if let Some(reader) = account.reader.take() {
                     reader.wake();
                 }
             }
         }
-        state.paused = room.is_pending().then(|| context.waker().clone());
-        room
+        state.paused = capacity.is_pending().then(|| context.waker().clone());
+        capacity
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -245,7 +245,7 @@ mod tests {
         let mut arrive = |bytes: &[u8]| inbox.note(&scanner.scan(bytes));
         let is_read = || {
             inbox
-                .poll_room(&Context::from_waker(Waker::noop()))
+                .poll_capacity(&Context::from_waker(Waker::noop()))
                 .is_ready()
         };
         let frame = [0, 0, 1, DATA, 0, 0, 0, 0, 1, b'x'];

@@ -119,11 +119,11 @@ fn action<'a>(request: &'a Forbidden, namespace: &'a str) -> Action<'a> {
 
 /// Such as `list deployments.apps in the namespace shop`.
 fn describe(request: &Forbidden) -> String {
-    let place = match request.scope.as_str() {
+    let scope = match request.scope.as_str() {
         "" => "in the whole cluster".to_owned(),
         scope => format!("in the namespace {scope}"),
     };
-    format!("{} {} {place}", request.verb, qualified(request))
+    format!("{} {} {scope}", request.verb, qualified(request))
 }
 
 /// As kubectl takes it, such as `deployments.apps/scale`.
@@ -255,12 +255,12 @@ fn grant(requests: &[&Forbidden]) -> String {
         verbs.join("-"),
         word(&resource).replace('/', "-")
     );
-    let (kind, place) = match first.scope.as_str() {
+    let (kind, scope) = match first.scope.as_str() {
         "" => ("clusterrole", String::new()),
         scope => ("role", format!(" -n {}", word(scope))),
     };
     format!(
-        "kubectl create {kind} {name}{place} --verb {} --resource {} && kubectl create {kind}binding {name}{place} --{kind} {name} --serviceaccount {namespace}:{account}",
+        "kubectl create {kind} {name}{scope} --verb {} --resource {} && kubectl create {kind}binding {name}{scope} --{kind} {name} --serviceaccount {namespace}:{account}",
         verbs.join(","),
         word(&resource)
     )

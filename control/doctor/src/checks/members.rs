@@ -1,7 +1,7 @@
 //! The quorum, the members' lag, the store's size, and backups.
 
 use fairlead_api::doctor::Check;
-use fairlead_store::Answer;
+use fairlead_store::Reply;
 use fairlead_views::doctor::Subject;
 
 use crate::{
@@ -21,22 +21,22 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
 }
 
 fn quorum(members: &[MemberFacts], found: &mut Vec<Symptom>) {
-    let applied = |member: &MemberFacts| match &member.answer {
-        Answer::Described(description) => Some(description.applied),
-        Answer::Silent => None,
+    let applied = |member: &MemberFacts| match &member.reply {
+        Reply::Described(description) => Some(description.applied),
+        Reply::Silent => None,
     };
     let newest = members.iter().filter_map(applied).max().unwrap_or(0);
     let voters = || members.iter().filter(|member| member.is_voter);
     let all = voters().count();
-    let serving = voters().filter(|voter| voter.answer.is_serving()).count();
+    let serving = voters().filter(|voter| voter.reply.is_serving()).count();
     for member in members {
         let name = &member.name;
         let lag = applied(member).map_or(0, |own| newest - own);
-        if !member.answer.is_serving() {
-            let state = match &member.answer {
-                Answer::Described(it) if it.is_stopping => "is stopping",
-                Answer::Described(_) => "reaches no quorum",
-                Answer::Silent => "does not answer the leader",
+        if !member.reply.is_serving() {
+            let state = match &member.reply {
+                Reply::Described(it) if it.is_stopping => "is stopping",
+                Reply::Described(_) => "reaches no quorum",
+                Reply::Silent => "does not answer the leader",
             };
             let is_at_risk = member.is_voter && serving <= all / 2 + 1;
             let risk = match is_at_risk {

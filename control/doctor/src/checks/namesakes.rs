@@ -12,7 +12,7 @@ const NAMESPACES_MAX: usize = 256;
 impl Facts {
     /// For a missing Secret, ConfigMap, claim or ServiceAccount.
     ///
-    /// A finding's reader need not be allowed to list Secrets, so neither a Secret's name nor its place is told.
+    /// A finding's reader need not be allowed to list Secrets, so neither a Secret's name nor its location is told.
     pub(super) fn namesake(&self, missing: &Subject) -> Option<String> {
         let (kind, own, name) = (&*missing.kind, &*missing.namespace, &*missing.name);
         let is_secret = kind == "Secret";
@@ -25,12 +25,12 @@ impl Facts {
             return Some(format!("{near} exists, so the name may be wrong."));
         }
         let other = self.namespace_with(own, |it| self.has_object(kind, it, name))?;
-        let place = match is_secret {
+        let location = match is_secret {
             true => "Another namespace".to_owned(),
             false => format!("The namespace {other}"),
         };
         Some(format!(
-            "{place} has a {kind} of that name, but it must be in {own}."
+            "{location} has a {kind} of that name, but it must be in {own}."
         ))
     }
 

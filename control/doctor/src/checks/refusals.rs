@@ -1,4 +1,4 @@
-//! Why the API refuses a workload's pods. A condition or an event has its answer.
+//! Why the API refuses a workload's pods. A condition or an event has its response.
 
 use fairlead_api::{
     doctor::Check,
@@ -36,7 +36,7 @@ pub(super) struct Refusal<'a> {
 /// An Event's message has no limit, and anyone with `edit` can write one.
 const REFUSAL_CHARS_MAX: usize = 2048;
 
-/// The answer to an object's last attempt to create something, if that has failed.
+/// The response to an object's last attempt to create something, if that has failed.
 pub(super) fn last_refusal(object: &impl Object, facts: &Facts) -> Option<String> {
     let events = facts.events(object);
     let refusal = events.iter().find(|it| it.reason == "FailedCreate")?;

@@ -6,7 +6,7 @@ use fairlead_api::{
     doctor::Check,
     kinds::pod::mirror,
     tenancy::{
-        DAEMON_IDS, SEPARATION, SETTINGS_NAMESPACE, STATIC_PODS, STRICT, Standing, TENANTS_ONLY,
+        DAEMON_IDS, SEPARATION, SETTINGS_NAMESPACE, STATIC_PODS, STRICT, TENANTS_ONLY, TrustLevel,
     },
 };
 use fairlead_objects::{Cache, Object, ObjectName, annotation};
@@ -50,7 +50,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
 fn affected(objects: &Cache) -> impl Iterator<Item = String> {
     objects.pods.iter().filter_map(|pod| {
         let (why, name) = (obstacle(objects, pod)?, pod.object_name());
-        let is_trusted = objects.standing_of(&name.namespace) == Standing::Trusted;
+        let is_trusted = objects.trust_level_of(&name.namespace) == TrustLevel::Trusted;
         is_trusted.then(|| format!("pod {name} ({why})"))
     })
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use control_fixtures::{ago, now, patched, pod, workload};
 use fairlead_api::doctor::Check;
 use fairlead_objects::{Object, Table};
-use fairlead_store::{Answer, Description};
+use fairlead_store::{Description, Reply};
 use fairlead_views::{
     doctor::Subject,
     vitals::{Certificate, Reading},
@@ -81,7 +81,7 @@ fn healthy() -> Facts {
         .extend(["a", "b", "c"].map(|name| MemberFacts {
             name: name.to_owned(),
             is_voter: true,
-            answer: Answer::Described(description()),
+            reply: Reply::Described(description()),
             reading: Some(reading(json!({}))),
         }));
     for name in ["n1", "n2", "n3"] {
@@ -160,7 +160,7 @@ fn healthy_cluster_has_no_symptom_even_before_any_reading() {
 fn passing_states_are_no_findings() {
     let change = |facts: &mut Facts| {
         put_node(facts, "joined", json!({"status": null}));
-        facts.members[2].answer = Answer::Silent;
+        facts.members[2].reply = Reply::Silent;
         put_endpoints(facts, json!([]));
         let starting = unready(45, json!({"state": {"running": {}}}));
         put(&mut facts.objects.pods, pod("web-1", &[starting]));
@@ -194,17 +194,17 @@ fn peer_without_any_session_is_critical() {
 #[test]
 fn members_are_checked() {
     lasting(
-        |facts| facts.members[2].answer = Answer::Silent,
+        |facts| facts.members[2].reply = Reply::Silent,
         &[
             "critical MemberDown Member c: It does not answer the leader. 2 of 3 voters serve. One more",
         ],
     );
-    let behind = Answer::Described(Description {
+    let behind = Reply::Described(Description {
         applied: 1,
         ..description()
     });
     lasting(
-        |facts| facts.members[1].answer = behind,
+        |facts| facts.members[1].reply = behind,
         &["warning MemberBehind Member b: This voter is 4999"],
     );
     lasting(|facts| facts.members.truncate(2), &["info EvenMembers"]);

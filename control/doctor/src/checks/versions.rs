@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairlead_api::doctor::Check;
-use fairlead_store::Answer;
+use fairlead_store::Reply;
 use fairlead_upgrade::Version;
 use fairlead_views::doctor::Subject;
 
@@ -15,7 +15,7 @@ type Runners<'a> = BTreeMap<String, Vec<&'a str>>;
 pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
     let (mut members, mut agents) = (Runners::new(), Runners::new());
     for member in &facts.members {
-        if let Answer::Described(description) = &member.answer {
+        if let Reply::Described(description) = &member.reply {
             let version = description.version.clone();
             members.entry(version).or_default().push(&member.name);
         }

@@ -93,8 +93,8 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
                 .get(&home)
                 .is_some_and(|it| is_tenant(it))
         });
-        let answer = refused.and_then(|it| it.evidence.first().cloned());
-        let says = |part: &str| answer.as_ref().is_some_and(|it| it.contains(part));
+        let response = refused.and_then(|it| it.evidence.first().cloned());
+        let says = |part: &str| response.as_ref().is_some_and(|it| it.contains(part));
         let down = configuration.strict().find_map(|webhook| {
             let service = webhook.client_config.service.as_ref()?;
             Some((webhook, service, outage(service, &facts.objects)?))
@@ -151,7 +151,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
                     "Put the server's authority into its caBundle, or issue the certificate anew for the Service's name. {ignore}"
                 ),
             ),
-            None if answer.is_some() => {
+            None if response.is_some() => {
                 let lead = "One of its webhooks does not respond, so pods are refused";
                 let is_silent = says("deadline exceeded") || says("timed out");
                 let called = configuration
@@ -198,7 +198,7 @@ pub(super) fn check(facts: &Facts, found: &mut Vec<Symptom>) {
                 }
             }
         };
-        symptom = answer.iter().fold(symptom, Symptom::evidence);
+        symptom = response.iter().fold(symptom, Symptom::evidence);
         found.push(symptom.changed(facts.last_write(GROUP, plural, &subject)));
     }
     let prefix = Key::prefix("apiextensions.k8s.io", "customresourcedefinitions", None);

@@ -56,12 +56,12 @@ async fn panic_costs_one_round() {
     };
     let doctor = start(store, Arc::new(nodes)).await;
     let mut reports = doctor.report.subscribe();
-    for has_answer in [false, true] {
+    for has_response in [false, true] {
         time::pause();
         time::advance(pause(0)).await;
         time::resume();
         timeout(DEADLINE, reports.changed()).await.unwrap().unwrap();
-        assert_eq!(doctor.answer(None).is_some(), has_answer);
+        assert_eq!(doctor.respond(None).is_some(), has_response);
         assert!(doctor.findings().borrow().is_some());
     }
 }

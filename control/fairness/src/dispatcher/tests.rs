@@ -37,9 +37,9 @@ fn runs(dispatcher: &mut Dispatcher, level: &str, width: u32) -> Ticket {
     }
 }
 
-fn waits(dispatcher: &mut Dispatcher, level: &str, flow: u64, width: u32) -> Place {
+fn waits(dispatcher: &mut Dispatcher, level: &str, flow: u64, width: u32) -> Slot {
     match dispatcher.arrive(&level.into(), flow, width) {
-        Arrival::Waits(place) => place,
+        Arrival::Waits(slot) => slot,
         other => panic!("{other:?}"),
     }
 }
@@ -126,14 +126,11 @@ fn wide_request_holds_its_queue_until_it_fits_or_leaves() {
 #[test]
 fn changed_or_deleted_level_still_serves_its_queue() {
     let mut dispatcher = dispatcher(&[("a", limits(0, 0, 0))]);
-    let places = [(); 2].map(|()| waits(&mut dispatcher, "a", 0, 1));
+    let slots = [(); 2].map(|()| waits(&mut dispatcher, "a", 0, 1));
     let (id, ticket) = configure(&mut dispatcher, &[("a", limits(1, 0, 0))]).remove(0);
-    assert_eq!(id, places[0].id);
+    assert_eq!(id, slots[0].id);
     assert_eq!(configure(&mut dispatcher, &[]), []);
-    assert_eq!(
-        dispatcher.finish(&ticket, Duration::ZERO)[0].0,
-        places[1].id
-    );
+    assert_eq!(dispatcher.finish(&ticket, Duration::ZERO)[0].0, slots[1].id);
 }
 
 #[test]

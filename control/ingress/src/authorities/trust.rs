@@ -1,4 +1,4 @@
-//! The authorities of a site or an upstream, which are shared until the budget has room for its own copy.
+//! The authorities of a site or an upstream, which are shared until the budget has capacity for its own copy.
 
 use std::sync::Arc;
 

@@ -56,7 +56,7 @@ pub(super) struct Owner {
     part: Part,
     /// Of its part.
     pub(super) cost: Cost,
-    /// Whether the budget has no room for those. Its ports stay, and with them the Gateway's address.
+    /// Whether the budget has no capacity for those. Its ports stay, and with them the Gateway's address.
     pub(super) is_cut: bool,
 }
 
@@ -159,7 +159,7 @@ impl Front {
         Some(front)
     }
 
-    /// Notes which owners give way, and returns the items that the budget has room for.
+    /// Notes which owners give way, and returns the items that the budget has capacity for.
     pub(super) fn fit(&mut self, budget: &Budget) -> Part {
         let mut part = Part::default();
         for owner in iter::once(&mut self.gateway).chain(&mut self.sets) {

@@ -50,12 +50,12 @@ pub(super) struct Known<'a> {
     pub(super) policies: &'a Policies,
 }
 
-/// What there is room for.
+/// What there is capacity for.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Room {
+pub(super) enum Capacity {
     /// It has not passed the screen.
     Nothing,
-    /// The budget has no room for its items.
+    /// The budget has no capacity for its items.
     Reading,
     Serving,
 }
@@ -122,7 +122,7 @@ pub(super) fn cost(
     endpoints: &Endpoints,
 ) -> Option<Cost> {
     let route = Object::find(source, reader.cache)?;
-    let bindings = route.bind(known.parents, reader, Room::Reading);
+    let bindings = route.bind(known.parents, reader, Capacity::Reading);
     if bindings.is_empty() {
         return None;
     }
@@ -135,29 +135,29 @@ pub(super) fn compile(
     source: &Source,
     reader: &mut Reader<'_>,
     known: Known<'_>,
-    room: Room,
+    capacity: Capacity,
 ) -> Compiled {
     let mut compiled = Compiled::default();
     let Some(route) = Object::find(source, reader.cache) else {
         return compiled;
     };
-    let bindings = route.bind(known.parents, reader, room);
+    let bindings = route.bind(known.parents, reader, capacity);
     if bindings.is_empty() {
         compiled.status = (route.reports.own_position).map(|_| route.status(&[], None, None));
         return compiled;
     }
-    if room == Room::Nothing {
+    if capacity == Capacity::Nothing {
         // It is read again if the namespace ceases to be a tenant's.
         reader.read(Input::Namespace(source.name.namespace.clone()));
         compiled.status = Some(route.status(&bindings, None, None));
         return compiled;
     }
     let sketch = Sketch::new(route, bindings, reader, known.policies);
-    let over_budget = (room != Room::Serving).then(Problem::over_budget);
+    let over_budget = (capacity != Capacity::Serving).then(Problem::over_budget);
     let obstacle = sketch.refusal.as_ref().or(over_budget.as_ref());
     let resolution = Some(sketch.unresolved.as_ref());
     compiled.status = Some(route.status(&sketch.bindings, obstacle, resolution));
-    if room == Room::Serving {
+    if capacity == Capacity::Serving {
         sketch.build(&mut compiled);
     }
     compiled
@@ -339,7 +339,7 @@ impl<'a> Object<'a> {
         self,
         parents: &'a BTreeMap<Source, Parent>,
         reader: &mut Reader<'_>,
-        room: Room,
+        capacity: Capacity,
     ) -> Vec<Binding<'a>> {
         let mut bindings = Vec::new();
         for reference in &self.spec.parent_refs {
@@ -347,9 +347,9 @@ impl<'a> Object<'a> {
                 continue;
             };
             if let Some(parent) = parents.get(&name) {
-                let slots = match room {
-                    Room::Nothing => Err(Problem::over_budget()),
-                    Room::Reading | Room::Serving => self.attach(reference, parent, reader),
+                let slots = match capacity {
+                    Capacity::Nothing => Err(Problem::over_budget()),
+                    Capacity::Reading | Capacity::Serving => self.attach(reference, parent, reader),
                 };
                 bindings.push(Binding {
                     reference,

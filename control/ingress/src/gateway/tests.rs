@@ -1101,7 +1101,7 @@ fn listener_set_does_not_hold_a_host_that_is_granted_to_another_namespace() {
 }
 
 #[test]
-fn route_beyond_its_tenants_budget_says_so_and_returns_when_there_is_room() {
+fn route_beyond_its_tenants_budget_says_so_and_returns_when_there_is_capacity() {
     let mut world = World::http();
     make_tenant(&mut world, "/shop", "");
     let matches = json!([{"headers": [{"name": "a", "value": "x".repeat(17 << 20)}]}]);

@@ -10,7 +10,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 
 use super::{claims::Tenure, host::HostName};
 
-/// An Ingress has no room for the copies of even half as many, and says so.
+/// An Ingress has no budget for the copies of even half as many, and says so.
 const INHERITED_MAX: usize = 1 << 15;
 
 /// By namespace, and by the name of the Ingress that declares them.

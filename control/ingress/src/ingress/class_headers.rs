@@ -8,7 +8,7 @@ use crate::expansion::ELEMENT_BYTES;
 
 /// About what they add to each route.
 pub(super) fn bytes(class: &ClassSettings) -> usize {
-    let edits = class.request_headers.iter().chain(&class.answer_headers);
+    let edits = class.request_headers.iter().chain(&class.response_headers);
     let sizes = edits.map(|one| 2 * (ELEMENT_BYTES + one.name.len()) + one.value.len());
     sizes.sum::<usize>()
         + class
@@ -27,8 +27,8 @@ pub(super) fn apply(reading: &Reading, has_certificate: bool, route: &mut Route)
         let changes = filters.request_headers.get_or_insert_default();
         changes.templates.push(header(&edit.name, &edit.value));
     }
-    for edit in &class.answer_headers {
-        if changes_answers(filters, &edit.name) {
+    for edit in &class.response_headers {
+        if changes_responses(filters, &edit.name) {
             continue;
         }
         filters.adds_request_id |= edit.value.contains("http_x_request_id");
@@ -43,14 +43,14 @@ pub(super) fn apply(reading: &Reading, has_certificate: bool, route: &mut Route)
     if let Some(policy) = &class.strict_transport_security
         && has_certificate
         && own.is_none_or(|own| own.strict_transport_security.is_empty())
-        && !changes_answers(filters, "strict-transport-security")
+        && !changes_responses(filters, "strict-transport-security")
     {
         filters.strict_transport_security.clone_from(policy);
     }
     route.filters.take_if(|all| *all == Filters::default());
 }
 
-fn changes_answers(filters: &Filters, name: &str) -> bool {
+fn changes_responses(filters: &Filters, name: &str) -> bool {
     filters.response_headers.as_ref().is_some_and(|all| {
         let fields = all.set.iter().chain(&all.add).chain(&all.templates);
         let mut names = fields.map(|one| &one.name).chain(&all.remove);

@@ -36,7 +36,7 @@ pub(super) struct Host {
     pub(super) held: Held,
 }
 
-/// The rules for one path, the winner first. The number is a rule's place among its Ingress's rules for the host.
+/// The rules for one path, the winner first. The number is a rule's index among its Ingress's rules for the host.
 type Claims = BTreeMap<(Rank, Age, usize), Arc<Reading>>;
 
 /// The settings for all Ingresses of a host, each with the Ingress that decided it.
@@ -226,7 +226,7 @@ impl Host {
         let mut canaries = self.paths.get(&winner.rule.path)?.range(first..);
         canaries.find_map(|((_, _, index), reading)| {
             let may = !reading.is_refused
-                && reading.has_room_in(winner.reading)
+                && reading.has_capacity_in(winner.reading)
                 && reading.name().namespace == winner.reading.name().namespace
                 && (reading.options.guard_missing_in(&winner.reading.options)).is_none();
             let rule = &reading.hosts[name].rules[*index];
@@ -278,7 +278,7 @@ impl Host {
                     .closers
                     .insert(ingress.namespace.clone(), ingress.clone());
             } else if let Some(snippet) =
-                snippet.filter(|one| one.answer_headers.len() + one.rewrites.len() > 0)
+                snippet.filter(|one| one.response_headers.len() + one.rewrites.len() > 0)
             {
                 terms
                     .snippets

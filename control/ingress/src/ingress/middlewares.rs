@@ -167,8 +167,8 @@ impl Translation<'_> {
                 self.filters.collects_body = true;
             }
             Spec::Errors(given) => {
-                let place = (self.ingress, namespace);
-                let pages = errors::pages(&given, place, self.guards, lookup, self.part)?;
+                let location = (self.ingress, namespace);
+                let pages = errors::pages(&given, location, self.guards, lookup, self.part)?;
                 set_once(&mut self.filters.error_pages, pages, "Middleware errors")?;
             }
             Spec::IpAllowList { source_range } => self.admit_only(&source_range)?,
@@ -300,11 +300,11 @@ impl Translation<'_> {
     }
 }
 
-fn set_once<T: PartialEq>(place: &mut Option<T>, value: T, what: &str) -> Result<(), String> {
-    if place.as_ref().is_some_and(|earlier| *earlier != value) {
+fn set_once<T: PartialEq>(slot: &mut Option<T>, value: T, what: &str) -> Result<(), String> {
+    if slot.as_ref().is_some_and(|earlier| *earlier != value) {
         return Err(twice(what));
     }
-    *place = Some(value);
+    *slot = Some(value);
     Ok(())
 }
 

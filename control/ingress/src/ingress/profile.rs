@@ -12,7 +12,7 @@ use super::{
 use crate::service::{Found, Scheme};
 
 const STRICT_TRANSPORT_SECURITY: &str = "max-age=31536000; includeSubDomains";
-/// Traefik waits for an answer without a limit.
+/// Traefik waits for a response without a limit.
 const TRAEFIKS_IDLE_MS: u32 = 3_600_000;
 /// A rank has 32 bits, six of which break ties.
 const PRIORITY_MIN: i64 = -1000;

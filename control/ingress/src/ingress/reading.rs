@@ -58,7 +58,7 @@ pub(super) struct Reading {
     pub(super) is_refused: bool,
     /// Whether it has a `server-snippet` that is not honoured. That may have guarded other Ingresses' paths.
     pub(super) closes_hosts: bool,
-    /// Whether the budget has no room even for its paths. It keeps its place at its hosts, but gives them no site.
+    /// Whether the budget has no capacity even for its paths. It keeps its place at its hosts, but gives them no site.
     pub(super) is_removed: bool,
     pub(super) imitates_nginx: bool,
     pub(super) imitates_traefik: bool,
@@ -258,7 +258,7 @@ impl Reading {
         }
     }
 
-    /// Leaves out what the budget has no room for.
+    /// Leaves out what the budget has no capacity for.
     pub(super) fn give_way(&mut self, cut: Cut) {
         self.is_refused = true;
         (self.template, self.speech, self.part) = Default::default();
@@ -312,7 +312,7 @@ impl Reading {
     }
 
     /// Whether this canary's variants of the routes of `main` stay within the bound.
-    pub(super) fn has_room_in(&self, main: &Self) -> bool {
+    pub(super) fn has_capacity_in(&self, main: &Self) -> bool {
         let bytes = self.copied_bytes.saturating_add(main.copied_bytes);
         self.copied_bytes == 0 || bytes <= COPIES_BYTES_MAX / ROUTES_MAX
     }
@@ -456,7 +456,7 @@ impl Reading {
             let is_for_host = key == Key::ServerSnippet;
             let why = if !snippet.rewrites.is_empty() {
                 "a tenant's snippet cannot rewrite or redirect; use rewrite-target or permanent-redirect"
-            } else if is_for_host && !snippet.answer_headers.is_empty() {
+            } else if is_for_host && !snippet.response_headers.is_empty() {
                 "a tenant's cannot change headers; move them into configuration-snippet"
             } else {
                 continue;
@@ -525,12 +525,12 @@ impl Reading {
                     .as_ref()
                     .filter(|_| request.is_inherited)
                     .unwrap_or(host);
-                let place = template::Place {
+                let scope = template::HostScope {
                     class: &self.class,
                     host,
                     original: request.original.as_ref().unwrap_or(host),
                 };
-                request.forward = template::forward(name, place, options, lookup, &mut self.part)?;
+                request.forward = template::forward(name, scope, options, lookup, &mut self.part)?;
                 copies += request.rules.len() * (shared + bytes_of(request.forward.as_ref()));
                 check_copies(copies)?;
             }

@@ -364,7 +364,7 @@ impl Compilation<'_> {
             filters.substitutions.clear();
             if let Some(server) = guards.forward.take() {
                 let for_pod = filters.request_headers.get_or_insert_default();
-                // Without an answer, a snippet would read the client's own values of these.
+                // Without a response, a snippet would read the client's own values of these.
                 for name in &server.response_headers {
                     let variable = format!("http_{}", name.to_ascii_lowercase().replace('-', "_"));
                     (for_pod.templates).retain(|one| !one.value.contains(&variable));
@@ -442,7 +442,7 @@ impl Compilation<'_> {
                 winner.filter(|one| one.reading.name().namespace == reading.name().namespace);
             let why = match winner {
                 None => "no other Ingress of its namespace serves this path".to_owned(),
-                Some(winner) if !reading.has_room_in(winner.reading) => {
+                Some(winner) if !reading.has_capacity_in(winner.reading) => {
                     "its header or cookie would repeat over 16 MiB of the routes; use canary-weight alone".to_owned()
                 }
                 Some(winner) => {

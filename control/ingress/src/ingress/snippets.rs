@@ -51,7 +51,7 @@ pub(super) fn apply(snippets: &[&Snippet], host: &str, filters: &mut Filters) {
             }));
     }
     let mut by_name = BTreeMap::<&str, Vec<&HeaderEdit>>::new();
-    for edit in snippets.iter().flat_map(|one| &one.answer_headers) {
+    for edit in snippets.iter().flat_map(|one| &one.response_headers) {
         let edits = by_name.entry(&edit.name).or_default();
         if edit.replaces {
             edits.clear();
@@ -59,7 +59,7 @@ pub(super) fn apply(snippets: &[&Snippet], host: &str, filters: &mut Filters) {
         edits.push(edit);
     }
     for (name, edits) in by_name {
-        change_answer(
+        change_response(
             name,
             &edits,
             filters.response_headers.get_or_insert_default(),
@@ -68,7 +68,7 @@ pub(super) fn apply(snippets: &[&Snippet], host: &str, filters: &mut Filters) {
 }
 
 /// Only the first of `edits` may replace the pod's values.
-fn change_answer(name: &str, edits: &[&HeaderEdit], changes: &mut HeaderChanges) {
+fn change_response(name: &str, edits: &[&HeaderEdit], changes: &mut HeaderChanges) {
     let values = edits.iter().map(|edit| edit.value.as_str());
     let values = Vec::from_iter(values.filter(|value| !value.is_empty()));
     if values.iter().any(|value| value.contains('$')) {

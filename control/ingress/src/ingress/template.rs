@@ -27,12 +27,12 @@ const TRIES_MAX: u32 = 10;
 /// A short line takes many times its size when it is decoded.
 const TENANTS_USERS_MAX: usize = 10_000;
 const TENANTS_HEADERS_MAX: usize = 1_000;
-/// Each answer that waits for its client holds a copy.
+/// Each response that waits for its client holds a copy.
 const TENANTS_HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// A host of an Ingress.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct HostScope<'a> {
     pub(super) class: &'a str,
     /// What `$host` stands for in `auth-url`.
     pub(super) host: &'a str,
@@ -97,7 +97,7 @@ pub(super) fn speech(
 /// The forward authentication of the routes of one host. Its upstream goes into `part`.
 pub(super) fn forward(
     ingress: &ObjectName,
-    place: Place<'_>,
+    scope: HostScope<'_>,
     options: &Options,
     lookup: &mut Lookup<'_>,
     part: &mut Part,
@@ -113,20 +113,20 @@ pub(super) fn forward(
         return Err(Finding::new(true, &Key::ConfigurationSnippet.field(), why));
     };
     let url = Url::parse(url).map_err(stop(Key::AuthUrl))?;
-    let host = url.host.clone().unwrap_or_else(|| place.host.to_owned());
+    let host = url.host.clone().unwrap_or_else(|| scope.host.to_owned());
     if host.is_empty() || host.starts_with('*') {
         let why = "$host needs a host without a wildcard in every rule";
         return Err(Finding::new(true, &Key::AuthUrl.field(), why));
     }
-    let served = if host == place.host {
-        place.original
+    let served = if host == scope.host {
+        scope.original
     } else {
         host.as_str()
     };
     // A host that externalHosts lists is dialled, whoever else serves it.
     let login = match lookup.lists(&host) {
         true => Ok(None),
-        false => lookup.login(place.class, served, served == place.original, &url),
+        false => lookup.login(scope.class, served, served == scope.original, &url),
     };
     let question = match login.map_err(stop(Key::AuthUrl))? {
         Some(login) => {

@@ -539,8 +539,8 @@ fn passthrough_takes_the_whole_host() {
     let annotations = json!({"ssl-passthrough": "true", "backend-protocol": "HTTPS"});
     world.ingress("shop/a", annotations, prefix("/", "web"));
     world.ingress("shop/b", json!({}), prefix("/b", "api"));
-    let answer = world.ask("https://shop.example/b", &[]);
-    assert!(answer.starts_with("shop/web 1"), "{answer}");
+    let response = world.ask("https://shop.example/b", &[]);
+    assert!(response.starts_with("shop/web 1"), "{response}");
     world.expect(&[("http://shop.example/b", "308")]);
     assert!(world.plan().upstreams.keys().eq(["upstream/shop/web/http"]));
     assert_eq!(world.reasons("shop/b"), ["Conflict"]);
@@ -779,8 +779,8 @@ fn invalid_pattern_closes_all_that_it_could_match() {
         world.ingress("shop/open", json!({}), prefix("/", "web"));
         let annotations = json!({"use-regex": "true", "limit-rps": "1"});
         world.ingress("shop/closed", annotations, prefix(pattern, "api"));
-        let answer = world.ask(&format!("http://{HOST}{path}"), &[]);
-        assert_eq!(answer, expected, "{pattern}");
+        let response = world.ask(&format!("http://{HOST}{path}"), &[]);
+        assert_eq!(response, expected, "{pattern}");
     }
 }
 

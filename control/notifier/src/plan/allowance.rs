@@ -10,7 +10,7 @@ use crate::{
 
 /// Discord's limit, the lowest that is known. A refusal of less is taken to be about the content.
 const SMALL_BYTES: usize = 2000;
-/// For each text of the first item, if other items need the room.
+/// For each text of the first item, if other items need the space.
 const BRIEF_CHARS: usize = 300;
 
 /// The limits for the next message. Each refusal narrows them.

@@ -193,7 +193,7 @@ fn floods_are_bounded_and_resolve_nothing_falsely() {
 }
 
 #[test]
-fn flood_of_one_namespace_leaves_places_to_the_others() {
+fn flood_of_one_namespace_leaves_slots_to_the_others() {
     let mut plan = fresh(&notifier(at_once()));
     let mut findings = Vec::from_iter((0..100).map(|index| finding(&format!("p{index}!"))));
     for second in [0, 1] {

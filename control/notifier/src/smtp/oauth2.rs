@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use fairlead_api::notifier::OAuth2;
-use fairlead_outbound::{ANSWER_BYTES_MAX, Outbound, Target, Trust};
+use fairlead_outbound::{Outbound, RESPONSE_BYTES_MAX, Target, Trust};
 use http::{Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use serde_json::Value;
@@ -52,17 +52,17 @@ impl Client {
             .header(header::CONNECTION, "close")
             .body(body.boxed_unsync())
             .map_err(|error| failed(error.to_string()))?;
-        let answer = outbound.send(&self.target, request).await;
-        let answer = answer.map_err(|cause| failed(explain(&cause)))?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX)
+        let response = outbound.send(&self.target, request).await;
+        let response = response.map_err(|cause| failed(explain(&cause)))?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
             .collect()
             .await;
         let body = body.map_err(|error| failed(error.to_string()))?.to_bytes();
-        let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let token = answer["access_token"].as_str().map(str::to_owned);
+        let response: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let token = response["access_token"].as_str().map(str::to_owned);
         token.ok_or_else(|| {
-            let error = ERRORS.iter().find(|it| answer["error"] == **it);
+            let error = ERRORS.iter().find(|it| response["error"] == **it);
             let error = error.map(|it| format!(" ({it})")).unwrap_or_default();
             failed(format!("the provider responded with {status}{error}"))
         })

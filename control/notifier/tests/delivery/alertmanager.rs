@@ -23,9 +23,9 @@ async fn active(address: SocketAddr) -> Option<Vec<String>> {
         .write_all(b"GET /api/v2/alerts HTTP/1.0\r\n\r\n")
         .await
         .ok()?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.ok()?;
-    let alerts: Vec<Value> = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.ok()?;
+    let alerts: Vec<Value> = serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?;
     let mut shown = Vec::from_iter(alerts.iter().map(|alert| {
         let label = |key: &str| alert["labels"][key].as_str().unwrap_or_default();
         [label("alertname"), label("name"), label("severity")].join(" ")

@@ -16,7 +16,7 @@ fn listen() -> (Server<Call>, String) {
 }
 
 /// Answers one request with `status` and the request's own head, and returns that head and the body.
-async fn answer(server: &Server<Call>, status: u16) -> (String, Value) {
+async fn respond(server: &Server<Call>, status: u16) -> (String, Value) {
     let call = server.next().await;
     let (head, body) = call.request.into_parts();
     let head = format!("{} {} {:?}", head.method, head.uri, head.headers);
@@ -68,7 +68,7 @@ async fn refusal_is_retried_and_shows_no_secret() {
 
     member.secret("url", &format!("{url}\n")).await;
     member.secret("token", "hidden-token").await;
-    let (head, _) = answer(&server, 503).await;
+    let (head, _) = respond(&server, 503).await;
     assert!(
         head.starts_with("POST /hidden-path ") && head.contains("Bearer hidden-token"),
         "{head}"
@@ -81,7 +81,7 @@ async fn refusal_is_retried_and_shows_no_secret() {
     );
     assert!(!format!("{status:?}").contains("hidden"));
 
-    assert_eq!(names(&answer(&server, 200).await.1)[0], ["a"]);
+    assert_eq!(names(&respond(&server, 200).await.1)[0], ["a"]);
     let status = member.status("ops", |it| it.sent_messages == 1).await;
     assert_eq!(
         (&*status.conditions[0].status, status.open_findings),
@@ -92,7 +92,7 @@ async fn refusal_is_retried_and_shows_no_secret() {
     let name = ObjectName::cluster("ops");
     let ask = |notifier: &mut Notifier| annotate(notifier, TEST, "now");
     member.writer.update(&name, None, ask).await.unwrap();
-    assert_eq!(answer(&server, 204).await.1["test"], "now");
+    assert_eq!(respond(&server, 204).await.1["test"], "now");
     member.status("ops", |it| it.last_test == "now").await;
 }
 
@@ -108,7 +108,7 @@ async fn short_kind_selects_and_a_misspelt_one_is_named() {
     assert_eq!((&*ready.status, &*ready.reason), ("False", "UnknownKind"));
     assert!(ready.message.contains("Deploymnet"), "{ready:?}");
     warn_of(&member, "web").await;
-    let (_, body) = answer(&server, 200).await;
+    let (_, body) = respond(&server, 200).await;
     assert_eq!(names(&body)[2], ["web"]);
 }
 
@@ -198,12 +198,12 @@ async fn new_leader_sends_just_what_the_old_one_missed() {
     member.status("ops", |it| !it.conditions.is_empty()).await;
     member.find(&["a", "b"], Warning);
     assert_eq!(
-        names(&answer(&server, 200).await.1),
+        names(&respond(&server, 200).await.1),
         [vec!["a", "b"], vec![], vec![]]
     );
     warn_of(&member, "first").await;
     assert_eq!(
-        names(&answer(&server, 200).await.1),
+        names(&respond(&server, 200).await.1),
         [vec![], vec![], vec!["first"]]
     );
     member.status("ops", |it| it.sent_messages == 2).await;
@@ -213,7 +213,7 @@ async fn new_leader_sends_just_what_the_old_one_missed() {
     warn_of(&member, "between").await;
     member.lead();
     assert_eq!(
-        names(&answer(&server, 200).await.1),
+        names(&respond(&server, 200).await.1),
         [vec![], vec!["b"], vec!["between"]]
     );
 

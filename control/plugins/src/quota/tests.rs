@@ -438,17 +438,17 @@ fn tenants_pod_needs_a_positive_limit_for_all_that_the_quota_counts() {
     let silent = limited(json!({"memory": "1Mi"}));
     let mut as_a_whole = good.clone();
     as_a_whole["spec"]["resources"] = json!({"limits": {"memory": "0"}});
-    for (standing, old, new, lacks) in [
-        (Standing::Tenant, None, &good, None),
-        (Standing::Tenant, None, &zero, Some("memory")),
-        (Standing::Tenant, None, &silent, Some("ephemeral-storage")),
-        (Standing::Tenant, None, &as_a_whole, Some("memory")),
-        (Standing::Tenant, Some(&good), &zero, Some("memory")),
-        (Standing::Tenant, Some(&zero), &zero, None),
-        (Standing::Separated, None, &zero, None),
+    for (trust_level, old, new, lacks) in [
+        (TrustLevel::Tenant, None, &good, None),
+        (TrustLevel::Tenant, None, &zero, Some("memory")),
+        (TrustLevel::Tenant, None, &silent, Some("ephemeral-storage")),
+        (TrustLevel::Tenant, None, &as_a_whole, Some("memory")),
+        (TrustLevel::Tenant, Some(&good), &zero, Some("memory")),
+        (TrustLevel::Tenant, Some(&zero), &zero, None),
+        (TrustLevel::Separated, None, &zero, None),
     ] {
         let world =
-            World::of(standing).with("resourcequotas", "q", json!({"spec": {"hard": hard}}));
+            World::of(trust_level).with("resourcequotas", "q", json!({"spec": {"hard": hard}}));
         let refusal = charged(&world, &POD, old, new).err();
         let named = refusal.as_deref().and_then(|why| why.rsplit(' ').next());
         assert_eq!(named, lacks, "{new}");

@@ -6,7 +6,7 @@ use std::{
 use fairlead_objects::ObjectName;
 
 use super::Reaches;
-use crate::liveness::Standing;
+use crate::liveness::NodeLiveness;
 
 /// An address that one node announces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub(crate) struct Move {
 pub(super) fn plan(
     vips: &BTreeMap<IpAddr, Vip>,
     reaches: &Reaches,
-    nodes: &BTreeMap<String, Standing>,
+    nodes: &BTreeMap<String, NodeLiveness>,
     holders: &BTreeMap<IpAddr, String>,
 ) -> Vec<Move> {
     let mut moves = Vec::new();
@@ -81,17 +81,17 @@ pub(super) fn plan(
             Some((Some(_), _)) if holder.is_some_and(|it| !is_in_reach(it)) => {
                 "which is not in its segment, or not among its pool's announcers"
             }
-            Some((Some(Standing::Live | Standing::Unheard), true)) => continue,
-            Some((Some(Standing::Live | Standing::Unheard), false)) => {
+            Some((Some(NodeLiveness::Live | NodeLiveness::Unheard), true)) => continue,
+            Some((Some(NodeLiveness::Live | NodeLiveness::Unheard), false)) => {
                 "which has no backend that is ready"
             }
-            Some((Some(Standing::Silent), _)) => "which has been silent for too long",
+            Some((Some(NodeLiveness::Silent), _)) => "which has been silent for too long",
             Some((None, _)) => "which may not any more",
             None => "",
         };
         let best = nodes
             .iter()
-            .filter(|(node, standing)| **standing == Standing::Live && vip.fits(node))
+            .filter(|(node, node_liveness)| **node_liveness == NodeLiveness::Live && vip.fits(node))
             .map(|(node, _)| node)
             .filter(|node| is_in_reach(node))
             .max_by_key(|node| (is_attached(node), score(node, *address), *node));
@@ -159,24 +159,24 @@ mod tests {
         hosts.map(|host| (address(host), vip.clone())).collect()
     }
 
-    fn nodes(standings: &[(&str, Standing)]) -> BTreeMap<String, Standing> {
-        let standings = standings.iter();
-        standings
-            .map(|(node, standing)| ((*node).to_owned(), *standing))
+    fn nodes(node_states: &[(&str, NodeLiveness)]) -> BTreeMap<String, NodeLiveness> {
+        let node_states = node_states.iter();
+        node_states
+            .map(|(node, node_liveness)| ((*node).to_owned(), *node_liveness))
             .collect()
     }
 
     /// What becomes of one VIP: "" for nothing, "-" for nobody.
     fn moved(
         only_on: Option<&[&str]>,
-        standings: &[(&str, Standing)],
+        node_states: &[(&str, NodeLiveness)],
         holder: Option<&str>,
     ) -> String {
         let holders = holder.map(|holder| (address(1), holder.to_owned()));
         let moves = plan(
             &vips(only_on, [1]),
             &Reaches::new(),
-            &nodes(standings),
+            &nodes(node_states),
             &holders.into_iter().collect(),
         );
         match &moves[..] {
@@ -188,8 +188,8 @@ mod tests {
 
     #[test]
     fn holder_stays_while_it_can_serve_and_somebody_else_takes_over_when_not() {
-        use Standing::{Live, Silent, Unheard};
-        for (only_on, standings, holder, expected) in [
+        use NodeLiveness::{Live, Silent, Unheard};
+        for (only_on, node_states, holder, expected) in [
             // Nobody holds it yet.
             (None, &[("a", Live)][..], None, "a"),
             (None, &[("a", Unheard)], None, ""),
@@ -211,14 +211,14 @@ mod tests {
             (Some(&["b"]), &[("a", Live), ("b", Silent)], Some("a"), ""),
             (None, &[("b", Silent)], Some("a"), "-"),
         ] {
-            let seen = moved(only_on, standings, holder);
-            assert_eq!(seen, expected, "{only_on:?} {standings:?} {holder:?}");
+            let seen = moved(only_on, node_states, holder);
+            assert_eq!(seen, expected, "{only_on:?} {node_states:?} {holder:?}");
         }
     }
 
     #[test]
     fn vip_goes_to_a_node_that_is_known_to_reach_its_segment() {
-        let live = nodes(&["a", "b", "c", "old"].map(|name| (name, Standing::Live)));
+        let live = nodes(&["a", "b", "c", "old"].map(|name| (name, NodeLiveness::Live)));
         let names = |text: &'static str| text.split_whitespace().map(str::to_owned);
         // The nodes in the segment, those that may be, the holder, and the new one.
         for (attached, unknown, holder, expected) in [
@@ -248,7 +248,7 @@ mod tests {
         let moves = plan(
             &vips(None, []),
             &Reaches::new(),
-            &nodes(&[("a", Standing::Live)]),
+            &nodes(&[("a", NodeLiveness::Live)]),
             &holders,
         );
         assert_eq!(moves.len(), 1);
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn vips_spread_over_the_nodes_and_only_a_dead_nodes_move() {
         let names = ["a", "b", "c", "d"];
-        let live = names.map(|name| (name, Standing::Live));
+        let live = names.map(|name| (name, NodeLiveness::Live));
         let vips = vips(None, 0..=255);
         let holders: BTreeMap<IpAddr, String> =
             plan(&vips, &Reaches::new(), &nodes(&live), &BTreeMap::new())
@@ -269,9 +269,9 @@ mod tests {
             let share = holders.values().filter(|holder| *holder == name).count();
             assert!((40..=90).contains(&share), "{name} holds {share} of 256");
         }
-        let mut standings = live;
-        standings[1].1 = Standing::Silent;
-        let moves = plan(&vips, &Reaches::new(), &nodes(&standings), &holders);
+        let mut node_states = live;
+        node_states[1].1 = NodeLiveness::Silent;
+        let moves = plan(&vips, &Reaches::new(), &nodes(&node_states), &holders);
         let held = holders.values().filter(|holder| *holder == "b").count();
         assert_eq!(moves.len(), held);
         assert!(moves.iter().all(|one| one.from.as_deref() == Some("b")));

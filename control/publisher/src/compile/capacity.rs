@@ -110,7 +110,7 @@ impl Demand {
     }
 }
 
-/// The Services that take a tenant beyond its slots. All its tables can change at once, and must then leave a node room
+/// The Services that take a tenant beyond its slots. All its tables can change at once, and must then leave a node capacity
 /// for the others' new tables. `services` are in the order of their names.
 pub(super) fn beyond_tenants_share<'a>(
     services: impl Iterator<Item = (&'a ObjectName, &'a Demand)>,
@@ -146,11 +146,11 @@ pub(super) fn oversized<'a>(
     let mut oversized = BTreeMap::new();
     for table in Table::ALL {
         let is_shared = table == Table::Servers;
-        let room = table
+        let budget = table
             .capacity()
             .saturating_sub(if is_shared { nodes } else { 0 });
         let mut total: usize = kept.iter().map(|(_, demand)| demand.count(table)).sum();
-        if total <= room {
+        if total <= budget {
             continue;
         }
         let mut users: BTreeMap<&Bytes, usize> = BTreeMap::new();
@@ -161,7 +161,7 @@ pub(super) fn oversized<'a>(
             total = users.len();
         }
         sort_for_removal(&mut kept, |demand| demand.count(table));
-        while total > room
+        while total > budget
             && let Some((name, demand)) = kept.pop()
         {
             oversized.insert(name.clone(), table.problem(demand.count(table)));

@@ -16,7 +16,7 @@ use super::ports::allocated_vips;
 use crate::rejected::Problem;
 
 /// A frontend's VPC, address, protocol and port.
-pub(super) type Place = (u32, IpAddr, i32, u32);
+pub(super) type ClaimKey = (u32, IpAddr, i32, u32);
 
 /// How a Service came by an address, the strongest right first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,15 +47,15 @@ impl Rank {
 
 /// The claims of all Services.
 #[derive(Default)]
-pub(super) struct Claims(BTreeMap<(Place, Rank), ObjectName>);
+pub(super) struct Claims(BTreeMap<(ClaimKey, Rank), ObjectName>);
 
 impl Claims {
-    /// Adds the claims of a Service's ports, and adds their places to `touched`.
+    /// Adds the claims of a Service's ports, and adds their keys to `touched`.
     pub(super) fn insert(
         &mut self,
         service: &Service,
         ports: &[Arc<node::Service>],
-        touched: &mut BTreeSet<Place>,
+        touched: &mut BTreeSet<ClaimKey>,
     ) {
         let claimant = Claimant::new(service);
         for claim in claimant.claims(ports) {
@@ -69,7 +69,7 @@ impl Claims {
         &mut self,
         service: &Service,
         ports: &[Arc<node::Service>],
-        touched: &mut BTreeSet<Place>,
+        touched: &mut BTreeSet<ClaimKey>,
     ) {
         let claimant = Claimant::new(service);
         for claim in claimant.claims(ports) {
@@ -78,9 +78,9 @@ impl Claims {
         }
     }
 
-    /// The Services that claim `place`, its owner first.
-    pub(super) fn claimants(&self, place: Place) -> impl Iterator<Item = &ObjectName> {
-        self.at(place).map(|(_, name)| name)
+    /// The Services that claim `claim_key`, its owner first.
+    pub(super) fn claimants(&self, claim_key: ClaimKey) -> impl Iterator<Item = &ObjectName> {
+        self.at(claim_key).map(|(_, name)| name)
     }
 
     /// Returns `ports` with only the frontends that they own, and describes the first frontend that they lose.
@@ -93,12 +93,13 @@ impl Claims {
         let (mut granted, mut problem) = (Vec::new(), None);
         for port in ports {
             let mut is_owned = |frontend: &node::Frontend| {
-                let (place, rank) = claimant.claim(port, frontend);
-                let Some((first, owner)) = self.at(place).next().filter(|(first, _)| *first < rank)
+                let (claim_key, rank) = claimant.claim(port, frontend);
+                let Some((first, owner)) =
+                    self.at(claim_key).next().filter(|(first, _)| *first < rank)
                 else {
                     return true;
                 };
-                problem.get_or_insert_with(|| in_use(port, place, first.origin, owner));
+                problem.get_or_insert_with(|| in_use(port, claim_key, first.origin, owner));
                 false
             };
             if port.frontends.iter().all(&mut is_owned) {
@@ -115,10 +116,10 @@ impl Claims {
         (granted, problem)
     }
 
-    fn at(&self, place: Place) -> impl Iterator<Item = (Rank, &ObjectName)> {
-        let claims = self.0.range((place, Rank::FIRST)..);
+    fn at(&self, claim_key: ClaimKey) -> impl Iterator<Item = (Rank, &ObjectName)> {
+        let claims = self.0.range((claim_key, Rank::FIRST)..);
         claims
-            .take_while(move |((at, _), _)| *at == place)
+            .take_while(move |((at, _), _)| *at == claim_key)
             .map(|((_, rank), name)| (*rank, name))
     }
 }
@@ -140,14 +141,14 @@ impl Claimant {
         }
     }
 
-    fn claims(&self, ports: &[Arc<node::Service>]) -> impl Iterator<Item = (Place, Rank)> {
+    fn claims(&self, ports: &[Arc<node::Service>]) -> impl Iterator<Item = (ClaimKey, Rank)> {
         ports.iter().flat_map(move |port| {
             let frontends = port.frontends.iter();
             frontends.map(move |frontend| self.claim(port, frontend))
         })
     }
 
-    fn claim(&self, port: &node::Service, frontend: &node::Frontend) -> (Place, Rank) {
+    fn claim(&self, port: &node::Service, frontend: &node::Frontend) -> (ClaimKey, Rank) {
         let octets = &frontend.address[..];
         let address = <[u8; 4]>::try_from(octets)
             .map(IpAddr::from)
@@ -169,8 +170,13 @@ impl Claimant {
     }
 }
 
-fn in_use(port: &node::Service, place: Place, origin: Origin, owner: &ObjectName) -> Problem {
-    let (_, address, _, number) = place;
+fn in_use(
+    port: &node::Service,
+    claim_key: ClaimKey,
+    origin: Origin,
+    owner: &ObjectName,
+) -> Problem {
+    let (_, address, _, number) = claim_key;
     let frontend = SocketAddr::new(address, u16::try_from(number).unwrap_or_default());
     let protocol = port
         .protocol()

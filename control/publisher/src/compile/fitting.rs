@@ -17,7 +17,7 @@ use crate::{
 /// What a message adds to a pod's JSON, or to an object's JSON and names.
 const FRAMING_BYTES: usize = 128;
 
-/// Removes the pods that find no room within `most` bytes, and the objects that only they need. Returns those pods.
+/// Removes the pods that find no capacity within `most` bytes, and the objects that only they need. Returns those pods.
 pub(super) fn fit(cache: &Cache, workload: &mut Workload, most: usize) -> Vec<PodKey> {
     let object_bytes = |key: &ObjectKey| {
         let json = workload.objects.get(key);
@@ -45,11 +45,11 @@ pub(super) fn fit(cache: &Cache, workload: &mut Workload, most: usize) -> Vec<Po
         demands.push((key, bytes, pod, needs));
     }
     sort_in_turns(&mut demands, |&(key, bytes, ..)| (key.0.as_str(), bytes));
-    let (mut room, mut kept, mut left_out) = (most, BTreeSet::new(), Vec::new());
+    let (mut capacity, mut kept, mut left_out) = (most, BTreeSet::new(), Vec::new());
     for (key, _, pod, needs) in demands {
-        match room.checked_sub(cost(pod, &needs, &kept)) {
+        match capacity.checked_sub(cost(pod, &needs, &kept)) {
             Some(rest) => {
-                room = rest;
+                capacity = rest;
                 kept.extend(needs);
             }
             None => left_out.push(key.clone()),

@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use fairlead_api::tenancy::Standing;
+use fairlead_api::tenancy::TrustLevel;
 use fairlead_objects::{Cache, Object, ObjectName, annotate, annotation, held_addresses};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
@@ -61,7 +61,7 @@ impl ManualSlices {
             // Only a tenant's own pods count for it.
             let is_due = |name: &&ObjectName| {
                 changed.contains(&name.namespace)
-                    || cache.standing_of(&name.namespace) != Standing::Tenant
+                    || cache.trust_level_of(&name.namespace) != TrustLevel::Tenant
             };
             if !changed.is_empty() {
                 due.extend(self.of_pods.iter().filter(is_due).cloned());
@@ -81,18 +81,19 @@ impl ManualSlices {
     fn check(&mut self, name: ObjectName, cache: &Cache, held: &mut Held) {
         let (namespace, earlier) = (&name.namespace, self.shortened.remove(&name));
         self.of_pods.remove(&name);
-        let standing = cache.standing_of(namespace);
+        let trust_level = cache.trust_level_of(namespace);
         let slice = cache.endpoint_slices.get(&name);
-        let Some(slice) = slice.filter(|_| standing != Standing::Trusted) else {
+        let Some(slice) = slice.filter(|_| trust_level != TrustLevel::Trusted) else {
             return;
         };
-        if standing != Standing::Tenant && !is_manual(slice) {
+        if trust_level != TrustLevel::Tenant && !is_manual(slice) {
             return;
         }
         let ranges = cache.ranges_of(cache.vpc_name_of(namespace));
         let needs_pod = |address: &IpAddr| ranges.iter().any(|range| range.contains(*address));
         let listed = slice.endpoints.as_deref().unwrap_or_default();
-        let is_barred = |endpoint: &Endpoint| standing == Standing::Tenant && is_proxy(endpoint);
+        let is_barred =
+            |endpoint: &Endpoint| trust_level == TrustLevel::Tenant && is_proxy(endpoint);
         if !(listed.iter()).any(|one| is_barred(one) || addresses(one).any(|it| needs_pod(&it))) {
             return;
         }
@@ -104,7 +105,8 @@ impl ManualSlices {
             !is_barred(endpoint)
                 && addresses(endpoint).filter(needs_pod).all(|address| {
                     own.contains(&address)
-                        || (standing != Standing::Tenant && target_has(cache, endpoint, address))
+                        || (trust_level != TrustLevel::Tenant
+                            && target_has(cache, endpoint, address))
                 })
         };
         let (kept, lost): (Vec<&Endpoint>, Vec<&Endpoint>) = listed.iter().partition(counts);

@@ -24,7 +24,7 @@ use crate::{keys::ObjectKey, nodes::internal_addresses};
 const SECRET_DIGITS: usize = 48;
 
 /// Where the store keeps the key of all volumes' secrets.
-pub(super) fn key_place() -> Key {
+pub(super) fn key_location() -> Key {
     ObjectName::new("kube-system", KEY_SECRET).key(Secret::resource())
 }
 
@@ -76,8 +76,8 @@ pub(super) fn assignments(
             overcommit_percent,
         };
         let json = serde_json::to_vec(&assignment).expect("an API type always serialises");
-        let place = ("PoolVolume".to_owned(), String::new(), name);
-        (place, Bytes::from(json))
+        let location = ("PoolVolume".to_owned(), String::new(), name);
+        (location, Bytes::from(json))
     });
     objects.collect()
 }
@@ -125,7 +125,7 @@ fn addresses(cache: &Cache, volume: &PoolVolume) -> BTreeMap<String, IpAddr> {
 }
 
 fn key(cache: &Cache) -> Option<String> {
-    let secret = Secret::from_json(cache.others.get(&key_place())?).ok()?;
+    let secret = Secret::from_json(cache.others.get(&key_location())?).ok()?;
     let key = String::from_utf8(secret.data?.remove("key")?.0).ok();
     key.filter(|key| !key.is_empty())
 }

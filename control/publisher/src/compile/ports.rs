@@ -30,7 +30,7 @@ use crate::{
 
 /// A Service's own VPC, and the VPCs whose pods can reach it inside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Reach {
     pub(super) home: u32,
     pub(super) known_in: Vec<u32>,
     /// Whether it stands for an IngressClass or a Gateway. No user can write the slices that are compiled for it.
@@ -39,7 +39,7 @@ pub(super) struct Place {
     pub(super) sleeping_ports: BTreeMap<String, node::Sleep>,
 }
 
-impl Place {
+impl Reach {
     /// The VPC of a port's backends. Proxies are in the nodes' network, whoever owns the Gateway.
     fn of_backends(&self, port_name: &str) -> u32 {
         if self.is_ingress_service && port_name.starts_with(PROXY_PORT_PREFIX) {
@@ -65,7 +65,7 @@ pub(super) fn compile_ports(
     service: &Service,
     slices: &Slices<'_>,
     identities: &Identities,
-    place: &Place,
+    reach: &Reach,
 ) -> Result<Vec<node::Service>, Problem> {
     let name = service.object_name();
     let addresses = frontend_addresses(service);
@@ -93,7 +93,7 @@ pub(super) fn compile_ports(
         let number = u32::try_from(port.port).ok()?;
         let quic = quic.as_ref().filter(|_| protocol == node::Protocol::Udp);
         // The ports of a Gateway may give the same pod different weights.
-        let of_port = place
+        let of_port = reach
             .is_ingress_service
             .then(|| weights_of_port(service, own, &key.name));
         let (weights, percents) = of_port.as_ref().unwrap_or(&weights);
@@ -133,8 +133,8 @@ pub(super) fn compile_ports(
             })
         });
         let mut backends: Vec<_> = backends.collect();
-        let sleep = if place.is_ingress_service {
-            place.sleeping_ports.get(&key.name).cloned()
+        let sleep = if reach.is_ingress_service {
+            reach.sleeping_ports.get(&key.name).cloned()
         } else {
             crate::sleep::of([service])
         };
@@ -148,7 +148,7 @@ pub(super) fn compile_ports(
             name: name.name.clone(),
             port_name: key.name.clone(),
             protocol: protocol.into(),
-            vpc: place.of_backends(&key.name),
+            vpc: reach.of_backends(&key.name),
             frontends: addresses
                 .iter()
                 .filter(|(address, _)| address.is_ipv6() == key.is_ipv6)
@@ -160,7 +160,7 @@ pub(super) fn compile_ports(
                         vpc,
                         ..node::Frontend::default()
                     };
-                    place.of(*scope).into_iter().map(frontend)
+                    reach.of(*scope).into_iter().map(frontend)
                 })
                 .collect(),
             backends,

@@ -15,7 +15,7 @@ use super::{
     claims::Claims,
     endpoints::{Slices, service_of, slices_of},
     input::Input,
-    ports::{Place, compile_ports, unusable_address},
+    ports::{Reach, compile_ports, unusable_address},
     quic, sctp,
 };
 use crate::{
@@ -41,7 +41,7 @@ struct CompiledService {
     slices: Vec<Arc<EndpointSlice>>,
     /// How many ids it had. A port or backend that found no free id may have one now.
     numbers: usize,
-    place: Place,
+    reach: Reach,
     ports: Vec<Arc<node::Service>>,
     demand: Demand,
     /// One for each VPC that knows it.
@@ -103,11 +103,11 @@ impl Services {
         rejected: &mut Rejected,
     ) -> ServiceChanges {
         let slices = slices_of(input.cache, changed);
-        let mut places = BTreeSet::new();
+        let mut claim_keys = BTreeSet::new();
         // All old claims go first, because an id may have passed from one Service to another.
         for before in changed.iter().filter_map(|name| self.compiled.get(name)) {
             self.claims
-                .remove(&before.service, &before.ports, &mut places);
+                .remove(&before.service, &before.ports, &mut claim_keys);
         }
         for name in changed {
             let before = self.compiled.remove(name);
@@ -117,19 +117,20 @@ impl Services {
             let Some(home) = networks.home(input.cache, &name.namespace) else {
                 continue;
             };
-            let place = Place {
+            let reach = Reach {
                 home: home.vpc,
-                known_in: networks.places(name, home.vpc),
+                known_in: networks.known_in(name, home.vpc),
                 is_ingress_service: proxies.is_ingress_service(name),
                 sleeping_ports: proxies.sleeping_ports(name),
             };
-            let compiled = compile_service(input, service, &slices, place, before);
-            self.claims.insert(service, &compiled.ports, &mut places);
+            let compiled = compile_service(input, service, &slices, reach, before);
+            self.claims
+                .insert(service, &compiled.ports, &mut claim_keys);
             self.compiled.insert(name.clone(), compiled);
         }
         let mut affected = changed.clone();
-        for place in places {
-            affected.extend(self.claims.claimants(place).cloned());
+        for claim_key in claim_keys {
+            affected.extend(self.claims.claimants(claim_key).cloned());
         }
         if !changed.is_empty() {
             let demands = self.compiled.iter().map(|(name, one)| (name, &one.demand));
@@ -197,7 +198,7 @@ fn compile_service(
     input: &Input<'_>,
     service: &Arc<Service>,
     slices: &Slices<'_>,
-    place: Place,
+    reach: Reach,
     before: Option<CompiledService>,
 ) -> CompiledService {
     let name = service.object_name();
@@ -208,13 +209,13 @@ fn compile_service(
             |(one, other): (&Arc<EndpointSlice>, &&Arc<EndpointSlice>)| Arc::ptr_eq(one, other);
         Arc::ptr_eq(&known.service, service)
             && known.numbers == numbers
-            && known.place == place
+            && known.reach == reach
             && known.slices.len() == own.len()
             && known.slices.iter().zip(own).all(is_same)
     });
     before.unwrap_or_else(|| {
-        let (ports, too_large) = match compile_ports(service, slices, input.identities, &place) {
-            // They stay for long, and copies have no spare room in their lists.
+        let (ports, too_large) = match compile_ports(service, slices, input.identities, &reach) {
+            // They stay for long, and copies have no spare capacity in their lists.
             Ok(ports) => (Vec::from_iter(ports.iter().cloned().map(Arc::new)), None),
             Err(problem) => (Vec::new(), Some(problem)),
         };
@@ -228,7 +229,7 @@ fn compile_service(
             demand: Demand::of(&ports),
             ports,
             dns_names: match bad_name {
-                None => dns_names_of(service, own, &place),
+                None => dns_names_of(service, own, &reach),
                 Some(_) => Vec::new(),
             },
             problem: too_large
@@ -236,7 +237,7 @@ fn compile_service(
                 .or_else(|| unusable_address(service, own))
                 .or(untranslated)
                 .or(unrouted),
-            place,
+            reach,
         }
     })
 }
@@ -244,10 +245,10 @@ fn compile_service(
 fn dns_names_of(
     service: &Service,
     slices: &[&Arc<EndpointSlice>],
-    place: &Place,
+    reach: &Reach,
 ) -> Vec<Arc<node::DnsName>> {
     let slices: Vec<&EndpointSlice> = slices.iter().map(|slice| &***slice).collect();
-    let known_in = place.known_in.iter();
+    let known_in = reach.known_in.iter();
     known_in
         .filter_map(|vpc| names::of_service(*vpc, service, &slices).map(Arc::new))
         .collect()

@@ -30,7 +30,7 @@ pub(super) struct KnownNode {
     pub(super) workload: Arc<Workload>,
     /// The ConfigMaps and Secrets that its pods refer to, including missing ones.
     pub(super) references: BTreeSet<Key>,
-    /// The pods that are bound to it, but that its state has no room for.
+    /// The pods that are bound to it, but that its state has no capacity for.
     pub(super) left_out: Vec<PodKey>,
 }
 
@@ -147,7 +147,7 @@ pub(super) fn compile_node(
     let assignments = pools::assignments(input.cache, &name, holdings.records(&name));
     if !assignments.is_empty() {
         // The node gets only what is derived from the key.
-        references.insert(pools::key_place());
+        references.insert(pools::key_location());
         workload.objects.extend(assignments);
     }
     for object in referenced {

@@ -36,7 +36,7 @@ const BYSTANDERS_MAX: usize = 5_000;
 pub(super) type Endpoints = OrdMap<(String, String), Arc<Endpoint>>;
 
 /// A pod or a connector, under one set of policies.
-pub(super) struct Standing {
+pub(super) struct PolicyState {
     pub(super) identity: u64,
     /// `None` if no policy selects it.
     pub(super) policy: Option<Arc<Rules>>,
@@ -47,7 +47,7 @@ pub(super) struct Member {
     pub(super) vpc: u32,
     pub(super) addresses: Vec<IpAddr>,
     /// Before and after the change.
-    pub(super) standings: [Standing; 2],
+    pub(super) policy_states: [PolicyState; 2],
     /// Whether the change alters its rules.
     pub(super) has_other_rules: bool,
 }
@@ -93,20 +93,20 @@ impl Ends {
         let mut memory = Memory::default();
         let compiled = [before, after].map(|cache| cast.compile(cache, &mut memory));
         let member = |name: &(String, String)| {
-            let standing = |compiled: &Policies| {
+            let policy_state = |compiled: &Policies| {
                 let Endpoint { node, identity, .. } = &**compiled.endpoints.get(name)?;
-                Some(Standing {
+                Some(PolicyState {
                     identity: *identity,
                     policy: compiled.of_node(node).get(identity).cloned(),
                 })
             };
-            let standings = [standing(&compiled[0])?, standing(&compiled[1])?];
+            let policy_states = [policy_state(&compiled[0])?, policy_state(&compiled[1])?];
             let endpoint = compiled[0].endpoints.get(name)?;
             Some(Member {
                 vpc: endpoint.vpc,
-                has_other_rules: standings[0].policy != standings[1].policy,
+                has_other_rules: policy_states[0].policy != policy_states[1].policy,
                 addresses: addresses(endpoint),
-                standings,
+                policy_states,
             })
         };
         let workloads = cast

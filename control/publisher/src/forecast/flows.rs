@@ -26,7 +26,7 @@ pub(super) struct Flow {
 }
 
 impl Flow {
-    /// Both ends count a flow between pods, unless a node gave no answer.
+    /// Both ends count a flow between pods, unless a node gave no response.
     pub(super) fn packets(&self) -> u64 {
         self.sent_packets.max(self.received_packets)
     }

@@ -165,13 +165,15 @@ fn effect(flow: &Flow, (client, server): (End<'_>, End<'_>), with_audited: bool)
         let [before, after] = [0, 1].map(|when| {
             let policy = own
                 .member
-                .and_then(|member| member.standings[when].policy.as_deref());
+                .and_then(|member| member.policy_states[when].policy.as_deref());
             let policy = policy.map(|rules| &**rules);
             let audited = policy.and_then(|policy| policy.audited.as_deref());
             let facts = Facts {
                 direction,
                 is_to_own_node: flow.is_to_own_node,
-                identity: peer.member.map(|member| member.standings[when].identity),
+                identity: peer
+                    .member
+                    .map(|member| member.policy_states[when].identity),
                 address: peer.address,
                 protocol: flow.protocol.as_deref(),
                 port: flow.port,
@@ -264,7 +266,7 @@ impl<'a> Tier<'a> {
         if self == before {
             return true;
         }
-        let places = Vec::from_iter(
+        let positions = Vec::from_iter(
             before
                 .0
                 .iter()
@@ -272,13 +274,14 @@ impl<'a> Tier<'a> {
         );
         for (index, (_, action)) in self.0.iter().enumerate() {
             // A connection that this step decides meets its condition, and none of the earlier steps'.
-            let steps = places.iter().zip(&before.0);
-            let steps = steps.filter(|(place, _)| place.is_none_or(|place| place >= index));
-            for (place, (_, former)) in steps {
+            let steps = positions.iter().zip(&before.0);
+            let steps =
+                steps.filter(|(position, _)| position.is_none_or(|position| position >= index));
+            for (position, (_, former)) in steps {
                 if openness(*former) > openness(*action) {
                     return false;
                 }
-                if *place == Some(index) {
+                if *position == Some(index) {
                     break;
                 }
             }

@@ -422,8 +422,8 @@ fn pipelines_share_one_copy_of_a_secret_until_it_changes() {
     let all = pipelines(&first, "n1")
         .iter()
         .chain(pipelines(&second, "n1"));
-    let places = Vec::from_iter(all.map(|one| one.secrets[0].value.as_ptr()));
-    assert_eq!(places, [places[0]; 3]);
+    let pointers = Vec::from_iter(all.map(|one| one.secrets[0].value.as_ptr()));
+    assert_eq!(pointers, [pointers[0]; 3]);
     cluster.set_secret(Some("Yg=="));
     assert_eq!(pipelines(&cluster.compile(), "n1")[0].secrets[0].value, "b");
 }

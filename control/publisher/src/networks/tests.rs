@@ -140,9 +140,9 @@ fn names_are_known_in_their_vpc_and_those_of_the_cluster_in_all() {
     assert_eq!(of(0), ["default", "kube-system"]);
     assert_eq!(of(7), ["default", "kube-system", "shop"]);
     let dns = ObjectName::new("kube-system", "kube-dns");
-    assert_eq!(networks.places(&dns, 0), [0, 7, 8, 9]);
+    assert_eq!(networks.known_in(&dns, 0), [0, 7, 8, 9]);
     let web = ObjectName::new("shop", "web");
-    assert_eq!(networks.places(&web, 7), [7]);
+    assert_eq!(networks.known_in(&web, 7), [7]);
 }
 
 #[test]

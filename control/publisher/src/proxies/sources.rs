@@ -3,7 +3,7 @@
 //! The balancer applies a Service's source ranges and lists only at its VIPs. A client can also connect to the listener's
 //! port at a node, and the proxy cannot tell the two ways apart. So it applies the same rules again.
 
-use fairlead_api::{balancing, network::DEFAULT_VPC, tenancy::Standing};
+use fairlead_api::{balancing, network::DEFAULT_VPC, tenancy::TrustLevel};
 use fairlead_objects::{Cache, Object};
 use fairlead_proto_proxy::Sources;
 use ipnetwork::IpNetwork;
@@ -14,7 +14,7 @@ const PREFIXES_MAX: usize = 256;
 
 /// `None` if an ingress Service restricts nobody, or if its namespace is not separated.
 pub(super) fn of(service: &Service, cache: &Cache) -> Option<Sources> {
-    if cache.standing_of(&service.object_name().namespace) == Standing::Trusted {
+    if cache.trust_level_of(&service.object_name().namespace) == TrustLevel::Trusted {
         return None;
     }
     let ranges = crate::balancing::source_ranges(service);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use fairlead_api::balancing::Percents;
 use fairlead_api::balancing::sleep::{self, Phase};
-use fairlead_api::tenancy::Standing;
+use fairlead_api::tenancy::TrustLevel;
 use fairlead_ingress::{IngressServiceName, ServicePort, Wiring};
 use fairlead_objects::Cache;
 use fairlead_proto::octets;
@@ -35,7 +35,7 @@ pub(super) fn complete(
         listed.retain(|(address, ..)| is_inside(*address, &subnets));
     }
     let mut sleeper = service.filter(|service| sleep::is_sleeper(service));
-    if cache.standing_of(&port.service.namespace) == Standing::Tenant {
+    if cache.trust_level_of(&port.service.namespace) == TrustLevel::Tenant {
         // The ClusterIP of such a Service leads to the proxies too.
         let has_proxy = listed.iter().any(|(_, _, endpoint, _)| is_proxy(endpoint));
         sleeper = sleeper

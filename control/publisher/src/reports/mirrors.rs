@@ -21,7 +21,7 @@ use super::{Error, Reports};
 
 /// Every node's state has an endpoint for each of them.
 const MIRRORS_MAX: usize = 128;
-/// The static pods of one report that are read. A refused one takes no place among the mirrors, but it costs time.
+/// The static pods of one report that are read. A refused one takes no slot among the mirrors, but it costs time.
 const READ_MAX: usize = 2 * MIRRORS_MAX;
 
 impl Reports {

@@ -12,48 +12,48 @@ const BYTES_MAX: usize = 4 << 20;
 
 pub(super) struct Backlog {
     queue: mpsc::Sender<Waiting>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 /// It is encoded again. A decoded report can be far larger, and keeps the buffer that it arrived in.
 pub(super) struct Waiting {
     encoded: Box<[u8]>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Backlog {
     pub(super) fn new() -> (Self, mpsc::Receiver<Waiting>) {
         let (queue, waiting) = mpsc::channel(REPORTS_MAX);
-        let room = Arc::new(Semaphore::new(BYTES_MAX));
-        (Self { queue, room }, waiting)
+        let capacity = Arc::new(Semaphore::new(BYTES_MAX));
+        (Self { queue, capacity }, waiting)
     }
 
-    /// Waits for room. Returns false if nobody takes reports any more.
+    /// Waits for capacity. Returns false if nobody takes reports any more.
     pub(super) fn push(&self, report: Message) -> impl Future<Output = bool> {
         let (encoded, weight) = encode(report);
         async move {
-            let Ok(room) = Arc::clone(&self.room).acquire_many_owned(weight).await else {
+            let Ok(permit) = Arc::clone(&self.capacity).acquire_many_owned(weight).await else {
                 return false;
             };
             self.queue
                 .send(Waiting {
                     encoded,
-                    _room: room,
+                    _permit: permit,
                 })
                 .await
                 .is_ok()
         }
     }
 
-    /// Returns whether there was room.
+    /// Returns whether there was capacity.
     pub(super) fn try_push(&self, report: Message) -> bool {
         let (encoded, weight) = encode(report);
-        let room = Arc::clone(&self.room).try_acquire_many_owned(weight);
-        room.is_ok_and(|room| {
+        let permit = Arc::clone(&self.capacity).try_acquire_many_owned(weight);
+        permit.is_ok_and(|permit| {
             self.queue
                 .try_send(Waiting {
                     encoded,
-                    _room: room,
+                    _permit: permit,
                 })
                 .is_ok()
         })
@@ -67,7 +67,7 @@ impl Waiting {
     }
 }
 
-/// Returns the bytes, and the room that they take.
+/// Returns the bytes, and the capacity that they take.
 fn encode(report: Message) -> (Box<[u8]>, u32) {
     let message = Some(report);
     let encoded = AgentMessage { message }.encode_to_vec();

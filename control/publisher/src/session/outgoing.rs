@@ -14,7 +14,7 @@ type Item = Result<ControlMessage, Status>;
 /// The end that the connection reads.
 pub(crate) type Queued = BoxStream<'static, Item>;
 
-/// The session's end. Messages are boxed, because a channel keeps room for at least 32.
+/// The session's end. Messages are boxed, because a channel keeps capacity for at least 32.
 pub(crate) struct Outgoing(mpsc::Sender<Box<Item>>);
 
 /// The connection has ended.
@@ -37,7 +37,7 @@ impl Outgoing {
     }
 
     /// Waits until a message could be sent.
-    pub(super) async fn room(&self) -> Result<(), Closed> {
+    pub(super) async fn wait_for_capacity(&self) -> Result<(), Closed> {
         self.0.reserve().await.map(drop).map_err(|_| Closed)
     }
 

@@ -69,10 +69,10 @@ impl<'a> Sender<'a> {
                     None => return End::Gone,
                 },
             }
-            if self.outgoing.room().await.is_err() {
+            if self.outgoing.wait_for_capacity().await.is_err() {
                 return End::Gone;
             }
-            // Read the state only now that the queue has room, so that it includes all changes so far.
+            // Read the state only now that the queue has capacity, so that it includes all changes so far.
             departed.mark_unchanged();
             let (generation, next) = match &*states.borrow_and_update() {
                 Some(compiled) => (compiled.generation, compiled.of_node(self.node)),
@@ -124,7 +124,7 @@ impl<'a> Sender<'a> {
         progress.sent(self.node, next.generation);
         let form = Form::of(next.dataplane.nodes.len());
         self.sent = Some((next, of_workload));
-        // An idle session must not hold room for this future.
+        // An idle session must not hold space for this future.
         for message in Box::pin(update.messages(digest, form)).await {
             self.outgoing
                 .send(Ok(message))

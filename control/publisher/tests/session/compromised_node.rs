@@ -30,6 +30,14 @@ async fn separate(control: &Control) {
     control.writer.update(&name, None, change).await.unwrap();
 }
 
+async fn allow_ranges(control: &Control, ranges: &str) {
+    let change = |namespace: &mut Namespace| {
+        namespace.metadata.annotations = Some([(NODE_RANGES.to_owned(), ranges.to_owned())].into());
+    };
+    let name = ObjectName::cluster("kube-system");
+    control.writer.update(&name, None, change).await.unwrap();
+}
+
 fn stored(control: &Control, name: &str) -> Node {
     let node = control.writer.get(&ObjectName::cluster(name));
     node.unwrap().unwrap()
@@ -321,12 +329,7 @@ async fn mirror_pods_are_few_and_small_and_repel_no_pod() {
 async fn node_takes_addresses_only_from_the_listed_ranges() {
     let control = Control::start().await;
     let agent = control.agent("n1").await;
-    let change = |namespace: &mut Namespace| {
-        let ranges = "2001:db8::/64, 198.18.0.64/26".to_owned();
-        namespace.metadata.annotations = Some([(NODE_RANGES.to_owned(), ranges)].into());
-    };
-    let name = ObjectName::cluster("kube-system");
-    control.writer.update(&name, None, change).await.unwrap();
+    allow_ranges(&control, "2001:db8::/64, 198.18.0.64/26").await;
     let address = || json!(stored(&control, "n1").status)["addresses"][0]["address"].clone();
     agent.say(status_at("198.18.0.53")).await;
     told(&control, "n1", NODE_RANGES).await;
@@ -334,6 +337,24 @@ async fn node_takes_addresses_only_from_the_listed_ranges() {
     agent.say(status_at("198.18.0.77")).await;
     let follows = || (address() == "198.18.0.77").then_some(());
     control.until("the new address", follows).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_address_is_taken_once_the_ranges_allow_it() {
+    let control = Control::start().await;
+    let agent = control.agent("n1").await;
+    allow_ranges(&control, "198.18.0.64/26").await;
+    agent.say(status_at("198.18.0.53")).await;
+    told(&control, "n1", NODE_RANGES).await;
+
+    allow_ranges(&control, "198.18.0.0/24").await;
+    agent.say(Message::Heartbeat(node::Heartbeat {})).await;
+    let follows = || {
+        let status = json!(stored(&control, "n1").status);
+        (status["addresses"][0]["address"] == "198.18.0.53").then_some(status)
+    };
+    let status = control.until("the new address", follows).await;
+    assert_eq!(status["conditions"][0]["status"], "True");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -279,8 +279,8 @@ async fn certificate_is_renewed_for_the_node_whose_certificate_is_shown() {
         (None, Err(Code::Unauthenticated)),
     ] {
         let mut client = NodeClient::new(control.channel(common_name).await);
-        let answer = client.renew(RenewRequest::default()).await;
-        let renewed = answer.map(|answer| answer.into_inner().certificate_pem);
+        let response = client.renew(RenewRequest::default()).await;
+        let renewed = response.map(|response| response.into_inner().certificate_pem);
         assert_eq!(
             renewed.map_err(|status| status.code()),
             expected,

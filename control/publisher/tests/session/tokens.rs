@@ -40,8 +40,8 @@ async fn pod_with_tokens(control: &Control) -> TokenRequest {
 
 async fn ask(control: &Control, node: &str, request: TokenRequest) -> Result<String, Status> {
     let channel = control.channel(Some(&format!("system:node:{node}"))).await;
-    let answer = NodeClient::new(channel).token(request).await?;
-    Ok(answer.into_inner().token)
+    let response = NodeClient::new(channel).token(request).await?;
+    Ok(response.into_inner().token)
 }
 
 #[tokio::test(flavor = "multi_thread")]

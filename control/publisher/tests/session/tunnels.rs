@@ -43,7 +43,7 @@ impl Link {
 
     async fn open_with<T>(
         &mut self,
-        answer: impl AsyncFnOnce(&Agent, OpenTunnel) -> T,
+        respond: impl AsyncFnOnce(&Agent, OpenTunnel) -> T,
     ) -> (Stream, T) {
         self.agent.say(ToControl::Heartbeat(Heartbeat {})).await;
         let node = NodeName::new("n1");
@@ -51,7 +51,7 @@ impl Link {
         let answered = async {
             loop {
                 if let ToAgent::OpenTunnel(open) = self.agent.next().await {
-                    return answer(&self.agent, open).await;
+                    return respond(&self.agent, open).await;
                 }
             }
         };
@@ -253,7 +253,7 @@ async fn agent_sends_data_and_the_reason_of_a_failure() {
     agent.snapshot().await;
     let node = NodeName::new("n1");
     let asked = control.publisher.open(&node, "logs", json!({"pod": "one"}));
-    let answer = async {
+    let respond = async {
         let OpenTunnel {
             tunnel_id,
             kind,
@@ -290,7 +290,7 @@ async fn agent_sends_data_and_the_reason_of_a_failure() {
             .unwrap()
             .into_inner()
     };
-    let (frames, _answers) = tokio::join!(asked, answer);
+    let (frames, _responses) = tokio::join!(asked, respond);
     let (data, end) = read_to_end(&mut frames.unwrap().receiver).await;
     assert_eq!(data, b"one two");
     assert_eq!(end, Err(Error::Failed("no more".to_owned())));

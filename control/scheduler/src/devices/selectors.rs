@@ -81,11 +81,11 @@ impl<'a> Judge<'a> {
     fn one(&mut self, selector: &DeviceSelector, offer: &Offer<'_>) -> Result<bool, String> {
         let (program, results) = match self.known.entry(ptr::from_ref(selector)) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(place) => {
+            Entry::Vacant(vacant) => {
                 let source = selector.cel.as_ref().map_or("", |cel| &cel.expression);
                 let program = self.kept.get(source, &self.patterns);
                 let program = program.map_err(|why| format!("CEL compile error: {why}"))?;
-                place.insert((program, HashMap::new()))
+                vacant.insert((program, HashMap::new()))
             }
         };
         if let Some(known) = results.get(&offer.id) {

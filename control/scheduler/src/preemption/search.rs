@@ -33,21 +33,22 @@ impl Search<'_> {
             return None;
         }
         let mut removed: Vec<PodInfo> = lower(info, self.pending_pod).cloned().collect();
-        removed.sort_by(|one, other| one.standing.rank().cmp(&other.standing.rank()));
+        removed.sort_by(|one, other| one.precedence.rank().cmp(&other.precedence.rank()));
         let candidates = in_order_of_reprieve(&removed, self.budgets);
         let victims = catch_unwind(AssertUnwindSafe(|| {
             self.victims(cluster, &node, &candidates)
         }));
-        // The pods come back even after a panic, or the node would seem to have room.
+        // The pods come back even after a panic, or the node would seem to have capacity.
         for pod_info in &removed {
-            cluster.set(&pod_info.standing.uid, &node, pod_info.clone());
+            cluster.set(&pod_info.precedence.uid, &node, pod_info.clone());
         }
         let victims = victims.unwrap_or_else(|panic| resume_unwind(panic))?;
         let violations = victims
             .iter()
             .filter(|(_, is_protected)| *is_protected)
             .count();
-        let mut victims = Vec::from_iter(victims.iter().map(|(victim, _)| victim.standing.clone()));
+        let mut victims =
+            Vec::from_iter(victims.iter().map(|(victim, _)| victim.precedence.clone()));
         victims.sort_by(|one, other| one.rank().cmp(&other.rank()));
         Some(Preemption {
             node,
@@ -67,7 +68,7 @@ impl Search<'_> {
         node: &str,
         candidates: &[Candidate<'r>],
     ) -> Option<Vec<Candidate<'r>>> {
-        let has_room = |cluster: &Cluster| {
+        let has_capacity = |cluster: &Cluster| {
             cluster
                 .nodes
                 .get(node)
@@ -75,13 +76,13 @@ impl Search<'_> {
         };
         let fits = |cluster: &Cluster| {
             let info = cluster.nodes.get(node);
-            has_room(cluster) && info.is_some_and(|info| (self.passes_all)(cluster, info))
+            has_capacity(cluster) && info.is_some_and(|info| (self.passes_all)(cluster, info))
         };
         take_off(cluster, candidates);
         if !fits(cluster) {
             return None;
         }
-        let victims = reprieve(cluster, node, candidates, has_room);
+        let victims = reprieve(cluster, node, candidates, has_capacity);
         if fits(cluster) {
             return Some(victims);
         }
@@ -93,7 +94,7 @@ impl Search<'_> {
 
 fn take_off(cluster: &mut Cluster, candidates: &[Candidate<'_>]) {
     for (pod_info, _) in candidates {
-        cluster.remove(&pod_info.standing.uid);
+        cluster.remove(&pod_info.precedence.uid);
     }
 }
 
@@ -106,9 +107,9 @@ fn reprieve<'r>(
 ) -> Vec<Candidate<'r>> {
     let mut victims = Vec::new();
     for &(pod_info, is_protected) in candidates {
-        cluster.set(&pod_info.standing.uid, node, pod_info.clone());
+        cluster.set(&pod_info.precedence.uid, node, pod_info.clone());
         if !fits(cluster) {
-            cluster.remove(&pod_info.standing.uid);
+            cluster.remove(&pod_info.precedence.uid);
             victims.push((pod_info, is_protected));
         }
     }

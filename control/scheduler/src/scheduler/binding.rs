@@ -73,7 +73,7 @@ impl Scheduler {
         self.give_up(pod, turn, message).await;
     }
 
-    /// Frees the room of a pod that has a node but cannot be bound. The pod tries again.
+    /// Frees the capacity of a pod that has a node but cannot be bound. The pod tries again.
     pub(super) async fn give_up(&self, pod: &Pod, turn: Turn, message: String) {
         let now = self.context.cache().pods.get(&turn.name).cloned();
         let now = now.filter(|now| now.uid() == pod.uid());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairlead_api::device_claims;
 use fairlead_objects::{
-    Change, Changed, Delta, Object, ObjectName, pod_state, pools::changes_room,
+    Change, Changed, Delta, Object, ObjectName, pod_state, pools::changes_capacity,
 };
 use k8s_openapi::api::{
     core::v1::{Namespace, Node, Pod},
@@ -45,11 +45,11 @@ impl Scheduler {
                 Some(Causes::STORAGE)
             }
             Changed::VolumeSnapshot(_) | Changed::VolumeSnapshotContent(_) => Some(Causes::STORAGE),
-            Changed::StoragePool(delta) => changes_room(delta).then_some(Causes::STORAGE),
+            Changed::StoragePool(delta) => changes_capacity(delta).then_some(Causes::STORAGE),
             Changed::PoolVolume(delta) => pools::matters(delta).then_some(Causes::STORAGE),
             Changed::ResourceSlice(_) => Some(Causes::DEVICES),
             // A class can stand for a resource that nodes lack.
-            Changed::DeviceClass(_) => Some(Causes::DEVICES | Causes::ROOM),
+            Changed::DeviceClass(_) => Some(Causes::DEVICES | Causes::CAPACITY),
             Changed::ResourceClaim(delta) => {
                 claim_hint(delta.previous.as_deref(), delta.current.as_deref())
             }
@@ -110,7 +110,7 @@ fn node_hint(previous: Option<&Node>, current: Option<&Node>) -> Option<Causes> 
     if (&old.metadata.labels, &old.spec) != (&new.metadata.labels, &new.spec) {
         Some(Causes::ALL)
     } else {
-        (allocatable(old) != allocatable(new)).then_some(Causes::ROOM)
+        (allocatable(old) != allocatable(new)).then_some(Causes::CAPACITY)
     }
 }
 
@@ -128,12 +128,15 @@ fn claim_hint(previous: Option<&ResourceClaim>, current: Option<&ResourceClaim>)
 }
 
 fn pod_hint(previous: Option<&Pod>, current: Option<&Pod>) -> Option<Causes> {
-    let holds_room = |pod: &&Pod| pod_state::node(pod).is_some() && !pod_state::has_ended(pod);
+    let holds_capacity = |pod: &&Pod| pod_state::node(pod).is_some() && !pod_state::has_ended(pod);
     let reserved = previous.and_then(nominated_node);
     if reserved.is_some() && reserved != current.and_then(nominated_node) {
         return Some(Causes::OTHER_PODS);
     }
-    match (previous.filter(holds_room), current.filter(holds_room)) {
+    match (
+        previous.filter(holds_capacity),
+        current.filter(holds_capacity),
+    ) {
         // A pod that has ended keeps its address until it is deleted.
         (None, None) => current.is_none().then_some(Causes::ADDRESSES),
         (None, Some(_)) => Some(Causes::PEERS),
@@ -183,7 +186,7 @@ mod tests {
             ),
             (
                 json!({"status": {"allocatable": {"cpu": "2"}}}),
-                Some(Causes::ROOM),
+                Some(Causes::CAPACITY),
             ),
             (json!({"spec": {"unschedulable": false}}), Some(Causes::ALL)),
         ] {

@@ -18,7 +18,7 @@ use super::Scheduler;
 use crate::devices::{self, Grant, Selectors};
 
 /// Each allocation rewrites this record, on condition that it is as the decision saw it. So no allocation passes
-/// another unseen: not one of a former leader, nor one whose answer was lost.
+/// another unseen: not one of a former leader, nor one whose response was lost.
 const FENCE: &str = "/scheduler/allocations";
 /// How long the controller may take to make a pod's claims before the pod is told that it waits for them.
 const TIMEOUT: SignedDuration = SignedDuration::from_secs(10);

@@ -73,10 +73,10 @@ fn three() -> State {
 #[test]
 fn replicas_spread_over_the_nodes() {
     let state = three();
-    let places: Vec<_> = ["a", "b", "c"]
+    let placements: Vec<_> = ["a", "b", "c"]
         .map(|name| state.try_place(&pod(name, "100m", json!({}))).unwrap())
         .into();
-    assert_eq!(places, ["n1", "n2", "n3"]);
+    assert_eq!(placements, ["n1", "n2", "n3"]);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn placed_pod_counts_at_once_and_until_it_is_removed() {
 }
 
 #[test]
-fn node_that_claims_endless_room_gets_limited_pods() {
+fn node_that_claims_endless_capacity_gets_limited_pods() {
     let mut boastful = node("n1", json!({}));
     boastful.status = serde_json::from_value(json!({"allocatable": {"pods": "1000000"}})).unwrap();
     let state = state(&[boastful]);
@@ -125,7 +125,7 @@ fn refusal_names_only_some_of_many_lacking_resources() {
 }
 
 #[test]
-fn shrinking_pod_holds_its_room_until_its_node_follows() {
+fn shrinking_pod_holds_its_capacity_until_its_node_follows() {
     let state = state(&[node("n1", json!({}))]);
     let bound = |allocated: &str| {
         let mut bound = pod("a", "1", json!({"nodeName": "n1"}));
@@ -219,8 +219,8 @@ fn replicas_that_must_be_apart_never_share_a_node() {
         pod.metadata.labels = Some([("app".to_owned(), "web".to_owned())].into());
         state.try_place(&pod)
     };
-    let places: BTreeSet<String> = ["a", "b", "c"].map(|name| place(name).unwrap()).into();
-    assert_eq!(places.len(), 3, "{places:?}");
+    let placements: BTreeSet<String> = ["a", "b", "c"].map(|name| place(name).unwrap()).into();
+    assert_eq!(placements.len(), 3, "{placements:?}");
     assert_eq!(
         place("d").unwrap_err(),
         "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules."
@@ -261,10 +261,10 @@ fn pod_goes_where_its_subnet_has_an_address() {
         let pod = pod(name, "100m", json!({}));
         state.try_place_in(&pod, &cache)
     };
-    let places = ["a", "b", "c", "d"].map(|name| place(name).unwrap());
+    let placements = ["a", "b", "c", "d"].map(|name| place(name).unwrap());
     // Two blocks of two.
-    let nodes: BTreeSet<&String> = places.iter().collect();
-    assert_eq!(nodes.len(), 2, "{places:?}");
+    let nodes: BTreeSet<&String> = placements.iter().collect();
+    assert_eq!(nodes.len(), 2, "{placements:?}");
     assert_eq!(
         place("e").unwrap_err(),
         "0/3 nodes are available: 3 node(s) had no free address of the pod's subnet."
@@ -318,7 +318,7 @@ fn refusal_says_which_changes_could_help() {
     let claiming =
         json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]});
     for (cpu, spec, expected) in [
-        ("3", json!({}), Causes::NODES | Causes::ROOM),
+        ("3", json!({}), Causes::NODES | Causes::CAPACITY),
         ("1", json!({"nodeSelector": {"zone": "n9"}}), Causes::NODES),
         ("1", near, Causes::NODES | Causes::PEERS),
         ("1", claiming, Causes::STORAGE),
@@ -335,8 +335,8 @@ fn samples_of_a_large_cluster_reach_every_node() {
     let nodes = Vec::from_iter((0..300).map(|number| node(&format!("n{number}"), json!({}))));
     let state = state(&nodes);
     let place = |number| state.try_place(&pod(&format!("p{number}"), "2", json!({})));
-    let places: Result<BTreeSet<String>, String> = (0..300).map(place).collect();
-    assert_eq!(places.unwrap().len(), 300);
+    let placements: Result<BTreeSet<String>, String> = (0..300).map(place).collect();
+    assert_eq!(placements.unwrap().len(), 300);
     assert_eq!(
         place(300).unwrap_err(),
         "0/300 nodes are available: 300 Insufficient cpu."

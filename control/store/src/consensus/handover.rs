@@ -92,7 +92,7 @@ impl Consensus {
 
     /// Waits until a member has this leader's present log. A transfer stops all writes, and cannot be taken back.
     async fn ready_to_lead(&self, member: Member) -> Option<MemberId> {
-        if !self.answer_of(&member).await.is_serving() {
+        if !self.reply_of(&member).await.is_serving() {
             return None;
         }
         let last = self.shared.raft.metrics().borrow_watched().last_log_index;

@@ -67,10 +67,10 @@ impl Intake {
         command: Command,
     ) -> Result<Result<(LogIndex, Outcome), NotLeader>, String> {
         let stopped = || "this member has stopped".to_owned();
-        let (responder, commit, answer) = ProgressResponder::new();
+        let (responder, commit, completion) = ProgressResponder::new();
         let reply = Reply { responder, commit };
         self.queue.send((command, reply)).map_err(|_| stopped())?;
-        match answer.await.map_err(|_| stopped())? {
+        match completion.await.map_err(|_| stopped())? {
             Ok(response) => Ok(Ok((response.log_id.index, response.data))),
             Err(
                 ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),

@@ -1,4 +1,4 @@
-//! Asks the cluster for this member's place in it.
+//! Asks the cluster to admit this member.
 
 use std::time::Duration;
 
@@ -93,15 +93,15 @@ impl Consensus {
         replaces: Option<MemberId>,
         deadline: Instant,
     ) -> Result<(), NotAdded> {
-        let mut answer = self.send(endpoint, request, replaces, deadline).await;
-        if let Ok(Err(NotChanged::NotLeader(NotLeader { leader: Some(leader) }))) = &answer
+        let mut response = self.send(endpoint, request, replaces, deadline).await;
+        if let Ok(Err(NotChanged::NotLeader(NotLeader { leader: Some(leader) }))) = &response
             // Others may learn that this member was elected before it does.
             && leader.id != self.shared.member
         {
             let leader = leader.endpoint.clone();
-            answer = self.send(&leader, request, replaces, deadline).await;
+            response = self.send(&leader, request, replaces, deadline).await;
         }
-        let status = match answer {
+        let status = match response {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(NotChanged::Refused(reason))) => return Err(NotAdded::Refused(reason)),
             Ok(Err(NotChanged::Busy(reason))) => return Err(NotAdded::Again(reason)),

@@ -94,7 +94,7 @@ impl Consensus {
             let allegiance = self.shared.network.allegiance_of(id).await;
             claim.is_backed_by(allegiance)
         };
-        let answers = join_all(claim.needed(witness, turn).into_iter().map(ask));
+        let responses = join_all(claim.needed(witness, turn).into_iter().map(ask));
         let late = async {
             sleep(ASK_ALL_AFTER).await;
             pass_turn();
@@ -102,7 +102,7 @@ impl Consensus {
         };
         tokio::select! {
             biased;
-            answers = answers => if !answers.contains(&false) {
+            responses = responses => if !responses.contains(&false) {
                 return Ok(Ok(claim.index));
             },
             outcome = late => return outcome,

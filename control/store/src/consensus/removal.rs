@@ -7,7 +7,7 @@ use tracing::info;
 
 use super::{Consensus, Failure, remaining};
 use crate::{
-    Answer, ChangeError, MemberId, NamedMember,
+    ChangeError, MemberId, NamedMember, Reply,
     raft::wire::{NotChanged, NotLeader},
 };
 
@@ -68,7 +68,7 @@ impl Consensus {
 }
 
 /// The change needs a majority of the present voters, and of those that stay.
-fn check_quorum(survey: &[(NamedMember, Answer)], gone: MemberId) -> Result<(), String> {
+fn check_quorum(survey: &[(NamedMember, Reply)], gone: MemberId) -> Result<(), String> {
     let present: Vec<_> = survey
         .iter()
         .filter(|(named, _)| named.member.voter)
@@ -82,9 +82,7 @@ fn check_quorum(survey: &[(NamedMember, Answer)], gone: MemberId) -> Result<(), 
         (present, "there is no quorum"),
         (staying, "the quorum would be lost"),
     ] {
-        let silent = voters
-            .iter()
-            .filter(|(_, answer)| *answer == Answer::Silent);
+        let silent = voters.iter().filter(|(_, reply)| *reply == Reply::Silent);
         let silent: Vec<_> = silent.map(|(named, _)| named.name.as_str()).collect();
         if 2 * silent.len() >= voters.len() {
             return Err(format!(
@@ -136,13 +134,13 @@ mod tests {
                     endpoint: String::new(),
                     voter: letter != 'l',
                 };
-                let answer = if letter == 'v' {
-                    Answer::Described(Description::default())
+                let reply = if letter == 'v' {
+                    Reply::Described(Description::default())
                 } else {
-                    Answer::Silent
+                    Reply::Silent
                 };
                 let name = format!("m{id}");
-                (NamedMember { name, member }, answer)
+                (NamedMember { name, member }, reply)
             });
             let checked = check_quorum(&Vec::from_iter(survey), MemberId(gone));
             assert_eq!(

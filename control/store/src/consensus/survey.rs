@@ -7,31 +7,31 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use super::Consensus;
 use crate::{
-    Answer, Description, Member, NamedMember, NewcomerCheck, VitalsSource, raft::wire::NotChanged,
+    Description, Member, NamedMember, NewcomerCheck, Reply, VitalsSource, raft::wire::NotChanged,
 };
 
 /// The election timeouts after which a member counts as silent.
 const TIMEOUT_ELECTIONS: u32 = 4;
 
 impl Consensus {
-    /// Each member, with its answer. It needs no quorum.
-    pub(crate) async fn survey(&self) -> Vec<(NamedMember, Answer)> {
+    /// Each member, with its reply. It needs no quorum.
+    pub(crate) async fn survey(&self) -> Vec<(NamedMember, Reply)> {
         let asked = self.named_members().into_iter().map(|named| async move {
-            let answer = self.answer_of(&named.member).await;
-            (named, answer)
+            let reply = self.reply_of(&named.member).await;
+            (named, reply)
         });
         join_all(asked).await
     }
 
-    pub(super) async fn answer_of(&self, member: &Member) -> Answer {
+    pub(super) async fn reply_of(&self, member: &Member) -> Reply {
         if member.id == self.shared.member {
-            return Answer::Described(self.describe().await);
+            return Reply::Described(self.describe().await);
         }
         let time_limit = self.shared.timing.election * TIMEOUT_ELECTIONS;
         let peer = self.shared.network.peer(member.id, &member.endpoint);
         match timeout(time_limit, peer.describe(time_limit)).await {
-            Ok(Ok(description)) => Answer::Described(description),
-            Ok(Err(_)) | Err(_) => Answer::Silent,
+            Ok(Ok(description)) => Reply::Described(description),
+            Ok(Err(_)) | Err(_) => Reply::Silent,
         }
     }
 
@@ -77,7 +77,7 @@ impl Consensus {
         size(&self.shared.data_dir)
     }
 
-    pub(crate) fn answer_vitals_with(&self, source: VitalsSource) {
+    pub(crate) fn respond_to_vitals_with(&self, source: VitalsSource) {
         let _set_before = self.shared.vitals.set(source);
     }
 
@@ -99,7 +99,7 @@ impl Consensus {
         spawn_blocking(read).await.ok()?
     }
 
-    /// This member's own answer.
+    /// This member's own reply.
     pub(crate) async fn describe(&self) -> Description {
         let data_dir = self.shared.data_dir.clone();
         // It fails only while the runtime shuts down.

@@ -2,7 +2,7 @@
 //!
 //! Silence proves little, because a busy machine or a slow disk causes it too. That is why the election timeout is
 //! long. But a kernel accepts connections for a process however busy that is. So a follower that misses heartbeats
-//! [dials](dials) the leader. If it is refused, or gets no answer to many dials, it gives the leader up: it
+//! [dials](dials) the leader. If it is refused, or gets no response to many dials, it gives the leader up: it
 //! [stands for election](candidacy), and no longer protects that leader from other candidates. The leader's next
 //! message undoes this, so a link that was bad leaves no trace.
 //!
@@ -104,10 +104,11 @@ impl Consensus {
         candidacy: Candidacy,
     ) -> Result<VoteResponse<TypeConfig>, String> {
         let request = candidacy.request();
-        let answer = self.shared.raft.pre_vote(request.clone()).await;
-        let mut answer = answer.map_err(|e| e.to_string())?;
-        answer.vote_granted |= candidacy::is_fit(&request, &answer) && self.has_given_up().await;
-        Ok(answer)
+        let response = self.shared.raft.pre_vote(request.clone()).await;
+        let mut response = response.map_err(|e| e.to_string())?;
+        response.vote_granted |=
+            candidacy::is_fit(&request, &response) && self.has_given_up().await;
+        Ok(response)
     }
 
     /// Answers a candidate's request for this member's vote.
@@ -121,8 +122,8 @@ impl Consensus {
             let own = self.read_state(|state| *state.vote_ref()).await;
             request.leadership_transfer_from = Some(own.map_err(|e| e.to_string())?);
         }
-        let answer = self.shared.raft.vote(request).await;
-        answer.map_err(|e| e.to_string())
+        let response = self.shared.raft.vote(request).await;
+        response.map_err(|e| e.to_string())
     }
 
     async fn has_given_up(&self) -> bool {

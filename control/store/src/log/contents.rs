@@ -50,14 +50,14 @@ impl LogContents {
 
     /// The first entries of `start..end` that fit `bytes`, at least one.
     pub(super) fn range_up_to(&self, start: u64, end: u64, bytes: usize) -> Vec<LogEntry> {
-        let mut room = bytes;
+        let mut budget = bytes;
         let mut taken = Vec::new();
         for (_, entry) in self.entries.range(start..end) {
             let size = size(entry);
-            if size > room && !taken.is_empty() {
+            if size > budget && !taken.is_empty() {
                 break;
             }
-            room = room.saturating_sub(size);
+            budget = budget.saturating_sub(size);
             taken.push(entry.clone());
         }
         taken

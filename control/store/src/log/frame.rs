@@ -7,7 +7,7 @@ use crate::encryption::Seal;
 
 /// Bytes in front of the payload.
 pub(super) const HEADER_BYTES: usize = 12;
-/// Fills the room for later frames. Zeros would be a valid empty frame at the rare offsets whose header's CRC is 0.
+/// Fills the space for later frames. Zeros would be a valid empty frame at the rare offsets whose header's CRC is 0.
 pub(super) const FILLER: u8 = 0xff;
 
 /// Appends a frame for `payload`, which will stand at `offset` of segment `segment`.
@@ -90,8 +90,8 @@ pub(super) fn read(bytes: &[u8], segment: u64, offset: usize) -> Found {
 
 /// Whether there is a good frame anywhere after `offset`. It is called only if the frame at `offset` is bad.
 pub(super) fn any_behind(bytes: &[u8], segment: u64, offset: usize) -> bool {
-    let mut places = offset + 1..length_without_filler(bytes);
-    places.any(|at| matches!(read(bytes, segment, at), Found::Frame(_)))
+    let mut offsets = offset + 1..length_without_filler(bytes);
+    offsets.any(|at| matches!(read(bytes, segment, at), Found::Frame(_)))
 }
 
 /// A frame's last bytes may count as filler too.

@@ -68,8 +68,14 @@ fn rewritten(
             Found::Bad(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, reason)),
         };
         let content = frame::unseal(old, &bytes[payload.clone()], offset)?;
-        let place = copy.len() as u64;
-        frame::write_sealed(&mut copy, new.as_ref(), &content, segment.number, place);
+        let new_offset = copy.len() as u64;
+        frame::write_sealed(
+            &mut copy,
+            new.as_ref(),
+            &content,
+            segment.number,
+            new_offset,
+        );
         offset = payload.end;
     }
     Ok(vec![

@@ -82,17 +82,17 @@ impl Service {
         match method {
             Method::AppendEntries => self.append_entries(request).await.map(Some),
             Method::Forward => {
-                let answer = self.propose(request).await?;
-                Ok(answer.is_err().then(|| self.answer(&answer)))
+                let outcome = self.propose(request).await?;
+                Ok(outcome.is_err().then(|| self.respond(&outcome)))
             }
             Method::ReadIndex => {
                 let witness = (sender, self.open(request)?);
-                let answer = self.consensus.read_index_as_leader(Some(witness)).await;
-                Ok(Some(self.answer(&answer.map_err(Status::unavailable)?)))
+                let outcome = self.consensus.read_index_as_leader(Some(witness)).await;
+                Ok(Some(self.respond(&outcome.map_err(Status::unavailable)?)))
             }
             Method::Allegiance => {
                 let () = self.open(request)?;
-                Ok(Some(self.answer(&self.consensus.allegiance())))
+                Ok(Some(self.respond(&self.consensus.allegiance())))
             }
             Method::Unknown => Err(Status::unimplemented("this version has no such call")),
         }

@@ -22,7 +22,7 @@ pub(super) struct Contacts(Mutex<HashMap<MemberId, Contact>>);
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Contact {
     #[default]
-    Answers,
+    Reachable,
     /// It has not answered since this time. Nothing is logged yet.
     Fails(Instant),
     /// It has not answered for so long that this was logged.
@@ -39,9 +39,9 @@ enum Change {
 impl Contact {
     fn see(&mut self, answered: bool, now: Instant) -> Option<Change> {
         let (next, change) = match (*self, answered) {
-            (Self::Silent, true) => (Self::Answers, Some(Change::Back)),
-            (_, true) => (Self::Answers, None),
-            (Self::Answers, false) => (Self::Fails(now), None),
+            (Self::Silent, true) => (Self::Reachable, Some(Change::Back)),
+            (_, true) => (Self::Reachable, None),
+            (Self::Reachable, false) => (Self::Fails(now), None),
             (Self::Fails(since), false) if now.duration_since(since) >= SILENT_AFTER => {
                 (Self::Silent, Some(Change::Lost))
             }

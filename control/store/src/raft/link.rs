@@ -40,7 +40,7 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 /// A peer without links may have been upgraded after this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-type Answer = Result<Response<Payload>, Status>;
+type CallResult = Result<Response<Payload>, Status>;
 
 /// Cuts a connection into messages.
 pub(crate) fn framed<T>(connection: T) -> Framed<T, LengthDelimitedCodec> {
@@ -67,7 +67,7 @@ struct State {
 #[derive(Debug)]
 struct Open {
     calls: mpsc::UnboundedSender<Call>,
-    waiting: HashMap<u64, oneshot::Sender<Answer>>,
+    waiting: HashMap<u64, oneshot::Sender<CallResult>>,
 }
 
 /// A call that waits. Dropping it gives up the reply, which may never come.
@@ -80,12 +80,16 @@ impl Link {
     }
 
     /// Returns `None` if the peer has not seen the call, and it must take another way. There is no time limit.
-    pub(super) async fn call(self: &Arc<Self>, method: Method, payload: Payload) -> Option<Answer> {
-        let (_waiting, answer) = self.send(method, payload)?;
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        method: Method,
+        payload: Payload,
+    ) -> Option<CallResult> {
+        let (_waiting, response) = self.send(method, payload)?;
         let stopped = |_| Err(Status::unavailable("this member has stopped"));
-        match answer.await.unwrap_or_else(stopped) {
+        match response.await.unwrap_or_else(stopped) {
             Err(status) if status.code() == Code::Unimplemented => None,
-            answer => Some(answer),
+            response => Some(response),
         }
     }
 
@@ -93,7 +97,7 @@ impl Link {
         self: &Arc<Self>,
         method: Method,
         payload: Payload,
-    ) -> Option<(Waiting<'_>, oneshot::Receiver<Answer>)> {
+    ) -> Option<(Waiting<'_>, oneshot::Receiver<CallResult>)> {
         let state = &mut *self.state();
         let is_refused = state
             .refused_at
@@ -105,7 +109,7 @@ impl Link {
         if open.waiting.len() >= CALLS_MAX {
             return None;
         }
-        let (answered, answer) = oneshot::channel();
+        let (answered, response) = oneshot::channel();
         state.last_id += 1;
         open.waiting.insert(state.last_id, answered);
         // If the connection has just broken, its task is about to tell all who wait.
@@ -114,7 +118,7 @@ impl Link {
             method: method.into(),
             payload: Some(payload),
         });
-        Some((Waiting(self, state.last_id), answer))
+        Some((Waiting(self, state.last_id), response))
     }
 
     fn open(self: &Arc<Self>) -> Open {
@@ -185,7 +189,7 @@ impl Link {
         let _ = caller.send(reply.payload.map(Response::new).ok_or_else(failure));
     }
 
-    fn take_caller(&self, id: u64) -> Option<oneshot::Sender<Answer>> {
+    fn take_caller(&self, id: u64) -> Option<oneshot::Sender<CallResult>> {
         self.state().open.as_mut()?.waiting.remove(&id)
     }
 

@@ -31,7 +31,7 @@ impl Candidacy {
     }
 }
 
-/// A follower's answer to entries or to a heartbeat.
+/// A follower's response to entries or to a heartbeat.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Appended {
     /// It has all entries of the request.
@@ -53,7 +53,7 @@ impl Appended {
         }
     }
 
-    /// `None` if this cannot be the answer to `request`.
+    /// `None` if this cannot be the response to `request`.
     pub(crate) fn result(
         self,
         request: &AppendEntriesRequest<TypeConfig>,
@@ -90,7 +90,7 @@ mod tests {
             Candidacy::of(&transfer)
         );
 
-        for (answer, bytes) in [
+        for (response, bytes) in [
             (Appended::All, &[0][..]),
             (Appended::Conflict, &[2]),
             (
@@ -98,8 +98,8 @@ mod tests {
                 &[3, 7, 2, 1],
             ),
         ] {
-            assert_eq!(encode(&answer), bytes);
-            assert_eq!(decode::<Appended>(bytes).unwrap(), answer);
+            assert_eq!(encode(&response), bytes);
+            assert_eq!(decode::<Appended>(bytes).unwrap(), response);
         }
     }
 }

@@ -136,7 +136,7 @@ impl Network {
     pub(crate) async fn allegiance_of(&self, id: MemberId) -> Allegiance {
         let endpoint = self.endpoints().get(&id).cloned()?;
         let peer = self.peer(id, &endpoint);
-        answer(peer.linked(Method::Allegiance, codec::encode(&())).await?).ok()?
+        decode_response(peer.linked(Method::Allegiance, codec::encode(&())).await?).ok()?
     }
 
     fn moves(&self) -> MutexGuard<'_, HashMap<(MemberId, String), String>> {
@@ -200,20 +200,20 @@ impl Peer {
             .linked(Method::ReadIndex, codec::encode(&allegiance))
             .await
         {
-            return answer(outcome);
+            return decode_response(outcome);
         }
         let mut client = self.client()?;
-        answer(client.read_index(self.ask(&(), within)).await)
+        decode_response(client.read_index(self.ask(&(), within)).await)
     }
 
-    /// Hands the leader a command; the answer says which log entry it became. On the link, only a refusal is answered.
+    /// Hands the leader a command; the response says which log entry it became. On the link, only a refusal is answered.
     pub(crate) async fn forward(
         &self,
         command: &Command,
         within: Duration,
     ) -> Result<Result<LogIndex, NotLeader>, Status> {
         let body = codec::encode(command);
-        answer(match self.linked(Method::Forward, body.clone()).await {
+        decode_response(match self.linked(Method::Forward, body.clone()).await {
             Some(outcome) => outcome,
             None => self.client()?.forward(self.request(body, within)).await,
         })
@@ -238,13 +238,13 @@ impl Peer {
     /// Asks how the member is.
     pub(crate) async fn describe(&self, within: Duration) -> Result<Description, Status> {
         let mut client = self.client()?;
-        answer(client.describe(self.ask(&(), within)).await)
+        decode_response(client.describe(self.ask(&(), within)).await)
     }
 
     /// Asks for the member's facts for the doctor.
     pub(crate) async fn vitals(&self, within: Duration) -> Result<Option<Vec<u8>>, Status> {
         let mut client = self.client()?;
-        answer(client.vitals(self.ask(&(), within)).await)
+        decode_response(client.vitals(self.ask(&(), within)).await)
     }
 
     /// Asks to be added to the cluster, in place of `replaces`.
@@ -255,7 +255,7 @@ impl Peer {
         within: Duration,
     ) -> Result<Result<(), NotChanged>, Status> {
         let mut client = self.client()?;
-        answer(match replaces {
+        decode_response(match replaces {
             None => client.add_member(self.ask(request, within)).await,
             Some(old) => {
                 client
@@ -272,7 +272,7 @@ impl Peer {
         within: Duration,
     ) -> Result<Result<(), NotChanged>, Status> {
         let mut client = self.client()?;
-        answer(client.remove_member(self.ask(&id, within)).await)
+        decode_response(client.remove_member(self.ask(&id, within)).await)
     }
 
     fn client(&self) -> Result<RaftClient<Channel>, Status> {
@@ -343,7 +343,7 @@ impl Peer {
         let mut client = self.client()?;
         let mut request = Request::new(ReceiverStream::new(stream));
         request.set_timeout(within);
-        answer(client.install_snapshot(request).await)
+        decode_response(client.install_snapshot(request).await)
     }
 }
 
@@ -384,7 +384,7 @@ impl Follower {
             contacts, names, ..
         } = &self.network;
         contacts.saw(self.id, &outcome, names);
-        answer(outcome)
+        decode_response(outcome)
     }
 
     /// Asks for a vote, and retries if there was no connection. A candidate asks only once, and the next election is
@@ -427,10 +427,10 @@ impl RaftNetworkV2<TypeConfig> for Follower {
             false => option.soft_ttl().max(APPEND_TIMEOUT),
         };
         let peer = self.peer();
-        let answer = self.hear(within, peer.append_entries(&rpc, within)).await;
-        let answer: Appended = answer.map_err(rpc_error)?;
+        let response = self.hear(within, peer.append_entries(&rpc, within)).await;
+        let response: Appended = response.map_err(rpc_error)?;
         let unfit = || rpc_error(Status::internal("a conflict before the log's first entry"));
-        answer.result(&rpc).ok_or_else(unfit)
+        response.result(&rpc).ok_or_else(unfit)
     }
 
     async fn vote(
@@ -465,7 +465,7 @@ impl RaftNetworkV2<TypeConfig> for Follower {
         let peer = self.peer();
         let sent = pin!(peer.send_snapshot(vote, snapshot, option.soft_ttl()));
         match select(sent, pin!(cancel)).await {
-            Either::Left((answer, _)) => answer.map_err(|status| rpc_error(status).into()),
+            Either::Left((response, _)) => response.map_err(|status| rpc_error(status).into()),
             Either::Right((closed, _)) => Err(StreamingError::Closed(closed)),
         }
     }
@@ -478,7 +478,7 @@ impl RaftNetworkV2<TypeConfig> for Follower {
         let peer = self.peer();
         let mut client = peer.client().map_err(rpc_error)?;
         let request = peer.ask(&rpc, option.soft_ttl());
-        answer(client.transfer_leader(request).await).map_err(rpc_error)
+        decode_response(client.transfer_leader(request).await).map_err(rpc_error)
     }
 
     fn backoff(&self) -> Option<Backoff> {
@@ -486,8 +486,10 @@ impl RaftNetworkV2<TypeConfig> for Follower {
     }
 }
 
-fn answer<T: DeserializeOwned>(answer: Result<Response<Payload>, Status>) -> Result<T, Status> {
-    let body = answer?.into_inner().body;
+fn decode_response<T: DeserializeOwned>(
+    response: Result<Response<Payload>, Status>,
+) -> Result<T, Status> {
+    let body = response?.into_inner().body;
     codec::decode(&body).map_err(|e| Status::internal(format!("unreadable answer: {e}")))
 }
 
@@ -556,8 +558,8 @@ mod tests {
     #[tokio::test]
     async fn idle_link_that_was_cut_is_given_up_before_it_is_needed() {
         ask_around_a_cut(async |peer| {
-            let answer = peer.read_index(None, TIMEOUT).await;
-            answer.expect("it answers").expect("it leads");
+            let response = peer.read_index(None, TIMEOUT).await;
+            response.expect("it answers").expect("it leads");
         })
         .await;
     }

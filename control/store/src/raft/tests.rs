@@ -55,15 +55,15 @@ async fn openraft_storage_suite_passes() {
 #[tokio::test]
 async fn large_state_answers_only_some_calls_for_a_snapshot() {
     let (_dir, _log, mut machine) = Builder.build().await.expect("a new machine");
-    let mut answers = Vec::new();
+    let mut built = Vec::new();
     // The second entry calls for a snapshot by its bytes. The state is then six times `SNAPSHOT_BYTES`.
     for (index, bytes, calls) in [(1, 10, 2), (2, 6 * SNAPSHOT_BYTES, 4)] {
         let entries = futures::stream::iter([Ok((entry(1, index, bytes), None))]);
         machine.apply(entries).await.expect("it applies");
         for _ in 0..calls {
-            answers.push(machine.try_create_snapshot_builder(false).await.is_some());
+            built.push(machine.try_create_snapshot_builder(false).await.is_some());
         }
     }
-    assert_eq!(answers, [true, true, true, false, false, true]);
+    assert_eq!(built, [true, true, true, false, false, true]);
     assert!(machine.try_create_snapshot_builder(true).await.is_some());
 }

@@ -85,11 +85,11 @@ impl SnapshotFile {
         let mut skipped = (offset % CHUNK_BYTES as u64) as usize;
         let mut number = offset / CHUNK_BYTES as u64;
         while bytes.len() < length {
-            let sealed = read_at(&self.file, place(number), SEALED_CHUNK_BYTES)?;
+            let sealed = read_at(&self.file, chunk_offset(number), SEALED_CHUNK_BYTES)?;
             if sealed.is_empty() {
                 break;
             }
-            let chunk = seal.open(place(number), &sealed)?;
+            let chunk = seal.open(chunk_offset(number), &sealed)?;
             let rest = chunk.get(skipped..).unwrap_or_default();
             bytes.extend_from_slice(&rest[..rest.len().min(length - bytes.len())]);
             (skipped, number) = (0, number + 1);
@@ -135,7 +135,8 @@ impl NewFile {
     fn write_chunk(&mut self) -> io::Result<()> {
         let (chunk, number) = &mut self.chunk;
         if let Some(seal) = self.seal.as_ref().filter(|_| !chunk.is_empty()) {
-            self.file.write_all(&seal.seal(place(*number), chunk))?;
+            self.file
+                .write_all(&seal.seal(chunk_offset(*number), chunk))?;
             chunk.clear();
             *number += 1;
         }
@@ -144,7 +145,7 @@ impl NewFile {
 }
 
 /// Where a sealed chunk begins.
-fn place(number: u64) -> u64 {
+fn chunk_offset(number: u64) -> u64 {
     HEADER_BYTES as u64 + number * SEALED_CHUNK_BYTES as u64
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct Command {
     pub(crate) proposer: ProposerId,
     /// Which of its proposals this is; a retry keeps the number.
     pub(crate) sequence: u64,
-    /// The proposer has the answers to all its proposals below this one and will not send them
+    /// The proposer has the responses to all its proposals below this one and will not send them
     /// again: their results may be forgotten.
     pub(crate) answered_below: u64,
     /// What to do.

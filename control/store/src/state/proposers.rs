@@ -34,7 +34,7 @@ pub(crate) enum Known {
     New,
     /// It was applied, with this outcome.
     Answered(Outcome),
-    /// Its proposer has its answer or gave up waiting for it.
+    /// Its proposer has its response or gave up waiting for it.
     Forgotten,
 }
 

@@ -170,7 +170,7 @@ fn command_sent_again_is_applied_once_and_answered_alike() {
 }
 
 #[test]
-fn command_older_than_its_proposers_answers_is_not_applied() {
+fn command_older_than_its_proposers_responses_is_not_applied() {
     let mut state = State::default();
     state.apply(&command(1, 5, 5, vec![put("a", Expect::Any, "1")]));
     let late = command(1, 4, 4, vec![put("a", Expect::Any, "late")]);
@@ -179,7 +179,7 @@ fn command_older_than_its_proposers_answers_is_not_applied() {
 }
 
 #[test]
-fn results_are_forgotten_as_answers_arrive_and_proposers_fall_silent() {
+fn results_are_forgotten_as_responses_arrive_and_proposers_fall_silent() {
     let mut state = State::default();
     for sequence in 0..1000 {
         let answered_below = u64::saturating_sub(sequence, 9);

@@ -6,7 +6,7 @@ use tracing::debug;
 
 use super::Store;
 use crate::{
-    Answer, ChangeError, JoinError, Member, MemberId, NamedMember, NewcomerCheck, VitalsSource,
+    ChangeError, JoinError, Member, MemberId, NamedMember, NewcomerCheck, Reply, VitalsSource,
     names,
 };
 
@@ -112,9 +112,9 @@ impl Store {
         self.shared.consensus.follow_members()
     }
 
-    /// Sets this member's answer to [`vitals_of`](Self::vitals_of). Only the first call counts.
-    pub fn answer_vitals_with(&self, source: VitalsSource) {
-        self.shared.consensus.answer_vitals_with(source);
+    /// Sets this member's reply to [`vitals_of`](Self::vitals_of). Only the first call counts.
+    pub fn respond_to_vitals_with(&self, source: VitalsSource) {
+        self.shared.consensus.respond_to_vitals_with(source);
     }
 
     /// Asks a member for its facts. `None` if it is silent, or has none.
@@ -123,7 +123,7 @@ impl Store {
     }
 
     /// Asks each member how it is. It needs no quorum, and waits at most four election timeouts.
-    pub fn survey(&self) -> BoxFuture<'_, Vec<(NamedMember, Answer)>> {
+    pub fn survey(&self) -> BoxFuture<'_, Vec<(NamedMember, Reply)>> {
         Box::pin(self.shared.consensus.survey())
     }
 }

@@ -27,16 +27,16 @@ use crate::support::{Cluster, config, eventually, pod, put, shows};
 /// A member that loses its reply to a new member's second request. The first request asks for permission, and the
 /// second adds the member.
 #[derive(Clone)]
-struct LosesAnswer<S> {
+struct LosesReply<S> {
     member: S,
     questions: Arc<AtomicUsize>,
 }
 
-impl<S: NamedService> NamedService for LosesAnswer<S> {
+impl<S: NamedService> NamedService for LosesReply<S> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S> Service<http::Request<Body>> for LosesAnswer<S>
+impl<S> Service<http::Request<Body>> for LosesReply<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -52,12 +52,12 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let joins = request.uri().path().ends_with("/AddMember");
         let lost = joins && self.questions.fetch_add(1, Ordering::Relaxed) == 1;
-        let answer = self.member.call(request);
+        let response = self.member.call(request);
         Box::pin(async move {
-            let answer = answer.await?;
+            let response = response.await?;
             Ok(match lost {
                 true => Status::unavailable("the connection was lost").into_http(),
-                false => answer,
+                false => response,
             })
         })
     }
@@ -69,7 +69,7 @@ async fn newcomer_that_was_added_without_hearing_of_it_asks_again_and_is_in() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("it is bound");
     let questions = Arc::new(AtomicUsize::new(0));
-    let relay = Server::builder().add_service(LosesAnswer {
+    let relay = Server::builder().add_service(LosesReply {
         member: cluster.store(0).raft_service(),
         questions: Arc::clone(&questions),
     });

@@ -7,9 +7,9 @@ const PRE_RELEASES: [&str; 9] = [
     "alpha", "beta", "canary", "dev", "nightly", "pre", "preview", "rc", "snapshot",
 ];
 
-/// The places at which a repository's tags have a commit's hash: a word's index, and its length.
+/// The positions at which a repository's tags have a commit's hash: a word's index, and its length.
 ///
-/// One short hash in 27 has only digits. It is recognised by the other tags, which have a letter in that place.
+/// One short hash in 27 has only digits. It is recognised by the other tags, which have a letter in that position.
 pub(super) struct Commits(HashSet<(usize, usize)>);
 
 impl Commits {

@@ -8,15 +8,15 @@
 
 use fairlead_api::upgrade::{MachineStep, Upgrade, UpgradeMachine, UpgradePhase, drain};
 use fairlead_objects::Object;
-use fairlead_upgrade::{Report, State, Step, Version, relay::Answer};
+use fairlead_upgrade::{Report, State, Step, Version, relay::Reply};
 
 use crate::{
     facts::{Facts, Member},
     findings, pods, work,
 };
 
-/// For a machine's first answer, and for a cordon.
-const ANSWER_SECONDS: i32 = 60;
+/// For a machine's first reply, and for a cordon.
+const REPLY_SECONDS: i32 = 60;
 const DOWNLOAD_SECONDS: i32 = 1800;
 const DRAIN_SECONDS: i32 = 900;
 const REBOOT_SECONDS: i32 = 900;
@@ -73,8 +73,8 @@ fn fail<T>(why: &str) -> Result<T, Halt> {
     Err(Halt::Stop(MachineStep::Failed, why.to_owned()))
 }
 
-fn check_runner(answer: &Answer) -> Result<(), Halt> {
-    if answer.facts.has_runner {
+fn check_runner(reply: &Reply) -> Result<(), Halt> {
+    if reply.facts.has_runner {
         return Ok(());
     }
     fail(
@@ -83,8 +83,8 @@ fn check_runner(answer: &Answer) -> Result<(), Halt> {
     )
 }
 
-fn is_obeying(answer: &Answer) -> bool {
-    (answer.report.as_ref()).is_some_and(|it| it.state == State::Running)
+fn is_obeying(reply: &Reply) -> bool {
+    (reply.report.as_ref()).is_some_and(|it| it.state == State::Running)
 }
 
 impl Turn<'_> {
@@ -131,24 +131,24 @@ impl Turn<'_> {
             Draining => of(limits.drain_seconds, DRAIN_SECONDS, "drainSeconds"),
             Rebooting => of(limits.reboot_seconds, REBOOT_SECONDS, "rebootSeconds"),
             Settling => (self.settle_seconds() + healthy, None),
-            Pending | Cordoning => (ANSWER_SECONDS, None),
+            Pending | Cordoning => (REPLY_SECONDS, None),
             Prepared | Downloaded | Installed | Done | WentBack | Failed => (i32::MAX, None),
         };
         Limit { seconds, field }
     }
 
     fn prepare(&self) -> Result<MachineStep, Halt> {
-        let Some(answer) = self.facts.answers.get(&self.machine.name) else {
+        let Some(reply) = self.facts.replies.get(&self.machine.name) else {
             return wait("it does not answer. Start it, or leave it out");
         };
         if self.upgrade.spec.version.is_empty() && !self.machine.reboots {
             return Ok(MachineStep::Done);
         }
-        check_runner(answer)?;
+        check_runner(reply)?;
         if self.machine.reboots && self.machine.boot_id.is_empty() {
             return fail("it cannot read its boot id, so no reboot could be confirmed");
         }
-        if is_obeying(self.answer()?) {
+        if is_obeying(self.reply()?) {
             return wait("it still obeys an earlier order");
         }
         Ok(MachineStep::Prepared)
@@ -180,7 +180,7 @@ impl Turn<'_> {
             wait_if(complaint.map(|it| format!("the quorum needs every member, and {it}")))?;
         }
         // A cancelled Upgrade or a person may have begun there. That member is healthy until its programs restart.
-        let busy = facts.unchosen.iter().find(|(_, answer)| is_obeying(answer));
+        let busy = facts.unchosen.iter().find(|(_, reply)| is_obeying(reply));
         wait_if(busy.map(|(name, _)| format!("the member {name} still obeys an earlier order")))?;
         let chosen = self.upgrade.status.machines.iter();
         let mut chosen = chosen.filter(|it| !facts.has_left(it));
@@ -189,11 +189,11 @@ impl Turn<'_> {
             let mut volumes = facts.objects.pool_volumes.iter();
             wait_if(volumes.find_map(|it| drain::unhealthy_copies(it, &machine.name)))?;
         }
-        check_runner(self.answer()?)
+        check_runner(self.reply()?)
     }
 
     fn install(&self) -> Result<MachineStep, Halt> {
-        if !self.facts.answers.contains_key(&self.machine.name) {
+        if !self.facts.replies.contains_key(&self.machine.name) {
             return wait("it does not answer. Its log is `journalctl --unit fairlead-upgrade`");
         }
         self.await_report(Step::Install)?;
@@ -242,7 +242,7 @@ impl Turn<'_> {
 
     fn await_report(&self, step: Step) -> Result<(), Halt> {
         let id = work::order_id(self.upgrade, step);
-        let report = self.answer()?.report.as_ref().filter(|it| it.id == id);
+        let report = self.reply()?.report.as_ref().filter(|it| it.id == id);
         let Some(Report { state, message, .. }) = report else {
             return wait("its runner, fairlead-upgrade.service, has not taken the order");
         };
@@ -257,10 +257,10 @@ impl Turn<'_> {
         }
     }
 
-    fn answer(&self) -> Result<&Answer, Halt> {
-        match self.facts.answers.get(&self.machine.name) {
-            Some(answer) if answer.error.is_empty() => Ok(answer),
-            Some(answer) => wait(&answer.error),
+    fn reply(&self) -> Result<&Reply, Halt> {
+        match self.facts.replies.get(&self.machine.name) {
+            Some(reply) if reply.error.is_empty() => Ok(reply),
+            Some(reply) => wait(&reply.error),
             None => wait("it does not answer"),
         }
     }
@@ -279,8 +279,8 @@ impl Turn<'_> {
     }
 
     fn has_rebooted(&self) -> bool {
-        let answer = self.facts.answers.get(&self.machine.name);
-        answer.is_some_and(|it| !["", &self.machine.boot_id].contains(&it.facts.boot_id.as_str()))
+        let reply = self.facts.replies.get(&self.machine.name);
+        reply.is_some_and(|it| !["", &self.machine.boot_id].contains(&it.facts.boot_id.as_str()))
     }
 
     fn is_schedulable(&self) -> bool {

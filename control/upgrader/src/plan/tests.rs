@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use control_fixtures::{now, patched, pod};
 use fairlead_objects::{Cache, Object, ObjectName};
-use fairlead_upgrade::{Report, State, Step, relay::Answer};
+use fairlead_upgrade::{Report, State, Step, relay::Reply};
 use fairlead_views::doctor::Finding;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ const UPGRADE: &str = "download a, download b, download c, download n1, download
 struct World {
     upgrade: Upgrade,
     facts: Facts,
-    machines: BTreeMap<String, Answer>,
+    machines: BTreeMap<String, Reply>,
     /// The deed after which its machine reports this state, or is silent.
     fault: Option<(&'static str, Option<State>)>,
     /// The task that is refused.
@@ -50,8 +50,8 @@ impl World {
             version: "0.3.0".parse().ok(),
             ..Member::default()
         };
-        let mut answer = Answer::default();
-        (answer.facts.has_runner, answer.facts.boot_id) = (true, "first".to_owned());
+        let mut reply = Reply::default();
+        (reply.facts.has_runner, reply.facts.boot_id) = (true, "first".to_owned());
         let names = members.iter().chain(nodes).map(|name| (*name).to_owned());
         let metadata = json!({"name": "u", "uid": "u", "generation": 1});
         Self {
@@ -64,7 +64,7 @@ impl World {
                 connected: nodes.iter().map(|name| (*name).to_owned()).collect(),
                 ..Facts::default()
             },
-            machines: names.map(|name| (name, answer.clone())).collect(),
+            machines: names.map(|name| (name, reply.clone())).collect(),
             fault: None,
             refused: "",
             deeds: Vec::new(),
@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    fn machine(&mut self, name: &str) -> &mut Answer {
+    fn machine(&mut self, name: &str) -> &mut Reply {
         self.machines.get_mut(name).unwrap()
     }
 
@@ -130,12 +130,12 @@ impl World {
             }
             Some(Task::Check(_) | Task::HandOver(_)) | None => {}
         }
-        self.facts.answers.clear();
+        self.facts.replies.clear();
         for machine in &upgrade.status.machines {
             let (name, request) = (&machine.name, work::request(&upgrade, machine));
             if let Some(request) = request.filter(|_| self.machines.contains_key(name)) {
-                // The answer precedes the deed, as a runner's does.
-                (self.facts.answers).insert(name.clone(), self.machines[name].clone());
+                // The reply precedes the deed, as a runner's does.
+                (self.facts.replies).insert(name.clone(), self.machines[name].clone());
                 if let Some(order) = request.order {
                     self.obey(name, order.id, order.step);
                 }
@@ -266,9 +266,9 @@ fn any_member_continues_from_the_status_of_any_round() {
             other.facts.now += SignedDuration::from_hours(1);
             other.elect(successor);
             let (_, end) = other.run();
-            let place = &world.upgrade.status.message;
-            assert_eq!(other.holds(), ["Complete"], "{place}: {end}");
-            assert_eq!(of_machines(&other), of_machines(&undisturbed), "{place}");
+            let stage = &world.upgrade.status.message;
+            assert_eq!(other.holds(), ["Complete"], "{stage}: {end}");
+            assert_eq!(of_machines(&other), of_machines(&undisturbed), "{stage}");
         }
         world.round();
     }
@@ -346,13 +346,13 @@ fn each_obstacle_is_named_before_anything_is_disturbed() {
 fn turn_waits_for_an_unchosen_member_that_still_installs() {
     for chosen in ["b", "n1"] {
         let mut world = World::new(json!({"reboot": "Always", "machines": [chosen]}));
-        let report = |state| Answer {
+        let report = |state| Reply {
             report: Some(Report {
                 id: "of a cancelled Upgrade".to_owned(),
                 state,
                 message: String::new(),
             }),
-            ..Answer::default()
+            ..Reply::default()
         };
         world.facts.unchosen = [("c".to_owned(), report(State::Running))].into();
         (0..20).for_each(|_| world.round());

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use crate::identity::Identity;
 
-/// More of a datagram than this is not said again: the answer stays within one packet.
+/// More of a datagram than this is not said again: the reply stays within one packet.
 const SAID_BYTES_MAX: usize = 512;
 
 /// Starts answering on `socket`, in a thread of its own.
-pub(crate) fn answer(socket: UdpSocket, identity: Arc<Identity>) {
+pub(crate) fn respond(socket: UdpSocket, identity: Arc<Identity>) {
     std::thread::spawn(move || {
         let mut said = [0; SAID_BYTES_MAX];
         loop {
@@ -18,7 +18,7 @@ pub(crate) fn answer(socket: UdpSocket, identity: Arc<Identity>) {
                 continue;
             };
             let said = String::from_utf8_lossy(&said[..count]);
-            let _ = socket.send_to(identity.answer(client, ("said", &said)).as_bytes(), client);
+            let _ = socket.send_to(identity.respond(client, ("said", &said)).as_bytes(), client);
         }
     });
 }

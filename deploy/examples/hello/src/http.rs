@@ -1,4 +1,4 @@
-//! As much of HTTP/1.1 (RFC 9112) as a server of one answer needs: request heads, keep-alive,
+//! As much of HTTP/1.1 (RFC 9112) as a server of one response needs: request heads, keep-alive,
 //! bodies of a known length.
 
 /// A request head beyond this is refused with 431.
@@ -6,7 +6,7 @@ pub(crate) const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// A request body beyond this is refused with 413.
 pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// After this answer a connection carries bytes in both directions, as a WebSocket does.
+/// After this response a connection carries bytes in both directions, as a WebSocket does.
 pub(crate) const SWITCH_TO_ECHO: &[u8] =
     b"HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n";
 
@@ -15,7 +15,7 @@ pub(crate) const SWITCH_TO_ECHO: &[u8] =
 pub(crate) struct Head {
     /// The path, without the query.
     pub(crate) path: String,
-    /// Whether the answer carries no body (HEAD).
+    /// Whether the response carries no body (HEAD).
     pub(crate) head_only: bool,
     /// Whether the method is POST.
     pub(crate) is_post: bool,

@@ -9,8 +9,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// The answer to `client`: who gave it, whom it saw, and one field more.
-    pub(crate) fn answer(&self, client: SocketAddr, (field, value): (&str, &str)) -> String {
+    /// The response to `client`: who gave it, whom it saw, and one field more.
+    pub(crate) fn respond(&self, client: SocketAddr, (field, value): (&str, &str)) -> String {
         format!(
             "{{\"pod\":{},\"node\":{},\"client\":\"{}\",\"{field}\":{}}}\n",
             json_string(&self.pod),
@@ -59,7 +59,7 @@ mod tests {
         };
         let client = "[::ffff:192.0.2.7]:5555".parse().unwrap();
         assert_eq!(
-            identity.answer(client, ("said", "7")),
+            identity.respond(client, ("said", "7")),
             "{\"pod\":\"a\",\"node\":\"b\",\"client\":\"192.0.2.7:5555\",\"said\":\"7\"}\n"
         );
     }

@@ -82,7 +82,7 @@ fn main() -> ExitCode {
         ));
     }
     let identity = Arc::new(identity());
-    datagrams::answer(socket, Arc::clone(&identity));
+    datagrams::respond(socket, Arc::clone(&identity));
     let orders = variable("DATABASE").map(|address| Orders {
         address,
         password: variable("DATABASE_PASSWORD"),

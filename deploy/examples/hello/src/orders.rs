@@ -18,7 +18,7 @@ pub(crate) struct Orders {
 
 impl Orders {
     /// Appends the order `new`, if there is one. Returns all orders as a JSON array.
-    pub(crate) fn answer(&self, new: Option<&[u8]>) -> io::Result<String> {
+    pub(crate) fn respond(&self, new: Option<&[u8]>) -> io::Result<String> {
         let address = self.address.to_socket_addrs()?.next();
         let stream = TcpStream::connect_timeout(&address.ok_or(io::ErrorKind::NotFound)?, TIMEOUT)?;
         stream.set_read_timeout(Some(TIMEOUT))?;

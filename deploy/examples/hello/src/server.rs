@@ -1,4 +1,4 @@
-//! Accepting, answering, and stopping without cutting an answer short.
+//! Accepting, answering, and stopping without cutting a response short.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -17,7 +17,7 @@ use crate::orders::Orders;
 const CONNECTIONS_MAX: usize = 4096;
 /// A connection that sends nothing for this long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(120);
-/// How long `stop` waits for answers in progress.
+/// How long `stop` waits for responses in progress.
 const FINISH_MAX: Duration = Duration::from_secs(10);
 /// A connection's thread only parses, formats and resolves a name; the default of 2 MiB is address space wasted.
 const STACK_BYTES: usize = 256 * 1024;
@@ -160,7 +160,7 @@ fn converse(mut stream: TcpStream, client: SocketAddr, shared: &Shared) -> std::
     stream.set_read_timeout(Some(IDLE_MAX))?;
     // One for the life of the connection, since neither end of it changes.
     let local = plain(stream.local_addr()?).to_string();
-    let answer = shared.identity.answer(client, ("local", &local));
+    let identity_json = shared.identity.respond(client, ("local", &local));
     let mut input = Vec::with_capacity(1024);
     loop {
         let head = match http::parse(&input) {
@@ -183,7 +183,7 @@ fn converse(mut stream: TcpStream, client: SocketAddr, shared: &Shared) -> std::
         }
         let orders = shared.orders.as_ref().filter(|_| head.path == "/orders");
         let order = head.is_post.then(|| &input[head.head_bytes..request_bytes]);
-        let listed = orders.map(|orders| orders.answer(order));
+        let listed = orders.map(|orders| orders.respond(order));
         input.drain(..request_bytes);
         if head.path == "/echo" {
             stream.write_all(http::SWITCH_TO_ECHO)?;
@@ -198,7 +198,7 @@ fn converse(mut stream: TcpStream, client: SocketAddr, shared: &Shared) -> std::
                 ("503 Service Unavailable", "text/plain", "no database\n")
             }
             None if head.path == "/healthz" => ("200 OK", "text/plain", "ok\n"),
-            None => ("200 OK", "application/json", answer.as_str()),
+            None => ("200 OK", "application/json", identity_json.as_str()),
         };
         let response = http::response(status, content_type, body, head.head_only, keep_alive);
         stream.write_all(&response)?;

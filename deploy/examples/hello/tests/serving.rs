@@ -102,11 +102,11 @@ fn datagram_is_answered_with_what_it_said_and_whom_it_was_from() {
         .set_read_timeout(Some(Duration::from_secs(5)))
         .unwrap();
     socket.send_to(b"seven", ("127.0.0.1", hello.port)).unwrap();
-    let mut answer = [0; 1024];
-    let (count, _) = socket.recv_from(&mut answer).unwrap();
+    let mut reply = [0; 1024];
+    let (count, _) = socket.recv_from(&mut reply).unwrap();
     let client = socket.local_addr().unwrap();
     assert_eq!(
-        String::from_utf8_lossy(&answer[..count]),
+        String::from_utf8_lossy(&reply[..count]),
         format!(
             "{{\"pod\":\"pod-a\",\"node\":\"node-1\",\"client\":\"{client}\",\
              \"said\":\"seven\"}}\n"

@@ -7,7 +7,7 @@ use testbed::{NetNs, receivers::OpenSearch};
 
 use crate::{
     output::{
-        Answer,
+        Receipt,
         fixtures::{
             Server, json_lines, numbered, open, origin, record, refusal, reply, send, settings,
         },
@@ -69,11 +69,11 @@ async fn only_failed_items_are_sent_again_in_their_order() {
         failure.reason.ends_with(r#"429: "rejected: why""#),
         "{failure:?}"
     );
-    let answer = output.send().await.unwrap();
-    assert_eq!(answer.refused, 1);
+    let receipt = output.send().await.unwrap();
+    assert_eq!(receipt.refused, 1);
     assert!(
-        answer.reason.ends_with(r#"400: "immense term: why""#),
-        "{answer:?}"
+        receipt.reason.ends_with(r#"400: "immense term: why""#),
+        "{receipt:?}"
     );
     server.with(|mock| {
         let stored = Vec::from_iter(mock.stored.iter().map(|one| one["message"].clone()));
@@ -87,7 +87,7 @@ async fn fields_that_the_index_refuses_are_stored_as_text() {
     let server = Server::start(None, handle);
     let mut output = open(&search(&server.url, "logs-{namespace}-{date}"));
     let lines = [r#"{"conflict":"é"}"#, r#"{"fine":1}"#];
-    assert_eq!(send(&mut output, &lines).await, Ok(Answer::default()));
+    assert_eq!(send(&mut output, &lines).await, Ok(Receipt::default()));
     server.with(|mock| {
         let action = json!({"create": {"_index": "logs-shop-2026.12.29", "_id": "0".repeat(32)}});
         assert_eq!(mock.requests[1][0], action);
@@ -97,7 +97,7 @@ async fn fields_that_the_index_refuses_are_stored_as_text() {
     });
 }
 
-/// An index that has no room for the fields `new` and `file`. That of 1970 is read-only.
+/// An index that has no capacity for the fields `new` and `file`. That of 1970 is read-only.
 #[derive(Default)]
 struct Crowded {
     has_failure_store: bool,
@@ -143,16 +143,16 @@ async fn record_that_misses_the_index_is_shortened_or_counted() {
         let object = r#"{"new":1,"labels":{}}"#;
         output.push(&record(&web, 0, object));
         output.push(&record(&labelled, 1, object));
-        let answer = output.send().await.unwrap();
+        let receipt = output.send().await.unwrap();
         assert!(
-            answer.refused == 0 && answer.reason.contains(words),
-            "{answer:?}"
+            receipt.refused == 0 && receipt.reason.contains(words),
+            "{receipt:?}"
         );
         output.push(&record(&file, 2, "never"));
-        let answer = send(&mut output, &["later"]).await.unwrap();
+        let receipt = send(&mut output, &["later"]).await.unwrap();
         assert!(
-            answer.refused == 1 && answer.reason.contains(words),
-            "{answer:?}"
+            receipt.refused == 1 && receipt.reason.contains(words),
+            "{receipt:?}"
         );
         let shown =
             |(_, one): &(Value, Value)| json!([one["pod"], one["labels"]["app"], one["message"]]);
@@ -176,7 +176,7 @@ async fn record_for_a_read_only_day_goes_to_a_later_index() {
             time_ns: 0,
             ..record(&web, 0, "1970.01.01")
         });
-        assert_eq!(output.send().await.ok(), is_stored.then(Answer::default));
+        assert_eq!(output.send().await.ok(), is_stored.then(Receipt::default));
     }
     let (index, document) = server.with(|mock| mock.stored.remove(0));
     assert!(
@@ -223,7 +223,7 @@ async fn opensearch_stores_each_record_once() {
     let mut lines = numbered(2_000);
     lines.extend([r#"{"user":{"id":1}}"#, r#"{"user":"ada"}"#].map(String::from));
     for _ in 0..2 {
-        assert_eq!(send(&mut output, &lines).await, Ok(Answer::default()));
+        assert_eq!(send(&mut output, &lines).await, Ok(Receipt::default()));
         assert_eq!(server.count("logs").unwrap(), 2_002);
     }
     let path = format!("/logs/_source/{:032x}", 2_001);
@@ -235,7 +235,7 @@ async fn opensearch_stores_each_record_once() {
     output.send().await.unwrap_err();
     let opened = "/logs/_open?wait_for_active_shards=1";
     server.request("POST", opened, None).unwrap();
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     assert_eq!(server.count("logs").unwrap(), 2_003);
 
     // Programs use up the fields of an index, and then a pod has a new label.
@@ -248,11 +248,11 @@ async fn opensearch_stores_each_record_once() {
     for (number, line) in lines.iter().enumerate() {
         output.push(&record(&web, 6_000 + number, line));
     }
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     output.push(&record(&labelled, 7_000, "with a new label"));
-    let answer = output.send().await.unwrap();
-    assert!(answer.reason.contains("Limit of total"), "{answer:?}");
-    assert_eq!((answer.refused, server.count("logs").unwrap()), (0, 2_105));
+    let receipt = output.send().await.unwrap();
+    assert!(receipt.reason.contains("Limit of total"), "{receipt:?}");
+    assert_eq!((receipt.refused, server.count("logs").unwrap()), (0, 2_105));
 
     let mut daily = crate::output::open(&search(&server.url(), ""), &network).unwrap();
     for (number, change) in ["_block/write", "_close", ""].into_iter().enumerate() {
@@ -260,7 +260,7 @@ async fn opensearch_stores_each_record_once() {
             time_ns: 0,
             ..record(&origin("web"), number, "old")
         });
-        assert_eq!(daily.send().await, Ok(Answer::default()));
+        assert_eq!(daily.send().await, Ok(Receipt::default()));
         let method = if change == "_close" { "POST" } else { "PUT" };
         if !change.is_empty() {
             let path = format!("/fairlead-1970.01.01/{change}");

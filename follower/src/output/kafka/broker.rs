@@ -95,8 +95,8 @@ impl Broker {
             let (code, _words) = (Code(reader.i16()?), reader.string()?);
             Some((code, String::from_utf8_lossy(reader.bytes()?).into_owned()))
         };
-        let (code, answer) = self.call(messages::SASL_AUTHENTICATE, write, read).await?;
-        self.check_login(code).map(|()| answer)
+        let (code, parsed) = self.call(messages::SASL_AUTHENTICATE, write, read).await?;
+        self.check_login(code).map(|()| parsed)
     }
 
     fn check_login(&self, code: Code) -> Result<(), String> {
@@ -129,8 +129,8 @@ impl Broker {
         })?;
         let mut reader = Reader(&response);
         let is_ours = reader.i32() == Some(self.correlation);
-        let answer = if is_ours { read(&mut reader) } else { None };
-        answer.ok_or_else(|| format!("the answer of {address} is malformed; {ADVICE}"))
+        let parsed = if is_ours { read(&mut reader) } else { None };
+        parsed.ok_or_else(|| format!("the answer of {address} is malformed; {ADVICE}"))
     }
 
     async fn exchange(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {

@@ -20,7 +20,7 @@ pub(super) const METADATA: Api = Api(3, 1);
 pub(super) const SASL_HANDSHAKE: Api = Api(17, 1);
 pub(super) const SASL_AUTHENTICATE: Api = Api(36, 0);
 
-/// All replicas that are in sync must have a record before the answer.
+/// All replicas that are in sync must have a record before the response.
 const ACKS_ALL: i16 = -1;
 /// The time that a leader waits for its replicas.
 const REPLICATION_MS_MAX: i32 = 20_000;
@@ -179,7 +179,7 @@ fn write_records(out: &mut Vec<u8>, batch: &Batch, share: &Share) {
     // The leader's epoch is unknown.
     out.put_i32(-1);
     out.put_i8(RECORD_FORMAT);
-    // The checksum's place.
+    // Space for the checksum.
     out.put_u32(0);
     let checked = out.len();
     // No compression, and the times are the producer's.

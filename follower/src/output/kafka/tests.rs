@@ -20,7 +20,7 @@ use super::{
 use crate::{
     dial::Stream,
     output::{
-        Answer, Output,
+        Output, Receipt,
         fixtures::{
             Certificates, TIME_NS, listen, numbered, open, origin, record, refusal, send,
             send_patiently, settings,
@@ -50,7 +50,7 @@ struct Scripted {
     oldest_ms: i64,
 }
 
-/// The place of a batch's first time in a request for the topic "logs".
+/// The position of a batch's first time in a request for the topic "logs".
 const FIRST_TIME: usize = 57;
 
 impl Scripted {
@@ -165,7 +165,7 @@ async fn librdkafka_reads_each_pods_records_in_order() {
     for (number, line) in lines.iter().enumerate() {
         output.push(&record(&pods[number % 10], number, line));
         if output.is_full() || number + 1 == lines.len() {
-            assert_eq!(output.send().await, Ok(Answer::default()));
+            assert_eq!(output.send().await, Ok(Receipt::default()));
         }
     }
     let messages = cluster.messages("logs").unwrap();
@@ -194,18 +194,18 @@ async fn refused_records_take_no_others_with_them() {
     let good = numbered(60);
     let mut lines = good.clone();
     lines.insert(20, "x".repeat(6_000));
-    let answer = send(&mut output, &lines).await.unwrap();
-    assert_eq!(answer.refused, 1);
-    assert!(answer.reason.contains("MESSAGE_TOO_LARGE"), "{answer:?}");
+    let receipt = send(&mut output, &lines).await.unwrap();
+    assert_eq!(receipt.refused, 1);
+    assert!(receipt.reason.contains("MESSAGE_TOO_LARGE"), "{receipt:?}");
     assert_eq!(state.lock().unwrap().stored, good);
 }
 
 #[tokio::test]
 async fn record_that_a_validator_refuses_holds_up_no_other() {
     let (mut output, state) = scripted(Some("right")).await;
-    let answer = send_patiently(&mut output, &["first", "poison", "last"]).await;
-    let is_named = answer.reason.contains("INVALID_RECORD");
-    assert!(answer.refused == 1 && is_named, "{answer:?}");
+    let receipt = send_patiently(&mut output, &["first", "poison", "last"]).await;
+    let is_named = receipt.reason.contains("INVALID_RECORD");
+    assert!(receipt.refused == 1 && is_named, "{receipt:?}");
     let mut stored = state.lock().unwrap().stored.clone();
     stored.dedup();
     assert_eq!(stored, ["first", NOTICE, "last"]);
@@ -224,9 +224,9 @@ async fn old_record_gets_a_new_time_and_a_wrong_clock_loses_none() {
     let failure = output.send().await.unwrap_err();
     assert!(failure.reason.contains("clock"), "{failure:?}");
     state.lock().unwrap().oldest_ms = 1_000;
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     output.push(&old);
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     assert_eq!(state.lock().unwrap().stored, ["old"; 2]);
 }
 
@@ -237,7 +237,7 @@ async fn change_of_leader_keeps_the_batch_and_asks_again() {
     state.lock().unwrap().planned = Some(6);
     let failure = send(&mut output, &["two"]).await.unwrap_err();
     assert!(failure.reason.contains("NOT_LEADER"), "{failure:?}");
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     let state = state.lock().unwrap();
     assert_eq!(state.stored, ["one", "two"]);
     assert_eq!(state.metadata_requests, 2);
@@ -249,7 +249,7 @@ async fn wrong_topic_or_missing_right_holds_records_back() {
     for code in [3, 29, 87] {
         state.lock().unwrap().planned = Some(code);
         send(&mut output, &["one"]).await.unwrap_err();
-        assert_eq!(output.send().await, Ok(Answer::default()));
+        assert_eq!(output.send().await, Ok(Receipt::default()));
     }
     assert_eq!(state.lock().unwrap().stored, ["one"; 3]);
 }
@@ -274,11 +274,11 @@ fn cut_or_spoiled_metadata_causes_no_panic() {
     let mut whole = Vec::new();
     write_metadata(&mut whole, "127.0.0.1:9092".parse().unwrap());
     assert_eq!(read_metadata(&mut Reader(&whole)).unwrap().leaders, [7]);
-    for place in 0..whole.len() {
-        assert!(read_metadata(&mut Reader(&whole[..place])).is_none());
+    for offset in 0..whole.len() {
+        assert!(read_metadata(&mut Reader(&whole[..offset])).is_none());
         for byte in [0x7f, 0xff] {
             let mut spoiled = whole.clone();
-            spoiled[place] = byte;
+            spoiled[offset] = byte;
             read_metadata(&mut Reader(&spoiled));
         }
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::*;
 use crate::output::{
-    Answer,
+    Receipt,
     fixtures::{Server, TIME_NS, open, origin, record, refusal, reply, send, settings},
 };
 
@@ -124,7 +124,7 @@ async fn records_have_few_labels_and_the_rest_as_metadata() {
     for (number, origin) in [&web, &many, &web].into_iter().enumerate() {
         output.push(&record(origin, number, "a \"line\"\n\tand more"));
     }
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     server.with(|loki| {
         assert_eq!(loki.entries.len(), 3);
         let first = &loki.entries[0];
@@ -156,9 +156,9 @@ async fn old_lines_cost_no_request_and_only_they_are_counted() {
     output.push(&hours_ago(5, 0, "quiet"));
     output.push(&hours_ago(0, 1, &long));
     output.push(&hours_ago(0, 2, "new"));
-    let answer = output.send().await.unwrap();
-    assert_eq!(answer.refused, 1_501);
-    assert!(answer.reason.contains("timestamp too old"), "{answer:?}");
+    let receipt = output.send().await.unwrap();
+    assert_eq!(receipt.refused, 1_501);
+    assert!(receipt.reason.contains("timestamp too old"), "{receipt:?}");
 
     let late = origin("late");
     output.push(&hours_ago(2, 3, "behind its own stream"));
@@ -189,7 +189,7 @@ async fn limits_and_settings_of_loki_lose_no_line() {
     ] {
         server.with(|loki| loki.planned = Some(planned));
         send(&mut output, &[planned.1]).await.unwrap_err();
-        assert_eq!(output.send().await, Ok(Answer::default()));
+        assert_eq!(output.send().await, Ok(Receipt::default()));
     }
     server.with(|loki| assert_eq!(loki.entries.len(), 6));
 }

@@ -5,7 +5,7 @@ use hyper::{Request, Response as Http};
 
 use super::*;
 use crate::output::{
-    Answer,
+    Receipt,
     fixtures::{Server, TIME_NS, open, origin, record, reply, send, settings},
 };
 
@@ -100,7 +100,7 @@ async fn records_of_any_size_are_grouped_by_resource() {
         stream: Stream::None,
         ..record(&other, 0, "from a file")
     });
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     let received = server.with(|collector| std::mem::take(&mut collector.received));
     assert_eq!(received.len(), 2);
     let resource = [
@@ -148,7 +148,7 @@ async fn only_rejected_records_are_given_up() {
     ] {
         server.with(|collector| collector.planned = Some((status, body)));
         let (found, reason) = match send(&mut output, &["a", "b", "c"]).await {
-            Ok(answer) => (Some(answer.refused), answer.reason),
+            Ok(receipt) => (Some(receipt.refused), receipt.reason),
             Err(failure) => {
                 output.send().await.unwrap();
                 (None, failure.reason)
@@ -206,8 +206,8 @@ async fn loki_refuses_old_lines_and_its_settings_lose_none() {
                 ..record(&web, number, "old")
             });
         }
-        let answer = send(&mut output, &["new"]).await.unwrap();
-        assert_eq!(answer.refused, count as u64);
+        let receipt = send(&mut output, &["new"]).await.unwrap();
+        assert_eq!(receipt.refused, count as u64);
     }
     for setting in [
         "Please see `limits_config.allow_structured_metadata`",
@@ -217,7 +217,7 @@ async fn loki_refuses_old_lines_and_its_settings_lose_none() {
         server.with(|loki| loki.setting = Some(setting));
         send(&mut output, &["a", "b"]).await.unwrap_err();
         server.with(|loki| loki.setting = None);
-        assert_eq!(output.send().await, Ok(Answer::default()));
+        assert_eq!(output.send().await, Ok(Receipt::default()));
     }
     server.with(|loki| assert_eq!(loki.stored, [vec!["new"; 2], ["a", "b"].repeat(3)].concat()));
 }

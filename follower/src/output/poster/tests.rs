@@ -12,12 +12,12 @@ use super::*;
 use crate::output::fixtures::{
     Certificates, Server, json_lines, numbered, open, refusal, reply, send, settings,
 };
-use crate::output::{Answer, sifter::NOTICE};
+use crate::output::{Receipt, sifter::NOTICE};
 
 /// A receiver of JSON lines. It refuses a request with the message "bad", and one of more than 20 kB.
 #[derive(Default)]
 struct Sink {
-    /// Answers that come before all others.
+    /// Responses that come before all others.
     planned: VecDeque<Response<Full<Bytes>>>,
     messages: Vec<String>,
     statuses: Vec<u16>,
@@ -64,7 +64,7 @@ fn header(name: &str, value: &str) -> Header {
 async fn large_batch_is_split_and_the_limit_is_remembered() {
     let server = Server::start(None, handle);
     let (mut output, lines) = (open(&http(&server.url)), numbered(500));
-    assert_eq!(send(&mut output, &lines).await, Ok(Answer::default()));
+    assert_eq!(send(&mut output, &lines).await, Ok(Receipt::default()));
     server.with(|sink| {
         assert_eq!(sink.messages, lines);
         assert!(std::mem::take(&mut sink.statuses).contains(&413));
@@ -79,17 +79,17 @@ async fn refused_records_take_no_others_with_them() {
     let (mut output, good) = (open(&http(&server.url)), numbered(40));
     let mut lines = good.clone();
     lines.insert(30, "x".repeat(30_000));
-    for place in [41, 7, 7, 0] {
-        lines.insert(place, "bad".into());
+    for index in [41, 7, 7, 0] {
+        lines.insert(index, "bad".into());
     }
-    let answer = send(&mut output, &lines).await.unwrap();
-    assert_eq!(answer.refused, 5);
+    let receipt = send(&mut output, &lines).await.unwrap();
+    assert_eq!(receipt.refused, 5);
     assert!(
-        answer.reason.ends_with(r#"400: "a bad line""#),
-        "{answer:?}"
+        receipt.reason.ends_with(r#"400: "a bad line""#),
+        "{receipt:?}"
     );
     server.with(|sink| assert_eq!(sink.messages, good));
-    assert_eq!(send(&mut output, &good).await, Ok(Answer::default()));
+    assert_eq!(send(&mut output, &good).await, Ok(Receipt::default()));
 }
 
 #[tokio::test]
@@ -101,8 +101,8 @@ async fn server_that_takes_no_empty_request_gets_a_notice() {
         }
     });
     let mut output = open(&http(&server.url));
-    let answer = send(&mut output, &["bad", "good"]).await.unwrap();
-    assert_eq!(answer.refused, 1);
+    let receipt = send(&mut output, &["bad", "good"]).await.unwrap();
+    assert_eq!(receipt.refused, 1);
     server.with(|sink| assert_eq!(sink.messages, [NOTICE, "good"]));
 }
 
@@ -121,7 +121,7 @@ async fn batch_above_the_burst_of_a_rate_limit_passes_in_parts() {
             outcome = output.send().await;
         }
     }
-    assert_eq!(outcome, Ok(Answer::default()));
+    assert_eq!(outcome, Ok(Receipt::default()));
     server.with(|sink| assert_eq!(sink.messages, lines));
 }
 
@@ -146,7 +146,7 @@ async fn failure_keeps_the_batch_and_gives_the_servers_pause() {
         let failure = send(&mut output, &["one"]).await.unwrap_err();
         assert!(failure.reason.contains(words), "{failure:?}");
         assert_eq!(failure.retry_after, pause_s.map(Duration::from_secs));
-        assert_eq!(output.send().await, Ok(Answer::default()));
+        assert_eq!(output.send().await, Ok(Receipt::default()));
     }
     server.with(|sink| assert_eq!(sink.messages, ["one"; 6]));
     elsewhere.with(|sink| assert!(sink.statuses.is_empty()));

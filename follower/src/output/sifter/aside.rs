@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{Carrier, queue::Queue};
 use crate::{
-    output::{Answer, RETRY_AFTER_MAX, Waiting, batch::Batch},
+    output::{RETRY_AFTER_MAX, Receipt, Waiting, batch::Batch},
     record::Origin,
 };
 
@@ -29,10 +29,10 @@ pub(super) struct Aside {
     next_turn: Option<Instant>,
     /// Why the last turn has failed.
     reason: String,
-    /// The failed turns since the last answer.
+    /// The failed turns since the last receipt.
     failures: u64,
-    /// For the queues that have ended since the last answer.
-    ended: Answer,
+    /// For the queues that have ended since the last receipt.
+    ended: Receipt,
 }
 
 impl Aside {
@@ -40,7 +40,7 @@ impl Aside {
         self.queues.is_empty()
     }
 
-    /// Takes all items of a batch that has failed for `reason`, if there is room.
+    /// Takes all items of a batch that has failed for `reason`, if there is capacity.
     pub(super) fn take(&mut self, batch: &mut Batch, reason: &str) {
         let bytes: usize = self.queues.iter().map(|it| it.batch.size()).sum();
         if bytes < BYTES_MAX {
@@ -61,7 +61,7 @@ impl Aside {
             let began = Instant::now();
             self.untried = self.untried.saturating_sub(1);
             match queue.attempt(carrier).await {
-                Ok(answer) => self.ended.add(answer),
+                Ok(receipt) => self.ended.add(receipt),
                 Err(failure) => {
                     let pauses = [
                         (self.untried == 0).then_some(PAUSE),
@@ -92,12 +92,12 @@ impl Aside {
     }
 
     /// Adds the refusals since the last call, and the records that still wait.
-    pub(super) fn complete(&mut self, answer: &mut Answer) {
+    pub(super) fn complete(&mut self, receipt: &mut Receipt) {
         let failures = mem::take(&mut self.failures);
         let batches = || self.queues.iter().map(|queue| &queue.batch);
         let times = || batches().flat_map(|it| &it.items).map(|it| it.time_ns);
         let now = Instant::now();
-        answer.waiting = times().min().map(|oldest_ns| Waiting {
+        receipt.waiting = times().min().map(|oldest_ns| Waiting {
             sources: batches().map(source).collect(),
             records: batches().map(Batch::uncounted).sum(),
             oldest_ns,
@@ -105,7 +105,7 @@ impl Aside {
             failures,
             retry_at: self.next_turn.unwrap_or(now).into_std(),
         });
-        answer.add(mem::take(&mut self.ended));
+        receipt.add(mem::take(&mut self.ended));
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     output::{
-        Answer, Failure, Sign,
+        Failure, Receipt, Sign,
         batch::{ATTEMPT_MAX, Batch},
     },
     record::{Id, Record},
@@ -22,7 +22,7 @@ pub(super) struct Queue {
     search: Search,
     /// The notices about one record share it, so that a receiver can store just one.
     notice_id: Id,
-    /// The answers of 429 since a record has left, or since another failure.
+    /// The responses of 429 since a record has left, or since another failure.
     limits: u32,
 }
 
@@ -36,7 +36,7 @@ impl Queue {
         }
     }
 
-    pub(super) async fn attempt(&mut self, carrier: &mut impl Carrier) -> Result<Answer, Failure> {
+    pub(super) async fn attempt(&mut self, carrier: &mut impl Carrier) -> Result<Receipt, Failure> {
         let (began, mut last) = (Instant::now(), Failure::from(String::new()));
         while !self.batch.items.is_empty() {
             let (step, waiting) = (self.search.step(), self.batch.items.len());
@@ -67,7 +67,7 @@ impl Queue {
             };
             let next = self.search.note(outcome);
             if let Err(failure) = result {
-                // The search keeps its place over a pause. It never pauses before a notice.
+                // The search keeps its position over a pause. It never pauses before a notice.
                 let is_late = began.elapsed() > ATTEMPT_MAX && self.search.step() != Step::Notice;
                 if next == Next::Pause || is_late {
                     return Err(failure);

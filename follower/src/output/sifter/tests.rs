@@ -12,7 +12,7 @@ use crate::output::fixtures::{
 /// A receiver of any format over HTTP, behind a firewall.
 #[derive(Default)]
 struct Guarded {
-    /// The answer to a request that has these words.
+    /// The response to a request that has these words.
     rule: (u16, &'static str),
     /// Whether the rule concerns only the items of a bulk that have the words.
     is_by_item: bool,
@@ -64,9 +64,9 @@ async fn line_that_always_fails_holds_up_no_other() {
     for mut output in outputs(&server.url) {
         for status in [302, 403, 406, 500, 503] {
             server.with(|guarded| (guarded.rule, guarded.stored) = ((status, "poison"), "".into()));
-            let answer = send_patiently(&mut output, &["first", "poison", "poison", "last"]).await;
-            let is_named = answer.reason.contains(&format!("responded with {status}"));
-            assert!(answer.refused == 2 && is_named, "{answer:?}");
+            let receipt = send_patiently(&mut output, &["first", "poison", "poison", "last"]).await;
+            let is_named = receipt.reason.contains(&format!("responded with {status}"));
+            assert!(receipt.refused == 2 && is_named, "{receipt:?}");
             let stored = server.with(|guarded| guarded.stored.clone());
             let counts = ["first", "last"].map(|text| stored.matches(text).count());
             assert!(counts == [1, 1] && stored.contains(NOTICE), "{stored}");
@@ -96,8 +96,8 @@ impl Carrier for Path {
 #[tokio::test]
 async fn silence_drops_a_line_for_its_words_but_not_for_its_size() {
     let mut output = Sifter::open(Path(|text| text == b"poison"));
-    let answer = send_patiently(&mut output, &["poison", "last"]).await;
-    assert_eq!(answer.refused, 1);
+    let receipt = send_patiently(&mut output, &["poison", "last"]).await;
+    assert_eq!(receipt.refused, 1);
 
     let mut output = Sifter::open(Path(|text| text.len() > 1_400));
     send(&mut output, &["x".repeat(1_500)]).await.unwrap_err();
@@ -118,7 +118,7 @@ async fn outage_wrong_key_and_rate_limit_lose_no_line() {
                 output.send().await.unwrap_err();
             }
             server.with(|guarded| guarded.rule.1 = "nothing");
-            assert_eq!(output.send().await, Ok(Answer::default()), "{rule:?}");
+            assert_eq!(output.send().await, Ok(Receipt::default()), "{rule:?}");
             let stored = server.with(|guarded| guarded.stored.clone());
             let counts = ["first", "last", NOTICE].map(|text| stored.matches(text).count());
             assert_eq!(counts, [1, 1, 0], "{rule:?}");
@@ -127,7 +127,7 @@ async fn outage_wrong_key_and_rate_limit_lose_no_line() {
 }
 
 /// Makes one attempt after the longest pause.
-async fn send_later(output: &mut Box<dyn Output>) -> Result<Answer, Failure> {
+async fn send_later(output: &mut Box<dyn Output>) -> Result<Receipt, Failure> {
     tokio::time::pause();
     tokio::time::advance(crate::output::RETRY_AFTER_MAX).await;
     tokio::time::resume();
@@ -145,20 +145,20 @@ async fn check_failing_source(server: &Server<Guarded>, output: &mut Box<dyn Out
         send_later(output).await.unwrap();
     }
     output.push(&record(&shop, 3, "four!"));
-    let answer = output.send().await.unwrap();
-    let waiting = answer.waiting.unwrap();
-    assert_eq!((answer.refused, waiting.records), (0, 2));
+    let receipt = output.send().await.unwrap();
+    let waiting = receipt.waiting.unwrap();
+    assert_eq!((receipt.refused, waiting.records), (0, 2));
     assert_eq!(waiting.sources, [web.source()]);
     assert!(waiting.reason.contains(&status.to_string()), "{waiting:?}");
 
     server.with(|guarded| guarded.rule.1 = "nothing");
-    assert_eq!(send_later(output).await, Ok(Answer::default()));
+    assert_eq!(send_later(output).await, Ok(Receipt::default()));
     let stored = server.with(|guarded| guarded.stored.clone());
-    let places = ["two!", "four!", "one!", "three!"].map(|text| {
+    let positions = ["two!", "four!", "one!", "three!"].map(|text| {
         assert_eq!(stored.matches(text).count(), 1, "{text} in {stored}");
         stored.find(text)
     });
-    assert!(places.is_sorted(), "{stored}");
+    assert!(positions.is_sorted(), "{stored}");
 }
 
 #[tokio::test]
@@ -179,15 +179,15 @@ async fn line_that_no_rate_limit_ever_admits_is_counted_and_dropped() {
     let [mut loki, ..] = outputs(&server.url);
     send(&mut loki, &["huge", "last"]).await.unwrap_err();
     let mut turns = 0;
-    let answer = loop {
-        let answer = send_later(&mut loki).await.unwrap();
+    let receipt = loop {
+        let receipt = send_later(&mut loki).await.unwrap();
         turns += 1;
-        if answer.waiting.is_none() || turns > 2 * queue::LIMITS_MAX {
-            break answer;
+        if receipt.waiting.is_none() || turns > 2 * queue::LIMITS_MAX {
+            break receipt;
         }
     };
     let is_late = turns > queue::LIMITS_MAX;
-    assert!(answer.refused == 1 && is_late, "{turns}: {answer:?}");
+    assert!(receipt.refused == 1 && is_late, "{turns}: {receipt:?}");
     assert!(server.with(|guarded| guarded.stored.contains("last")));
 }
 
@@ -200,6 +200,6 @@ async fn waiting_lines_of_a_source_that_has_left_are_counted() {
     let waiting = send_later(&mut loki).await.unwrap().waiting;
     assert_eq!(waiting.unwrap().failures, 1);
     loki.give_up(&|origin| origin.pod == "web");
-    let answer = loki.send().await.unwrap();
-    assert_eq!((answer.refused, answer.waiting), (2, None));
+    let receipt = loki.send().await.unwrap();
+    assert_eq!((receipt.refused, receipt.waiting), (2, None));
 }

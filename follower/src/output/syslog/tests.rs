@@ -14,7 +14,7 @@ use tokio::{
 use super::*;
 use crate::{
     output::{
-        Answer,
+        Receipt,
         fixtures::{
             Certificates, listen, numbered, open, origin, record, refusal, send, send_patiently,
             settings,
@@ -70,7 +70,7 @@ async fn rsyslog_reads_each_field_and_cuts_no_record() {
     });
     output.push(&record(&many, 1, &long));
     output.push(&record(&web, 2, "end"));
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     let messages = wait_for(&server, |last| last == "end");
     let data = concat!(
         r#"[fairlead@32473 namespace="shop" pod="web" podUid="uid-web" container="server" "#,
@@ -106,7 +106,7 @@ async fn rsyslog_cuts_nothing_after_it_has_escaped_a_trace() {
     for (number, text) in texts.iter().enumerate() {
         output.push(&record(&web, number, text));
     }
-    assert_eq!(output.send().await, Ok(Answer::default()));
+    assert_eq!(output.send().await, Ok(Receipt::default()));
     let messages = wait_for(&server, |last| last == "end");
     let text = String::from_iter(messages.iter().map(|one| one["message"].as_str().unwrap()));
     let text = text.replace("#012", "\n").replace("#011", "\t");
@@ -217,14 +217,14 @@ async fn server_that_answers_gets_nothing_counted_as_sent() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut output = open(&syslog(listener.local_addr().unwrap()));
     // The server keeps the connection open.
-    let answer = async {
+    let respond = async {
         let mut stream = accept(&listener).await;
         read_text(&mut stream).await;
         let refusal = b"HTTP/1.1 400 Bad Request\r\n\r\n";
         stream.get_mut().write_all(refusal).await.unwrap();
         stream
     };
-    let (outcome, _open) = tokio::join!(send(&mut output, &["one"]), answer);
+    let (outcome, _open) = tokio::join!(send(&mut output, &["one"]), respond);
     assert!(outcome.unwrap_err().reason.contains("another protocol"));
 }
 
@@ -235,12 +235,12 @@ async fn tls_to_a_plain_port_names_the_field() {
         tls: Some(Certificates::new().for_client()),
         ..syslog(listener.local_addr().unwrap())
     });
-    let answer = async {
+    let respond = async {
         let mut stream = accept(&listener).await;
         stream.get_mut().write_all(b"HTTP/1.1 400").await.unwrap();
         stream
     };
-    let (outcome, _open) = tokio::join!(send(&mut output, &["one"]), answer);
+    let (outcome, _open) = tokio::join!(send(&mut output, &["one"]), respond);
     assert!(outcome.unwrap_err().reason.contains("remove `tls`"));
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A signature is written `string int -> bool`. A leading `.` makes the first parameter the
 //! receiver. `list:T`, `map:K:V` and `optional:T` build types; `A` and `B` stand for any type, the
-//! same in each place; `N` is any number, and `C` is like `A` for types that have an order.
+//! same in each position; `N` is any number, and `C` is like `A` for types that have an order.
 
 use std::sync::Arc;
 

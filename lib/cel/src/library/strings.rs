@@ -107,7 +107,7 @@ fn rewrite<'a>(meter: &mut Meter<'_>, text: &str, with: fn(&str) -> String) -> O
     meter.scan(text.len()).map(|()| Value::text(with(text)))
 }
 
-/// The byte at which the character `index` starts. The end of the text is a valid place.
+/// The byte at which the character `index` starts. The end of the text is a valid position.
 fn offset(meter: &mut Meter<'_>, text: &str, index: i64) -> Outcome<usize> {
     let out_of_range = || failure(format!("index out of range: {index}"));
     let index = usize::try_from(index).map_err(|_| out_of_range())?;

@@ -125,7 +125,7 @@ fn mistakes_are_found_before_evaluation() {
 }
 
 #[test]
-fn compile_error_marks_its_place() {
+fn compile_error_marks_its_position() {
     let expected = "ERROR: <input>:2:8: undeclared reference to 'x' (in container '')
  | 'é' == x
  | .......^";

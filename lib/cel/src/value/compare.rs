@@ -104,9 +104,9 @@ fn equal_lists<'a>(meter: &mut Meter<'_>, a: &List<'a>, b: &List<'a>) -> Outcome
     for index in 0..a.len() {
         let item = a.get(meter, index)?;
         // The search starts at the same index, so that lists in the same order take linear time.
-        let places = (index..b.len()).chain(0..index);
-        let places = places.take(if ordered { 1 } else { b.len() });
-        if position(meter, b, &item, places)?.is_none() {
+        let indices = (index..b.len()).chain(0..index);
+        let indices = indices.take(if ordered { 1 } else { b.len() });
+        if position(meter, b, &item, indices)?.is_none() {
             return Ok(false);
         }
     }

@@ -27,7 +27,7 @@ pub(super) enum Calls {
     /// The agent has not noticed the last one yet.
     New,
     Waiting,
-    /// The kernel will ignore their answer, because it has met its peer since.
+    /// The kernel will ignore their response, because it has met its peer since.
     Ignored,
 }
 
@@ -174,7 +174,7 @@ impl Pair {
     }
 
     /// Exit code 5, or 1.
-    pub(super) fn answer(&mut self, side: Side, may_go_on: bool) {
+    pub(super) fn respond(&mut self, side: Side, may_go_on: bool) {
         let machine = &mut self.0[side];
         if may_go_on && machine.calls == Calls::Waiting && machine.is_good() {
             machine.kernel.peer_disk = Some(Disk::Outdated);

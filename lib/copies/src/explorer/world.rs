@@ -125,7 +125,7 @@ pub(super) struct Rules {
 impl Rules {
     pub(super) fn new(flaw: Option<Flaw>) -> Self {
         let volumes = (0..64_usize).map(|number| {
-            let bit = |place: usize| (number >> place) & 1 == 1;
+            let bit = |index: usize| (number >> index) & 1 == 1;
             let [own, other] = [bit(0), !bit(0)].map(|it| NODES[usize::from(it)]);
             let previous = if bit(1) { "" } else { other };
             let current = if bit(2) { "ab" } else { own };
@@ -149,8 +149,8 @@ impl Rules {
             record.shows_call[1],
             record.is_old,
         ];
-        let places = bits.into_iter().enumerate();
-        let number: usize = places.map(|(place, bit)| usize::from(bit) << place).sum();
+        let indexed = bits.into_iter().enumerate();
+        let number: usize = indexed.map(|(index, bit)| usize::from(bit) << index).sum();
         &self.volumes[number]
     }
 }
@@ -320,7 +320,7 @@ impl World {
     fn step(&self, side: Side, rules: &Rules) -> Step {
         let view = self.view(side, rules);
         match (node::next(&view), rules.flaw) {
-            (_, Some(Flaw::NoFencing)) if view.has_calls => Step::Answer { may_go_on: true },
+            (_, Some(Flaw::NoFencing)) if view.has_calls => Step::Respond { may_go_on: true },
             (Step::Detach, Some(Flaw::ResumesWithoutDetaching)) => Step::ResumeIo,
             (step, _) => step,
         }
@@ -338,7 +338,7 @@ impl World {
                 self.forget_call(side);
                 self.agents[side].has_call = true;
             }
-            Step::Answer { may_go_on } => self.pair.answer(side, may_go_on),
+            Step::Respond { may_go_on } => self.pair.respond(side, may_go_on),
             Step::Detach => self.pair.detach(side),
             Step::ResumeIo => self.pair.0[side].kernel.is_frozen = false,
             Step::EndPods => self.agents[side].is_mounted = false,

@@ -39,7 +39,7 @@ fn view<'a>(volume: &'a PoolVolume, words: &str) -> View<'a> {
 #[test]
 fn node_takes_the_next_safe_step() {
     let (call, epoch) = ("new".to_owned(), EPOCH);
-    let answer = |may_go_on| Step::Answer { may_go_on };
+    let respond = |may_go_on| Step::Respond { may_go_on };
     let connect = |discards| Step::Connect { discards };
     let [alone, promoted, rejoin, decline] = [
         Request::Alone { call },
@@ -57,10 +57,10 @@ fn node_takes_the_next_safe_step() {
         ("a//ab", "primary cut frozen calls", Step::DrawCall),
         ("a//ab", "primary cut frozen calls new", alone),
         ("a//ab", "primary cut frozen calls old", Step::DrawCall),
-        ("a//a", "primary cut frozen calls old", answer(true)),
+        ("a//a", "primary cut frozen calls old", respond(true)),
         ("a/b/a", "primary cut frozen calls old", promoted),
-        ("a/b/a", "cut calls old", answer(true)),
-        ("a//a", "cut consistent calls old", answer(false)),
+        ("a/b/a", "cut calls old", respond(true)),
+        ("a//a", "cut consistent calls old", respond(false)),
         ("a//ab", "primary wanted peer-diskless", Step::DrawCall),
         ("a//a", "primary wanted", rejoin),
         ("a//ab", "primary diskless", decline.clone()),

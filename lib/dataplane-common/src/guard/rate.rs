@@ -77,7 +77,7 @@ pub struct Stamp(pub u64);
 #[derive(Clone, Copy, Debug)]
 pub struct Change {
     /// 0 or 1.
-    pub place: usize,
+    pub index: usize,
     /// The content.
     pub cell: u64,
 }
@@ -96,30 +96,30 @@ impl Stamp {
     /// The change that charges a packet. `None` means that the packet exceeds the limit.
     #[inline(always)]
     pub const fn charge(self, leads: Leads, cost: u32) -> Option<Change> {
-        let (place, before) = leads.find();
+        let (index, before) = leads.find();
         let debt = before + cost as u64;
         if debt > SECOND {
             return None;
         }
-        Some(self.with_debt(place, debt))
+        Some(self.with_debt(index, debt))
     }
 
     /// Like [`Self::charge`] for a threshold, and also returns whether it is exceeded. Excess packets add up to half a
     /// second of further debt. So all packets of a flood exceed it, and CPUs seldom write the cells.
     #[inline(always)]
     pub const fn meter(self, leads: Leads, cost: u32) -> (bool, Option<Change>) {
-        let (place, before) = leads.find();
+        let (index, before) = leads.find();
         let debt = before + cost as u64;
         if before > FLOODED || debt > 2 * SECOND {
             return (true, None);
         }
-        (debt > SECOND, Some(self.with_debt(place, debt)))
+        (debt > SECOND, Some(self.with_debt(index, debt)))
     }
 
     #[inline(always)]
-    const fn with_debt(self, place: usize, debt: u64) -> Change {
+    const fn with_debt(self, index: usize, debt: u64) -> Change {
         Change {
-            place,
+            index,
             cell: self.0.wrapping_add(debt << TAG_BITS),
         }
     }
@@ -133,7 +133,7 @@ impl Leads {
         self.find().1 > FLOODED
     }
 
-    /// The place of the cell that the key has or gets, and its debt.
+    /// The index of the cell that the key has or gets, and its debt.
     ///
     /// The sources of a forged flood have no debt. The CPU predicts that, and does not wait for the cells' cache line.
     #[inline(always)]
@@ -167,7 +167,7 @@ mod tests {
         let stamp = key.at(now);
         stamp
             .charge(stamp.leads(*cells), cost(per_second))
-            .map(|change| cells[change.place] = change.cell)
+            .map(|change| cells[change.index] = change.cell)
             .is_some()
     }
 
@@ -203,7 +203,7 @@ mod tests {
                 let stamp = key.at(now);
                 let (exceeds, change) = stamp.meter(stamp.leads(cells), cost(1_000));
                 if let Some(change) = change {
-                    cells[change.place] = change.cell;
+                    cells[change.index] = change.cell;
                 }
                 exceeds
             });

@@ -14,7 +14,7 @@
 //! | entry | its first value | its last value minus its first; or [`DEEPER`], a count (7 bits) and the next level's offset (24 bits) |
 //!
 //! If that count is not 0, the next level has so many entries and no header. Offsets count from the level's first word,
-//! so a table works at any place.
+//! so a table works at any offset.
 
 use core::ops::ControlFlow::{self, Break, Continue};
 

@@ -16,7 +16,7 @@ use rustls::{
 use rustls_native_certs::{CertificateResult, load_native_certs};
 
 /// Debian's `update-ca-certificates` and Red Hat's `update-ca-trust` change one of these.
-const PLACES: [&str; 4] = [
+const PATHS: [&str; 4] = [
     "/etc/ssl/certs",
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs",
@@ -30,22 +30,22 @@ type Roots = Arc<[CertificateDer<'static>]>;
 /// A file's inode and size, and the time of its last change in seconds and nanoseconds.
 type Stamp = Option<(u64, u64, i64, i64)>;
 
-/// The machine's authorities. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual places.
+/// The machine's authorities. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual paths.
 ///
 /// They are read again only if their files have changed, so no server can cause a reading.
 pub fn system_roots() -> Roots {
     static KEPT: Mutex<Kept> = Mutex::new(Kept(None));
-    let mut places = Vec::from(PLACES.map(PathBuf::from));
-    places.extend(env::var_os("SSL_CERT_FILE").map(PathBuf::from));
+    let mut paths = Vec::from(PATHS.map(PathBuf::from));
+    paths.extend(env::var_os("SSL_CERT_FILE").map(PathBuf::from));
     let folders = env::var_os("SSL_CERT_DIR");
-    places.extend(folders.iter().flat_map(env::split_paths));
-    let stamps = places.iter().map(|place| stamp(place)).collect();
+    paths.extend(folders.iter().flat_map(env::split_paths));
+    let stamps = paths.iter().map(|path| stamp(path)).collect();
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     kept.refresh(stamps, load_native_certs)
 }
 
-fn stamp(place: &Path) -> Stamp {
-    let found = fs::metadata(place).ok()?;
+fn stamp(path: &Path) -> Stamp {
+    let found = fs::metadata(path).ok()?;
     Some((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
 }
 

@@ -1,4 +1,4 @@
-//! Kubelet's credential provider plugins: a request on standard input, an answer on standard output.
+//! Kubelet's credential provider plugins: a request on standard input, a response on standard output.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,17 +20,17 @@ const API_VERSION: &str = "credentialprovider.kubelet.k8s.io/v1";
 /// Kubelet's limit.
 const RUN_MAX: Duration = Duration::from_secs(60);
 
-/// A plugin and its cached answers.
+/// A plugin and its cached responses.
 pub(crate) struct Provider {
     plugin: CredentialProvider,
-    /// Answers and their expiry, by location, by registry, or under the empty key. Locked while the plugin
+    /// Responses and their expiry, by location, by registry, or under the empty key. Locked while the plugin
     /// runs, so that many pods cause one run.
     cache: Mutex<BTreeMap<String, (Keyring, Instant)>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer {
+struct Response {
     api_version: String,
     cache_key_type: Scope,
     cache_duration: Option<SignedDuration>,
@@ -63,17 +63,17 @@ impl Provider {
                 return Ok(keyring.lookup(location));
             }
         }
-        let answer = self.run(location).await.map_err(|why| {
+        let response = self.run(location).await.map_err(|why| {
             let command = self.plugin.command.display();
             Error::Other(format!("credential provider {command} failed: {why}"))
         })?;
-        let keyring = Keyring::new(answer.auth.unwrap_or_default());
+        let keyring = Keyring::new(response.auth.unwrap_or_default());
         let credentials = keyring.lookup(location);
-        let lifetime = match answer.cache_duration {
+        let lifetime = match response.cache_duration {
             Some(duration) => duration.try_into().unwrap_or_default(),
             None => Duration::from_secs(self.plugin.default_cache_seconds.into()),
         };
-        let key = match answer.cache_key_type {
+        let key = match response.cache_key_type {
             Scope::Image => location,
             Scope::Registry => registry,
             Scope::Global => "",
@@ -98,7 +98,7 @@ impl Provider {
                 .build()?
                 .block_on(own.output(&location));
             let output = output.map_err(io::Error::other)?;
-            Ok(file_broker::Answer::with_bytes(output))
+            Ok(file_broker::Response::with_bytes(output))
         })
     }
 
@@ -112,19 +112,19 @@ impl Provider {
         format!("{:?}", self.plugin)
     }
 
-    async fn run(&self, location: &str) -> Result<Answer, String> {
+    async fn run(&self, location: &str) -> Result<Response, String> {
         let (task, input) = (self.task(), location.to_owned());
         let output = if file_broker::has_task(&task) {
             let asked =
                 tokio::task::spawn_blocking(move || file_broker::run(&task, input.as_bytes()));
-            let answer = asked.await.ok().flatten().ok_or("it was not started")?;
-            answer.map_err(|error| error.to_string())?.bytes
+            let response = asked.await.ok().flatten().ok_or("it was not started")?;
+            response.map_err(|error| error.to_string())?.bytes
         } else {
             self.output(location).await?
         };
-        let answer = serde_json::from_slice::<Answer>(&output).ok();
-        answer
-            .filter(|answer| answer.api_version == API_VERSION)
+        let response = serde_json::from_slice::<Response>(&output).ok();
+        response
+            .filter(|response| response.api_version == API_VERSION)
             .ok_or_else(|| format!("its output is no CredentialProviderResponse of {API_VERSION}"))
     }
 
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_are_cached_in_their_scope_for_their_duration() {
+    async fn responses_are_cached_in_their_scope_for_their_duration() {
         for (scope, duration, runs) in [
             ("Image", json!("12h0m0s"), 3),
             ("Registry", json!("5m0s"), 2),
@@ -185,13 +185,13 @@ mod tests {
             ("Global", json!(null), 4),
         ] {
             let log = tempfile::NamedTempFile::new().unwrap();
-            let answer = json!({
+            let response = json!({
                 "apiVersion": API_VERSION, "cacheKeyType": scope, "cacheDuration": duration,
                 "auth": {"*.example": {"username": "u", "password": "p"}},
             });
             let env = [
                 ("LOG", log.path().display().to_string()),
-                ("ANSWER", answer.to_string()),
+                ("ANSWER", response.to_string()),
             ];
             let provider = provider(r#"cat >> "$LOG"; echo "$ANSWER""#, &env);
             for location in ["a.example/x", "a.example/x", "a.example/y", "b.example/x"] {

@@ -14,38 +14,41 @@ use crate::Error;
 use crate::credentials::Credential;
 
 /// A registry can redirect to ever new servers, each with a large token.
-const ANSWERS_BYTES_MAX: usize = 256 << 10;
+const AUTHORIZATIONS_BYTES_MAX: usize = 256 << 10;
 
 /// What a repository knows about its servers, by their origin.
 #[derive(Default)]
 pub(super) struct Logins {
-    /// The answer to each server's last challenge. No other server gets it.
-    answers: BTreeMap<String, String>,
+    /// The response to each server's last challenge. No other server gets it.
+    authorizations: BTreeMap<String, String>,
     /// The servers that the registry has redirected to for manifests. They stand in for it, and may ask for its
     /// credential. A server that only stores blobs may not.
     delegates: BTreeSet<String>,
 }
 
 impl Logins {
-    /// A server whose answer was dropped challenges again.
-    fn keep(&mut self, server: String, answer: String) {
-        let kept = self.answers.iter().map(|(own, its)| own.len() + its.len());
-        if kept.sum::<usize>() > ANSWERS_BYTES_MAX {
-            self.answers.clear();
+    /// A server whose response was dropped challenges again.
+    fn keep(&mut self, server: String, authorization: String) {
+        let kept = self
+            .authorizations
+            .iter()
+            .map(|(own, its)| own.len() + its.len());
+        if kept.sum::<usize>() > AUTHORIZATIONS_BYTES_MAX {
+            self.authorizations.clear();
         }
-        self.answers.insert(server, answer);
+        self.authorizations.insert(server, authorization);
     }
 }
 
 impl Repository {
     /// Whether a server has asked for a login.
     pub(crate) fn was_challenged(&self) -> bool {
-        !self.logins().answers.is_empty()
+        !self.logins().authorizations.is_empty()
     }
 
     /// The `Authorization` for a request to `url`.
     pub(super) fn authorization(&self, url: &Url) -> Option<String> {
-        self.logins().answers.get(&origin(url)).cloned()
+        self.logins().authorizations.get(&origin(url)).cloned()
     }
 
     /// Notes that the registry keeps its manifests at `url`.
@@ -53,12 +56,12 @@ impl Repository {
         self.logins().delegates.insert(origin(url));
     }
 
-    /// Finds an answer to the challenge that `url` has sent. Returns false if there is none.
+    /// Finds a response to the challenge that `url` has sent. Returns false if there is none.
     pub(super) async fn log_in(&self, url: &Url, challenge: Challenge) -> Result<bool, Error> {
         let server = origin(url);
         let is_trusted = server == self.server() || self.logins().delegates.contains(&server);
         let credential = self.credential.as_ref().filter(|_| is_trusted);
-        let answer = match (challenge, credential) {
+        let authorization = match (challenge, credential) {
             (Challenge::Basic, None) => return Ok(false),
             (Challenge::Basic, Some(credential)) => credential.basic(),
             (
@@ -74,7 +77,7 @@ impl Repository {
                 format!("Bearer {}", self.token(call).await?)
             }
         };
-        self.logins().keep(server, answer);
+        self.logins().keep(server, authorization);
         Ok(true)
     }
 
@@ -128,8 +131,8 @@ impl Repository {
             if !response.status().is_success() {
                 return Err(self.refusal(&call, response).await);
             }
-            let answer = self.small_json(&call.url, response).await?;
-            let tokens = ["token", "access_token"].map(|key| answer[key].as_str());
+            let parsed = self.small_json(&call.url, response).await?;
+            let tokens = ["token", "access_token"].map(|key| parsed[key].as_str());
             match tokens.into_iter().flatten().find(|token| !token.is_empty()) {
                 Some(token) => return Ok(token.to_owned()),
                 None => break,
@@ -156,7 +159,7 @@ mod tests {
         let mut logins = Logins::default();
         for port in 0..100 {
             logins.keep(format!("https://a.example:{port}"), "t".repeat(100 << 10));
-            assert!((1..=3).contains(&logins.answers.len()));
+            assert!((1..=3).contains(&logins.authorizations.len()));
         }
     }
 }

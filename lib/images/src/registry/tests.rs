@@ -14,7 +14,7 @@ use crate::{Images, Keyring, Progress, Proxies, PullSecret, Settings};
 
 const BLOB: &str = "0123456789";
 
-/// Some scripts break off or stall in the middle of an answer, so all write raw bytes.
+/// Some scripts break off or stall in the middle of a response, so all write raw bytes.
 struct Server {
     host: String,
     raw: testkit::Server<String>,
@@ -40,7 +40,7 @@ fn header(request: &str, name: &str) -> String {
     value.unwrap_or_default().to_owned()
 }
 
-fn answer(head: &str, body: &str) -> String {
+fn respond(head: &str, body: &str) -> String {
     format!(
         "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -109,9 +109,9 @@ impl Node {
 #[tokio::test]
 async fn broken_download_resumes_where_it_ended() {
     let server = Server::start(|request| match header(request, "range").as_str() {
-        "" => answer("200 OK", BLOB).replace("456789", ""),
-        "bytes=4-" => answer("206 Partial Content", "456789").replace("789", ""),
-        _ => answer("206 Partial Content", "789"),
+        "" => respond("200 OK", BLOB).replace("456789", ""),
+        "bytes=4-" => respond("206 Partial Content", "456789").replace("789", ""),
+        _ => respond("206 Partial Content", "789"),
     });
     assert_eq!(Node::new(&[&server.host]).blob().await.unwrap(), BLOB);
     assert_eq!(server.headers("range"), ["", "bytes=4-", "bytes=7-"]);
@@ -119,13 +119,13 @@ async fn broken_download_resumes_where_it_ended() {
 
 #[tokio::test]
 async fn later_pull_restarts_if_the_server_ignores_ranges() {
-    let answers = [
-        answer("200 OK", BLOB),
-        answer("503 Service Unavailable", ""),
-        answer("200 OK", BLOB).replace("456789", ""),
+    let responses = [
+        respond("200 OK", BLOB),
+        respond("503 Service Unavailable", ""),
+        respond("200 OK", BLOB).replace("456789", ""),
     ];
-    let answers = Mutex::new(answers.to_vec());
-    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap());
+    let responses = Mutex::new(responses.to_vec());
+    let server = Server::start(move |_| responses.lock().unwrap().pop().unwrap());
     let node = Node::new(&[&server.host]);
     assert!(node.blob().await.unwrap_err().contains("503"));
     assert_eq!(node.blob().await.unwrap(), BLOB);
@@ -134,7 +134,7 @@ async fn later_pull_restarts_if_the_server_ignores_ranges() {
 
 #[tokio::test]
 async fn stalled_download_fails_and_says_so() {
-    let server = Server::start(|_| answer("200 OK", BLOB).replace(BLOB, STALL));
+    let server = Server::start(|_| respond("200 OK", BLOB).replace(BLOB, STALL));
     let mut node = Node::new(&[&server.host]);
     node.settings.stall_seconds = 1.try_into().unwrap();
     let error = node.blob().await.unwrap_err();
@@ -143,9 +143,9 @@ async fn stalled_download_fails_and_says_so() {
 
 #[tokio::test]
 async fn bad_blobs_are_refused_and_the_next_source_is_asked() {
-    let wrong = Server::start(|_| answer("200 OK", "9876543210"));
-    let long = Server::start(|_| answer("200 OK", "0123456789 and more"));
-    let good = Server::start(|_| answer("200 OK", BLOB));
+    let wrong = Server::start(|_| respond("200 OK", "9876543210"));
+    let long = Server::start(|_| respond("200 OK", "0123456789 and more"));
+    let good = Server::start(|_| respond("200 OK", BLOB));
     let error = Node::new(&[&wrong.host, &long.host])
         .blob()
         .await
@@ -163,9 +163,9 @@ async fn index_leads_to_this_machines_manifest_by_digest() {
     let foreign = json!({"manifests": [entry("s390x", "")]});
     let served = index.to_string();
     let server = Server::start(move |request| match request {
-        _ if request.contains("/manifests/1 ") => answer("200 OK", &served),
-        _ if request.contains("/manifests/2 ") => answer("200 OK", &foreign.to_string()),
-        _ => answer("200 OK", &manifest()),
+        _ if request.contains("/manifests/1 ") => respond("200 OK", &served),
+        _ if request.contains("/manifests/2 ") => respond("200 OK", &foreign.to_string()),
+        _ => respond("200 OK", &manifest()),
     });
     let mut node = Node::new(&[&server.host]);
     let resolved = node.resolve().await.unwrap();
@@ -185,22 +185,22 @@ async fn token_login_reaches_neither_mirrors_nor_storage() {
         let is_known = header(request, "authorization") == basic("u:right")
             || request.ends_with("refresh_token=refresh");
         if is_known && request.contains("scope=repository%3Ateam%2Fapp%3Apull&service=s") {
-            answer("200 OK", r#"{"access_token": "t"}"#)
+            respond("200 OK", r#"{"access_token": "t"}"#)
         } else {
-            answer("401 Unauthorized", "")
+            respond("401 Unauthorized", "")
         }
     });
-    let storage = Server::start(|_| answer("200 OK", BLOB));
-    let mirror = Server::start(|_| answer("401 Unauthorized\r\nwww-authenticate: Basic", ""));
+    let storage = Server::start(|_| respond("200 OK", BLOB));
+    let mirror = Server::start(|_| respond("401 Unauthorized\r\nwww-authenticate: Basic", ""));
     let challenge = format!(
         "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{}/token\",service=\"s\"",
         tokens.host
     );
     let redirect = format!("307 Moved\r\nlocation: http://{}/b", storage.host);
     let registry = Server::start(move |request| match request {
-        _ if header(request, "authorization") != "Bearer t" => answer(&challenge, ""),
-        _ if request.contains("/blobs/") => answer(&redirect, ""),
-        _ => answer("200 OK", &manifest()),
+        _ if header(request, "authorization") != "Bearer t" => respond(&challenge, ""),
+        _ if request.contains("/blobs/") => respond(&redirect, ""),
+        _ => respond("200 OK", &manifest()),
     });
     let node = || Node::new(&[&mirror.host, &registry.host]);
     assert!(node().resolve().await.err().unwrap().contains("401"));
@@ -219,8 +219,8 @@ async fn token_login_reaches_neither_mirrors_nor_storage() {
 
 #[tokio::test]
 async fn mirror_answers_first_and_learns_the_registry() {
-    let mirror = Server::start(|_| answer("200 OK", &manifest()));
-    let registry = Server::start(|_| answer("500 Error", ""));
+    let mirror = Server::start(|_| respond("200 OK", &manifest()));
+    let registry = Server::start(|_| respond("500 Error", ""));
     let mut node = Node::new(&[&mirror.host, &registry.host]);
     let own = node.settings.registries.get_mut(&registry.host).unwrap();
     own.mirrors[0].push_str("/cache");
@@ -239,9 +239,9 @@ async fn mirror_answers_first_and_learns_the_registry() {
 #[tokio::test]
 async fn proxy_gets_the_request_or_a_connect_with_its_login() {
     let proxy = Server::start(|request| match request {
-        _ if request.starts_with("GET http://registry.invalid/v2/") => answer("200 OK", BLOB),
-        _ if request.starts_with("CONNECT registry.invalid:443 ") => answer("403 Forbidden", ""),
-        _ => answer("400 Bad Request", ""),
+        _ if request.starts_with("GET http://registry.invalid/v2/") => respond("200 OK", BLOB),
+        _ if request.starts_with("CONNECT registry.invalid:443 ") => respond("403 Forbidden", ""),
+        _ => respond("400 Bad Request", ""),
     });
     let url = format!("http://u:p%40@{}", proxy.host);
     let mut node = Node::new(&["registry.invalid"]);
@@ -270,10 +270,10 @@ async fn unchanged_image_costs_one_head_request() {
         let index = json!({"manifests": entries, "version": *served.lock().unwrap()}).to_string();
         let head = format!("200 OK\r\ndocker-content-digest: {}", Digest::of(&index));
         match request {
-            _ if request.starts_with("HEAD") => answer(&head, ""),
-            _ if request.contains("/manifests/1 ") => answer(&head, &index),
-            _ if request.contains("/manifests/") => answer("200 OK", &manifest),
-            _ => answer("200 OK", &config),
+            _ if request.starts_with("HEAD") => respond(&head, ""),
+            _ if request.contains("/manifests/1 ") => respond(&head, &index),
+            _ if request.contains("/manifests/") => respond("200 OK", &manifest),
+            _ => respond("200 OK", &config),
         }
     });
     let node = Node::new(&[&server.host]);
@@ -310,21 +310,21 @@ async fn server_behind_a_redirect_gets_its_challenge_answered() {
     let tokens = Server::start(|request| match request {
         _ if request.starts_with("GET /old?") => {
             let query = request.split([' ', '?']).nth(2).unwrap();
-            answer(&format!("302 Found\r\nlocation: /new?{query}"), "")
+            respond(&format!("302 Found\r\nlocation: /new?{query}"), "")
         }
         _ if request.contains("scope=repository%3Areal%3Apull") => {
-            answer("200 OK", r#"{"token": "t"}"#)
+            respond("200 OK", r#"{"token": "t"}"#)
         }
-        _ => answer("403 Forbidden", ""),
+        _ => respond("403 Forbidden", ""),
     });
     let challenge = format!(
         "401 Unauthorized\r\nwww-authenticate: Bearer realm=\"http://{}/old\",scope=\"repository:real:pull\"",
         tokens.host
     );
     let real = Server::start(move |request| match request {
-        _ if header(request, "authorization") != "Bearer t" => answer(&challenge, ""),
-        _ if request.contains("/blobs/") => answer("200 OK", BLOB),
-        _ => answer("200 OK", &manifest()),
+        _ if header(request, "authorization") != "Bearer t" => respond(&challenge, ""),
+        _ if request.contains("/blobs/") => respond("200 OK", BLOB),
+        _ => respond("200 OK", &manifest()),
     });
     let real_host = real.host.clone();
     let front = Server::start(move |request| {
@@ -333,7 +333,7 @@ async fn server_behind_a_redirect_gets_its_challenge_answered() {
             .nth(1)
             .unwrap()
             .replace("team/app", "real");
-        answer(
+        respond(
             &format!("307 Moved\r\nlocation: http://{real_host}{path}"),
             "",
         )
@@ -352,11 +352,11 @@ async fn server_behind_a_redirect_gets_its_challenge_answered() {
 
 #[tokio::test]
 async fn busy_server_is_asked_again() {
-    let answers = Mutex::new(vec![
-        answer("200 OK", BLOB),
-        answer("429 Too Many Requests", ""),
+    let responses = Mutex::new(vec![
+        respond("200 OK", BLOB),
+        respond("429 Too Many Requests", ""),
     ]);
-    let server = Server::start(move |_| answers.lock().unwrap().pop().unwrap());
+    let server = Server::start(move |_| responses.lock().unwrap().pop().unwrap());
     assert_eq!(Node::new(&[&server.host]).blob().await.unwrap(), BLOB);
 }
 
@@ -379,19 +379,19 @@ fn registry_with_tls_refers_only_to_allowed_plain_hosts() {
 async fn remote_logs_in_and_reads_all_pages_of_tags() {
     let server = Server::start(|request| {
         if header(request, "authorization") != basic("me:pw") {
-            answer(
+            respond(
                 "401 Unauthorized\r\nwww-authenticate: Basic realm=\"r\"",
                 "",
             )
         } else if request.contains("last=a") {
-            answer("200 OK", r#"{"tags": ["b"]}"#)
+            respond("200 OK", r#"{"tags": ["b"]}"#)
         } else if request.starts_with("GET /v2/shop/tags/list") {
-            answer(
+            respond(
                 "200 OK\r\nlink: </v2/shop/tags/list?last=a>; rel=\"next\"",
                 r#"{"tags": ["a"]}"#,
             )
         } else {
-            answer(
+            respond(
                 "200 OK",
                 if request.starts_with("HEAD") {
                     ""
@@ -436,9 +436,9 @@ async fn digests_give_no_right_to_a_private_image_in_a_store_without_notes() {
             manifest,
             blobs.find(|blob| asks_for(Digest::of(blob).to_string())),
         ) {
-            (Some(tag), _) => answer("200 OK", &manifests[tag].to_string()),
-            (None, Some(blob)) => answer("200 OK", blob),
-            (None, None) => answer("404 Not Found", ""),
+            (Some(tag), _) => respond("200 OK", &manifests[tag].to_string()),
+            (None, Some(blob)) => respond("200 OK", blob),
+            (None, None) => respond("404 Not Found", ""),
         }
     });
     let node = Node::new(&[&server.host]).with_secret(json!({"username": "u", "password": "p"}));
@@ -476,9 +476,9 @@ async fn first_layer_cannot_pose_as_the_upper_layer_of_a_public_image() {
     let describe = |blob: &str| json!({"digest": Digest::of(blob), "size": blob.len()});
     let manifest = json!({"config": describe(&config), "layers": [describe(BLOB)]}).to_string();
     let server = Server::start(move |request| match request {
-        _ if request.contains("/manifests/") => answer("200 OK", &manifest),
-        _ if request.contains(Digest::of(BLOB).hex()) => answer("404 Not Found", ""),
-        _ => answer("200 OK", &config),
+        _ if request.contains("/manifests/") => respond("200 OK", &manifest),
+        _ if request.contains(Digest::of(BLOB).hex()) => respond("404 Not Found", ""),
+        _ => respond("200 OK", &config),
     });
     let node = Node::new(&[&server.host]);
     let (store, layers) = (node.dir.path().join("store"), layer_names(&diff_ids));
@@ -496,7 +496,7 @@ async fn first_layer_cannot_pose_as_the_upper_layer_of_a_public_image() {
 
 #[tokio::test]
 async fn blob_without_a_size_ends_at_a_full_disk_and_leaves_nothing() {
-    let server = Server::start(|_| answer("200 OK", &"x".repeat(2 << 20)));
+    let server = Server::start(|_| respond("200 OK", &"x".repeat(2 << 20)));
     let node = Node::new(&[&server.host]);
     let (mut blobs, sources) = (Blobs::open(node.dir.path()).unwrap(), node.sources().await);
     blobs.full_percent = 0;
@@ -517,9 +517,9 @@ async fn tenants_image_with_huge_settings_is_refused() {
     let manifest = json!({"config": descriptor}).to_string();
     let malformed = json!({"config": {"digest": "x".repeat(50_000)}}).to_string();
     let server = Server::start(move |request| match request {
-        _ if request.contains("/manifests/1 ") => answer("200 OK", &manifest),
-        _ if request.contains("/manifests/") => answer("200 OK", &malformed),
-        _ => answer("200 OK", &config),
+        _ if request.contains("/manifests/1 ") => respond("200 OK", &manifest),
+        _ if request.contains("/manifests/") => respond("200 OK", &malformed),
+        _ => respond("200 OK", &config),
     });
     let (node, unused) = (Node::new(&[&server.host]), Arc::new(|| Ok([].into())));
     let images = Images::open(node.dir.path(), node.settings.clone(), vec![], unused).unwrap();

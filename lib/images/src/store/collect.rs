@@ -13,7 +13,7 @@ use fairlead_files::remove_tree_if_any;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Images;
-use super::room::Supply;
+use super::space::Supply;
 use crate::unpack::{EMPTY_LAYER, UNFINISHED};
 use crate::{Error, blocking, cannot};
 
@@ -30,7 +30,7 @@ pub(super) enum Spare {
     RecentExcept(Vec<String>),
 }
 
-/// The warning about a disk that collection cannot free. It is logged once, until the disk has had room again.
+/// The warning about a disk that collection cannot free. It is logged once, until the disk has had space again.
 #[derive(Debug, Default)]
 pub struct FullDisk(AtomicBool);
 
@@ -50,7 +50,7 @@ impl FullDisk {
         Ok(())
     }
 
-    /// Call this when the disk has room.
+    /// Call this when the disk has space.
     pub fn clear(&self) {
         self.0.store(false, Ordering::Relaxed);
     }

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::collect::Spare;
 use super::index::proofs_of;
-use super::{Images, Request, room};
+use super::{Images, Request, space};
 use crate::blobs::Note;
 use crate::sources::Sources;
 use crate::unpack::{Tally, layer_names};
@@ -117,7 +117,7 @@ impl Images {
         let fetched = tokio::select! {
             biased;
             fetched = self.fetch_layers(&sources, layers, &config.diff_ids, &open, progress) => Ok(fetched),
-            error = room::runs_out(self, progress) => Err(error),
+            error = space::runs_out(self, progress) => Err(error),
         };
         match fetched {
             Ok(fetched) => fetched?,

@@ -30,12 +30,12 @@ pub(super) fn enter(folder: &Path, target: &Path) -> io::Result<PathBuf> {
         mount(Some(from), to, none, flags, none)
     };
     unshare(CloneFlags::CLONE_NEWNS)?;
-    for place in [folder, target] {
-        bind(place, place)?;
+    for mount_point in [folder, target] {
+        bind(mount_point, mount_point)?;
         // The process makes device files, and must not be able to open one.
         let inert = MsFlags::MS_NODEV | MsFlags::MS_NOEXEC | MsFlags::MS_NOSUID;
         let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | inert;
-        mount(none, place, none, flags, none)?;
+        mount(none, mount_point, none, flags, none)?;
     }
     let (root, descriptors) = (Path::new("/"), folder.join(DESCRIPTORS));
     fs::create_dir_all(&descriptors)?;

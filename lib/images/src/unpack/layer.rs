@@ -124,7 +124,7 @@ impl Unpacking {
             }
             return remove(&parent, OsStr::from_bytes(hidden));
         }
-        self.make_room(&parent, name, entry.kind.is_dir())?;
+        self.remove_existing(&parent, name, entry.kind.is_dir())?;
         match entry.kind {
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
@@ -199,7 +199,12 @@ impl Unpacking {
     }
 
     /// Removes what stands where a new entry goes; a directory stays for a directory.
-    fn make_room(&self, parent: &OwnedFd, name: &OsStr, for_directory: bool) -> io::Result<()> {
+    fn remove_existing(
+        &self,
+        parent: &OwnedFd,
+        name: &OsStr,
+        for_directory: bool,
+    ) -> io::Result<()> {
         match fstatat(parent, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
             Err(Errno::ENOENT) => Ok(()),
             Err(error) => Err(error.into()),

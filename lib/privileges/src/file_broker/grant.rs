@@ -5,10 +5,10 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use super::request::{Action, Answer, Request, list};
+use super::request::{Action, Request, Response, list};
 
 type Names = Box<dyn Fn(&str) -> bool + Send + Sync>;
-type Work = Box<dyn Fn(&[u8]) -> io::Result<Answer> + Send + Sync>;
+type Work = Box<dyn Fn(&[u8]) -> io::Result<Response> + Send + Sync>;
 type Remove = fn(&Path) -> io::Result<()>;
 
 /// Some files, or a task. The file broker follows links, so the process must not be able to make one.
@@ -56,7 +56,7 @@ impl Grant {
     /// Running `work` in the file broker. It must not trust its input.
     pub fn task(
         name: &str,
-        work: impl Fn(&[u8]) -> io::Result<Answer> + Send + Sync + 'static,
+        work: impl Fn(&[u8]) -> io::Result<Response> + Send + Sync + 'static,
     ) -> Self {
         Self(Kind::Task(name.into(), Box::new(work)))
     }
@@ -82,7 +82,7 @@ impl Grant {
     }
 
     /// Refuses what it does not cover.
-    pub(super) fn execute(&self, request: &Request) -> io::Result<Answer> {
+    pub(super) fn execute(&self, request: &Request) -> io::Result<Response> {
         if !self.covers(request) {
             return Err(io::Error::from_raw_os_error(libc::EACCES));
         }
@@ -90,7 +90,7 @@ impl Grant {
             (Kind::Task(_, work), _) => work(&request.data),
             (Kind::Folder(folder), Action::List) => list(&folder.path, &*folder.names),
             (Kind::Folder(folder), Action::Remove) => match folder.remove {
-                Some(remove) => remove(&request.path).map(|()| Answer::default()),
+                Some(remove) => remove(&request.path).map(|()| Response::default()),
                 None => request.execute(),
             },
             _ => request.execute(),

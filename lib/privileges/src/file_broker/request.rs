@@ -66,14 +66,14 @@ pub(super) struct Request {
 
 /// What the file broker returns.
 #[derive(Debug, Default)]
-pub struct Answer {
+pub struct Response {
     /// A file or a socket.
     pub descriptor: Option<OwnedFd>,
     /// A task's output.
     pub bytes: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     /// Only this descriptor.
     pub fn with_descriptor(descriptor: impl Into<OwnedFd>) -> Self {
         Self {
@@ -114,16 +114,16 @@ impl Request {
     }
 
     /// Does it with the rights of this process.
-    pub(super) fn execute(&self) -> io::Result<Answer> {
+    pub(super) fn execute(&self) -> io::Result<Response> {
         let (path, mut options) = (self.path.as_path(), File::options());
-        let opened = |file: io::Result<File>| file.map(Answer::with_descriptor);
-        let done = |outcome: io::Result<()>| outcome.map(|()| Answer::default());
+        let opened = |file: io::Result<File>| file.map(Response::with_descriptor);
+        let done = |outcome: io::Result<()>| outcome.map(|()| Response::default());
         let make_folder = |mode| DirBuilder::new().recursive(true).mode(mode).create(path);
         match self.action {
             Action::Open => opened(File::open(path)),
             Action::Find => {
                 let found = open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?;
-                Ok(Answer::with_descriptor(found))
+                Ok(Response::with_descriptor(found))
             }
             Action::Append => opened(options.append(true).create(true).mode(0o600).open(path)),
             Action::CreateNew => {
@@ -145,7 +145,7 @@ impl Request {
 }
 
 /// Each name ends with a zero byte.
-pub(super) fn list(folder: &Path, is_wanted: &dyn Fn(&str) -> bool) -> io::Result<Answer> {
+pub(super) fn list(folder: &Path, is_wanted: &dyn Fn(&str) -> bool) -> io::Result<Response> {
     let mut bytes = Vec::new();
     for entry in fs::read_dir(folder)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
@@ -153,5 +153,5 @@ pub(super) fn list(folder: &Path, is_wanted: &dyn Fn(&str) -> bool) -> io::Resul
             bytes.extend(name.bytes().chain([0]));
         }
     }
-    Ok(Answer::with_bytes(bytes))
+    Ok(Response::with_bytes(bytes))
 }

@@ -3,14 +3,14 @@ use std::fs;
 use super::*;
 
 /// Sends a request to the file broker's loop, whether the grant covers it or not.
-fn send(grant: &Grant, action: Action, path: &Path, data: &str) -> io::Result<Answer> {
+fn send(grant: &Grant, action: Action, path: &Path, data: &str) -> io::Result<Response> {
     let (own, brokers) = UnixStream::pair().unwrap();
     thread::scope(|scope| {
         scope.spawn(move || serve(grant, &brokers));
         wire::send_request(&own, &Request::new(action, path, data.as_bytes())).unwrap();
-        let answer = wire::receive_answer(&own).unwrap();
+        let response = wire::receive_response(&own).unwrap();
         drop(own);
-        answer
+        response
     })
 }
 
@@ -66,7 +66,7 @@ fn file_broker_refuses_whatever_its_grant_does_not_cover() {
 fn task_gives_its_output_or_its_complaint() {
     let task = Grant::task("echo", |input| match input {
         [] => Err(io::Error::other("say something")),
-        _ => Ok(Answer::with_bytes(input.to_vec())),
+        _ => Ok(Response::with_bytes(input.to_vec())),
     });
     let run = |input| send(&task, Action::Run, Path::new("echo"), input);
     assert_eq!(run("a").unwrap().bytes, b"a");

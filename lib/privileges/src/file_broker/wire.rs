@@ -1,6 +1,6 @@
-//! Requests and answers on the file broker's sockets. Both ends are the same program.
+//! Requests and responses on the file broker's sockets. Both ends are the same program.
 //!
-//! A request is a byte for the action, the path and the data. An answer is a byte that may carry a descriptor, a status,
+//! A request is a byte for the action, the path and the data. A response is a byte that may carry a descriptor, a status,
 //! and the bytes or an error's text. Each part of variable length follows that length.
 
 use std::{
@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-use super::request::{Action, Answer, Request};
+use super::request::{Action, Request, Response};
 use crate::descriptors;
 
 /// For each part of a request.
@@ -41,15 +41,15 @@ pub(super) fn receive_request(mut from: &UnixStream) -> io::Result<Request> {
     })
 }
 
-pub(super) fn send_answer(mut to: &UnixStream, answer: io::Result<Answer>) -> io::Result<()> {
-    let (status, answer) = match answer {
-        Ok(answer) => (SUCCESS, answer),
+pub(super) fn send_response(mut to: &UnixStream, response: io::Result<Response>) -> io::Result<()> {
+    let (status, response) = match response {
+        Ok(response) => (SUCCESS, response),
         Err(error) => (
             error.raw_os_error().unwrap_or(FAILURE_WITH_TEXT),
-            Answer::with_bytes(error.to_string().into_bytes()),
+            Response::with_bytes(error.to_string().into_bytes()),
         ),
     };
-    let Answer { descriptor, bytes } = answer;
+    let Response { descriptor, bytes } = response;
     descriptors::send(to, descriptor.as_ref().map(AsFd::as_fd))?;
     // The copy would share the file's locks.
     drop(descriptor);
@@ -58,12 +58,12 @@ pub(super) fn send_answer(mut to: &UnixStream, answer: io::Result<Answer>) -> io
 }
 
 /// The outer error is the connection's.
-pub(super) fn receive_answer(mut from: &UnixStream) -> io::Result<io::Result<Answer>> {
+pub(super) fn receive_response(mut from: &UnixStream) -> io::Result<io::Result<Response>> {
     let descriptor = loop {
         match descriptors::receive(from) {
             Ok(mut received) => break received.pop(),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            // The byte has come, but this process has no room for the descriptor.
+            // The byte has come, but this process has no space for the descriptor.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => break None,
             Err(error) => return Err(error),
         }
@@ -72,7 +72,7 @@ pub(super) fn receive_answer(mut from: &UnixStream) -> io::Result<io::Result<Ans
     from.read_exact(&mut status)?;
     let bytes = receive_part(from, usize::MAX)?;
     Ok(match i32::from_ne_bytes(status) {
-        SUCCESS => Ok(Answer { descriptor, bytes }),
+        SUCCESS => Ok(Response { descriptor, bytes }),
         FAILURE_WITH_TEXT => Err(io::Error::other(String::from_utf8_lossy(&bytes))),
         number => Err(io::Error::from_raw_os_error(number)),
     })

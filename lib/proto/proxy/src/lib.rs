@@ -32,7 +32,7 @@ pub enum Mishap {
     Handshake,
     /// The endpoint closed the connection, or did not answer in the route's protocol.
     Unreadable,
-    /// The authentication server gave no answer.
+    /// The authentication server gave no response.
     AuthSilent,
     /// The authentication server's status neither admits nor refuses.
     AuthStatus,
@@ -71,7 +71,7 @@ impl Mishap {
         format!("{self:?}")
     }
 
-    /// Whether its answer has a status of 500 or above.
+    /// Whether its response has a status of 500 or above.
     pub fn is_server_error(self) -> bool {
         (self as usize) <= (Self::AuthStatus as usize)
     }

@@ -17,13 +17,13 @@ pub enum Rebuff {
     ClientCertificate,
     /// The pod redirects to the host and port in the detail, which lie behind the proxy.
     InnerRedirect,
-    /// The answer does not allow the origin in the detail.
+    /// The response does not allow the origin in the detail.
     CorsOrigin,
-    /// The answer to a preflight does not allow the method in the detail.
+    /// The response to a preflight does not allow the method in the detail.
     CorsMethod,
-    /// The answer to a preflight does not allow the header in the detail.
+    /// The response to a preflight does not allow the header in the detail.
     CorsHeader,
-    /// A request from the origin in the detail has cookies, and the answer allows no credentials.
+    /// A request from the origin in the detail has cookies, and the response allows no credentials.
     CorsCredentials,
     /// A preflight gets the status in the detail, which is no success.
     CorsStatus,

@@ -70,11 +70,11 @@ fn redirect_that_multiplies_a_request_is_refused() {
     });
     for (sent, expected) in [(3_000, Ok(30_009)), (8_000, Err(Refusal::LongUrl))] {
         let url = format!("a/{}", "x".repeat(sent));
-        let answer = ask(&table, &url, |found, request| {
+        let outcome = ask(&table, &url, |found, request| {
             let filters = found.route.filters.as_ref().unwrap();
             filters.redirection(found.matched(), &CLIENT, request)
         });
-        assert_eq!(answer.unwrap().map(|it| it.unwrap().1.len()), expected);
+        assert_eq!(outcome.unwrap().map(|it| it.unwrap().1.len()), expected);
     }
 }
 
@@ -93,10 +93,10 @@ fn step_that_is_cut_off_after_a_shorter_path_is_refused() {
             route.filters.get_or_insert_default().substitutions = steps.into();
         });
         let url = format!("a/{}", "x".repeat(8_000));
-        let answer = ask(&table, &url, |found, request| {
+        let outcome = ask(&table, &url, |found, request| {
             let filters = found.route.filters.as_ref().unwrap();
             filters.redirection(found.matched(), &CLIENT, request)
         });
-        assert_eq!(answer.unwrap(), Err(Refusal::LongUrl), "{status}");
+        assert_eq!(outcome.unwrap(), Err(Refusal::LongUrl), "{status}");
     }
 }

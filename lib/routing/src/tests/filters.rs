@@ -204,13 +204,13 @@ fn cors_allows_only_the_listed_origins() {
             origins: strings(&[allowed]),
             ..Default::default()
         };
-        let mut answer = headers("access-control-allow-origin: *");
+        let mut response = headers("access-control-allow-origin: *");
         let value = origin.parse().unwrap();
-        with_cors(spec, "h/", |cors, _| cors.mark(Some(&value), &mut answer));
+        with_cors(spec, "h/", |cors, _| cors.mark(Some(&value), &mut response));
         let allowance = format!("access-control-allow-origin: {origin}\n");
         let allowance = if expected { &allowance } else { "" };
         assert_eq!(
-            lines(&answer),
+            lines(&response),
             format!("{allowance}vary: Origin"),
             "{allowed}"
         );
@@ -229,8 +229,8 @@ fn cors_wildcards_repeat_the_question() {
         ..Default::default()
     };
     let preflight = |text: &str| {
-        let answer = with_cors(spec.clone(), text, |cors, request| cors.preflight(request));
-        answer.map(|answer| lines(&answer).replace("access-control-", ""))
+        let response = with_cors(spec.clone(), text, |cors, request| cors.preflight(request));
+        response.map(|response| lines(&response).replace("access-control-", ""))
     };
     let asked = "access-control-request-method: PUT\naccess-control-request-headers: x, y";
     let vary = "vary: Origin, Access-Control-Request-Method, Access-Control-Request-Headers";
@@ -245,9 +245,11 @@ fn cors_wildcards_repeat_the_question() {
         None
     );
 
-    let (origin, mut answer) = ("https://a".parse().unwrap(), headers("etag: 1\nx: 2"));
-    with_cors(spec, "h/", |cors, _| cors.mark(Some(&origin), &mut answer));
-    assert_eq!(answer["access-control-expose-headers"], "etag, x");
+    let (origin, mut response) = ("https://a".parse().unwrap(), headers("etag: 1\nx: 2"));
+    with_cors(spec, "h/", |cors, _| {
+        cors.mark(Some(&origin), &mut response)
+    });
+    assert_eq!(response["access-control-expose-headers"], "etag, x");
 }
 
 #[test]

@@ -307,8 +307,8 @@ fn chosen_headers_are_found_among_thousands() {
     };
     let server = ForwardAuthentication::new(&spec).unwrap();
     let mut fields = headers("x-b: forged\nx_c: forged\nx0: forged\nx_7: forged\nx-30000: kept");
-    let answer = headers("x-a: 1\nx-a: 2\nx_a: 3\nx-b: unasked\nx_b: 4\nx-29999: 5");
-    server.copy(&answer, &mut fields);
+    let response = headers("x-a: 1\nx-a: 2\nx_a: 3\nx-b: unasked\nx_b: 4\nx-29999: 5");
+    server.copy(&response, &mut fields);
     let expected = "x-29999: 5\nx-30000: kept\nx-a: 1\nx-a: 2\nx_a: 3\nx_b: 4";
     assert_eq!(lines(&fields), expected);
 }
@@ -335,9 +335,9 @@ fn external_auth_gets_the_request_with_only_the_allowed_headers() {
     assert!(server.admits(http::StatusCode::OK) && !server.admits(http::StatusCode::ACCEPTED));
 
     let mut fields = headers("content-type: image/png\nhost: shop\nx_user: root");
-    let answer =
+    let response =
         "content-length: 2\ncontent-type: text/plain\nhost: login\nset-cookie: s=2\nx-user: ali";
-    server.copy(&headers(answer), &mut fields);
+    server.copy(&headers(response), &mut fields);
     assert_eq!(
         lines(&fields),
         "content-type: image/png\nhost: shop\nx-user: ali"

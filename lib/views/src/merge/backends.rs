@@ -48,7 +48,7 @@ pub struct MergedBackend {
     pub nodes: Vec<BackendOnNode>,
 }
 
-/// The place where a backend runs.
+/// The location where a backend runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
     /// The backend's node. `None` for a real server.

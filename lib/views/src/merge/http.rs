@@ -7,11 +7,11 @@ use crate::http::{Backend, Route, Traffic};
 
 /// Lists each route once, by object. The first node that has a route describes it.
 pub fn http_routes(replies: Vec<OnNode<Vec<Route>>>) -> Vec<Route> {
-    let mut places = HashMap::new();
+    let mut indices = HashMap::new();
     let mut merged: Vec<Route> = Vec::new();
     for route in replies.into_iter().flat_map(|reply| reply.body) {
-        let place = *places.entry(route.key.clone()).or_insert(merged.len());
-        let Some(sum) = merged.get_mut(place) else {
+        let index = *indices.entry(route.key.clone()).or_insert(merged.len());
+        let Some(sum) = merged.get_mut(index) else {
             merged.push(route);
             continue;
         };

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::LoggedError;
 
-/// What fails on a node. Each list is bounded, and the namespaces take turns at its places.
+/// What fails on a node. Each list is bounded, and the namespaces take turns at its slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Failures {
@@ -102,11 +102,11 @@ pub struct RouteErrors {
     pub backends: Vec<String>,
     /// All requests.
     pub requests: u64,
-    /// The answers with a status of 500 or above, 413 or 429. If the rule has never had a success, also those with 400 or 404.
+    /// The responses with a status of 500 or above, 413 or 429. If the rule has never had a success, also those with 400 or 404.
     pub errors: u64,
     /// The status of most errors, if the proxy counts that one by itself. Otherwise 0.
     pub status: u16,
-    /// The attempts at which the backends gave no answer. Other rules with these backends count too.
+    /// The attempts at which the backends gave no response. Other rules with these backends count too.
     pub unanswered: u64,
     /// The name of the proxy's `Mishap` that most errors had. Then `errors` also counts such requests with a lower status.
     #[serde(skip_serializing_if = "String::is_empty")]

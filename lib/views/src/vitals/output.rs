@@ -66,7 +66,7 @@ pub enum OutputError {
     Unresolved,
     /// A connection to the pod's own loopback address is refused.
     RefusedLocally,
-    /// Another connection is refused, or gets no answer.
+    /// Another connection is refused, or gets no response.
     Unreachable,
     /// A server's certificate is not accepted.
     Untrusted,

@@ -62,7 +62,7 @@ pub struct Unsaved {
 }
 
 impl Unsaved {
-    /// Whether the place is named like one that holds a program's state.
+    /// Whether the location is named like one that holds a program's state.
     pub fn is_data(&self) -> bool {
         suggests_data(&self.folder) || suggests_data(&self.volume)
     }

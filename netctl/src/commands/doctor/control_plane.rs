@@ -15,7 +15,7 @@ use crate::source::decode;
 
 pub(super) const MEMBERS_PATH: &str = "/fairlead/v1/members";
 /// A member waits 2 s for the others when it lists them.
-const ANSWER_WAIT: Duration = Duration::from_secs(4);
+const RESPONSE_WAIT: Duration = Duration::from_secs(4);
 /// An election and a new leader's first round take less.
 const ELECTION_WAIT: Duration = Duration::from_secs(7);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
@@ -40,10 +40,10 @@ pub(crate) async fn findings(
     namespace: Option<&str>,
 ) -> anyhow::Result<Vec<Finding>> {
     let path = namespace.map_or(FINDINGS_PATH.to_owned(), findings_path);
-    let (client, begun) = (client.clone().within(ANSWER_WAIT), Instant::now());
+    let (client, begun) = (client.clone().within(RESPONSE_WAIT), Instant::now());
     loop {
         // A leader that has just lost its quorum still answers, so the members are always asked too.
-        let (answer, members, version) = tokio::join!(
+        let (response, members, version) = tokio::join!(
             client.get(&path),
             client.get(MEMBERS_PATH),
             client.get("/version")
@@ -53,7 +53,7 @@ pub(crate) async fn findings(
         if let Some(lost) = members.as_ref().and_then(lost_majority) {
             return Ok(vec![lost]);
         }
-        let error = match answer {
+        let error = match response {
             Ok(findings) => return decode(findings),
             Err(error) => error,
         };
@@ -66,7 +66,7 @@ pub(crate) async fn findings(
             None if matches!(error, Error::Login(_) | Error::Kubeconfig(_)) => {
                 return Err(error.into());
             }
-            None if members.is_none() && !is_answer(&version) => unreachable(error),
+            None if members.is_none() && !is_response(&version) => unreachable(error),
             _ if begun.elapsed() < ELECTION_WAIT => {
                 sleep(RETRY_PAUSE).await;
                 continue;
@@ -96,7 +96,7 @@ fn status(error: &Error) -> Option<u16> {
     }
 }
 
-fn is_answer(reply: &Result<Value, Error>) -> bool {
+fn is_response(reply: &Result<Value, Error>) -> bool {
     reply
         .as_ref()
         .err()

@@ -91,7 +91,7 @@ pub(crate) async fn run(source: &Source, options: Options, output: Output) -> an
     print_rows(output, COLUMNS, &flows, &no_match(&filter))
 }
 
-/// Says how the options were read, because an empty answer to a mistake would look like good news.
+/// Says how the options were read, because an empty response to a mistake would look like good news.
 fn no_match(filter: &Filter) -> String {
     let ends = [("--from", &filter.from), ("--to", &filter.to)].into_iter();
     let ends = ends.filter_map(|(option, selector)| Some(hint(option, selector.as_ref()?)));

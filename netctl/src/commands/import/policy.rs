@@ -4,7 +4,7 @@
 
 mod cluster;
 mod isolating;
-mod place;
+mod placement;
 pub(super) mod service;
 
 use anyhow::{Result, anyhow, bail, ensure};
@@ -14,7 +14,7 @@ use fairlead_api::{
 };
 use serde_json::{Value, json};
 
-pub(super) use self::place::convert;
+pub(super) use self::placement::convert;
 use super::{
     block::Block,
     fields::Fields,

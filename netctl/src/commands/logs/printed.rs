@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fairlead_views::logs::{Line, Place};
+use fairlead_views::logs::{Line, Position};
 use jiff::{SignedDuration, Timestamp};
 
 /// A search resumes this long before its latest line, because other nodes' lines and clocks may lag.
@@ -10,7 +10,7 @@ const OVERLAP: SignedDuration = SignedDuration::from_secs(60);
 
 pub(super) struct Printed {
     /// By node.
-    places: BTreeMap<String, Place>,
+    positions: BTreeMap<String, Position>,
     /// The user wants no line before this time.
     earliest: Timestamp,
     has_tail: bool,
@@ -22,7 +22,7 @@ impl Printed {
     pub(super) fn new(since: Option<Timestamp>, tail: Option<u64>, now: Timestamp) -> Self {
         let without_past = (tail == Some(0)).then_some(now);
         Self {
-            places: BTreeMap::new(),
+            positions: BTreeMap::new(),
             earliest: since.max(without_past).unwrap_or_default(),
             has_tail: tail.is_some(),
             has_caught_up: false,
@@ -32,8 +32,8 @@ impl Printed {
 
     /// Counts a line, unless it is printed already. Returns whether it is new.
     pub(super) fn take(&mut self, line: &Line) -> bool {
-        let place = self.places.entry(line.node.clone()).or_default();
-        let is_new = place.advance(line.time);
+        let position = self.positions.entry(line.node.clone()).or_default();
+        let is_new = position.advance(line.time);
         self.lines += u64::from(is_new);
         is_new
     }
@@ -49,12 +49,12 @@ impl Printed {
 
     /// Returns the time to resume at, or `None` if the search must begin again.
     pub(super) fn rewind(&mut self) -> Option<Timestamp> {
-        self.places.values_mut().for_each(Place::rewind);
+        self.positions.values_mut().for_each(Position::rewind);
         self.has_caught_up.then(|| self.beside_latest(-OVERLAP))
     }
 
     fn beside_latest(&self, offset: SignedDuration) -> Timestamp {
-        let latest = self.places.values().filter_map(Place::time).max();
+        let latest = self.positions.values().filter_map(Position::time).max();
         let moved = latest.and_then(|time| time.checked_add(offset).ok());
         moved.unwrap_or_default().max(self.earliest)
     }

@@ -117,9 +117,9 @@ pub(super) fn refusal(error: &anyhow::Error) -> Option<u16> {
 }
 
 /// Takes what the user may not read as missing.
-pub(super) fn if_allowed<T: Default>(answer: anyhow::Result<T>) -> anyhow::Result<T> {
-    match answer {
+pub(super) fn if_allowed<T: Default>(response: anyhow::Result<T>) -> anyhow::Result<T> {
+    match response {
         Err(error) if refusal(&error) == Some(403) => Ok(T::default()),
-        answer => answer,
+        response => response,
     }
 }

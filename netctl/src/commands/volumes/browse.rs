@@ -1,4 +1,4 @@
-//! `netctl volume backups` and `netctl volume browse`. A run's pod writes the answer to its log.
+//! `netctl volume backups` and `netctl volume browse`. A run's pod writes the response to its log.
 
 use clap::Args;
 use fairlead_api::volume_backup::{
@@ -86,13 +86,13 @@ async fn ask(
     };
     let run = runs::start(api, spec).await?;
     let path = api.path::<VolumeBackupRun>(runs::name(&run));
-    let answer = answer(api, run).await;
+    let response = read_response(api, run).await;
     // If this fails, the controller deletes the run after some minutes.
     let _ = api.client.delete(&path).await;
-    answer
+    response
 }
 
-async fn answer(api: &Api<'_>, run: VolumeBackupRun) -> anyhow::Result<Vec<Value>> {
+async fn read_response(api: &Api<'_>, run: VolumeBackupRun) -> anyhow::Result<Vec<Value>> {
     let run = runs::follow(api, run).await?;
     runs::judge(&run)?;
     let lines = runs::log(api, &run, "").await?.into_iter();

@@ -72,7 +72,7 @@ fn bytes(count: i64) -> String {
 pub(super) async fn pools(api: &Api<'_>, global: &Global) -> anyhow::Result<()> {
     let pools: Vec<StoragePool> = api.list(None).await?;
     let mut rows = Vec::from_iter(pools.into_iter().map(|pool| PoolRow {
-        room_bytes: pool.room_bytes(pool.status.promised_bytes),
+        room_bytes: pool.capacity_bytes(pool.status.promised_bytes),
         node: pool.metadata.name.unwrap_or_default(),
         status: pool.status,
     }));

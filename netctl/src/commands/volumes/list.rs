@@ -109,7 +109,7 @@ pub(super) async fn run(api: &Api<'_>, is_all: bool, global: &Global) -> anyhow:
     });
     let facts = Facts {
         mounted_on: mounts(&if_allowed(pods)?),
-        stored_on: places(&if_allowed(volumes)?, &records),
+        stored_on: storage_nodes(&if_allowed(volumes)?, &records),
         copies: copies.collect(),
         backups: backups?,
     };
@@ -194,7 +194,7 @@ fn mounts(pods: &[Pod]) -> BTreeMap<ClaimName, String> {
     mounts
 }
 
-fn places(
+fn storage_nodes(
     volumes: &[PersistentVolume],
     records: &[PoolVolume],
 ) -> BTreeMap<String, Option<String>> {
@@ -202,12 +202,12 @@ fn places(
         .iter()
         .map(|it| (it.metadata.name.as_deref(), it.status.primary.as_str()));
     let primaries = BTreeMap::from_iter(primaries);
-    let places = volumes.iter().map(|volume| {
+    let nodes = volumes.iter().map(|volume| {
         let primary = primaries.get(&pool::handle(volume)).copied();
         let node = local::node(volume).or(primary).map(str::to_owned);
         (volume.metadata.name.clone().unwrap_or_default(), node)
     });
-    places.collect()
+    nodes.collect()
 }
 
 /// The used bytes of the claims that these nodes have mounted. A node that refuses or is silent adds none.

@@ -224,9 +224,10 @@ fn check_target(
     records: &[PoolVolume],
     node: &str,
 ) -> anyhow::Result<()> {
-    let room = |target: &StoragePool| target.room_bytes(pool::promised_bytes(records, node));
+    let capacity =
+        |target: &StoragePool| target.capacity_bytes(pool::promised_bytes(records, node));
     ensure!(
-        target.is_some_and(|it| it.can_replicate() && room(it) >= record.footprint_bytes()),
+        target.is_some_and(|it| it.can_replicate() && capacity(it) >= record.footprint_bytes()),
         "--node: {node} has no pool that can replicate and has enough capacity (see `netctl volume pools`)"
     );
     let mut rivals = records.iter().filter(|it| it.spec.port == record.spec.port);

@@ -128,15 +128,15 @@ pub(super) async fn follow(
     mut run: VolumeBackupRun,
 ) -> anyhow::Result<VolumeBackupRun> {
     let name = name(&run).to_owned();
-    let (mut last_answer, mut last_progress) = (Instant::now(), Instant::now());
+    let (mut last_response, mut last_progress) = (Instant::now(), Instant::now());
     let (mut message, mut progress) = (String::new(), String::new());
     loop {
         match api.get::<VolumeBackupRun>(&name).await {
             Ok(found) => {
                 run = found.with_context(|| format!("the run {name} was deleted"))?;
-                last_answer = Instant::now();
+                last_response = Instant::now();
             }
-            Err(error) if is_passing(&error) && last_answer.elapsed() < OUTAGE_MAX => {}
+            Err(error) if is_passing(&error) && last_response.elapsed() < OUTAGE_MAX => {}
             Err(error) => return Err(error.context(format!("the run {name} goes on"))),
         }
         if run.has_ended() {

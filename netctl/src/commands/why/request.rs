@@ -83,11 +83,11 @@ pub(super) async fn follow(source: &Source, url: &str, is_confined: bool) -> any
         world = World::list(client, own, &ROUTES).await?;
     }
     let Some(route) = with_host(&world, &host) else {
-        let place = match world.namespace.as_str() {
+        let scope = match world.namespace.as_str() {
             "" => String::new(),
             namespace => format!(" of the namespace {namespace}"),
         };
-        bail!("no Ingress or route{place} has the host {host}");
+        bail!("no Ingress or route{scope} has the host {host}");
     };
     Ok(Found {
         outcome,

@@ -68,10 +68,10 @@ fn finding(about: &str, affects: &str) -> Finding {
 
 #[test]
 fn chain_goes_from_the_routes_to_what_the_pods_need() {
-    let answer = Answer {
+    let explanation = Explanation {
         chain: chain::of(&world(), &subject("Deployment/web"), None),
         findings: vec![finding("Deployment/web", "Service/web")],
-        ..Answer::default()
+        ..Explanation::default()
     };
     let expected = "\
 Ingress shop/shop                      *.shop.example
@@ -84,7 +84,11 @@ Ingress shop/shop                      *.shop.example
 
 warning: CrashLoop: Deployment shop/web, since T
 ";
-    assert!(answer.text().starts_with(expected), "{}", answer.text());
+    assert!(
+        explanation.text().starts_with(expected),
+        "{}",
+        explanation.text()
+    );
 }
 
 #[test]

@@ -15,14 +15,14 @@ use crate::hook::{SOCKET, send_end, send_output};
 
 /// The volumes of a mover's pod.
 struct Pod {
-    places: Places,
+    paths: Paths,
     _root: TempDir,
 }
 
 impl Pod {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
-        let places = Places::below(root.path().to_str().unwrap());
+        let paths = Paths::below(root.path().to_str().unwrap());
         for dir in [
             "data/lost+found",
             "dev",
@@ -34,29 +34,26 @@ impl Pod {
             fs::create_dir_all(root.path().join(dir)).unwrap();
         }
         fs::write(root.path().join("secret/RESTIC_PASSWORD"), "right").unwrap();
-        Self {
-            places,
-            _root: root,
-        }
+        Self { paths, _root: root }
     }
 
     fn file(&self, path: &str) -> PathBuf {
-        Path::new(&self.places.data).join(path)
+        Path::new(&self.paths.data).join(path)
     }
 
     fn in_repository(&self, path: &str) -> Vec<PathBuf> {
-        let dir = Path::new(&self.places.destination).join("shop/data");
+        let dir = Path::new(&self.paths.destination).join("shop/data");
         let entries = fs::read_dir(dir.join(path)).unwrap();
         entries.map(|entry| entry.unwrap().path()).collect()
     }
 
     fn replace_volume(&self) {
-        fs::remove_dir_all(&self.places.data).unwrap();
-        fs::create_dir(&self.places.data).unwrap();
+        fs::remove_dir_all(&self.paths.data).unwrap();
+        fs::create_dir(&self.paths.data).unwrap();
     }
 
     async fn perform(&self, task: &Task) -> Result<Outcome, String> {
-        perform(task, &self.places, pending()).await
+        perform(task, &self.paths, pending()).await
     }
 }
 
@@ -122,14 +119,14 @@ async fn files_come_back_and_an_empty_successor_displaces_none() {
     assert_eq!((file.uid(), file.gid()), (7, 8));
     assert!(!pod.file("top").exists() && !pod.file("sub/data").exists());
 
-    let restic = Restic::new(&restore(""), &pod.places).unwrap();
+    let restic = Restic::new(&restore(""), &pod.paths).unwrap();
     let mut paths = Vec::new();
     let note = |line: &Line| {
         if let Line::Entry { path, .. } = line {
             paths.push(path.clone());
         }
     };
-    let browsed = answer::browse(&restic, &saved.backup, "sub/", note).await;
+    let browsed = listing::browse(&restic, &saved.backup, "sub/", note).await;
     browsed.unwrap();
     assert_eq!(paths, ["/sub/top"]);
     let absent = task(json!({"Browse": {"backup": saved.backup, "path": "/top"}}));
@@ -154,7 +151,7 @@ async fn claim_starts_empty_only_if_there_is_surely_no_backup() {
     let record = pod.in_repository("snapshots").remove(0);
     fs::remove_file(&record).unwrap();
     assert_eq!(pod.perform(&newest).await.unwrap().backup, NO_BACKUP);
-    let password = Path::new(&pod.places.secret).join("RESTIC_PASSWORD");
+    let password = Path::new(&pod.paths.secret).join("RESTIC_PASSWORD");
     fs::write(&password, "wrong").unwrap();
     check_error(pod.perform(&newest).await, "does not open");
 }
@@ -176,7 +173,7 @@ async fn restore_warns_of_a_backup_that_lacks_files() {
 #[ignore = "runs restic: cargo xtask test --long backups"]
 async fn dump_is_saved_only_if_it_is_whole() {
     let pod = Pod::new();
-    let listener = UnixListener::bind(Path::new(&pod.places.hooks).join(SOCKET)).unwrap();
+    let listener = UnixListener::bind(Path::new(&pod.paths.hooks).join(SOCKET)).unwrap();
     let mut dump = backup("a");
     dump.hooks = Some(Hooks {
         dump: vec!["pg_dump".to_owned()],
@@ -218,10 +215,10 @@ async fn dump_is_saved_only_if_it_is_whole() {
 async fn backup_of_an_unready_pod_displaces_no_good_one() {
     let pod = Pod::new();
     fs::write(pod.file("rows"), "all").unwrap();
-    fs::write(&pod.places.unready_pod, "").unwrap();
+    fs::write(&pod.paths.unready_pod, "").unwrap();
     let good = pod.perform(&backup("a")).await.unwrap();
 
-    let listener = UnixListener::bind(Path::new(&pod.places.hooks).join(SOCKET)).unwrap();
+    let listener = UnixListener::bind(Path::new(&pod.paths.hooks).join(SOCKET)).unwrap();
     let mut dump = backup("a");
     dump.hooks = Some(Hooks {
         dump: vec!["pg_dump".to_owned()],
@@ -233,7 +230,7 @@ async fn backup_of_an_unready_pod_displaces_no_good_one() {
         let (mut socket, _) = listener.accept().await.unwrap();
         Hook::receive(&mut socket).await.unwrap();
         send_output(&mut socket, b"half").await.unwrap();
-        fs::write(&pod.places.unready_pod, "db-0").unwrap();
+        fs::write(&pod.paths.unready_pod, "db-0").unwrap();
         send_end(&mut socket, Ok(())).await.unwrap();
     };
     let (first, ()) = tokio::join!(pod.perform(&dump), node);
@@ -253,15 +250,15 @@ async fn backup_of_an_unready_pod_displaces_no_good_one() {
 async fn device_comes_back_only_onto_one_that_is_large_enough() {
     let pod = Pod::new();
     let content = Vec::from_iter((0..3_000_000_u32).map(|index| (index % 251) as u8));
-    fs::write(&pod.places.device, &content).unwrap();
+    fs::write(&pod.paths.device, &content).unwrap();
     let (mut save, mut fill) = (backup("a"), restore(""));
     save.is_block = true;
     pod.perform(&save).await.unwrap();
     check_error(pod.perform(&fill).await, "volumeMode: Block");
     fill.is_block = true;
-    fs::write(&pod.places.device, "small").unwrap();
+    fs::write(&pod.paths.device, "small").unwrap();
     check_error(pod.perform(&fill).await, "use a larger claim");
-    fs::write(&pod.places.device, vec![1; content.len()]).unwrap();
+    fs::write(&pod.paths.device, vec![1; content.len()]).unwrap();
     pod.perform(&fill).await.unwrap();
-    assert!(fs::read(&pod.places.device).unwrap() == content);
+    assert!(fs::read(&pod.paths.device).unwrap() == content);
 }

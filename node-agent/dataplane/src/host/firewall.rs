@@ -77,9 +77,9 @@ fn round(
             frame: None,
         };
         let address = knock.to.ip();
-        if let Entry::Vacant(place) = sockets.entry((address, knock.is_tcp)) {
+        if let Entry::Vacant(vacant) = sockets.entry((address, knock.is_tcp)) {
             match RawSocket::open(address, packet.protocol, source_port) {
-                Ok(socket) => place.insert(socket),
+                Ok(socket) => vacant.insert(socket),
                 // The host has lost the address, which is no firewall's fault.
                 Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => continue,
                 Err(error) => return Err(error),

@@ -58,8 +58,8 @@ pub(crate) fn choose(
     let listed = links
         .iter()
         .filter(|link| is_listed(link) && link.framing == Framing::Bare);
-    let room = (UPLINKS_MAX as usize).saturating_sub(names.uplinks.len());
-    let found = links.iter().filter(|link| is_found(link)).take(room);
+    let capacity = (UPLINKS_MAX as usize).saturating_sub(names.uplinks.len());
+    let found = links.iter().filter(|link| is_found(link)).take(capacity);
     let entry = |link: &Link| {
         // A side interface leaves tagged frames alone, and an uplink does not.
         let is_stacked = lies_on(links, link, DEPTH_MAX, &is_listed)

@@ -38,15 +38,15 @@ pub(crate) async fn read(
             address: own,
             uplink: by.unwrap_or(first),
         };
-        let mut answers = BTreeMap::new();
+        let mut by_range = BTreeMap::new();
         for (&range, &sample) in &samples {
             // An interface without our programs would not translate the replies.
             let found = netlink.source(sample, by).await.filter(|found| {
                 uplinks.contains(&found.uplink) && addresses.contains(&IpAddr::V4(found.address))
             });
-            answers.insert(range, found.unwrap_or(usual));
+            by_range.insert(range, found.unwrap_or(usual));
         }
-        sources.add(by, usual, &answers);
+        sources.add(by, usual, &by_range);
     }
     Ok(sources)
 }

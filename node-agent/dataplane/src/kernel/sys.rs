@@ -220,7 +220,7 @@ pub(crate) fn attached(target: Target<'_>, attach_type: u32) -> io::Result<Vec<u
         padding: 0,
         rest: [0; 4],
     };
-    // SAFETY: the layout is `bpf_attr.query`; `ids` has room for `count` elements and outlives the
+    // SAFETY: the layout is `bpf_attr.query`; `ids` has space for `count` elements and outlives the
     // call, and the kernel writes the count back into the attributes.
     unsafe { bpf_mut(PROG_QUERY, &mut attributes) }?;
     ids.truncate(attributes.count as usize);

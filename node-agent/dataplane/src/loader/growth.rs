@@ -126,7 +126,7 @@ impl Loaded {
         Some(Growth {
             to: self.sizes.raised_to(used.with_headroom())?,
             from: self.sizes.clone(),
-            folder: self.place.folder(),
+            folder: self.location.folder(),
         })
     }
 
@@ -147,7 +147,7 @@ impl Loaded {
         if enlarged.growth.new_cells().is_some() {
             enlarged.tables.flows.stand_by(&self.tables.flows);
             let replacements = std::mem::take(&mut enlarged.replacements);
-            flows::exchange_pins(&self.place.folder(), &replacements)?;
+            flows::exchange_pins(&self.location.folder(), &replacements)?;
             self.former = Some(self.tables.flows.clone());
         } else {
             // These handles share their locks with any sweep that is running.
@@ -169,7 +169,7 @@ impl Loaded {
         let Some(switch) = &self.switch else {
             return Ok(());
         };
-        let folder = self.place.folder();
+        let folder = self.location.folder();
         for replacement in &switch.replacements {
             replacement.pin(&folder.maps())?;
         }
@@ -177,7 +177,7 @@ impl Loaded {
         // If another version is serving, the takeover attaches the programs.
         if self.predecessor.is_none() {
             // An uplink that was removed must not keep the node from applying its state.
-            let mut uplinks = self.place.uplinks.clone();
+            let mut uplinks = self.location.uplinks.clone();
             uplinks.retain(|name| links::interface_index(name).is_ok());
             let with_xdp = self.xdp.values();
             let with_xdp =
@@ -206,7 +206,7 @@ impl Loaded {
         if let Some(readers) = &self.readers {
             return Ok(Arc::clone(readers));
         }
-        let mut opened = Tables::open(object::embedded()?, &self.place.folder().maps())?;
+        let mut opened = Tables::open(object::embedded()?, &self.location.folder().maps())?;
         // Only this handle knows of entries that are still in a former table.
         opened.flows = self.tables.flows.clone();
         Ok(Arc::clone(self.readers.insert(Arc::new(opened))))

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::error::Error;
 use super::sizes::Sizes;
-use super::{Loaded, Place, Programs, mount};
+use super::{Loaded, Location, Programs, mount};
 use crate::hooks::links::{Links, Tc};
 use crate::maps::Tables;
 use crate::object;
@@ -59,7 +59,7 @@ impl Loaded {
         let tables = Tables::take(&mut ebpf)?;
         Ok(Self {
             tables,
-            place: Place {
+            location: Location {
                 bpffs: shared.to_owned(),
                 uplinks: Vec::new(),
                 cgroup: PathBuf::new(),

@@ -36,7 +36,7 @@ impl Loaded {
     pub(super) fn attach_sides(&mut self) -> Result<(), Error> {
         let attached = self.links.sides()?;
         let mut kept = self.sides.clone().unwrap_or_else(|| attached.clone());
-        for uplink in &self.place.uplinks {
+        for uplink in &self.location.uplinks {
             if let Ok(ifindex) = links::interface_index(uplink) {
                 kept.remove(&ifindex);
             }

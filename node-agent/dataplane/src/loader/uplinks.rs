@@ -33,7 +33,7 @@ impl Loaded {
     /// names of the uplinks that exist, by index.
     pub(super) fn leave_former_uplinks(&mut self) -> Result<BTreeMap<u32, String>, Error> {
         let mut present = BTreeMap::new();
-        for name in &self.place.uplinks {
+        for name in &self.location.uplinks {
             match links::interface_index(name) {
                 Ok(ifindex) => drop(present.insert(ifindex, name.clone())),
                 Err(error) if error.is_interface_gone() => {}
@@ -72,7 +72,7 @@ impl Loaded {
     /// Tries to attach XDP to an uplink. Returns the reason if the uplink cannot use it.
     fn reason_against_xdp(&self, uplink: &str, ifindex: u32) -> Result<Option<Reason>, Error> {
         let hook = Hook::Xdp { ifindex };
-        if !self.place.xdp {
+        if !self.location.xdp {
             return Ok(Some(Reason::Configured));
         }
         if self.links.has_given_up_xdp(ifindex) {

@@ -141,8 +141,8 @@ impl Flows {
         Ok(all)
     }
 
-    /// Adds or replaces the entry of `key`, in the place that a program would choose. Fails if
-    /// there is no room.
+    /// Adds or replaces the entry of `key`, in the slot that a program would choose. Fails if
+    /// there is no capacity.
     pub fn insert(&self, key: u64, entry: TrackEntry) -> io::Result<()> {
         self.remove_if(key, |_| true)?;
         let home = Home::of(key, self.capacity);
@@ -204,7 +204,7 @@ impl Flows {
     ) -> io::Result<bool> {
         match self.occupied(key)? {
             Some((index, entry)) if is_over(&entry) => free(index),
-            // If two CPUs insert one flow at once, it has an entry in both places.
+            // If two CPUs insert one flow at once, it has an entry in both slots.
             Some(_) | None => self.overflow.remove_if(&key, is_over),
         }
     }

@@ -15,12 +15,12 @@ use crate::kernel::sys::Window;
 pub struct Guards(pub(crate) MapData);
 
 impl Guards {
-    /// Writes `image` at its place, and then puts it in force. Fails if the map ends before.
+    /// Writes `image` at its offset, and then puts it in force. Fails if the map ends before.
     pub fn write(&mut self, image: &Image) -> io::Result<()> {
         if !image.is_empty() {
             let window = self.window(image.root().at(), image.len())?;
-            for (place, word) in window.u64s().iter().zip(image.words()) {
-                place.store(word, Ordering::Relaxed);
+            for (cell, word) in window.u64s().iter().zip(image.words()) {
+                cell.store(word, Ordering::Relaxed);
             }
         }
         self.window(ROOT, 1)?.u64s()[0].store(image.root().0, Ordering::Release);

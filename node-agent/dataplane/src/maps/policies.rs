@@ -120,7 +120,7 @@ impl Tables {
 
     /// The ids of the name patterns that an address was resolved for, and that last beyond `ticks`.
     pub(crate) fn patterns_at(&self, vpc: u32, address: Address, ticks: u32) -> Vec<u64> {
-        // The entry exists only after an answer of the DNS.
+        // The entry exists only after a response of the DNS.
         let patterns = self.policy_names.get(&EndpointKey { address, vpc }, 0);
         let slots = patterns.unwrap_or_default().slots.into_iter();
         let live = slots.filter(|slot| slot.until > ticks);

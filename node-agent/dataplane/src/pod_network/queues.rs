@@ -20,7 +20,7 @@ pub(super) const EGRESS_SUFFIX: &str = "-e";
 
 /// The largest MTU of a veth. A packet from outside may exceed the pod's MTU, and is delivered all the same.
 const MTU: u32 = 65_535;
-/// An uplink's frames exceed the pods' MTU by at most this: the room for VXLAN and WireGuard over IPv6, and the
+/// An uplink's frames exceed the pods' MTU by at most this: the space for VXLAN and WireGuard over IPv6, and the
 /// Ethernet header.
 const FRAME_MARGIN_BYTES: u32 = 70 + 95 + 14;
 

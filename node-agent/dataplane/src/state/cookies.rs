@@ -140,6 +140,6 @@ impl State {
 
 /// Whether a pod is this backend. Pods of different VPCs may have the same address.
 fn is_backend(pod: &PodEntries, service: &Service, backend: &Backend) -> bool {
-    pod.places()
-        .any(|place| place == (service.vpc.0, backend.address.into()))
+    pod.locations()
+        .any(|location| location == (service.vpc.0, backend.address.into()))
 }

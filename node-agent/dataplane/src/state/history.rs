@@ -92,7 +92,7 @@ impl State {
             ))
         });
         Directory {
-            // A connection may outlive the answer that allowed it.
+            // A connection may outlive the response that allowed it.
             resolved: self.resolved(servers, 0),
             desired: self.desired.clone().unwrap_or_default(),
             local: all.local,
@@ -104,7 +104,7 @@ impl State {
         let desired = self.desired.as_ref();
         // A proxy's VPC connector is known only by its address.
         let name = pod.name.as_ref().or_else(|| {
-            let (vpc, address) = pod.entries.places().next()?;
+            let (vpc, address) = pod.entries.locations().next()?;
             Some(desired?.pod_at(VpcId(vpc), address.into())?.0)
         });
         let endpoint = name.and_then(|name| {

@@ -61,7 +61,7 @@ impl State {
             uid: &pod.uid,
             name: self.name_of(pod),
             vpc: VpcId(pod.entries.vpc),
-            addresses: pod.entries.places().map(|(_, at)| at.into()).collect(),
+            addresses: pod.entries.locations().map(|(_, at)| at.into()).collect(),
         });
         let services = self.host_ports.services(pods, &node, &addresses);
         desired.set_own_services(services);

@@ -71,8 +71,8 @@ async fn forget_inherited_flows(state: &Mutex<State>, pod: &PodLink) -> Result<(
         }
         state.loaded.tables.swept.clone()
     };
-    let places = Vec::from_iter(PodEntries::from(pod).places());
-    let forgetting = tokio::task::spawn_blocking(move || maps.forget_flows_of(&places));
+    let locations = Vec::from_iter(PodEntries::from(pod).locations());
+    let forgetting = tokio::task::spawn_blocking(move || maps.forget_flows_of(&locations));
     let forgotten = forgetting.await.map_err(|_| Error::Panicked)?;
     forgotten.map_err(Error::Sweep)
 }

@@ -125,16 +125,16 @@ impl State {
         self.cut_off.subscribe()
     }
 
-    /// The name patterns of each of `places` that has any, if they last beyond `ticks`.
+    /// The name patterns of each of `locations` that has any, if they last beyond `ticks`.
     pub(crate) fn resolved(
         &self,
-        places: impl Iterator<Item = (u32, Address)>,
+        locations: impl Iterator<Item = (u32, Address)>,
         ticks: u32,
     ) -> HashMap<(u32, Address), Vec<String>> {
         let patterns = self.desired.iter().flat_map(policies::names::patterns);
         let patterns: HashMap<u64, String> = patterns.map(|(text, id)| (id, text)).collect();
-        let places = places.take_while(|_| !patterns.is_empty());
-        let resolved = places.filter_map(|(vpc, address)| {
+        let locations = locations.take_while(|_| !patterns.is_empty());
+        let resolved = locations.filter_map(|(vpc, address)| {
             let ids = self.loaded.tables.patterns_at(vpc, address, ticks);
             let texts = Vec::from_iter(ids.iter().filter_map(|id| patterns.get(id).cloned()));
             (!texts.is_empty()).then_some(((vpc, address), texts))

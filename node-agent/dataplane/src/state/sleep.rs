@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fairlead_dataplane_common::hold::HeldPacket;
 use fairlead_dataplane_common::{FrontendKey, SERVICE_HOLDS};
-use fairlead_plan::desired::{Desired, Place, Scope, Service};
+use fairlead_plan::desired::{Desired, Location, Scope, Service};
 use fairlead_types::{BackendId, ServiceId};
 
 use super::State;
@@ -122,7 +122,8 @@ impl State {
             let slots = backends.filter_map(|id| self.observed.backend_ids.get(&id.0).copied());
             let stats = tables.stats_of_service(slot, slots)?;
             let local = service.backends.iter();
-            let local = local.filter(|(_, backend)| matches!(desired.place(backend), Place::Here));
+            let local =
+                local.filter(|(_, backend)| matches!(desired.location(backend), Location::Here));
             ports.push(SleeperPort {
                 service: Arc::clone(service),
                 count: stats.packets.wrapping_add(stats.connections),

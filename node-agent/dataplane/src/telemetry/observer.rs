@@ -29,7 +29,7 @@ pub(crate) struct Observer {
 }
 
 /// A reader's position in the event buffer.
-struct Place {
+struct Position {
     next: u64,
     asked: Instant,
 }
@@ -40,7 +40,7 @@ struct Watch {
     ring: Option<RingBuf<MapData>>,
     /// The programs report one in `share` forwarded flows. 0 while there are no readers.
     share: u32,
-    readers: HashMap<String, Place>,
+    readers: HashMap<String, Position>,
     /// The buffered events, with their sequence numbers.
     events: VecDeque<(u64, FlowEvent)>,
     /// The next event's sequence number.
@@ -81,11 +81,11 @@ impl Observer {
             watch.set_share(share)?;
         }
         watch.drain();
-        let place = Place {
+        let position = Position {
             next: watch.next,
             asked: Instant::now(),
         };
-        let before = watch.readers.insert(reader.to_owned(), place);
+        let before = watch.readers.insert(reader.to_owned(), position);
         let first = before.map_or(watch.next, |before| before.next);
         let new = watch.events.iter().filter(|(number, _)| *number >= first);
         Ok(new.map(|(_, event)| *event).collect())

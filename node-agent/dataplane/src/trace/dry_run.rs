@@ -98,7 +98,7 @@ const SMALL_ENTRIES: u32 = 4_096;
 /// Spare bytes for the headers that programs add.
 const HEADERS_MAX: usize = 256;
 
-/// The place where a packet enters the programs.
+/// The location where a packet enters the programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hook {
     /// The ingress of an uplink.

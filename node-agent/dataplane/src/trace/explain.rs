@@ -414,7 +414,7 @@ impl Explanation<'_> {
             Some(node) => self.names.node(node.id).or(Some(node.id.to_string())),
             None => None,
         };
-        let place = if entry.flags & BACKEND_SERVER != 0 {
+        let location = if entry.flags & BACKEND_SERVER != 0 {
             "outside".to_owned()
         } else {
             node.map_or_else(|| "here".to_owned(), |node| format!("on {node}"))
@@ -424,7 +424,7 @@ impl Explanation<'_> {
             BackendState::Active => String::new(),
             word => format!(", {word}"),
         };
-        let text = format!("{} ({at}, {place}{state})", self.backend_name(entry.id));
+        let text = format!("{} ({at}, {location}{state})", self.backend_name(entry.id));
         let value = Backend {
             id: entry.id,
             name: self.names.backend(entry.id),

@@ -304,14 +304,14 @@ fn find(live: &Tables, config: &Config, key: &FrontendKey) -> Result<Option<Fron
     if let Some(found) = find_exact(live, config, &key.at_block())? {
         return Ok(Some(found));
     }
-    let place = RouteKey {
+    let route_key = RouteKey {
         vpc_be: key.vpc.to_be(),
         address: key.address,
     };
     let mut bits = RouteKey::BITS;
     let vip = |bits| {
         absent(
-            live.vip_prefixes.get(&Key::new(bits, place), 0),
+            live.vip_prefixes.get(&Key::new(bits, route_key), 0),
             maps::VIP_PREFIXES,
         )
     };

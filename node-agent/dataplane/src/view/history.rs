@@ -40,7 +40,7 @@ impl<'a> Namer<'a> {
         let desired = &directory.desired;
         let (mut local, mut ends) = (HashMap::new(), HashMap::new());
         for (name, endpoint) in &directory.departed {
-            for (vpc, address) in endpoint.places() {
+            for (vpc, address) in endpoint.locations() {
                 if desired.pod_at(vpc, address).is_none() {
                     ends.insert((vpc, address), pod_end(name, endpoint, address));
                 }
@@ -49,7 +49,7 @@ impl<'a> Namer<'a> {
         // The node knows its pods' addresses before the control plane does. Later pods have higher interfaces.
         for (interface, known) in &directory.local {
             let peer = Arc::new(local_peer(known));
-            for (vpc, address) in known.pod.entries.places() {
+            for (vpc, address) in known.pod.entries.locations() {
                 let end = End {
                     peer: Arc::clone(&peer),
                     address: address.into(),

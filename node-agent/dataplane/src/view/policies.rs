@@ -32,8 +32,8 @@ pub(crate) fn policies(
     let wanted = query.pod.as_deref();
     let held = &state.observed.policies;
     let pods = held.pods.iter().map(|(interface, pod)| {
-        let mut places = pod.entries.places();
-        let identity = places.find_map(|at| held.identities.get(&at).copied());
+        let mut locations = pod.entries.locations();
+        let identity = locations.find_map(|at| held.identities.get(&at).copied());
         let is_whole = !pod.entries.is_subject || held.subjects.contains_key(interface);
         (name_of(desired, pod), Some(pod), identity, is_whole)
     });
@@ -59,7 +59,7 @@ pub(crate) fn policies(
         })
         .map(|(name, pod, identity, is_whole)| {
             let subject = identity.and_then(|identity| desired.subjects.get(&identity));
-            let addresses = pod.iter().flat_map(|pod| pod.entries.places());
+            let addresses = pod.iter().flat_map(|pod| pod.entries.locations());
             let addresses = addresses.map(|(_, address)| IpAddr::from(address));
             // If its rules are not in the maps, a pod is cut off and a node is open.
             let in_force = subject.filter(|_| is_whole || pod.is_some());
@@ -165,14 +165,14 @@ const fn direction(is_egress: bool) -> Direction {
 /// Returns `namespace/name`, or the pod's address if its name is unknown.
 fn name_of(desired: &Desired, pod: &LocalPod) -> String {
     let name = pod.name.clone().or_else(|| {
-        let (vpc, address) = pod.entries.places().next()?;
+        let (vpc, address) = pod.entries.locations().next()?;
         let address = IpAddr::from(address);
         let mut endpoints = desired.endpoints.iter();
         let found = endpoints
             .find(|(_, endpoint)| endpoint.vpc.0 == vpc && endpoint.addresses.contains(&address));
         found.map(|(name, _)| name.clone())
     });
-    match (name, pod.entries.places().next()) {
+    match (name, pod.entries.locations().next()) {
         (Some((namespace, name)), _) => format!("{namespace}/{name}"),
         (None, Some((_, address))) => IpAddr::from(address).to_string(),
         (None, None) => pod.uid.clone(),

@@ -124,12 +124,12 @@ fn path(
                 let address = IpAddr::from(hop.address);
                 let name = names.get(&(vpc.0, address));
                 let name = name.map_or_else(String::new, |name| format!("{name} "));
-                let place = match node_name(state, hop.node).as_deref() {
+                let location = match node_name(state, hop.node).as_deref() {
                     Some(LOCAL_NODE) => " here".to_owned(),
                     Some(node) => format!(" on {node}"),
                     None => String::new(),
                 };
-                format!("{name}{address}{place}")
+                format!("{name}{address}{location}")
             });
             let hops = hops.collect::<Vec<_>>().join(", ");
             said("next hop", &format!("each flow goes by one of: {hops}"))

@@ -43,7 +43,7 @@ fn hosts_answer_other_machines_at_vips_and_node_ports() {
             echo_datagrams(&node.host, family.host(number));
         }
     }
-    let answer = |from: &NetNsHandle, (address, port)| {
+    let response_of = |from: &NetNsHandle, (address, port)| {
         ask(from, address, port).unwrap_or_else(|error| {
             let drops = nodes.each_ref().map(Node::drops);
             panic!("{address} port {port}: {error}; drops {drops:?}")
@@ -52,7 +52,7 @@ fn hosts_answer_other_machines_at_vips_and_node_ports() {
     for family in Family::BOTH {
         let both = BTreeSet::from([101, 102].map(|host| (family.host(host), family.host(CLIENT))));
         for to in [(family.vip(), 80), (family.host(101), NODE_PORT)] {
-            let answered = BTreeSet::from_iter((0..30).map(|_| answer(&client, to)));
+            let answered = BTreeSet::from_iter((0..30).map(|_| response_of(&client, to)));
             assert_eq!(answered, both, "TCP to {to:?}");
             // These datagrams need fragments.
             let echoed = (0..30).map(|_| exchange(&client, to.into(), &[7; 4_000]));
@@ -71,7 +71,7 @@ fn hosts_answer_other_machines_at_vips_and_node_ports() {
             (&*nodes[0].host, family.host(101)),
             (&pod, family.pod(1)),
         ] {
-            assert_eq!(answer(from, (host, NODE_PORT)), (host, own));
+            assert_eq!(response_of(from, (host, NODE_PORT)), (host, own));
         }
     }
 }

@@ -35,7 +35,7 @@ fn end(family: Family, link: u8, number: u8) -> IpAddr {
 }
 
 /// The addresses of the server and of the client, as the server saw them.
-fn answer(nodes: &[Node; 2], from: &NetNsHandle, to: IpAddr, port: u16) -> (IpAddr, IpAddr) {
+fn response_of(nodes: &[Node; 2], from: &NetNsHandle, to: IpAddr, port: u16) -> (IpAddr, IpAddr) {
     ask(from, to, port).unwrap_or_else(|error| {
         let drops = nodes.each_ref().map(Node::drops);
         panic!("{to} port {port}: {error}; drops {drops:?}")
@@ -85,20 +85,20 @@ fn machines_behind_a_vpn_or_a_further_card_reach_node_ports_and_are_reached_by_p
         let (here, there) = (*number, 3 - number);
         for family in Family::BOTH {
             let (node, own) = (end(family, *link, 1), end(family, *link, 2));
-            assert_eq!(answer(&nodes, machine, node, 8080), (node, own));
+            assert_eq!(response_of(&nodes, machine, node, 8080), (node, own));
             // The other node has no way to the machine, so its pod sees this node.
             let both = [
                 (family.pod(here), own),
                 (family.pod(there), family.host(100 + here)),
             ];
-            let answers = (0..24).map(|_| answer(&nodes, machine, node, NODE_PORT));
-            assert_eq!(BTreeSet::from_iter(answers), both.into(), "at {node}");
+            let responses = (0..24).map(|_| response_of(&nodes, machine, node, NODE_PORT));
+            assert_eq!(BTreeSet::from_iter(responses), both.into(), "at {node}");
         }
         let (node, own) = (end(V4, *link, 1), end(V4, *link, 2));
         let echoed = (0..24).map(|_| exchange(machine, (node, NODE_PORT).into(), b"?").0);
         assert_eq!(BTreeSet::from_iter(echoed).len(), 2, "datagrams to {node}");
         let pod = NetNsHandle::open(&nodes[usize::from(here) - 1].pod).unwrap();
-        assert_eq!(answer(&nodes, &pod, own, 8080), (own, node));
+        assert_eq!(response_of(&nodes, &pod, own, 8080), (own, node));
     }
 }
 
@@ -121,9 +121,9 @@ fn vpn_is_the_way_between_nodes() {
         node.until_path_mtu_is(1_400);
     }
     check_pods(&nodes);
-    let answers = (0..24).map(|_| answer(&nodes, &client, V4.vip(), 80));
+    let responses = (0..24).map(|_| response_of(&nodes, &client, V4.vip(), 80));
     let both = [1, 2].map(|number| (V4.pod(number), V4.host(CLIENT)));
-    assert_eq!(BTreeSet::from_iter(answers), both.into());
+    assert_eq!(BTreeSet::from_iter(responses), both.into());
 
     // Tailscale's MTU leaves the pods less than IPv6's minimum.
     for node in &mut nodes {
@@ -157,7 +157,7 @@ fn replies_return_to_the_host_if_its_firewall_has_changed_the_source() {
              add rule {table} out meta l4proto {{ tcp, udp }} th dport 8080 snat to {source}"
         );
         host.nft(&rules).unwrap();
-        assert_eq!(answer(&nodes, host, own, 8080), (own, source));
+        assert_eq!(response_of(&nodes, host, own, 8080), (own, source));
         echo_datagrams(&pod, own);
         let (_, seen) = exchange(host, (own, 8080).into(), b"probe");
         assert_eq!(seen, source);

@@ -78,12 +78,12 @@ fn check_filter(underlay: Family) {
     });
     assert!(backends.contains("foreign source address"), "{backends}");
     for family in Family::BOTH {
-        let answers = (0..40).map(|_| ask(&client, family.vip(), 80).unwrap());
+        let responses = (0..40).map(|_| ask(&client, family.vip(), 80).unwrap());
         let expected = [
             (family.pod(1), family.host(CLIENT)),
             (family.pod(2), family.host(101)),
         ];
-        assert_eq!(BTreeSet::from_iter(answers), expected.into());
+        assert_eq!(BTreeSet::from_iter(responses), expected.into());
         for (node, from, to) in [(&nodes[0], 1, 2), (&nodes[1], 2, 1)] {
             let pod = NetNsHandle::open(&node.pod).unwrap();
             let (_, seen) = ask(&pod, family.pod(to), 8080).unwrap();
@@ -129,7 +129,7 @@ fn external_ip_behind_one_to_one_nat_reaches_pods_on_both_nodes() {
         apply(&dataplane, state).await;
     });
     // The NAT has replaced the destination before the packet reaches the node.
-    let answers = (0..40).map(|_| ask(&client, V4.host(101), 443).unwrap());
+    let responses = (0..40).map(|_| ask(&client, V4.host(101), 443).unwrap());
     let expected = [1, 2].map(|node| (V4.pod(node), V4.host(CLIENT)));
-    assert_eq!(BTreeSet::from_iter(answers), expected.into());
+    assert_eq!(BTreeSet::from_iter(responses), expected.into());
 }

@@ -131,12 +131,12 @@ pub(crate) fn echo(on: &NetNsHandle) {
     let listener = on.run(|| TcpListener::bind("[::]:8080").unwrap()).unwrap();
     std::thread::spawn(move || {
         while let Ok((stream, _)) = listener.accept() {
-            std::thread::spawn(move || answer_lines(stream));
+            std::thread::spawn(move || respond_to_lines(stream));
         }
     });
 }
 
-fn answer_lines(stream: TcpStream) {
+fn respond_to_lines(stream: TcpStream) {
     let own = stream.local_addr().unwrap().ip().to_canonical();
     let mut replies = stream.try_clone().unwrap();
     // An error means that the client has disconnected.

@@ -38,7 +38,7 @@ fn reply(code: ResponseCode, answers: Vec<Record>, authorities: Vec<Record>) -> 
 }
 
 #[test]
-fn answers_are_kept_as_long_as_their_shortest_part_says() {
+fn responses_are_kept_as_long_as_their_shortest_part_says() {
     let alias = || record(9, RData::CNAME(CNAME(Name::root())));
     for (reply, seconds) in [
         (
@@ -108,7 +108,7 @@ fn time_to_live_counts_down_and_ends() {
 }
 
 #[test]
-fn questions_with_other_flags_have_other_answers() {
+fn questions_with_other_flags_have_other_responses() {
     let mut cache = Cache::default();
     let now = Instant::now();
     let given = reply(ResponseCode::NoError, vec![address(30)], vec![]);
@@ -124,7 +124,7 @@ fn cache_is_bounded_and_drops_what_nobody_asks_for() {
     let mut cache = Cache::default();
     let now = Instant::now();
     let given = reply(ResponseCode::NoError, vec![address(30)], vec![]);
-    for index in 0..3 * ANSWERS_MAX {
+    for index in 0..3 * RESPONSES_MAX {
         cache.insert(
             &Asker::Agent,
             key(&format!("n{index}.example.")),
@@ -132,7 +132,7 @@ fn cache_is_bounded_and_drops_what_nobody_asks_for() {
             now,
         );
         assert!(cache.get(&key("n0.example."), now).is_some(), "{index}");
-        assert!(cache.len() <= ANSWERS_MAX);
+        assert!(cache.len() <= RESPONSES_MAX);
     }
     assert!(cache.get(&key("n1.example."), now).is_none());
     let large = reply(
@@ -145,24 +145,24 @@ fn cache_is_bounded_and_drops_what_nobody_asks_for() {
 }
 
 #[test]
-fn namespace_with_the_most_answers_gives_way_unless_one_has_expired() {
+fn namespace_with_the_most_responses_gives_way_unless_one_has_expired() {
     let [noisy, quiet] = ["noisy", "quiet"].map(|name| Asker::Namespace(name.to_owned()));
     let lasting = |ttl| reply(ResponseCode::NoError, vec![address(ttl)], vec![]);
     let (mut cache, start) = (Cache::default(), Instant::now());
     cache.insert(&quiet, key("kept.example."), &lasting(60), start);
     cache.insert(&quiet, key("brief.example."), &lasting(1), start);
     let (now, flood) = (start + Duration::from_secs(2), lasting(TTL_MAX));
-    for index in 0..2 * ANSWERS_MAX {
+    for index in 0..2 * RESPONSES_MAX {
         cache.insert(&noisy, key(&format!("n{index}.example.")), &flood, now);
     }
     let kept = cache.answers(|name| !name.to_ascii().starts_with('n'), now);
     let kept = Vec::from_iter(kept.iter().map(|(name, ..)| name.to_ascii()));
     assert_eq!(kept, ["kept.example."]);
-    assert_eq!(cache.len(), ANSWERS_MAX);
+    assert_eq!(cache.len(), RESPONSES_MAX);
 }
 
 #[test]
-fn answer_with_one_huge_record_is_not_kept() {
+fn response_with_one_huge_record_is_not_kept() {
     for (texts, is_kept) in [(1_000, true), (60_000, false)] {
         let (mut cache, now) = (Cache::default(), Instant::now());
         let huge = record(

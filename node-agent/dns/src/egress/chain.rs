@@ -1,4 +1,4 @@
-//! Finds the addresses that an answer gives for a name.
+//! Finds the addresses that a response gives for a name.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use hickory_proto::rr::{Name, RData, Record};
 const ALIASES_MAX: usize = 16;
 
 /// The addresses at the end of the aliases that begin at `name`. Each comes with the shortest TTL on its way, in
-/// seconds. A server may add records of other names to an answer, and those give nothing.
+/// seconds. A server may add records of other names to a response, and those give nothing.
 pub(super) fn addresses(answers: &[Record], name: &Name) -> Vec<(IpAddr, u32)> {
     let (mut name, mut ttl) = (name, u32::MAX);
     for _ in 0..=ALIASES_MAX {

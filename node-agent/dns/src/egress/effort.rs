@@ -1,22 +1,22 @@
-//! Bounds the work for one answer and for one change of the patterns, because other queries wait for it.
+//! Bounds the work for one response and for one change of the patterns, because other queries wait for it.
 //!
 //! An *opening* gives one address to one pattern in one VPC, and costs a few operations on the map.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The openings for one answer. A name with as many patterns as an address has slots still gets 128 addresses.
-const ANSWER_OPENINGS_MAX: usize = 2_048;
+/// The openings for one response. A name with as many patterns as an address has slots still gets 128 addresses.
+const RESPONSE_OPENINGS_MAX: usize = 2_048;
 /// The openings for one owner's new patterns from the leases, and again from the cache.
 const CHANGE_OPENINGS_MAX: usize = 16_384;
 /// New patterns are not compared with earlier names that have more labels, because each label costs a lookup.
 const LABELS_MAX: usize = 16;
 
-/// How many addresses of one answer are opened, if so many patterns match its name.
+/// How many addresses of one response are opened, if so many patterns match its name.
 pub(super) fn addresses_max(patterns: usize) -> usize {
-    ANSWER_OPENINGS_MAX / patterns.max(1)
+    RESPONSE_OPENINGS_MAX / patterns.max(1)
 }
 
-/// Whether new patterns may take over the earlier answers for this name.
+/// Whether new patterns may take over the earlier responses for this name.
 pub(super) fn is_shallow(name: &str) -> bool {
     name.bytes().filter(|byte| *byte == b'.').count() < LABELS_MAX
 }

@@ -13,12 +13,12 @@ const SHARE_DIVISOR: usize = 8;
 const SHARE_MIN: usize = 256;
 
 /// A VPC and an address in it.
-pub(super) type Place = (u32, IpAddr);
+pub(super) type Location = (u32, IpAddr);
 
 /// Identifies a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    pub(super) place: Place,
+    pub(super) location: Location,
     /// The id of the pattern that the name matches.
     pub(super) pattern: u64,
     /// `None` if the address was found in the cache or in the map.
@@ -69,7 +69,7 @@ impl Ledger {
         self.leases.len()
     }
 
-    /// All leases, sorted by place and pattern.
+    /// All leases, sorted by location and pattern.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &Lease)> {
         self.leases.iter()
     }
@@ -88,23 +88,23 @@ impl Ledger {
         granted
     }
 
-    /// Ends all leases of a pattern at a place.
-    pub(super) fn revoke(&mut self, place: Place, pattern: u64) {
-        let keys = self.at(place).map(|(key, _)| *key);
+    /// Ends all leases of a pattern at a location.
+    pub(super) fn revoke(&mut self, location: Location, pattern: u64) {
+        let keys = self.at(location).map(|(key, _)| *key);
         for key in Vec::from_iter(keys.filter(|key| key.pattern == pattern)) {
             self.remove(&key);
         }
     }
 
-    /// Takes over the patterns that the map holds at a place, unless leases cover them. Another process wrote those.
-    pub(super) fn adopt(&mut self, place: Place, held: &Slots) {
-        let known = self.slots(place);
+    /// Takes over the patterns that the map holds at a location, unless leases cover them. Another process wrote those.
+    pub(super) fn adopt(&mut self, location: Location, held: &Slots) {
+        let known = self.slots(location);
         for (&pattern, &until) in held {
             if known.get(&pattern).is_none_or(|known| *known < until) {
                 let client = None;
                 self.insert(
                     Key {
-                        place,
+                        location,
                         pattern,
                         client,
                     },
@@ -115,37 +115,37 @@ impl Ledger {
         }
     }
 
-    /// The patterns that have a lease at a place.
-    pub(super) fn slots(&self, place: Place) -> Slots {
+    /// The patterns that have a lease at a location.
+    pub(super) fn slots(&self, location: Location) -> Slots {
         let mut slots = Slots::new();
-        for (key, lease) in self.at(place) {
+        for (key, lease) in self.at(location) {
             let until = slots.entry(key.pattern).or_default();
             *until = lease.until.max(*until);
         }
         slots
     }
 
-    /// Removes the leases that have ended at the tick `now`. Returns their places, each with one of its names.
-    pub(super) fn expire(&mut self, now: u32) -> BTreeMap<Place, Option<Arc<str>>> {
+    /// Removes the leases that have ended at the tick `now`. Returns their locations, each with one of its names.
+    pub(super) fn expire(&mut self, now: u32) -> BTreeMap<Location, Option<Arc<str>>> {
         let ended = self.iter().filter(|(_, lease)| lease.until <= now);
-        let mut places = BTreeMap::new();
+        let mut locations = BTreeMap::new();
         for key in Vec::from_iter(ended.map(|(key, _)| *key)) {
             let name = self.remove(&key).and_then(|lease| lease.name);
-            places.insert(key.place, name);
+            locations.insert(key.location, name);
         }
-        places
+        locations
     }
 
-    fn at(&self, place: Place) -> impl Iterator<Item = (&Key, &Lease)> {
+    fn at(&self, location: Location) -> impl Iterator<Item = (&Key, &Lease)> {
         let (pattern, client) = (0, None);
         let from = self.leases.range(
             Key {
-                place,
+                location,
                 pattern,
                 client,
             }..,
         );
-        from.take_while(move |(key, _)| key.place == place)
+        from.take_while(move |(key, _)| key.location == location)
     }
 
     fn has_space_for(&self, client: Option<IpAddr>) -> bool {
@@ -168,7 +168,7 @@ impl Ledger {
         leases?.values().next().copied()
     }
 
-    /// An earlier answer may have promised a longer time, so a lease never gets shorter.
+    /// An earlier response may have promised a longer time, so a lease never gets shorter.
     fn insert(&mut self, key: Key, name: Option<Arc<str>>, until: u32) {
         let before = self.remove(&key);
         let until = before.map_or(until, |before| before.until.max(until));
@@ -190,7 +190,7 @@ impl Ledger {
     }
 }
 
-/// The patterns of one place, each with the tick at which it ends.
+/// The patterns of one location, each with the tick at which it ends.
 pub(super) type Slots = BTreeMap<u64, u32>;
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use fairlead_dataplane_common::{
 };
 use nix::time::ClockId;
 
-use super::ledger::{Place, Slots};
+use super::ledger::{Location, Slots};
 
 /// The pinned map. It outlives this process.
 pub(super) struct Map(HashMap<MapData, EndpointKey, Patterns>);
@@ -19,16 +19,16 @@ impl Map {
         HashMap::try_from(maps::Map::HashMap(MapData::from_fd(descriptor)?)).map(Self)
     }
 
-    /// All places that have an entry.
-    pub(super) fn places(&self) -> Result<Vec<Place>, MapError> {
+    /// All locations that have an entry.
+    pub(super) fn locations(&self) -> Result<Vec<Location>, MapError> {
         let keys = self.0.keys();
         keys.map(|key| key.map(|key| (key.vpc, key.address.into())))
             .collect()
     }
 
-    /// The slots of a place, including expired ones.
-    pub(super) fn get(&self, place: Place) -> Result<Slots, MapError> {
-        let held = match self.0.get(&key(place), 0) {
+    /// The slots of a location, including expired ones.
+    pub(super) fn get(&self, location: Location) -> Result<Slots, MapError> {
+        let held = match self.0.get(&key(location), 0) {
             Err(MapError::KeyNotFound) => return Ok(Slots::new()),
             held => held?,
         };
@@ -37,10 +37,10 @@ impl Map {
         Ok(slots.collect())
     }
 
-    /// Replaces the slots of a place. Without slots it loses its entry.
-    pub(super) fn put(&mut self, place: Place, slots: &Slots) -> Result<(), MapError> {
+    /// Replaces the slots of a location. Without slots it loses its entry.
+    pub(super) fn put(&mut self, location: Location, slots: &Slots) -> Result<(), MapError> {
         if slots.is_empty() {
-            return match self.0.remove(&key(place)) {
+            return match self.0.remove(&key(location)) {
                 Err(MapError::SyscallError(failed))
                     if failed.io_error.kind() == io::ErrorKind::NotFound =>
                 {
@@ -54,7 +54,7 @@ impl Map {
             let pattern = identity_words(pattern);
             *slot = Slot { pattern, until };
         }
-        self.0.insert(&key(place), &value, 0)
+        self.0.insert(&key(location), &value, 0)
     }
 }
 
@@ -81,7 +81,7 @@ fn monotonic() -> Duration {
     time.expect("every Linux has this clock").into()
 }
 
-fn key((vpc, address): Place) -> EndpointKey {
+fn key((vpc, address): Location) -> EndpointKey {
     let address = address.into();
     EndpointKey { address, vpc }
 }

@@ -14,7 +14,7 @@ use aya::maps::MapError;
 use fairlead_dataplane_common::{maps::POLICY_NAMES_MAX, named::SLOTS};
 
 use super::{
-    ledger::{Granted, Key, Ledger, Place, Slots},
+    ledger::{Granted, Key, Ledger, Location, Slots},
     map::{self, Map},
     patterns::Patterns,
     shares,
@@ -71,7 +71,7 @@ pub(super) struct Openings {
     /// See [`NamePatterns::owners`](crate::NamePatterns::owners).
     pub(super) owners: BTreeMap<u64, BTreeSet<String>>,
     pub(super) ledger: Ledger,
-    lapsed: BTreeMap<Place, Lapsed>,
+    lapsed: BTreeMap<Location, Lapsed>,
     map: Result<Map, String>,
 }
 
@@ -106,36 +106,40 @@ impl Openings {
                 self.map = Err(error.to_string());
             }
         })?;
-        let mut places = map.places()?;
+        let mut locations = map.locations()?;
         self.map = Ok(map);
-        places.extend(self.ledger.iter().map(|(key, _)| key.place));
-        places.sort_unstable();
-        places.dedup();
+        locations.extend(self.ledger.iter().map(|(key, _)| key.location));
+        locations.sort_unstable();
+        locations.dedup();
         let now = map::now();
-        for place in places {
-            let held = self.adopt(place, now)?;
-            if !self.ledger.slots(place).is_empty() {
-                self.write(place, &held, now)?;
+        for location in locations {
+            let held = self.adopt(location, now)?;
+            if !self.ledger.slots(location).is_empty() {
+                self.write(location, &held, now)?;
             } else if let Some(&since) = held.values().max() {
                 let name = None;
-                self.lapsed.entry(place).or_insert(Lapsed { since, name });
+                self.lapsed
+                    .entry(location)
+                    .or_insert(Lapsed { since, name });
             }
         }
         Ok(())
     }
 
-    /// The leases and lapsed addresses whose names are known, each as its place, client, name and end.
-    pub(super) fn named(&self) -> impl Iterator<Item = (Place, Option<IpAddr>, &Arc<str>, u32)> {
+    /// The leases and lapsed addresses whose names are known, each as its location, client, name and end.
+    pub(super) fn named(&self) -> impl Iterator<Item = (Location, Option<IpAddr>, &Arc<str>, u32)> {
         let leased = self.ledger.iter().filter_map(|(key, lease)| {
-            Some((key.place, key.client, lease.name.as_ref()?, lease.until))
+            Some((key.location, key.client, lease.name.as_ref()?, lease.until))
         });
         let lapsed = self.lapsed.iter();
         leased.chain(
-            lapsed.filter_map(|(place, one)| Some((*place, None, one.name.as_ref()?, one.since))),
+            lapsed.filter_map(|(location, one)| {
+                Some((*location, None, one.name.as_ref()?, one.since))
+            }),
         )
     }
 
-    /// Opens a place for a pattern until the tick `until`.
+    /// Opens a location for a pattern until the tick `until`.
     pub(super) fn open(
         &mut self,
         key: Key,
@@ -143,12 +147,12 @@ impl Openings {
         until: u32,
     ) -> Result<Option<Loss>, Shortage> {
         let now = map::now();
-        let held = self.adopt(key.place, now)?;
+        let held = self.adopt(key.location, now)?;
         if until <= now {
             self.recall(key, name, &held, now)?;
             return Ok(None);
         }
-        let mut others = self.ledger.slots(key.place);
+        let mut others = self.ledger.slots(key.location);
         others.retain(|&pattern, until| {
             pattern != key.pattern && *until > now && self.patterns.has(pattern)
         });
@@ -165,20 +169,20 @@ impl Openings {
             Granted::Instead(lost) => Some(lost),
         };
         if let Some(pattern) = loser {
-            self.ledger.revoke(key.place, pattern);
+            self.ledger.revoke(key.location, pattern);
         }
-        if let Some(Key { place, .. }) = lost.filter(|lost| lost.place != key.place) {
+        if let Some(Key { location, .. }) = lost.filter(|lost| lost.location != key.location) {
             let slots = arrange(
-                &self.ledger.slots(place),
+                &self.ledger.slots(location),
                 &Slots::new(),
                 &self.patterns,
                 now,
             );
-            self.map()?.put(place, &slots)?;
+            self.map()?.put(location, &slots)?;
         }
-        self.write(key.place, &held, now)?;
+        self.write(key.location, &held, now)?;
         let lease = lost.and_then(|lost| {
-            let (client, (_, address)) = (lost.client?, lost.place);
+            let (client, (_, address)) = (lost.client?, lost.location);
             Some(Loss::Lease { client, address })
         });
         Ok(loser.map(Loss::Slot).or(lease))
@@ -188,15 +192,18 @@ impl Openings {
     /// themselves, so a late sweep allows nothing.
     pub(super) fn sweep(&mut self) -> Result<(), Shortage> {
         let now = map::now();
-        for (place, name) in self.ledger.expire(now) {
-            if self.ledger.slots(place).is_empty() {
-                self.lapsed.insert(place, Lapsed { since: now, name });
+        for (location, name) in self.ledger.expire(now) {
+            if self.ledger.slots(location).is_empty() {
+                self.lapsed.insert(location, Lapsed { since: now, name });
             }
         }
-        let lapsed = self.lapsed.iter().map(|(place, one)| (one.since, *place));
-        for place in to_forget(lapsed.collect(), LEASES_MAX, now) {
-            self.lapsed.remove(&place);
-            self.map()?.put(place, &Slots::new())?;
+        let lapsed = self
+            .lapsed
+            .iter()
+            .map(|(location, one)| (one.since, *location));
+        for location in to_forget(lapsed.collect(), LEASES_MAX, now) {
+            self.lapsed.remove(&location);
+            self.map()?.put(location, &Slots::new())?;
         }
         Ok(())
     }
@@ -214,29 +221,35 @@ impl Openings {
                 return Ok(());
             }
             let name = Some(Arc::clone(name));
-            self.lapsed.insert(key.place, Lapsed { since: now, name });
+            self.lapsed
+                .insert(key.location, Lapsed { since: now, name });
         }
         let mut wanted = held.clone();
         // The programs' coarse clock may still be in the previous tick.
         wanted.entry(key.pattern).or_insert(now - 1);
-        let slots = arrange(&self.ledger.slots(key.place), &wanted, &self.patterns, now);
-        Ok(self.map()?.put(key.place, &slots)?)
+        let slots = arrange(
+            &self.ledger.slots(key.location),
+            &wanted,
+            &self.patterns,
+            now,
+        );
+        Ok(self.map()?.put(key.location, &slots)?)
     }
 
-    /// Returns the map's slots for a place, and gives the live ones a lease. During an upgrade two processes write.
-    fn adopt(&mut self, place: Place, now: u32) -> Result<Slots, Shortage> {
-        let held = self.map()?.get(place)?;
+    /// Returns the map's slots for a location, and gives the live ones a lease. During an upgrade two processes write.
+    fn adopt(&mut self, location: Location, now: u32) -> Result<Slots, Shortage> {
+        let held = self.map()?.get(location)?;
         let mut live = held.clone();
         live.retain(|_, until| *until > now);
-        self.ledger.adopt(place, &live);
+        self.ledger.adopt(location, &live);
         Ok(held)
     }
 
-    fn write(&mut self, place: Place, held: &Slots, now: u32) -> Result<(), Shortage> {
-        self.lapsed.remove(&place);
-        let slots = arrange(&self.ledger.slots(place), held, &self.patterns, now);
+    fn write(&mut self, location: Location, held: &Slots, now: u32) -> Result<(), Shortage> {
+        self.lapsed.remove(&location);
+        let slots = arrange(&self.ledger.slots(location), held, &self.patterns, now);
         if slots != *held {
-            self.map()?.put(place, &slots)?;
+            self.map()?.put(location, &slots)?;
         }
         Ok(())
     }
@@ -257,15 +270,15 @@ fn arrange(leased: &Slots, held: &Slots, patterns: &Patterns, now: u32) -> Slots
     all.into_iter().take(SLOTS).collect()
 }
 
-/// Returns the places that lapsed too long ago, or the oldest beyond `count_max`. `all` has the tick at which each lapsed.
-fn to_forget(mut all: Vec<(u32, Place)>, count_max: usize, now: u32) -> Vec<Place> {
-    let is_old = |(since, _): &&(u32, Place)| now.saturating_sub(*since) > LAPSED_TICKS;
+/// Returns the locations that lapsed too long ago, or the oldest beyond `count_max`. `all` has the tick at which each lapsed.
+fn to_forget(mut all: Vec<(u32, Location)>, count_max: usize, now: u32) -> Vec<Location> {
+    let is_old = |(since, _): &&(u32, Location)| now.saturating_sub(*since) > LAPSED_TICKS;
     let count = all.iter().filter(is_old).count();
     let count = count.max(all.len().saturating_sub(count_max));
     if count > 0 {
         all.sort_unstable();
     }
-    all[..count].iter().map(|(_, place)| *place).collect()
+    all[..count].iter().map(|(_, location)| *location).collect()
 }
 
 #[cfg(test)]
@@ -288,12 +301,12 @@ mod tests {
 
     #[test]
     fn oldest_lapsed_addresses_go_first() {
-        let place = |last: u8| (0, IpAddr::from([192, 0, 2, last]));
-        let lapsed = [(30, place(1)), (10, place(2)), (20, place(3))];
+        let location = |last: u8| (0, IpAddr::from([192, 0, 2, last]));
+        let lapsed = [(30, location(1)), (10, location(2)), (20, location(3))];
         for (count_max, now, expected) in [
             (3, 40, vec![]),
-            (1, 40, vec![place(2), place(3)]),
-            (3, LAPSED_TICKS + 11, vec![place(2)]),
+            (1, 40, vec![location(2), location(3)]),
+            (3, LAPSED_TICKS + 11, vec![location(2)]),
         ] {
             assert_eq!(to_forget(lapsed.to_vec(), count_max, now), expected);
         }

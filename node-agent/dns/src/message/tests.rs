@@ -107,7 +107,7 @@ fn responses_and_scraps_are_ignored() {
 }
 
 #[test]
-fn answer_that_a_datagram_cannot_hold_has_what_fits_and_all_over_tcp() {
+fn response_that_a_datagram_cannot_hold_has_what_fits_and_all_over_tcp() {
     for (payload, fit) in [
         (None, 29),
         (Some(512), 28),
@@ -152,7 +152,7 @@ fn what_goes_along_is_left_out_before_answers_are() {
 }
 
 #[test]
-fn record_that_no_datagram_holds_leaves_an_empty_cut_answer() {
+fn record_that_no_datagram_holds_leaves_an_empty_cut_response() {
     let request = read(&query(RecordType::TXT)).unwrap();
     let text = TXT::try_new([[b'x'; 255]; 3].into_iter()).unwrap();
     let name = request.query.name().clone();
@@ -166,7 +166,7 @@ fn record_that_no_datagram_holds_leaves_an_empty_cut_answer() {
 }
 
 #[test]
-fn answer_that_came_cut_says_so() {
+fn response_that_came_cut_says_so() {
     let request = read(&query(RecordType::A)).unwrap();
     let reply = Reply {
         is_cut: true,
@@ -199,7 +199,7 @@ fn signatures_are_asked_for_where_they_are_wanted() {
 }
 
 #[test]
-fn only_the_answer_to_the_question_is_one() {
+fn only_the_response_to_the_question_is_one() {
     let request = read(&query(RecordType::A)).unwrap();
     let asked = &request.query;
     let (bytes, _) = request.response(addresses(1), Transport::Udp);

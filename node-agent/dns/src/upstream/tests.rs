@@ -21,11 +21,11 @@ struct Script {
     asked: Arc<AtomicUsize>,
 }
 
-type Answer = fn(Transport, &mut Message) -> bool;
+type Handler = fn(Transport, &mut Message) -> bool;
 
 impl Script {
-    /// `answer` turns the query into the response, and says whether it is sent at all.
-    async fn start(answer: Answer) -> Self {
+    /// `handler` turns the query into the response, and says whether it is sent at all.
+    async fn start(handler: Handler) -> Self {
         // The same port for both may be taken: another is tried.
         let (udp, tcp) = loop {
             let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
@@ -40,7 +40,7 @@ impl Script {
             count.fetch_add(1, Ordering::SeqCst);
             let mut message = Message::from_vec(bytes).unwrap();
             message.metadata.message_type = MessageType::Response;
-            answer(transport, &mut message).then(|| message.to_vec().unwrap())
+            handler(transport, &mut message).then(|| message.to_vec().unwrap())
         };
         let respond_tcp = respond.clone();
         tokio::spawn(async move {
@@ -93,7 +93,7 @@ fn address(message: &mut Message, last: u8) {
     message.add_answer(Record::from_rdata(name, 30, data));
 }
 
-fn answers(_: Transport, message: &mut Message) -> bool {
+fn responds(_: Transport, message: &mut Message) -> bool {
     address(message, 1);
     true
 }
@@ -108,8 +108,8 @@ fn fails(_: Transport, message: &mut Message) -> bool {
 }
 
 #[tokio::test]
-async fn answer_is_kept_and_its_time_counts_down() {
-    let server = Script::start(answers).await;
+async fn response_is_kept_and_its_time_counts_down() {
+    let server = Script::start(responds).await;
     let upstream = upstream(&[&server]);
     let first = resolve(&upstream).await;
     assert_eq!(
@@ -152,7 +152,7 @@ async fn that_there_is_no_such_name_is_kept_as_the_zone_says() {
 }
 
 #[tokio::test]
-async fn cut_answer_is_asked_for_again_over_tcp() {
+async fn cut_response_is_asked_for_again_over_tcp() {
     let server = Script::start(|transport, message| {
         match transport {
             Transport::Udp => message.metadata.truncation = true,
@@ -167,7 +167,7 @@ async fn cut_answer_is_asked_for_again_over_tcp() {
 }
 
 #[tokio::test]
-async fn cut_answer_of_a_server_without_tcp_is_better_than_none() {
+async fn cut_response_of_a_server_without_tcp_is_better_than_none() {
     let server = Script::start(|transport, message| {
         message.metadata.truncation = true;
         (0..20).for_each(|last| address(message, last));
@@ -187,8 +187,8 @@ async fn cut_answer_of_a_server_without_tcp_is_better_than_none() {
 
 #[tokio::test]
 async fn next_server_is_asked_when_one_is_silent_or_fails() {
-    for first in [is_silent as Answer, fails] {
-        let (first, second) = (Script::start(first).await, Script::start(answers).await);
+    for first in [is_silent as Handler, fails] {
+        let (first, second) = (Script::start(first).await, Script::start(responds).await);
         let upstream = upstream(&[&first, &second]);
         let reply = resolve(&upstream).await;
         assert_eq!(
@@ -214,7 +214,7 @@ async fn server_failure_when_nobody_answers_within_a_resolvers_timeout() {
 }
 
 #[tokio::test]
-async fn answers_to_other_questions_are_passed_over() {
+async fn responses_to_other_questions_are_passed_over() {
     let server = Script::start(|_, message| {
         message.metadata.id = message.metadata.id.wrapping_add(1);
         address(message, 66);
@@ -255,9 +255,9 @@ async fn servers_are_those_the_file_names_now_without_ourselves() {
 #[tokio::test]
 async fn hosts_come_first_then_the_longest_stub_domain() {
     let (general, corp, lab) = (
-        Script::start(answers).await,
-        Script::start(answers).await,
-        Script::start(answers).await,
+        Script::start(responds).await,
+        Script::start(responds).await,
+        Script::start(responds).await,
     );
     let upstream = upstream(&[]);
     let config = serde_json::json!({

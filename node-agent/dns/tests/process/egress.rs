@@ -114,7 +114,7 @@ impl Site {
     fn open(&self) -> Vec<String> {
         let entries = self.slots().into_iter();
         entries
-            .map(|(place, slots)| format!("{place} {:?}", slots.keys()))
+            .map(|(location, slots)| format!("{location} {:?}", slots.keys()))
             .collect()
     }
 }
@@ -138,7 +138,7 @@ async fn wait_for_process(handle: &DnsHandle) {
     answered.unwrap().unwrap();
 }
 
-/// Answers until the test's process ends. Each answer for a name that begins with `many` has new addresses.
+/// Answers until the test's process ends. Each response for a name that begins with `many` has new addresses.
 fn serve(socket: &UdpSocket) {
     let (mut buffer, mut next) = ([0; 512], 0x0a00_0000);
     while let Ok((size, client)) = socket.recv_from(&mut buffer) {
@@ -181,7 +181,7 @@ fn serve(socket: &UdpSocket) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn addresses_are_open_when_the_answer_arrives() {
+async fn addresses_are_open_when_the_response_arrives() {
     let Some(site) = Site::new() else { return };
     let patterns = ["api.example.com", "*.example.com", "cdn.example.net"];
     let handle = site.agent_with(&patterns).await;
@@ -193,15 +193,15 @@ async fn addresses_are_open_when_the_answer_arrives() {
     assert_eq!(site.open(), [""; 0]);
 
     let mut expected = vec![];
-    // The first answer comes from the cache. Its alias and its stray record open nothing.
+    // The first response comes from the cache. Its alias and its stray record open nothing.
     for (name, opened) in [
         ("WWW.Example.COM.", "0 192.0.2.2 [2]"),
         ("lasting.example.com.", "0 192.0.2.3 [2]"),
         ("db.example.com.", "0 192.0.2.7 [2]"),
         ("outside.shop.svc.cluster.local.", "0 192.0.2.1 [1, 2]"),
     ] {
-        let answer = site.ask(POD, name);
-        assert!(answer.answers.iter().all(|record| record.ttl <= 3_600));
+        let response = site.ask(POD, name);
+        assert!(response.answers.iter().all(|record| record.ttl <= 3_600));
         expected.push(opened);
         expected.sort_unstable();
         assert_eq!(site.open(), expected, "{name}");
@@ -240,7 +240,7 @@ async fn addresses_are_open_when_the_answer_arrives() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn later_pattern_covers_the_answers_that_clients_hold() {
+async fn later_pattern_covers_the_responses_that_clients_hold() {
     let Some(site) = Site::new() else { return };
     let handle = site.agent_with(&[]).await;
     site.ask(POD, "www.example.com.");
@@ -248,7 +248,7 @@ async fn later_pattern_covers_the_answers_that_clients_hold() {
     assert_eq!(site.open(), [""; 0]);
     tell(&handle, &["www.example.com", "db.example.com"]).await;
     assert_eq!(site.open(), ["0 192.0.2.2 [1]"]);
-    // The cache does not hold this answer, but its lease has the name.
+    // The cache does not hold this response, but its lease has the name.
     site.ask(POD, "db.example.com.");
     tell(
         &handle,
@@ -260,7 +260,7 @@ async fn later_pattern_covers_the_answers_that_clients_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn later_pattern_gets_an_expired_answer_as_expired() {
+async fn later_pattern_gets_an_expired_response_as_expired() {
     let Some(mut site) = Site::new() else { return };
     site.grace_seconds = 0;
     let handle = site.agent_with(&["many.example.org"]).await;
@@ -306,7 +306,7 @@ async fn addresses_outlive_the_agent_the_process_and_the_map() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flood_of_answers_displaces_only_the_flooders_addresses() {
+async fn flood_of_responses_displaces_only_the_flooders_addresses() {
     let Some(site) = Site::new() else { return };
     let handle = site
         .agent_with(&["many.example.com", "*.example.org"])

@@ -82,8 +82,8 @@ impl Node {
 
     /// Asks a process that is known to listen.
     fn exchange_udp(&self, message: &Message) -> Message {
-        let answer = self.try_udp(Ipv4Addr::LOCALHOST, message, TIMEOUT);
-        answer.expect("an answer")
+        let response = self.try_udp(Ipv4Addr::LOCALHOST, message, TIMEOUT);
+        response.expect("an answer")
     }
 
     fn try_udp(&self, client: Ipv4Addr, message: &Message, wait: Duration) -> Option<Message> {
@@ -126,13 +126,15 @@ impl Node {
         deadline().until_async("its end", has_ended).await.unwrap();
     }
 
-    /// Asks until the answer has so many addresses, or none and `code`.
+    /// Asks until the response has so many addresses, or none and `code`.
     async fn wait_for(&self, name: &str, count: usize, code: ResponseCode) -> Message {
         let ask = async || self.try_udp(Ipv4Addr::LOCALHOST, &query(name), ATTEMPT);
-        let fits = |answer: &Message| (answer.answers.len(), answer.response_code) == (count, code);
+        let fits =
+            |response: &Message| (response.answers.len(), response.response_code) == (count, code);
         let deadline = deadline();
-        let answer = deadline.until_seen(name, ask, |answer| answer.as_ref().is_some_and(fits));
-        answer.await.unwrap().unwrap()
+        let response =
+            deadline.until_seen(name, ask, |response| response.as_ref().is_some_and(fits));
+        response.await.unwrap().unwrap()
     }
 }
 
@@ -206,8 +208,8 @@ async fn names_that_come_and_go_are_answered_for() {
     let node = Node::new();
     let handle = node.handle();
     handle.update(whole()).unwrap();
-    let answer = node.wait_for(WEB, 1, ResponseCode::NoError).await;
-    assert!(answer.authoritative && answer.recursion_available);
+    let response = node.wait_for(WEB, 1, ResponseCode::NoError).await;
+    assert!(response.authoritative && response.recursion_available);
     let mut delta = Delta {
         dns_names: vec![name("api", [10, 96, 0, 8])],
         removed_dns_names: vec![DnsKey {
@@ -245,8 +247,8 @@ async fn client_of_another_vpc_is_told_the_names_there() {
         handle.set_clients(clients.collect());
         let expected = format!("{WEB} 5 IN A {}", Ipv4Addr::from(expected));
         let ask = async || {
-            let answer = node.try_udp(tenant, &query(WEB), ATTEMPT)?;
-            answer.answers.first().map(ToString::to_string)
+            let response = node.try_udp(tenant, &query(WEB), ATTEMPT)?;
+            response.answers.first().map(ToString::to_string)
         };
         let is_expected = |first: &Option<String>| first.as_ref() == Some(&expected);
         let answered = deadline().until_seen(&expected, ask, is_expected).await;
@@ -269,7 +271,7 @@ async fn client_of_another_vpc_is_told_the_names_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answer_too_large_for_a_datagram_is_whole_over_tcp() {
+async fn response_too_large_for_a_datagram_is_whole_over_tcp() {
     let node = Node::new();
     let handle = node.handle();
     handle.update(whole()).unwrap();
@@ -278,8 +280,11 @@ async fn answer_too_large_for_a_datagram_is_whole_over_tcp() {
     large.edns = Some(Edns::new());
     let cut = node.exchange_udp(&large);
     assert!(cut.truncation && cut.edns.is_some());
-    let answers = node.exchange_tcp(&[large, query(WEB)]);
-    let counts: Vec<_> = answers.iter().map(|answer| answer.answers.len()).collect();
+    let responses = node.exchange_tcp(&[large, query(WEB)]);
+    let counts: Vec<_> = responses
+        .iter()
+        .map(|response| response.answers.len())
+        .collect();
     assert_eq!(counts, [300, 1]);
     let view = handle.view(&json!({})).await.unwrap();
     assert_eq!(view["counters"]["truncated"], 1);
@@ -331,7 +336,7 @@ async fn scrape_does_not_wait_for_a_process_that_cannot_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cut_answers_have_all_addresses_in_turn() {
+async fn cut_responses_have_all_addresses_in_turn() {
     let node = Node::new();
     let handle = node.handle();
     handle.update(whole()).unwrap();
@@ -376,8 +381,8 @@ async fn process_outlives_its_agent_and_is_adopted_by_the_next() {
     let next = node.handle();
     // What it has not been told yet it has found.
     assert_eq!(next.cluster().unwrap().domain, "cluster.local");
-    let answers = async || next.view(&json!({})).await.is_ok();
-    deadline().until_async("a view", answers).await.unwrap();
+    let responds = async || next.view(&json!({})).await.is_ok();
+    deadline().until_async("a view", responds).await.unwrap();
     assert_eq!(node.pid(), pid);
     node.wait_for(WEB, 1, ResponseCode::NoError).await;
     node.end(next).await;

@@ -55,7 +55,7 @@ impl Desired {
         let is_local = !changes.is_whole
             && changes.parameters.is_none()
             && changes.nodes.is_empty()
-            && routes.iter().all(|place| next.is_apart(self, *place))
+            && routes.iter().all(|location| next.is_apart(self, *location))
             && changes.vpcs.is_empty()
             && next.covers_node_ports() == self.covers_node_ports()
             && changes.prefix_lists.is_empty()
@@ -240,12 +240,12 @@ impl Desired {
                 .map(|sent| Endpoint::check(&at, sent, neighbour, own));
             let endpoint = self.rejected.screen(&at, checked)?.map(Arc::new);
             if let Some(before) = self.endpoints.remove(key) {
-                for at in before.places() {
+                for at in before.locations() {
                     self.pods_at.remove(&(at.0, at.1, key.clone()));
                 }
             }
             if let Some(endpoint) = endpoint {
-                for at in endpoint.places() {
+                for at in endpoint.locations() {
                     let key = (at.0, at.1, key.clone());
                     self.pods_at.insert(key, endpoint.identity);
                 }

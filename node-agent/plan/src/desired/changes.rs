@@ -79,7 +79,9 @@ impl Changes {
 
     /// Takes the dataplane's part out of a delta.
     pub fn take_from(delta: &mut Delta) -> Self {
-        let routes = take(&mut delta.removed_routes).into_iter().map(place);
+        let routes = take(&mut delta.removed_routes)
+            .into_iter()
+            .map(route_location);
         let endpoints = take(&mut delta.removed_endpoints).into_iter().map(name);
         Self {
             is_whole: false,
@@ -160,10 +162,10 @@ fn node_key(node: &NodeAddress) -> String {
 
 fn route_key(route: &Route) -> (u32, String) {
     // A missing key becomes an empty one, which validation rejects later.
-    place(route.key.clone().unwrap_or_default())
+    route_location(route.key.clone().unwrap_or_default())
 }
 
-fn place(key: RouteKey) -> (u32, String) {
+fn route_location(key: RouteKey) -> (u32, String) {
     (key.vpc, key.prefix)
 }
 

@@ -22,18 +22,19 @@ impl Desired {
         may_displace: bool,
     ) -> Result<BTreeSet<ServiceId>, Invalid> {
         let (mut own, mut displaced) = (BTreeSet::new(), BTreeSet::new());
-        for (index, (place, frontend)) in service.places().zip(&service.frontends).enumerate() {
-            let is_free = match self.frontends.get(&place) {
+        for (index, (location, frontend)) in service.locations().zip(&service.frontends).enumerate()
+        {
+            let is_free = match self.frontends.get(&location) {
                 None => true,
                 Some(held) if held.external && frontend.external => true,
                 Some(held) if held.external && may_displace => {
                     displaced.insert(held.service);
-                    displaced.extend(self.waiting_for(place).map(|other| other.service));
+                    displaced.extend(self.waiting_for(location).map(|other| other.service));
                     true
                 }
                 Some(_) => false,
             };
-            if !is_free || !own.insert(place) {
+            if !is_free || !own.insert(location) {
                 let Frontend { address, port, .. } = frontend;
                 let address = range_text(*address);
                 return Err(invalid(
@@ -42,11 +43,11 @@ impl Desired {
                 ));
             }
         }
-        for place in service.node_port_places() {
-            if let Some(other) = self.node_ports.get(&place) {
+        for location in service.node_port_locations() {
+            if let Some(other) = self.node_ports.get(&location) {
                 return Err(invalid(
                     &format!("{at}.node_port"),
-                    format!("{} is service {other}'s as well", place.2),
+                    format!("{} is service {other}'s as well", location.2),
                 ));
             }
         }
@@ -72,12 +73,12 @@ impl Desired {
         if service.is_own_server {
             self.self_served.insert(id);
         }
-        for (place, frontend) in service.places().zip(&service.frontends) {
+        for (location, frontend) in service.locations().zip(&service.frontends) {
             let owner = FrontendOwner {
                 service: id,
                 external: frontend.external,
             };
-            self.claim_frontend(place, owner);
+            self.claim_frontend(location, owner);
             self.port_blocks += usize::from(frontend.is_block);
             if frontend.external {
                 match single(frontend.address) {
@@ -86,8 +87,8 @@ impl Desired {
                 }
             }
         }
-        for place in service.node_port_places() {
-            self.node_ports.insert(place, id);
+        for location in service.node_port_locations() {
+            self.node_ports.insert(location, id);
         }
         for backend in service.backends.keys() {
             self.backends.insert(*backend, id);
@@ -100,8 +101,8 @@ impl Desired {
 
     /// Different services may share an external address and port: the lowest id owns the frontend,
     /// and the next takes over when the owner is removed.
-    fn claim_frontend(&mut self, place: FrontendAt, owner: FrontendOwner) {
-        let Some(held) = self.frontends.insert(place, owner) else {
+    fn claim_frontend(&mut self, location: FrontendAt, owner: FrontendOwner) {
+        let Some(held) = self.frontends.insert(location, owner) else {
             return;
         };
         let (first, other) = if held.service < owner.service {
@@ -109,27 +110,27 @@ impl Desired {
         } else {
             (owner, held)
         };
-        self.frontends.insert(place, first);
-        self.contested.insert((place, other.service), other);
+        self.frontends.insert(location, first);
+        self.contested.insert((location, other.service), other);
     }
 
     /// The services that wait for an external frontend, the next owner first.
-    fn waiting_for(&self, place: FrontendAt) -> impl Iterator<Item = FrontendOwner> {
-        let waiting = self.contested.range((place, ServiceId(0))..);
+    fn waiting_for(&self, location: FrontendAt) -> impl Iterator<Item = FrontendOwner> {
+        let waiting = self.contested.range((location, ServiceId(0))..);
         waiting
-            .take_while(move |((at, _), _)| *at == place)
+            .take_while(move |((at, _), _)| *at == location)
             .map(|(_, owner)| *owner)
     }
 
-    fn release_frontend(&mut self, place: FrontendAt, id: ServiceId) {
-        if self.contested.remove(&(place, id)).is_some() {
+    fn release_frontend(&mut self, location: FrontendAt, id: ServiceId) {
+        if self.contested.remove(&(location, id)).is_some() {
             return;
         }
-        self.frontends.remove(&place);
-        let heir = self.waiting_for(place).next();
+        self.frontends.remove(&location);
+        let heir = self.waiting_for(location).next();
         if let Some(heir) = heir {
-            self.contested.remove(&(place, heir.service));
-            self.frontends.insert(place, heir);
+            self.contested.remove(&(location, heir.service));
+            self.frontends.insert(location, heir);
         }
     }
 
@@ -139,8 +140,8 @@ impl Desired {
         }
         self.keeping_clients.remove(&id);
         self.self_served.remove(&id);
-        for (place, frontend) in service.places().zip(&service.frontends) {
-            self.release_frontend(place, id);
+        for (location, frontend) in service.locations().zip(&service.frontends) {
+            self.release_frontend(location, id);
             self.port_blocks -= usize::from(frontend.is_block);
             if frontend.external {
                 match single(frontend.address) {
@@ -149,8 +150,8 @@ impl Desired {
                 }
             }
         }
-        for place in service.node_port_places() {
-            self.node_ports.remove(&place);
+        for location in service.node_port_locations() {
+            self.node_ports.remove(&location);
         }
         for backend in service.backends.keys() {
             self.backends.remove(backend);

@@ -8,7 +8,7 @@ use fairlead_types::balancing::{Forwarding, SynCookies};
 use fairlead_types::floods::SYN_COOKIE_THRESHOLD;
 use fairlead_types::{NodeName, ServiceId};
 
-use super::{Backend, Desired, Node, Place, Scope, Service};
+use super::{Backend, Desired, Location, Node, Scope, Service};
 
 impl Desired {
     /// When this node answers the SYNs of a service with cookies, and the SYNs per second above which
@@ -39,7 +39,7 @@ impl Desired {
             .into_iter()
             .filter(|service| self.syn_cookies(service).0 != SynCookies::Off)
             .flat_map(|service| service.backends.values().map(move |one| (&**service, one)))
-            .filter(|(_, backend)| matches!(self.place(backend), Place::Here))
+            .filter(|(_, backend)| matches!(self.location(backend), Location::Here))
             .collect()
     }
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use fairlead_types::BackendId;
 
-use super::{Desired, HealthCheck, Place, Service};
+use super::{Desired, HealthCheck, Location, Service};
 
 /// The health check of one real server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub fn local_backends(desired: &Desired) -> BTreeMap<u16, LocalBackends> {
         addresses.extend(
             picked
                 .filter(|backend| !backend.draining && !service.only_terminating)
-                .filter(|backend| matches!(desired.place(backend), Place::Here))
+                .filter(|backend| matches!(desired.location(backend), Location::Here))
                 .map(|backend| backend.address),
         );
         if service.holds() {

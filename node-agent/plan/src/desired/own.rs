@@ -56,9 +56,9 @@ impl Desired {
         for (id, mut service) in services {
             let protocol = service.protocol;
             service.frontends.retain(|at| {
-                let place = (at.vpc, at.address, protocol, at.port);
+                let location = (at.vpc, at.address, protocol, at.port);
                 let node_port = (at.address.is_ipv4(), protocol, at.port);
-                !self.frontends.contains_key(&place) && !self.node_ports.contains_key(&node_port)
+                !self.frontends.contains_key(&location) && !self.node_ports.contains_key(&node_port)
             });
             match self.check_claims(&service.name, &service, false) {
                 Ok(_) => self.claim(id, Arc::new(service)),

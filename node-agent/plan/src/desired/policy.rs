@@ -163,7 +163,7 @@ pub struct PortRange {
 
 impl Endpoint {
     /// The pod's addresses, each with its VPC.
-    pub fn places(&self) -> impl Iterator<Item = (VpcId, IpAddr)> + '_ {
+    pub fn locations(&self) -> impl Iterator<Item = (VpcId, IpAddr)> + '_ {
         self.addresses.iter().map(|address| (self.vpc, *address))
     }
 

@@ -245,7 +245,7 @@ impl Service {
     }
 
     /// The keys of its frontends, without the node port.
-    pub(super) fn places(&self) -> impl Iterator<Item = FrontendAt> {
+    pub(super) fn locations(&self) -> impl Iterator<Item = FrontendAt> {
         self.frontends.iter().map(|at| {
             let block = if at.is_block { FrontendKey::BLOCK } else { 0 };
             (at.vpc, at.address, self.protocol ^ block, at.port)
@@ -268,7 +268,7 @@ impl Service {
 
     /// The keys of its node port: one per address family of its frontends, or both families if it
     /// has no frontend.
-    pub(super) fn node_port_places(&self) -> impl Iterator<Item = NodePortAt> {
+    pub(super) fn node_port_locations(&self) -> impl Iterator<Item = NodePortAt> {
         let has_family = |is_v4| {
             let same = |frontend: &Frontend| frontend.address.is_ipv4() == is_v4;
             self.frontends.is_empty() || self.frontends.iter().any(same)

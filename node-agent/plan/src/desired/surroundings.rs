@@ -8,7 +8,7 @@ use fairlead_types::ServiceId;
 use fairlead_types::balancing::Forwarding;
 use imbl::OrdMap;
 
-use super::{Backend, DEFAULT_NETWORK, Desired, Frontend, Place, Service, single};
+use super::{Backend, DEFAULT_NETWORK, Desired, Frontend, Location, Service, single};
 
 /// What the network does to this node's packets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,8 +84,11 @@ impl Desired {
         let is_disguised = |service: &&Arc<Service>| {
             let backends = service.backends.values();
             let hosts = backends.filter(|it| !it.draining && self.is_in_host(it));
-            let places = Vec::from_iter(hosts.map(|backend| self.place(backend)));
-            !places.is_empty() && places.iter().all(|place| matches!(place, Place::Node(_)))
+            let locations = Vec::from_iter(hosts.map(|backend| self.location(backend)));
+            !locations.is_empty()
+                && locations
+                    .iter()
+                    .all(|location| matches!(location, Location::Node(_)))
         };
         let fallen_back = self.services.values().filter(|it| it.has_fallen_back());
         let disguised = fallen_back.filter(is_disguised);
@@ -102,7 +105,7 @@ impl Desired {
             service.automatic.is_some()
                 && service.replies_elsewhere()
                 && !service.can_use_nat()
-                && backends.any(|backend| matches!(self.place(backend), Place::Node(_)))
+                && backends.any(|backend| matches!(self.location(backend), Location::Node(_)))
         };
         let stranded = self.services.values().filter(is_stranded);
         stranded.map(|service| service.name.clone()).collect()
@@ -183,8 +186,8 @@ mod tests {
             translation: Some(([203, 0, 113, 7].into(), own)),
         };
         let ports_at_own = |desired: &Desired| {
-            let places = desired.frontends.keys();
-            Vec::from_iter(places.filter(|at| at.1.ip() == own).map(|at| at.3))
+            let locations = desired.frontends.keys();
+            Vec::from_iter(locations.filter(|at| at.1.ip() == own).map(|at| at.3))
         };
         assert_eq!(ports_at_own(&with(behind_nat, |_| {}).0), [0; 0]);
         let (desired, _) = with(behind_nat, |service| {

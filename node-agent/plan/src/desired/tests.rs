@@ -36,10 +36,10 @@ fn whole_state_is_converted() {
     let nodes: Vec<Option<u32>> = service
         .backends
         .values()
-        .map(|backend| match desired.place(backend) {
-            Place::Here => Some(1),
-            Place::Node(node) => Some(node.id),
-            Place::Server(_) | Place::Elsewhere => None,
+        .map(|backend| match desired.location(backend) {
+            Location::Here => Some(1),
+            Location::Node(node) => Some(node.id),
+            Location::Server(_) | Location::Elsewhere => None,
         })
         .collect();
     assert_eq!(nodes, [Some(1), Some(2), Some(3)]);
@@ -53,7 +53,7 @@ fn backend_of_an_unknown_node_is_elsewhere_until_the_node_is_known() {
     let desired = check(&state).unwrap();
     let service = Arc::clone(&desired.services[&ServiceId(1)]);
     let backend = &service.backends[&BackendId(12)];
-    assert_eq!(desired.place(backend), Place::Elsewhere);
+    assert_eq!(desired.location(backend), Location::Elsewhere);
 
     let node = proto::NodeAddress {
         name: "node-9".to_owned(),
@@ -66,7 +66,7 @@ fn backend_of_an_unknown_node_is_elsewhere_until_the_node_is_known() {
         ..Changes::default()
     };
     let (desired, scope) = desired.advance(&known, &own()).unwrap();
-    assert!(matches!(desired.place(backend), Place::Node(node) if node.id == 9));
+    assert!(matches!(desired.location(backend), Location::Node(node) if node.id == 9));
     assert_eq!(scope, Scope::Everything);
 }
 

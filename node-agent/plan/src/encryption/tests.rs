@@ -104,7 +104,7 @@ fn device_gets_the_keys_of_the_other_nodes() {
 }
 
 #[test]
-fn lower_id_greets_and_silent_nodes_owe_no_answer() {
+fn lower_id_greets_and_silent_nodes_owe_no_reply() {
     let mut state = encrypted(0, true);
     state.nodes[2].silent = true;
     let (mut desired, mut peers) = (desired(state), held(&[(2, 2), (3, 3)]));

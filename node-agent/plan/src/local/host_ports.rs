@@ -163,9 +163,10 @@ fn service(pod: &Connected<'_>, port: &HostPort, to: IpAddr, addresses: &[IpAddr
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::LOCALHOST),
     };
-    let places = addresses.iter().copied().chain([loopback]);
-    let places = places.filter(|address| address.is_ipv4() == to.is_ipv4() && port.is_at(*address));
-    let frontends = places.map(|address| Frontend {
+    let locations = addresses.iter().copied().chain([loopback]);
+    let locations =
+        locations.filter(|address| address.is_ipv4() == to.is_ipv4() && port.is_at(*address));
+    let frontends = locations.map(|address| Frontend {
         address: address.into(),
         port: port.port,
         is_block: false,
@@ -292,7 +293,7 @@ mod tests {
     }
 
     /// The frontends that `port` gives a single dual-stack pod on a dual-stack node.
-    fn places(port: HostPort) -> Vec<String> {
+    fn locations(port: HostPort) -> Vec<String> {
         let addresses = |texts: [&str; 2]| texts.map(|text| text.parse::<IpAddr>().unwrap());
         let pod = Connected {
             uid: "a",
@@ -303,17 +304,17 @@ mod tests {
         let node = addresses(["198.18.0.101", "2001:db8::65"]);
         let services =
             ports(&[("a", port)]).services([pod].into_iter(), &NodeName::new("n"), &node);
-        let mut places: Vec<String> = services
+        let mut locations: Vec<String> = services
             .values()
             .flat_map(|service| {
                 let backend = service.backends.values().next().unwrap();
                 let to = backend.address;
-                let places = service.frontends.iter();
-                places.map(move |at| format!("{} {} {to}", at.address.ip(), at.external))
+                let locations = service.frontends.iter();
+                locations.map(move |at| format!("{} {} {to}", at.address.ip(), at.external))
             })
             .collect();
-        places.sort();
-        places
+        locations.sort();
+        locations
     }
 
     #[test]
@@ -325,11 +326,11 @@ mod tests {
         ];
         let of_v6 = [format!("2001:db8::65 true {v6}"), format!("::1 false {v6}")];
         let both = [&of_v4[..], &of_v6].concat();
-        assert_eq!(places(port("", 80)), both);
-        assert_eq!(places(port("0.0.0.0", 80)), of_v4);
-        assert_eq!(places(port("::", 80)), of_v6);
-        assert_eq!(places(port("127.0.0.1", 80)), of_v4[..1]);
-        assert_eq!(places(port("198.18.0.101", 80)), of_v4[1..]);
-        assert_eq!(places(port("192.0.2.1", 80)), Vec::<String>::new());
+        assert_eq!(locations(port("", 80)), both);
+        assert_eq!(locations(port("0.0.0.0", 80)), of_v4);
+        assert_eq!(locations(port("::", 80)), of_v6);
+        assert_eq!(locations(port("127.0.0.1", 80)), of_v4[..1]);
+        assert_eq!(locations(port("198.18.0.101", 80)), of_v4[1..]);
+        assert_eq!(locations(port("192.0.2.1", 80)), Vec::<String>::new());
     }
 }

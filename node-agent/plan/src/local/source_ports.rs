@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_ports_given_before_a_change_are_still_looked_for() {
+    fn replies_to_ports_given_before_a_change_are_still_looked_for() {
         let plan = |own: &str, before| ports(own, "").plan(250, before);
         let none = PortPlan::default();
         let first = plan("32768 60999", &none);

@@ -28,12 +28,17 @@ pub struct Source {
 pub struct Sources(BTreeMap<(Option<u32>, Ipv4Network), Source>);
 
 impl Sources {
-    /// Records the `answers` for packets that leave `by` an uplink, or that are not routed yet. It leaves out those
+    /// Records the sources in `by_range` for packets that leave `by` an uplink, or that are not routed yet. It leaves out those
     /// that a wider range or the `usual` source implies.
-    pub fn add(&mut self, by: Option<u32>, usual: Source, answers: &BTreeMap<Ipv4Network, Source>) {
+    pub fn add(
+        &mut self,
+        by: Option<u32>,
+        usual: Source,
+        by_range: &BTreeMap<Ipv4Network, Source>,
+    ) {
         // A range sorts after all that contain it.
         let mut around: Vec<(Ipv4Network, Source)> = Vec::new();
-        for (&range, &source) in answers {
+        for (&range, &source) in by_range {
             around.retain(|(wider, _)| wider.contains(range.network()));
             if around.last().map_or(usual, |(_, source)| *source) != source {
                 self.0.insert((by, range), source);
@@ -120,17 +125,17 @@ mod tests {
             uplink: 2,
         };
         let all = ranges("0.0.0.0/0 10.0.0.0/8 10.1.0.0/16 11.0.0.0/8");
-        for (answers, expected) in [
+        for (by_range, expected) in [
             ([1, 1, 1, 1], ""),
             ([2, 2, 2, 2], "0.0.0.0/0"),
             ([2, 1, 1, 2], "0.0.0.0/0 10.0.0.0/8"),
             ([1, 2, 1, 2], "10.0.0.0/8 10.1.0.0/16 11.0.0.0/8"),
         ] {
-            let answers = BTreeMap::from_iter(all.iter().copied().zip(answers.map(source)));
+            let by_range = BTreeMap::from_iter(all.iter().copied().zip(by_range.map(source)));
             let mut sources = Sources::default();
-            sources.add(None, source(1), &answers);
+            sources.add(None, source(1), &by_range);
             let kept = BTreeSet::from_iter(sources.0.keys().map(|(_, range)| *range));
-            assert_eq!(kept, ranges(expected), "{answers:?}");
+            assert_eq!(kept, ranges(expected), "{by_range:?}");
         }
     }
 }

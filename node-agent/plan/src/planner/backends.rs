@@ -11,7 +11,7 @@ use fairlead_types::{BackendId, ServiceId};
 
 use super::{NODE_ELSEWHERE, Planner};
 use crate::action::Action;
-use crate::desired::{Backend, DEFAULT_NETWORK, Place, Service};
+use crate::desired::{Backend, DEFAULT_NETWORK, Location, Service};
 use crate::entries::Load;
 use crate::left_out::Full;
 
@@ -146,22 +146,22 @@ impl Planner<'_> {
             return HashMap::new();
         }
         let mark = if is_local { LoadEntry::LOCAL_RING } else { 0 };
-        let place = |(&id, backend): (&BackendId, &Backend)| {
+        let locate = |(&id, backend): (&BackendId, &Backend)| {
             let slot = *self.backend_slots.get(&id)?;
-            let node = match self.desired.place(backend) {
-                Place::Here => self.desired.node_id,
-                Place::Node(node) if !node.silent && !is_local => node.id,
-                Place::Node(_) | Place::Server(_) | Place::Elsewhere => return None,
+            let node = match self.desired.location(backend) {
+                Location::Here => self.desired.node_id,
+                Location::Node(node) if !node.silent && !is_local => node.id,
+                Location::Node(_) | Location::Server(_) | Location::Elsewhere => return None,
             };
             Some((node, id, slot))
         };
-        let mut places: Vec<_> = service.backends.iter().filter_map(place).collect();
-        if places.len() < 2 {
+        let mut locations: Vec<_> = service.backends.iter().filter_map(locate).collect();
+        if locations.len() < 2 {
             return HashMap::new();
         }
-        places.sort_unstable();
-        let next = places.iter().cycle().skip(1);
-        let pairs = places.iter().zip(next);
+        locations.sort_unstable();
+        let next = locations.iter().cycle().skip(1);
+        let pairs = locations.iter().zip(next);
         pairs
             .map(|((_, id, _), (_, _, next))| (*id, next | mark))
             .collect()
@@ -188,7 +188,7 @@ impl Planner<'_> {
     /// a traffic policy is `Local` and no other local backend is eligible (KEP-1669). Weight 0 is
     /// an explicit request to drain, so such a backend never stands in.
     pub(super) fn is_stand_in(&self, id: BackendId, service: &Service, backend: &Backend) -> bool {
-        let is_here = |backend: &Backend| matches!(self.desired.place(backend), Place::Here);
+        let is_here = |backend: &Backend| matches!(self.desired.location(backend), Location::Here);
         let may_be = (service.external_local || service.internal_local)
             && backend.draining
             && backend.weight > 0
@@ -209,15 +209,15 @@ impl Planner<'_> {
         BackendEntry {
             address: backend.address.into(),
             id: id.0,
-            node: match self.desired.place(backend) {
-                Place::Here => NODE_LOCAL,
-                Place::Node(node) => self.node_slot(node),
+            node: match self.desired.location(backend) {
+                Location::Here => NODE_LOCAL,
+                Location::Node(node) => self.node_slot(node),
                 // A server of the default VPC may have the same address, and is another machine.
-                Place::Server(_) if service.vpc != DEFAULT_NETWORK => NODE_ELSEWHERE,
+                Location::Server(_) if service.vpc != DEFAULT_NETWORK => NODE_ELSEWHERE,
                 // No packet could be sent there. The host's stack takes it, as for a pod with `hostNetwork`.
-                Place::Server(address) if self.is_node_address(address) => NODE_LOCAL,
-                Place::Server(address) => self.server_slot(address),
-                Place::Elsewhere => NODE_ELSEWHERE,
+                Location::Server(address) if self.is_node_address(address) => NODE_LOCAL,
+                Location::Server(address) => self.server_slot(address),
+                Location::Elsewhere => NODE_ELSEWHERE,
             },
             vpc: service.vpc.0,
             port_be: backend.port.to_be(),
@@ -229,19 +229,19 @@ impl Planner<'_> {
             } else {
                 BACKEND_ACTIVE
             },
-            flags: match self.desired.place(backend) {
-                Place::Server(address)
+            flags: match self.desired.location(backend) {
+                Location::Server(address)
                     if service.is_own_server && self.is_node_address(address) =>
                 {
                     BACKEND_SERVER | BACKEND_HAS_VIPS
                 }
-                Place::Server(_) if service.keeps_client_address => {
+                Location::Server(_) if service.keeps_client_address => {
                     BACKEND_SERVER | BACKEND_SEES_CLIENTS
                 }
-                Place::Server(_) => BACKEND_SERVER,
-                Place::Node(node) if node.silent => BACKEND_SILENT,
-                Place::Here | Place::Node(_) if service.shares_affinity() => BACKEND_OFFERED,
-                Place::Here | Place::Node(_) | Place::Elsewhere => 0,
+                Location::Server(_) => BACKEND_SERVER,
+                Location::Node(node) if node.silent => BACKEND_SILENT,
+                Location::Here | Location::Node(_) if service.shares_affinity() => BACKEND_OFFERED,
+                Location::Here | Location::Node(_) | Location::Elsewhere => 0,
             },
         }
     }

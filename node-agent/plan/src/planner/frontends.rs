@@ -26,17 +26,22 @@ impl Planner<'_> {
             .iter()
             .map(|(slot, entry)| (ServiceId(entry.id), *slot))
             .collect();
-        let mut places = touched.frontends.clone();
+        let mut locations = touched.frontends.clone();
         for &(is_v4, protocol, port) in &touched.node_ports {
             let of_family = |address: &IpAddr| address.is_ipv4() == is_v4;
             let own = self.desired.own_addresses().filter(of_family);
-            places.extend(own.map(|address| (DEFAULT_NETWORK, address.into(), protocol, port)));
+            locations.extend(own.map(|address| (DEFAULT_NETWORK, address.into(), protocol, port)));
         }
         let mut addresses = touched.addresses.clone();
-        addresses.extend(touched.frontends.iter().map(|place| (place.0, place.1)));
-        let mut wanted: BTreeMap<FrontendAt, Option<FrontendEntry>> = places
+        addresses.extend(
+            touched
+                .frontends
+                .iter()
+                .map(|location| (location.0, location.1)),
+        );
+        let mut wanted: BTreeMap<FrontendAt, Option<FrontendEntry>> = locations
             .into_iter()
-            .map(|place| (place, self.frontend_entry(place, &slots)))
+            .map(|location| (location, self.frontend_entry(location, &slots)))
             .chain(
                 addresses
                     .into_iter()
@@ -47,8 +52,8 @@ impl Planner<'_> {
         let mut table = self.observed.frontends(self.observed.active()).clone();
         let mut writes = Vec::new();
         // Remove entries first, to free space for the inserts.
-        for (place, _) in wanted.iter().filter(|(_, entry)| entry.is_none()) {
-            writes.extend(table.remove(&key_of(place)));
+        for (location, _) in wanted.iter().filter(|(_, entry)| entry.is_none()) {
+            writes.extend(table.remove(&key_of(location)));
         }
         let mut is_full = false;
         for entry in wanted.into_values().flatten() {
@@ -76,15 +81,15 @@ impl Planner<'_> {
         wanted: &mut BTreeMap<FrontendAt, Option<FrontendEntry>>,
         slots: &HashMap<ServiceId, u32>,
     ) {
-        for place in self.desired.self_served_frontends() {
-            let Some(address) = wanted.get_mut(&(place.0, place.1, 0, 0)) else {
+        for location in self.desired.self_served_frontends() {
+            let Some(address) = wanted.get_mut(&(location.0, location.1, 0, 0)) else {
                 continue;
             };
-            if self.desired.announces(place.1.ip()) {
-                wanted.insert(place, self.frontend_entry(place, slots));
+            if self.desired.announces(location.1.ip()) {
+                wanted.insert(location, self.frontend_entry(location, slots));
             } else {
                 *address = None;
-                wanted.insert(place, None);
+                wanted.insert(location, None);
             }
         }
     }
@@ -93,7 +98,10 @@ impl Planner<'_> {
     /// Both banks share this map. A new prefix has no frontends before the flip, so it is added
     /// early. A removed prefix has frontends until the flip, so it is removed afterwards.
     pub(super) fn plan_vip_prefixes(&mut self, touched: &Touched) {
-        let of_frontends = touched.frontends.iter().map(|place| (place.0, place.1));
+        let of_frontends = touched
+            .frontends
+            .iter()
+            .map(|location| (location.0, location.1));
         let vips: BTreeSet<(VpcId, IpNetwork)> = of_frontends
             .chain(touched.addresses.iter().copied())
             .filter(|(_, vip)| single(*vip).is_none())
@@ -109,13 +117,13 @@ impl Planner<'_> {
         }
     }
 
-    /// The desired entry at `place`; `None` if no service uses it, or its service was left out.
+    /// The desired entry at `location`; `None` if no service uses it, or its service was left out.
     fn frontend_entry(
         &self,
-        place: FrontendAt,
+        location: FrontendAt,
         slots: &HashMap<ServiceId, u32>,
     ) -> Option<FrontendEntry> {
-        let (vpc, range, protocol, port) = place;
+        let (vpc, range, protocol, port) = location;
         // The node's own addresses are shared with the host's processes.
         let is_own = vpc == DEFAULT_NETWORK && single(range).is_some_and(|own| self.is_own(own));
         // Other nodes serve a VIP too, and its source ranges hold, even if this host has the address.
@@ -123,7 +131,7 @@ impl Planner<'_> {
             self.desired.further_addresses().contains(&range.ip())
                 && !self.desired.is_own_service(service)
         };
-        let (service, flags) = match self.desired.frontends.get(&place) {
+        let (service, flags) = match self.desired.frontends.get(&location) {
             Some(owner) if owner.external && is_own && !is_vip(owner.service) => {
                 (owner.service, FRONTEND_EXTERNAL | FRONTEND_NODE_PORT)
             }
@@ -140,7 +148,7 @@ impl Planner<'_> {
         let held = || self.observed.service(service).map(|(slot, _)| slot);
         let slot = slots.get(&service).copied().or_else(held);
         Some(FrontendEntry {
-            key: key_of(&place),
+            key: key_of(&location),
             service: slot?,
             flags: FRONTEND_USED | flags,
         })
@@ -211,8 +219,8 @@ impl Planner<'_> {
     }
 }
 
-fn key_of(place: &FrontendAt) -> FrontendKey {
-    let &(vpc, range, protocol, port) = place;
+fn key_of(location: &FrontendAt) -> FrontendKey {
+    let &(vpc, range, protocol, port) = location;
     let key = FrontendKey::new(vpc.0, range.network().into(), protocol, port.to_be());
     if single(range).is_some() {
         return key;

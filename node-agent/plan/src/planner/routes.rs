@@ -198,7 +198,7 @@ impl Planner<'_> {
     fn set_routes(&mut self, mut wanted: BTreeMap<Prefix, Wanted>) -> Result<Routers, Full> {
         self.fit_routes(&mut wanted)?;
         let observed = self.observed;
-        let (mut places, mut routers) = (None, Routers::new());
+        let (mut used_ranges, mut routers) = (None, Routers::new());
         for (prefix, wanted) in wanted {
             let held = observed.routes.get(&prefix);
             let entry = match wanted {
@@ -222,8 +222,8 @@ impl Planner<'_> {
                         _ if count == 0 => {}
                         Some(held) => entry = *held,
                         None => {
-                            let taken = || Places::taken_by(observed.routes.values());
-                            match places.get_or_insert_with(taken).take(count) {
+                            let taken = || UsedRanges::taken_by(observed.routes.values());
+                            match used_ranges.get_or_insert_with(taken).take(count) {
                                 Ok(first) => {
                                     (entry.node, entry.count) = (first, count);
                                     self.plan.enter.push(Action::WriteNextHops { first, hops });
@@ -379,9 +379,9 @@ fn is_inside(held: IpNetwork, range: IpNetwork) -> bool {
 
 /// The used ranges of `next_hops`, as start → exclusive end. They include the ranges of routes that
 /// this plan removes.
-struct Places(BTreeMap<u32, u32>);
+struct UsedRanges(BTreeMap<u32, u32>);
 
-impl Places {
+impl UsedRanges {
     fn taken_by<'a>(routes: impl Iterator<Item = &'a RouteEntry>) -> Self {
         let chooses = |route: &&RouteEntry| route.count > 0;
         let taken = routes.filter(chooses);

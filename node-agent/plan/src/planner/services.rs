@@ -18,7 +18,7 @@ use fairlead_types::{BackendId, ServiceId};
 use super::close::PreferredBackends;
 use super::{Planner, quic};
 use crate::action::Action;
-use crate::desired::{Backend, Place, Service};
+use crate::desired::{Backend, Location, Service};
 use crate::entries::{SourceRange, range_of};
 use crate::left_out::Full;
 use crate::observed::{Content, Observed};
@@ -181,7 +181,8 @@ impl Planner<'_> {
     ///   backend in this node's own network gets all clients.
     fn with_other_external_policy(&self, service: &Service) -> Option<Service> {
         let mut here = service.backends.iter().filter(|(id, backend)| {
-            matches!(self.desired.place(backend), Place::Here) && self.is_picked(**id, backend)
+            matches!(self.desired.location(backend), Location::Here)
+                && self.is_picked(**id, backend)
         });
         let is_changed = if service.external_local {
             service.sleep.is_some() && here.next().is_none()
@@ -202,11 +203,11 @@ impl Planner<'_> {
         }
         let (mut drains_here, mut is_ready_elsewhere) = (false, false);
         for (&id, backend) in &service.backends {
-            match (self.desired.place(backend), self.is_picked(id, backend)) {
-                (Place::Here, true) => return false,
-                (Place::Here, false) => drains_here = true,
-                (Place::Node(node), true) => is_ready_elsewhere |= !node.silent,
-                (Place::Node(_), false) | (Place::Server(_) | Place::Elsewhere, _) => {}
+            match (self.desired.location(backend), self.is_picked(id, backend)) {
+                (Location::Here, true) => return false,
+                (Location::Here, false) => drains_here = true,
+                (Location::Node(node), true) => is_ready_elsewhere |= !node.silent,
+                (Location::Node(_), false) | (Location::Server(_) | Location::Elsewhere, _) => {}
             }
         }
         drains_here && is_ready_elsewhere
@@ -239,7 +240,7 @@ impl Planner<'_> {
         };
         let next = self.next_table(packet_table, &recipe, held.as_ref(), id, service, flags);
         let next = self.after_time(next, id, service, flags);
-        let next = self.with_room(next, tables.all.len() + tables.local.len());
+        let next = self.within_capacity(next, tables.all.len() + tables.local.len());
         let (all, local) = match recipe.local {
             LocalList::Full => (tables.all.as_slice(), next.elements()),
             LocalList::Absent | LocalList::Each | LocalList::Ramped => {
@@ -391,17 +392,17 @@ impl Planner<'_> {
 
     /// If the LUT is short of space, drops the former owners first and then the base table.
     /// `others` is the number of slots that the service's other tables need.
-    fn with_room(&self, table: Moving, others: usize) -> Moving {
-        let has_room = |table: &Moving| {
+    fn within_capacity(&self, table: Moving, others: usize) -> Moving {
+        let has_capacity = |table: &Moving| {
             let wanted = others + table.base().len() + table.formers().len();
             self.lut.free_slots() >= wanted as u32 + RESERVED_SLOTS
         };
         let is_alone = |table: &Moving| table.base().is_empty() && table.formers().is_empty();
-        if is_alone(&table) || has_room(&table) {
+        if is_alone(&table) || has_capacity(&table) {
             return table;
         }
         let table = table.without_formers();
-        if is_alone(&table) || has_room(&table) {
+        if is_alone(&table) || has_capacity(&table) {
             return table;
         }
         table.without_base()
@@ -428,7 +429,7 @@ impl Planner<'_> {
 
     /// Collects the input for building the service's tables.
     fn recipe(&self, service: &Service, close: &PreferredBackends) -> Recipe {
-        let is_here = |backend: &Backend| matches!(self.desired.place(backend), Place::Here);
+        let is_here = |backend: &Backend| matches!(self.desired.location(backend), Location::Here);
         let picked = || {
             let backends = service.backends.iter();
             backends.filter(|(id, backend)| {
@@ -504,10 +505,10 @@ impl Planner<'_> {
         }
         let backends = service.backends.iter();
         let placed = backends.filter_map(|(id, backend)| {
-            let node = match self.desired.place(backend) {
-                Place::Here => self.desired.node_id,
-                Place::Node(node) => node.id,
-                Place::Server(_) | Place::Elsewhere => return None,
+            let node = match self.desired.location(backend) {
+                Location::Here => self.desired.node_id,
+                Location::Node(node) => node.id,
+                Location::Server(_) | Location::Elsewhere => return None,
             };
             Some((*self.backend_slots.get(id)?, node))
         });

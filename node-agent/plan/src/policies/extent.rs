@@ -34,12 +34,12 @@ impl Extent {
                 DiffItem::Update { old, new } => (new.0, [Some(old.1), Some(new.1)]),
                 DiffItem::Remove(name, before) => (name, [Some(before), None]),
             };
-            let places = sides.into_iter().flatten().flat_map(|one| one.places());
-            pods.extend(places.map(|(vpc, address)| (vpc.0, Address::from(address))));
+            let locations = sides.into_iter().flatten().flat_map(|one| one.locations());
+            pods.extend(locations.map(|(vpc, address)| (vpc.0, Address::from(address))));
             // A node knows its own pods' addresses before the control plane does.
             let own = held.pods.values();
             let own = own.filter(|pod| pod.name.as_ref() == Some(name));
-            pods.extend(own.flat_map(|pod| pod.entries.places()));
+            pods.extend(own.flat_map(|pod| pod.entries.locations()));
         }
         Self::Pods(pods)
     }
@@ -47,7 +47,7 @@ impl Extent {
     /// The extent of connecting, naming or disconnecting pods of this node.
     pub fn of_pods(desired: &Desired, pods: &[PodEntries]) -> Self {
         if desired.peered == 0 {
-            Self::Pods(pods.iter().flat_map(PodEntries::places).collect())
+            Self::Pods(pods.iter().flat_map(PodEntries::locations).collect())
         } else {
             Self::Everything
         }

@@ -28,7 +28,7 @@ impl Identities<'_> {
 /// The result of [`identities`] for one address. Valid only if no VPC is peered.
 pub(super) fn identity_at(desired: &Desired, held: &Held, at: (u32, Address)) -> Option<u64> {
     let own = held.pods.values();
-    let mut own = own.filter(|pod| pod.entries.places().any(|place| place == at));
+    let mut own = own.filter(|pod| pod.entries.locations().any(|location| location == at));
     match own.rfind(|pod| pod.name.is_some()) {
         Some(pod) => local_identity(desired, pod),
         None => desired.identity_at(VpcId(at.0), at.1.into()),
@@ -51,7 +51,7 @@ pub(super) fn identities(desired: &Desired, held: &Held) -> BTreeMap<(u32, Addre
         identities.extend(at.map(|at| (at, endpoint.identity)));
     }
     for pod in held.pods.values().filter(|pod| pod.name.is_some()) {
-        for at in pod.entries.places() {
+        for at in pod.entries.locations() {
             match local_identity(desired, pod) {
                 Some(identity) => identities.insert(at, identity),
                 // Any identity here belongs to the address's previous owner.

@@ -100,8 +100,8 @@ fn port_prefixes(first: u16, last: u16) -> impl Iterator<Item = (u16, u32)> {
         }
         // Take the largest block that is aligned at `next` and fits the rest of the range.
         let aligned = next.trailing_zeros().min(16);
-        let room = (end - next).ilog2();
-        let free = aligned.min(room);
+        let fitting = (end - next).ilog2();
+        let free = aligned.min(fitting);
         let port = next as u16;
         next += 1 << free;
         Some((port, 16 - free))

@@ -8,7 +8,7 @@ use fairlead_dataplane_common::tiers::SUBJECT_TIERED;
 use fairlead_dataplane_common::{Address, SUBJECT_ISOLATED_EGRESS, SUBJECT_ISOLATED_INGRESS, maps};
 
 use super::blocks::{self, Classes};
-use super::room::{Owners, Room};
+use super::budget::{Budget, Owners};
 use super::{Action, Held, RulePrefix, Source, rules};
 use crate::desired::{Desired, Subject};
 use crate::left_out::{LeftOut, trie_capacity};
@@ -50,12 +50,12 @@ impl Steps {
             let new = prefixes.iter().filter(|one| charged.insert((owner, **one)));
             (*identity, new.count())
         });
-        let mut room = Room::new(trie_capacity(maps::POLICY_BLOCKS_MAX), held.blocks.len());
+        let mut budget = Budget::new(trie_capacity(maps::POLICY_BLOCKS_MAX), held.blocks.len());
         let mut shared = BTreeSet::new();
         for (prefixes, identity, subject) in subjects {
             let own = Vec::from_iter(prefixes.into_iter().filter(|one| !shared.contains(one)));
             let new = own.iter().filter(|one| !held.blocks.contains_key(one));
-            if room.take(own.len(), new.count()) {
+            if budget.take(own.len(), new.count()) {
                 shared.extend(own);
             } else {
                 self.cut_off("address blocks", identity, subject);
@@ -71,7 +71,7 @@ impl Steps {
     ) {
         // A local pod without an identity would be cut off.
         const RESERVED_FOR_LOCAL_PODS: usize = 1_024;
-        let local = held.pods.values().flat_map(|pod| pod.entries.places());
+        let local = held.pods.values().flat_map(|pod| pod.entries.locations());
         let local: BTreeSet<_> = local.collect();
         let mut count = held.identities.len() + held.tenant_ports.len();
         wanted.retain(|at, _| {
@@ -112,18 +112,18 @@ impl Steps {
         self.owners.sort(&mut subjects, |(identity, subject, _)| {
             (*identity, rules::weight(subject, classes))
         });
-        let mut room = Room::new(capacity, held.rules.values().map(BTreeMap::len).sum());
+        let mut budget = Budget::new(capacity, held.rules.values().map(BTreeMap::len).sum());
         for (identity, subject, is_written) in subjects {
             let before = held.rules.get(&identity).unwrap_or(NONE);
             let mut wanted = BTreeMap::new();
             if !self.full.contains(&identity) {
                 self.flags.insert(identity, isolation(subject));
-                if is_written && room.take(before.len(), 0) {
+                if is_written && budget.take(before.len(), 0) {
                     continue;
                 }
                 let fits = |all: &BTreeMap<RulePrefix, u64>| {
                     let new = all.keys().filter(|prefix| !before.contains_key(prefix));
-                    room.take(all.len(), new.count())
+                    budget.take(all.len(), new.count())
                 };
                 match rules::prefixes(identity, subject, classes, capacity).filter(fits) {
                     Some(all) => wanted = all,

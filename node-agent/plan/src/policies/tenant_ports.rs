@@ -112,8 +112,8 @@ fn tenants<'a>(
     for pod in held.pods.values() {
         // A restarted agent learns its pods' names later than their addresses.
         let name = pod.name.as_ref().or_else(|| {
-            let mut places = pod.entries.places();
-            places.find_map(|(vpc, at)| Some(desired.pod_at(VpcId(vpc), at.into())?.0))
+            let mut locations = pod.entries.locations();
+            locations.find_map(|(vpc, at)| Some(desired.pod_at(VpcId(vpc), at.into())?.0))
         });
         let found = name.and_then(|name| desired.endpoints.get_key_value(name));
         pods.extend(found.filter(|(_, endpoint)| is_of_tenant(endpoint)));

@@ -412,7 +412,7 @@ fn static_pod_without_a_mirror_is_free_unless_it_was_isolated() {
 }
 
 #[test]
-fn subject_with_more_rules_than_there_is_room_for_is_cut_off_and_others_are_not() {
+fn subject_with_more_rules_than_there_is_capacity_for_is_cut_off_and_others_are_not() {
     let many: Vec<u64> = (0..300_000).map(|number| number + 10).collect();
     let mut desired = desired(vec![rule(&many, &[], &[])]);
     let mut held = held();

@@ -12,7 +12,7 @@ use fairlead_dataplane_common::tiers::{
 };
 use fairlead_dataplane_common::{Address, identity_of, identity_words};
 
-use super::room::Room;
+use super::budget::Budget;
 use super::table::{self, Effort, Inputs, Table};
 use super::{Action, Held, Source, Steps, TierPrefix};
 use crate::desired::{Desired, Subject};
@@ -31,7 +31,7 @@ impl Steps {
         identities: &BTreeMap<(u32, Address), u64>,
         capacity: usize,
     ) {
-        let mut room = Room::new(capacity, held.tiers.values().map(BTreeMap::len).sum());
+        let mut budget = Budget::new(capacity, held.tiers.values().map(BTreeMap::len).sum());
         subjects.sort_by_cached_key(|(_, subject)| {
             let audited = subject.audited.as_deref().map(table::weight);
             (table::weight(subject), audited)
@@ -48,7 +48,7 @@ impl Steps {
                 .filter(|source| subject.audited.is_none() || source.flags & SUBJECT_AUDITED != 0);
             if let Some(source) = whole
                 && let Some(rest) = spare.checked_sub(table::audited_count(source.flags, before))
-                && room.take(before.len(), 0)
+                && budget.take(before.len(), 0)
             {
                 spare = rest;
                 self.flags.insert(identity, source.flags);
@@ -63,11 +63,11 @@ impl Steps {
                     seed: &desired.seed,
                 };
                 let effort = efforts.entry((owner.clone(), audited.is_some()));
-                let table = Table::of(inputs, room.left(), effort.or_default())?;
+                let table = Table::of(inputs, budget.left(), effort.or_default())?;
                 let rest = spare.checked_sub(table::audited_count(table.flags, &table.entries))?;
                 let table = versioned(table, identity, held)?;
                 let new = table.entries.keys().filter(|one| !before.contains_key(one));
-                room.take(table.entries.len(), new.count()).then(|| {
+                budget.take(table.entries.len(), new.count()).then(|| {
                     spare = rest;
                     table
                 })
@@ -104,7 +104,7 @@ impl Steps {
         for (_, before) in held.tiers.iter().filter(|(one, _)| !wanted.contains(one)) {
             self.change_table(before, NONE);
         }
-        self.bridge(held, identities, &mut room);
+        self.bridge(held, identities, &mut budget);
     }
 
     /// Sets the longest prefixes first and removes the shortest first, so a lookup finds the old or the new value.
@@ -124,7 +124,12 @@ impl Steps {
 
     /// Lets the tables that are about to be replaced treat a relabelled pod as before. They do not know its new
     /// identity, so they would match it with no selector until their pods switch.
-    fn bridge(&mut self, held: &Held, identities: &BTreeMap<(u32, Address), u64>, room: &mut Room) {
+    fn bridge(
+        &mut self,
+        held: &Held,
+        identities: &BTreeMap<(u32, Address), u64>,
+        budget: &mut Budget,
+    ) {
         let used = held
             .subjects
             .values()
@@ -160,7 +165,7 @@ impl Steps {
                     copies.insert((length, key), *value);
                 }
             }
-            if room.take(0, copies.len()) {
+            if budget.take(0, copies.len()) {
                 self.change_table(NONE, &copies);
                 self.change_table(&copies, NONE);
             }

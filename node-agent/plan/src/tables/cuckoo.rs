@@ -6,7 +6,7 @@
 //! search finds the shortest chain of entries that can each move to their other bucket.
 //!
 //! A change is an ordered list of bucket writes, and every entry can be found after each write. A
-//! chain moves from its far end, so an entry reaches its new bucket before its old place is reused.
+//! chain moves from its far end, so an entry reaches its new bucket before its old slot is reused.
 //! This order does not protect a concurrent reader that is between its two buckets, or half-way
 //! through one. The programs therefore read one bank while the agent changes the other, and the
 //! flip changes one byte (see `dataplane-common`).
@@ -42,7 +42,7 @@ pub struct Write {
     pub content: FrontendBucket,
 }
 
-/// The error for an insert that finds no chain to a free place.
+/// The error for an insert that finds no chain to a free slot.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("frontend table has no room beside its {entries} entries")]
 pub struct Full {
@@ -115,15 +115,15 @@ impl Table {
         let chain = self.search(entry.key.buckets()).ok_or_else(|| Full {
             entries: self.iter().count(),
         })?;
-        // Go backwards from the free place, so that each entry is in its new bucket before its old
-        // place is overwritten.
+        // Go backwards from the free slot, so that each entry is in its new bucket before its old
+        // slot is overwritten.
         let mut writes = Vec::with_capacity(chain.len());
-        for (step, place) in chain.iter().enumerate().rev() {
+        for (step, slot) in chain.iter().enumerate().rev() {
             let moved = match step.checked_sub(1) {
                 Some(before) => *self.entry(chain[before]),
                 None => entry,
             };
-            writes.push(self.put(*place, moved));
+            writes.push(self.put(*slot, moved));
         }
         Ok(writes)
     }
@@ -153,44 +153,44 @@ impl Table {
         self.pages.iter().flat_map(|page| page.iter())
     }
 
-    fn entry(&self, place: Place) -> &FrontendEntry {
-        &self.bucket(place.bucket).entries[place.index]
+    fn entry(&self, slot: Slot) -> &FrontendEntry {
+        &self.bucket(slot.bucket).entries[slot.index]
     }
 
-    fn put(&mut self, place: Place, entry: FrontendEntry) -> Write {
-        let content = self.bucket_mut(place.bucket);
-        content.entries[place.index] = entry;
+    fn put(&mut self, slot: Slot, entry: FrontendEntry) -> Write {
+        let content = self.bucket_mut(slot.bucket);
+        content.entries[slot.index] = entry;
         Write {
-            bucket: place.bucket,
+            bucket: slot.bucket,
             content: *content,
         }
     }
 
-    /// Puts `entry` in every place that holds `key`. Returns the writes, or `None` if the key is
+    /// Puts `entry` in every slot that holds `key`. Returns the writes, or `None` if the key is
     /// absent.
     fn rewrite(&mut self, key: &FrontendKey, entry: FrontendEntry) -> Option<Vec<Write>> {
         let mut writes = None;
         for bucket in key.buckets() {
             for index in 0..BUCKET_ENTRIES {
-                let place = Place { bucket, index };
-                let found = self.entry(place);
+                let slot = Slot { bucket, index };
+                let found = self.entry(slot);
                 if !is_used(found) || found.key != *key {
                     continue;
                 }
                 let changes = *found != entry;
                 let writes = writes.get_or_insert_with(Vec::new);
                 if changes {
-                    writes.push(self.put(place, entry));
+                    writes.push(self.put(slot, entry));
                 }
             }
         }
         writes
     }
 
-    /// Finds the shortest chain of places. The first is for the new entry, each later one receives
+    /// Finds the shortest chain of slots. The first is for the new entry, each later one receives
     /// its predecessor's entry, and the last is free.
-    fn search(&self, starts: [u32; 2]) -> Option<Vec<Place>> {
-        /// A visited bucket, and the visited place whose entry would move into it.
+    fn search(&self, starts: [u32; 2]) -> Option<Vec<Slot>> {
+        /// A visited bucket, and the visited slot whose entry would move into it.
         struct Visit {
             bucket: u32,
             from: Option<(usize, usize)>,
@@ -204,13 +204,13 @@ impl Table {
             let bucket = visits[visit].bucket;
             let entries = &self.bucket(bucket).entries;
             if let Some(free) = entries.iter().position(|entry| !is_used(entry)) {
-                let mut chain = vec![Place {
+                let mut chain = vec![Slot {
                     bucket,
                     index: free,
                 }];
                 let mut step = visits[visit].from;
                 while let Some((visit, index)) = step {
-                    chain.push(Place {
+                    chain.push(Slot {
                         bucket: visits[visit].bucket,
                         index,
                     });
@@ -238,7 +238,7 @@ impl Table {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct Slot {
     bucket: u32,
     index: usize,
 }
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn limit_of_frontends_fits_with_room_to_spare() {
+    fn limit_of_frontends_fits_with_capacity_to_spare() {
         let mut table = Table::default();
         for number in 0..FRONTENDS_MAX {
             table.insert(entry(number, 1)).unwrap();
@@ -380,7 +380,7 @@ mod tests {
         });
         let twice = twice.unwrap();
         for bucket in twice.key.buckets() {
-            table.put(Place { bucket, index: 1 }, twice);
+            table.put(Slot { bucket, index: 1 }, twice);
         }
         let changed = FrontendEntry {
             service: 8,

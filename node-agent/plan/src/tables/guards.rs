@@ -21,7 +21,7 @@ pub struct Image {
 }
 
 impl PartialEq for Image {
-    /// Compares the content, not the place.
+    /// Compares the content, not the offset.
     fn eq(&self, other: &Self) -> bool {
         self.slots == other.slots && (self.parts == other.parts || self.words().eq(other.words()))
     }

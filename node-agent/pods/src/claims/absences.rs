@@ -59,8 +59,8 @@ pub(crate) async fn report_absences(
     loop {
         let registered = drivers.borrow_and_update().clone();
         let probes = Vec::from_iter(registered.iter().map(is_reachable));
-        let answers = join_all(probes).await;
-        let reachable = registered.iter().zip(answers).filter(|(_, is_it)| *is_it);
+        let responses = join_all(probes).await;
+        let reachable = registered.iter().zip(responses).filter(|(_, is_it)| *is_it);
         let present = BTreeSet::from_iter(reachable.map(|(driver, _)| driver.name.clone()));
         let gone = absences.observe(&present, Instant::now());
         let known = Vec::from_iter(absences.0.keys().map(String::as_str)).join("\n");

@@ -45,9 +45,9 @@ impl Drivers {
     ) -> Result<BTreeMap<String, Vec<ClaimedDevice>>, String> {
         let mut devices: BTreeMap<String, Vec<ClaimedDevice>> = BTreeMap::new();
         for (driver, batch) in batches(claims) {
-            let mut answer: Preparations = self.call(&driver, PREPARE, &batch).await?;
+            let mut response: Preparations = self.call(&driver, PREPARE, &batch).await?;
             for claim in batch.claims {
-                let result = answer.claims.remove(&claim.uid);
+                let result = response.claims.remove(&claim.uid);
                 check(
                     &driver,
                     PREPARE,
@@ -70,9 +70,9 @@ impl Drivers {
 
     pub(super) async fn release(&self, claims: &[&PreparedClaim]) -> Result<(), String> {
         for (driver, batch) in batches(claims) {
-            let answer: Releases = self.call(&driver, UNPREPARE, &batch).await?;
+            let response: Releases = self.call(&driver, UNPREPARE, &batch).await?;
             for claim in &batch.claims {
-                let result = answer.claims.get(&claim.uid);
+                let result = response.claims.get(&claim.uid);
                 check(
                     &driver,
                     UNPREPARE,
@@ -106,7 +106,7 @@ impl Drivers {
             let version = instance.version;
             let path = format!("/k8s.io.kubelet.pkg.apis.dra.{version}.DRAPlugin/{method}");
             match send(&instance, path, claims.clone(), CALL_MAX).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(Failure::Refused(status)) => {
                     let (code, text) = (status.code(), status.message());
                     return Err(format!(
@@ -125,8 +125,8 @@ impl Drivers {
 /// Whether a process serves the driver's socket. A driver that lacks gRPC's health service says so, which is as good.
 pub(super) async fn is_reachable(driver: &DeviceDriver) -> bool {
     let path = "/grpc.health.v1.Health/Check".to_owned();
-    let answer = send::<()>(driver, path, Claims::default(), PROBE_MAX).await;
-    !matches!(answer, Err(Failure::Unreachable(_)))
+    let response = send::<()>(driver, path, Claims::default(), PROBE_MAX).await;
+    !matches!(response, Err(Failure::Unreachable(_)))
 }
 
 async fn send<R: prost::Message + Default + 'static>(
@@ -143,15 +143,15 @@ async fn send<R: prost::Message + Default + 'static>(
         ready.map_err(|error| Failure::Unreachable(error_chain(&error)))?;
         let codec = ProstCodec::<Claims, R>::default();
         match client.unary(request, path, codec).await {
-            Ok(answer) => Ok(answer.into_inner()),
+            Ok(response) => Ok(response.into_inner()),
             // A status from the other side has no source.
             Err(status) if status.source().is_none() => Err(Failure::Refused(status)),
             Err(status) => Err(Failure::Unreachable(status.message().to_owned())),
         }
     };
     let late = || Failure::Unreachable(format!("no answer within {} s", wait_max.as_secs()));
-    let answer = tokio::time::timeout(wait_max, sent).await;
-    answer.unwrap_or_else(|_| Err(late()))
+    let response = tokio::time::timeout(wait_max, sent).await;
+    response.unwrap_or_else(|_| Err(late()))
 }
 
 /// One request for each driver, by its name.
@@ -172,7 +172,7 @@ fn batches(claims: &[&PreparedClaim]) -> BTreeMap<String, Claims> {
     batches
 }
 
-/// `error` is that of the claim's entry in an answer, if there is one.
+/// `error` is that of the claim's entry in a response, if there is one.
 fn check(driver: &str, method: &str, claim: &Claim, error: Option<&str>) -> Result<(), String> {
     let name = &claim.name;
     match error {

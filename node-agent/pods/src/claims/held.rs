@@ -19,7 +19,7 @@ pub struct PreparedClaim {
     pub name: String,
     /// The claim's uid.
     pub uid: String,
-    /// The drivers' answers.
+    /// The drivers' responses.
     pub devices: Vec<ClaimedDevice>,
     /// The scheduler's choice: `POOL/DEVICE`, by driver.
     pub(super) allocated: BTreeMap<String, BTreeSet<String>>,

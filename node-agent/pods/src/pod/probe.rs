@@ -1,4 +1,4 @@
-//! Counting a probe's answers against its thresholds.
+//! Counting a probe's responses against its thresholds.
 
 use k8s_openapi::api::core::v1::Probe;
 
@@ -21,7 +21,7 @@ impl ProbeKind {
     }
 }
 
-/// Answers of one probe in a row.
+/// Responses of one probe in a row.
 #[derive(Debug)]
 pub(crate) struct ProbeCounter {
     success_threshold: u32,
@@ -68,16 +68,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdict_needs_as_many_answers_in_a_row_as_its_threshold() {
+    fn verdict_needs_as_many_responses_in_a_row_as_its_threshold() {
         let mut counter = ProbeCounter::new(&Probe {
             success_threshold: Some(2),
             failure_threshold: Some(3),
             ..Probe::default()
         });
-        let answers = [true, false, true, true, false, false, false, false];
-        let probe_results: Vec<_> = answers
+        let responses = [true, false, true, true, false, false, false, false];
+        let probe_results: Vec<_> = responses
             .iter()
-            .map(|answer| counter.observe(*answer))
+            .map(|response| counter.observe(*response))
             .collect();
         let (yes, no) = (Some(true), Some(false));
         assert_eq!(probe_results, [None, None, None, yes, None, None, no, no]);

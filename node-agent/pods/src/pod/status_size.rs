@@ -6,7 +6,7 @@ use crate::report::shorten;
 
 /// For the present states of all containers, and again for their last states. Kubelet allows 12 KiB.
 const MESSAGES_BYTES_MAX: usize = 32 << 10;
-/// Other writers' conditions need some room too.
+/// Other writers' conditions need some space too.
 const JSON_BYTES_MAX: usize = 500 << 10;
 
 /// Cuts each container's messages to its share. If that is not enough, leaves out what repeats the spec.

@@ -31,8 +31,8 @@ impl Pods {
     /// Connects `stream` to a TCP port in a pod. Failures go to `stream`.
     pub async fn forward_port(&self, request: PortRequest, stream: Stream) {
         let PortRequest { pod, port, address } = request;
-        let _place = match self.place(&pod, NamespaceWork::stream).await {
-            Ok(place) => place,
+        let _permit = match self.permit(&pod, NamespaceWork::stream).await {
+            Ok(permit) => permit,
             Err(reason) => return stream.sender.fail(reason),
         };
         let connected = async {
@@ -50,8 +50,8 @@ impl Pods {
     }
 
     async fn serve(&self, request: ProcessRequest, stream: Stream) {
-        let _place = match self.place(&request.pod, NamespaceWork::session).await {
-            Ok(place) => place,
+        let _permit = match self.permit(&request.pod, NamespaceWork::session).await {
+            Ok(permit) => permit,
             Err(reason) => return stream.sender.fail(reason),
         };
         let (runtime, state) = match self.running_pod(&request.pod).await {
@@ -77,8 +77,8 @@ impl Pods {
         served.await;
     }
 
-    /// Takes one of a tenant's places. Any other pod needs none.
-    async fn place(
+    /// Takes one of a tenant's permits. Any other pod needs none.
+    async fn permit(
         &self,
         pod: &PodId,
         take: fn(&NamespaceWork) -> Result<OwnedSemaphorePermit, String>,

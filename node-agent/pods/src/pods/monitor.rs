@@ -8,7 +8,7 @@ use fairlead_api::footprint;
 use fairlead_podspec::is_critical;
 use fairlead_shim::protocol::Phase;
 use fairlead_usage::{
-    ContainerPlace, MachineSample, PodPlace, Recorder, Sample, VolumePlace, tree_size,
+    ContainerLocation, MachineSample, PodLocation, Recorder, Sample, VolumeLocation, tree_size,
 };
 use fairlead_views::usage::{Page, PageRequest, Usage};
 use fairlead_volumes::{PodDisk, empty_dir_path, is_in_memory};
@@ -71,16 +71,16 @@ impl Pods {
             // In this task, or a cancelled request would give up its turn while its work goes on.
             return step_aside(|| render(&Sample::default()));
         }
-        let (mut places, mounts) = match page {
+        let (mut locations, mounts) = match page {
             Page::Machine => (Vec::new(), self.measure_mounts().await),
-            _ => (self.places().await, Vec::new()),
+            _ => (self.locations().await, Vec::new()),
         };
         if matches!(page, Page::Agent | Page::Summary) {
-            self.measure_claims(&mut places).await;
+            self.measure_claims(&mut locations).await;
         }
         let files = Arc::clone(&self.kept_files);
         let rendered = spawn_blocking(move || {
-            let mut sample = Sample::take_for(page, places, &files);
+            let mut sample = Sample::take_for(page, locations, &files);
             sample.mounts = mounts;
             render(&sample)
         });
@@ -293,7 +293,7 @@ impl Pods {
         let pods = self.sample().await.pods;
         Vec::from_iter(
             pods.iter()
-                .map(|pod| (pod.place.uid.clone(), pod.place.group.tasks())),
+                .map(|pod| (pod.location.uid.clone(), pod.location.group.tasks())),
         )
     }
 
@@ -338,16 +338,16 @@ impl Pods {
     }
 
     async fn sample(&self) -> Sample {
-        let places = self.places().await;
-        let sample = spawn_blocking(move || Sample::take(places));
+        let locations = self.locations().await;
+        let sample = spawn_blocking(move || Sample::take(locations));
         sample.await.unwrap_or_default()
     }
 
-    pub(super) async fn places(&self) -> Vec<Arc<PodPlace>> {
+    pub(super) async fn locations(&self) -> Vec<Arc<PodLocation>> {
         let mut roster = self.roster.lock().await;
         let workers = roster.workers.iter_mut();
         workers
-            .filter_map(|(uid, entry)| entry.place(uid, &self.shared))
+            .filter_map(|(uid, entry)| entry.location(uid, &self.shared))
             .collect()
     }
 
@@ -367,20 +367,20 @@ impl Entry {
     }
 
     /// `None` if no container runs.
-    fn place(&mut self, uid: &str, shared: &Shared) -> Option<Arc<PodPlace>> {
-        let known = self.place.take().filter(|place| {
+    fn location(&mut self, uid: &str, shared: &Shared) -> Option<Arc<PodLocation>> {
+        let known = self.location.take().filter(|location| {
             let state = self.state.borrow();
             let runs = state.containers.iter();
             let running = runs.filter(|run| matches!(run.phase, Phase::Running { .. }));
-            let ids = place.containers.iter().map(|one| &one.id);
+            let ids = location.containers.iter().map(|one| &one.id);
             running.map(|run| &run.record.id).eq(ids)
         });
-        self.place = known.or_else(|| self.find_place(uid, shared).map(Arc::new));
-        self.place.clone()
+        self.location = known.or_else(|| self.find_location(uid, shared).map(Arc::new));
+        self.location.clone()
     }
 
     /// Reads from the disk.
-    fn find_place(&self, uid: &str, shared: &Shared) -> Option<PodPlace> {
+    fn find_location(&self, uid: &str, shared: &Shared) -> Option<PodLocation> {
         let (pod, state) = (Arc::clone(&self.desired.borrow().pod), self.state.borrow());
         let mut runs = state.containers.iter();
         runs.find(|run| matches!(run.phase, Phase::Running { .. }))?;
@@ -389,7 +389,7 @@ impl Entry {
             let (Phase::Running { pid, started_at }, record) = (&run.phase, &run.record) else {
                 return None;
             };
-            Some(ContainerPlace {
+            Some(ContainerLocation {
                 name: record.name.clone(),
                 id: record.id.clone(),
                 image: record.image.clone(),
@@ -401,7 +401,7 @@ impl Entry {
             })
         });
         let created = state.containers.iter().map(|run| run.record.created_at);
-        Some(PodPlace {
+        Some(PodLocation {
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
             name: pod.metadata.name.clone().unwrap_or_default(),
             uid: uid.to_owned(),
@@ -417,10 +417,10 @@ impl Entry {
     }
 }
 
-fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
+fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumeLocation> {
     let mounted = shared.storage.of_pod(uid);
     let files_dir = PodDisk::of_pod(&shared.config.pod_data_dir(uid)).files_dir();
-    let places = fairlead_api::storage::volumes(pod).filter_map(|volume| {
+    let locations = fairlead_api::storage::volumes(pod).filter_map(|volume| {
         let claim = fairlead_api::storage::claim_name(pod, volume);
         let path = match &claim {
             Some(_) => mounted
@@ -434,12 +434,12 @@ fn volumes(pod: &Pod, uid: &str, shared: &Shared) -> Vec<VolumePlace> {
             None => return None,
         };
         let name = volume.name.clone();
-        Some(VolumePlace {
+        Some(VolumeLocation {
             name,
             path,
             claim,
             filesystem: None,
         })
     });
-    places.collect()
+    locations.collect()
 }

@@ -1,6 +1,6 @@
 //! The sockets at which monitoring agents ask about the node's pods: the CRI's, and kubelet's for pod resources.
 //!
-//! Both only read. Each answer is made from the workers' latest states, so nothing is kept or done between calls.
+//! Both only read. Each response is made from the workers' latest states, so nothing is kept or done between calls.
 
 mod calls;
 mod cri;
@@ -21,7 +21,7 @@ use self::calls::Call;
 use super::{Pods, Roster};
 use crate::root_socket;
 
-type Answer = fn(&Pods, Call) -> BoxFuture<'_, ()>;
+type Handler = fn(&Pods, Call) -> BoxFuture<'_, ()>;
 
 impl Pods {
     /// Serves both sockets. Never returns: the node works without one that cannot be made.
@@ -34,8 +34,8 @@ impl Pods {
             tokio::join!(
                 listen(&paths[0], of_cri),
                 listen(&paths[1], of_resources),
-                answer_all(self, cri_calls, cri::answer),
-                answer_all(self, resources_calls, pod_resources::answer),
+                respond_to_all(self, cri_calls, cri::respond),
+                respond_to_all(self, resources_calls, pod_resources::respond),
             );
             std::future::pending().await
         })
@@ -65,11 +65,11 @@ async fn listen(path: &Path, calls: mpsc::Sender<Call>) {
 }
 
 /// Answers all calls at once, because one for events lasts as long as its client.
-async fn answer_all(pods: &Pods, mut calls: mpsc::Receiver<Call>, answer: Answer) {
+async fn respond_to_all(pods: &Pods, mut calls: mpsc::Receiver<Call>, respond: Handler) {
     let mut open = FuturesUnordered::new();
     loop {
         tokio::select! {
-            Some(call) = calls.recv() => open.push(answer(pods, call)),
+            Some(call) = calls.recv() => open.push(respond(pods, call)),
             Some(()) = open.next() => {}
             else => return,
         }

@@ -15,14 +15,14 @@ const UNSAVED_BYTES_MAX: usize = 1000;
 impl Pods {
     /// The pods that press against their limits. It waits at most 4 s for a file system.
     pub async fn strains(&self) -> Strains {
-        let mut places = self.places().await;
-        self.measure_claims(&mut places).await;
+        let mut locations = self.locations().await;
+        self.measure_claims(&mut locations).await;
         let mut claims = BTreeMap::new();
-        for place in &places {
-            for volume in &place.volumes {
+        for location in &locations {
+            for volume in &location.volumes {
                 let writable = volume.filesystem.filter(|it| !it.is_read_only);
                 if let (Some(name), Some(figures)) = (&volume.claim, writable) {
-                    claims.insert((&place.namespace, name), figures);
+                    claims.insert((&location.namespace, name), figures);
                 }
             }
         }
@@ -53,7 +53,7 @@ impl Pods {
             claims: bounded(claims, JSON_BYTES_MAX, |it| {
                 (it.namespace.clone(), 160 + it.name.len())
             }),
-            unsaved: bounded(unsaved::find(places).await, UNSAVED_BYTES_MAX, |it| {
+            unsaved: bounded(unsaved::find(locations).await, UNSAVED_BYTES_MAX, |it| {
                 let texts = [&it.pod, &it.container, &it.volume, &it.folder];
                 (
                     it.namespace.clone(),
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn namespace_with_many_items_leaves_room_for_another() {
+    fn namespace_with_many_items_leaves_capacity_for_another() {
         let items = Vec::from_iter(["a"; 100].into_iter().chain(["b"]));
         let kept = bounded(items, JSON_BYTES_MAX, |it| ((*it).to_owned(), 499));
         assert_eq!(kept, ["a", "b", "a", "a", "a"]);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_usage::{PodPlace, filled_folders};
+use fairlead_usage::{PodLocation, filled_folders};
 use fairlead_views::vitals::Unsaved;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
@@ -20,33 +20,33 @@ const PASSING: [&str; 16] = [
 /// A claim's file system may hang, and then holds only one thread.
 static SEARCH: Semaphore = Semaphore::const_new(1);
 
-/// `places` have the figures of those claims that answer.
-pub(super) async fn find(mut places: Vec<Arc<PodPlace>>) -> Vec<Unsaved> {
-    places.retain(|place| place.volumes.iter().any(|it| it.claim.is_some()));
+/// `locations` have the figures of those claims that answer.
+pub(super) async fn find(mut locations: Vec<Arc<PodLocation>>) -> Vec<Unsaved> {
+    locations.retain(|location| location.volumes.iter().any(|it| it.claim.is_some()));
     let turn = SEARCH.try_acquire().ok();
-    let Some(turn) = turn.filter(|_| !places.is_empty()) else {
+    let Some(turn) = turn.filter(|_| !locations.is_empty()) else {
         return Vec::new();
     };
     let search = spawn_blocking(move || {
         let _turn = turn;
-        Vec::from_iter(places.iter().filter_map(|place| unsaved(place)))
+        Vec::from_iter(locations.iter().filter_map(|location| unsaved(location)))
     });
     let found = timeout(WAIT_MAX, search).await;
     found.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-fn unsaved(place: &PodPlace) -> Option<Unsaved> {
+fn unsaved(location: &PodLocation) -> Option<Unsaved> {
     let is_passing = |name: &str| name.starts_with('.') || PASSING.contains(&name);
     let written = |path: &Path| filled_folders(path, is_passing).unwrap_or_default();
     let report = |container: &str, volume: &str, folder: String| Unsaved {
-        namespace: place.namespace.clone(),
-        pod: place.name.clone(),
+        namespace: location.namespace.clone(),
+        pod: location.name.clone(),
         container: container.to_owned(),
         volume: volume.to_owned(),
         folder,
     };
     let mut all = Vec::new();
-    for container in &place.containers {
+    for container in &location.containers {
         let folders = written(&container.writable.join("upper")).into_iter();
         let folders = folders.filter(|it| (1..=FOLDER_BYTES_MAX).contains(&it.len()));
         // JSON would make these longer than the report allows for.
@@ -54,13 +54,13 @@ fn unsaved(place: &PodPlace) -> Option<Unsaved> {
             folders.filter(|it| !it.contains(|it: char| it.is_control() || "\"\\".contains(it)));
         all.extend(folders.map(|it| report(&container.name, "", it)));
     }
-    for volume in place.volumes.iter().filter(|it| it.claim.is_none()) {
+    for volume in location.volumes.iter().filter(|it| it.claim.is_none()) {
         if !volume.name.split('-').any(is_passing) && !written(&volume.path).is_empty() {
             all.push(report("", &volume.name, String::new()));
         }
     }
     let found = all.into_iter().min_by_key(|it| !it.is_data())?;
-    let mut claims = place.volumes.iter().filter(|it| it.claim.is_some());
+    let mut claims = location.volumes.iter().filter(|it| it.claim.is_some());
     let are_empty = claims.all(|claim| {
         claim.filesystem.is_some_and(|it| !it.is_read_only)
             && filled_folders(&claim.path, |_| false).is_some_and(|it| it.is_empty())
@@ -72,7 +72,7 @@ fn unsaved(place: &PodPlace) -> Option<Unsaved> {
 mod tests {
     use std::fs;
 
-    use fairlead_usage::{ContainerPlace, VolumePlace};
+    use fairlead_usage::{ContainerLocation, VolumeLocation};
 
     use super::*;
 
@@ -89,20 +89,20 @@ mod tests {
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(file, "1").unwrap();
             }
-            let place = PodPlace {
-                containers: vec![ContainerPlace {
+            let location = PodLocation {
+                containers: vec![ContainerLocation {
                     writable: dir.path().to_owned(),
-                    ..ContainerPlace::default()
+                    ..ContainerLocation::default()
                 }],
-                volumes: vec![VolumePlace {
+                volumes: vec![VolumeLocation {
                     name: "data".to_owned(),
                     path: dir.path().join("claim"),
                     claim: Some("data".to_owned()),
                     filesystem: Some(Default::default()),
                 }],
-                ..PodPlace::default()
+                ..PodLocation::default()
             };
-            assert_eq!(unsaved(&place).map(|it| it.folder).as_deref(), expected);
+            assert_eq!(unsaved(&location).map(|it| it.folder).as_deref(), expected);
         }
     }
 }

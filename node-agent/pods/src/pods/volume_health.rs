@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairlead_usage::{Filesystem, Mount, PodPlace};
+use fairlead_usage::{Filesystem, Mount, PodLocation};
 use fairlead_volumes::{KeyedLocks, RESPONSE_WAIT_MAX};
 use futures::future::join_all;
 
@@ -18,9 +18,11 @@ const PAGE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Pods {
     /// Fills in the figures of the claims that answer in time.
-    pub(super) async fn measure_claims(&self, places: &mut [Arc<PodPlace>]) {
-        let places = places.iter_mut().filter(|place| !place.volumes.is_empty());
-        let volumes = places.flat_map(|place| &mut Arc::make_mut(place).volumes);
+    pub(super) async fn measure_claims(&self, locations: &mut [Arc<PodLocation>]) {
+        let locations = locations
+            .iter_mut()
+            .filter(|location| !location.volumes.is_empty());
+        let volumes = locations.flat_map(|location| &mut Arc::make_mut(location).volumes);
         let claims = volumes.filter(|volume| volume.claim.is_some());
         join_all(claims.map(|volume| async move {
             let measured = measure(&self.shared.lookups, &volume.path, PAGE_WAIT_MAX).await;
@@ -53,18 +55,18 @@ impl Pods {
         let mut hanging = BTreeSet::<PathBuf>::new();
         loop {
             tokio::time::sleep(fairlead_usage::PERIOD).await;
-            let places = self.places().await;
-            let mounts = places.iter().flat_map(|place| {
-                let records = self.shared.storage.of_pod(&place.uid).into_iter();
+            let locations = self.locations().await;
+            let mounts = locations.iter().flat_map(|location| {
+                let records = self.shared.storage.of_pod(&location.uid).into_iter();
                 let records = records.filter(|(_, record)| !record.is_block);
-                records.map(move |(name, record)| (place, name, record.path))
+                records.map(move |(name, record)| (location, name, record.path))
             });
-            let asked = mounts.map(|(place, name, path)| async move {
+            let asked = mounts.map(|(location, name, path)| async move {
                 let response = measure(&self.shared.lookups, &path, RESPONSE_WAIT_MAX).await;
-                (place, name, path, response.err())
+                (location, name, path, response.err())
             });
             let before = std::mem::take(&mut hanging);
-            for (place, name, path, error) in join_all(Vec::from_iter(asked)).await {
+            for (location, name, path, error) in join_all(Vec::from_iter(asked)).await {
                 let hung = before.contains(&path);
                 hanging.extend(error.is_some().then_some(path));
                 let (event_type, reason, what) = match error {
@@ -79,9 +81,9 @@ impl Pods {
                     Some(_) | None => continue,
                 };
                 let event = Event {
-                    namespace: place.namespace.clone(),
-                    name: place.name.clone(),
-                    uid: place.uid.clone(),
+                    namespace: location.namespace.clone(),
+                    name: location.name.clone(),
+                    uid: location.uid.clone(),
                     container: String::new(),
                     event_type,
                     reason,

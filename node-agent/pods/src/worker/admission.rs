@@ -52,7 +52,7 @@ impl Shared {
         rejected.collect()
     }
 
-    /// Why the node does not run such a pod, however much room it has.
+    /// Why the node does not run such a pod, however much capacity it has.
     pub(super) fn unsupported(&self, pod: &Pod) -> Option<Failure> {
         let os = pod.spec.as_ref()?.os.as_ref();
         let failure = if os.is_some_and(|os| !matches!(os.name.as_str(), "" | "linux")) {

@@ -96,7 +96,7 @@ impl Creation<'_> {
         record: &ContainerRecord,
     ) -> Result<(), StartFailure> {
         let Self { cx, desired, .. } = *self;
-        disk::make_room(cx, self.runs).await;
+        disk::free_space(cx, self.runs).await;
         let grant = cx
             .shared
             .devices

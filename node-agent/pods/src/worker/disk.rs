@@ -40,8 +40,8 @@ pub(super) async fn mount(cx: &Context, desired: &Desired) -> Result<(), String>
     Ok(())
 }
 
-/// Removes the writable layers of ended runs from the pod's disk, whose size leaves no room for them.
-pub(super) async fn make_room(cx: &Context, runs: &Runs) {
+/// Removes the writable layers of ended runs from the pod's disk, whose size leaves no space for them.
+pub(super) async fn free_space(cx: &Context, runs: &Runs) {
     if !cx.disk().is_mounted() {
         return;
     }

@@ -330,11 +330,11 @@ impl Pulls {
                 None => None,
             };
             let running = counts.begin();
-            let room = request
+            let space = request
                 .tenant
                 .is_some()
-                .then(|| shared.images.require_room_for_tenant());
-            let pulled = match room {
+                .then(|| shared.images.require_space_for_tenant());
+            let pulled = match space {
                 Some(Err(lack)) => Err(lack.to_string()),
                 Some(Ok(())) => tokio::select! {
                     biased;

@@ -120,7 +120,7 @@ impl HookServer {
                     accepted = listener.accept() => accepted,
                 };
                 let Ok((socket, _)) = accepted else { return };
-                let _mover_left = commands.answer(socket).await;
+                let _mover_left = commands.respond(socket).await;
             }
         });
         self.task = Some((stop, task));

@@ -40,7 +40,7 @@ enum Mounting {
 
 impl PodVolumes {
     pub(super) fn new(cx: &Context, pod: &Pod, is_of_tenant: bool) -> Self {
-        let tokens = Renewal::new(pod, &place_of_secrets(cx));
+        let tokens = Renewal::new(pod, &secrets_path(cx));
         Self {
             mounting: Mounting::Idle,
             tokens: if is_of_tenant {
@@ -97,7 +97,7 @@ impl PodVolumes {
         desired: &Desired,
         pod_context: &PodContext,
     ) -> Result<Vec<Tmpfs>, String> {
-        // A shim that lives on keeps the place that it has started with.
+        // A shim that lives on keeps the location that it has started with.
         let is_new = !matches!(cx.runtime.mount_namespace(&cx.uid), Ok(Some(_)));
         if is_new {
             secret_dir(cx).mount(&desired.pod, &cx.files_dir(), desired.is_of_tenant())?;
@@ -175,7 +175,7 @@ impl PodVolumes {
             tokens: self.tokens.current(),
             pod_context,
             dir: cx.files_dir(),
-            secret_dir: place_of_secrets(cx),
+            secret_dir: secrets_path(cx),
             mounted: cx.shared.storage.of_pod(&cx.uid),
         }
     }
@@ -183,7 +183,7 @@ impl PodVolumes {
 
 /// Shows the pod's own volumes at kubelet's paths. The pod runs without the links too.
 pub(super) fn link(cx: &Context, pod: &Pod) {
-    if let Err(error) = link_volumes(pod, &cx.data_dir(), &cx.files_dir(), &place_of_secrets(cx)) {
+    if let Err(error) = link_volumes(pod, &cx.data_dir(), &cx.files_dir(), &secrets_path(cx)) {
         tracing::warn!(pod = cx.name, %error, "cannot link the pod's volumes at kubelet's paths");
     }
 }
@@ -196,7 +196,7 @@ fn secret_dir(cx: &Context) -> SecretDir {
     SecretDir::of_pod(&cx.shared.config.run_dir, &cx.uid)
 }
 
-fn place_of_secrets(cx: &Context) -> PathBuf {
+fn secrets_path(cx: &Context) -> PathBuf {
     secret_dir(cx).path_or(cx.files_dir())
 }
 

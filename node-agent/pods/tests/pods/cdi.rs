@@ -184,10 +184,10 @@ fn hooks_run_in_order_each_in_its_namespaces() {
 
         let said = fs::read_to_string(log).unwrap();
         let said = said.lines().map(|line| {
-            let (place, state) = line.rsplit_once(' ').unwrap();
+            let (location, state) = line.rsplit_once(' ').unwrap();
             let state: Value = serde_json::from_str(state).unwrap();
             format!(
-                "{place} {} {}",
+                "{location} {} {}",
                 state["status"].as_str().unwrap(),
                 state["pid"]
             )

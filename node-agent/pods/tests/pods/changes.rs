@@ -121,7 +121,7 @@ fn resize_changes_cgroups_status_and_volumes_in_place() {
 }
 
 #[test]
-fn resize_waits_for_room_and_restarts_by_its_policy() {
+fn resize_waits_for_capacity_and_restarts_by_its_policy() {
     on_node(|mut node| async move {
         let policy = json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
         let spec = json!({"containers": [

@@ -56,14 +56,14 @@ fn user(name: &str, then: &[&str]) -> Pod {
 }
 
 async fn install(node: &Node, instance: &str, version: &'static str) -> ClaimDriver {
-    let place = Installation {
+    let installation = Installation {
         root: node.config.data_dir.clone(),
         cdi_dir: node.config.settings.cdi_dirs[0].clone(),
         // Longer than a socket's address, together with its directory.
         instance: format!("{instance:-<70}"),
         version,
     };
-    let driver = ClaimDriver::start(place, |_, _| Some(claim("", &[]))).unwrap();
+    let driver = ClaimDriver::start(installation, |_, _| Some(claim("", &[]))).unwrap();
     let registered = deadline()
         .until_async("the driver is registered", async || driver.is_registered())
         .await;

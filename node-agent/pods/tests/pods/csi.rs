@@ -50,7 +50,7 @@ impl Driver {
             let (driver, listener) = (Arc::clone(&driver), UnixListener::bind(socket).unwrap());
             tokio::spawn(grpc::serve(listener, move |method, request| {
                 let driver = Arc::clone(&driver);
-                async move { driver.answer(&method, &request).await }
+                async move { driver.respond(&method, &request).await }
             }));
         }
         driver
@@ -79,7 +79,7 @@ impl Driver {
         driver
     }
 
-    async fn answer(&self, method: &str, request: &[u8]) -> Result<Vec<u8>, &'static str> {
+    async fn respond(&self, method: &str, request: &[u8]) -> Result<Vec<u8>, &'static str> {
         let at = |path: &[u64]| text(request, path);
         let bind = |from: &Path, to: &str| {
             fs::create_dir_all(from)

@@ -153,14 +153,14 @@ async fn holders_are_told(node: &Node) {
     assert_eq!(Vec::from_iter(held), ["first two", "second one"]);
     let mut older = tonic::client::Grpc::new(connect(&node.config.pod_resources_socket()).await);
     older.ready().await.unwrap();
-    let answer: Reply<pod_resources::ListPodResourcesResponse> = older
+    let response: Reply<pod_resources::ListPodResourcesResponse> = older
         .unary(
             Request::new(pod_resources::ListPodResourcesRequest {}),
             http::uri::PathAndQuery::from_static("/v1alpha1.PodResourcesLister/List"),
             tonic_prost::ProstCodec::default(),
         )
         .await;
-    assert_eq!(answer.unwrap().into_inner().pod_resources, listed);
+    assert_eq!(response.unwrap().into_inner().pod_resources, listed);
     let all = client.get_allocatable_resources(pod_resources::AllocatableResourcesRequest {});
     assert_eq!(ids(&all.await.unwrap().into_inner().devices), "one,two");
     let request = |namespace: &str| pod_resources::GetPodResourcesRequest {

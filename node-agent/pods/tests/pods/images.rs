@@ -258,14 +258,14 @@ fn image_volumes_hold_the_merged_layers_and_follow_a_moved_tag() {
 #[test]
 fn full_disk_costs_only_pulled_images_without_containers() {
     on_node(|mut node| async move {
-        let answer = json!({
+        let response = json!({
             "apiVersion": "credentialprovider.kubelet.k8s.io/v1", "cacheKeyType": "Global",
             "auth": {Registry::HOST: {"username": Registry::USER, "password": Registry::PASSWORD}},
         });
         let settings = &mut node.config.images;
         settings.credential_providers.push(CredentialProvider {
             command: "/bin/echo".into(),
-            args: vec![answer.to_string()],
+            args: vec![response.to_string()],
             env: [].into(),
             match_images: vec![Registry::HOST.to_owned()],
             default_cache_seconds: 0,

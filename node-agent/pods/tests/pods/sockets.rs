@@ -88,8 +88,8 @@ fn cgroup_of_a_process_leads_to_its_container_and_pod() {
                 container_id: container.id.clone(),
                 verbose: true,
             };
-            let answer = client.container_status(request).await.unwrap().into_inner();
-            let status = answer.status.unwrap();
+            let response = client.container_status(request).await.unwrap().into_inner();
+            let status = response.status.unwrap();
             assert_eq!(status.state(), cri::ContainerState::ContainerRunning);
             assert_eq!(status.labels["io.kubernetes.container.name"], "main");
             assert_eq!(status.image.unwrap().image, COMPLETE_IMAGE);
@@ -103,7 +103,7 @@ fn cgroup_of_a_process_leads_to_its_container_and_pod() {
                 .unwrap();
             assert_eq!(Path::new(&mount.host_path), node.config.log_dir);
             assert!(mount.readonly);
-            let info: Value = serde_json::from_str(&answer.info["info"]).unwrap();
+            let info: Value = serde_json::from_str(&response.info["info"]).unwrap();
             assert_eq!(info["pid"], pid);
             assert_eq!(
                 info["config"]["linux"]["security_context"]["privileged"],
@@ -312,7 +312,7 @@ fn client_that_sends_the_sockets_path_as_authority_is_answered() {
 }
 
 #[test]
-fn other_user_gets_no_answer_even_if_the_mode_is_opened() {
+fn other_user_gets_no_response_even_if_the_mode_is_opened() {
     const NOBODY: libc::uid_t = 65_534;
     on_node(|mut node| async move {
         let dir = tempfile::tempdir_in("/tmp").unwrap();

@@ -40,8 +40,8 @@ impl CriRuntime {
         let status = self.status(true).await?;
         let handler = &self.config.runtimes[&self.name].handler;
         let config = status.info.get("config");
-        if let Some(answer) = config.and_then(|json| containerd_uses_systemd(json, handler)) {
-            return Ok(answer);
+        if let Some(response) = config.and_then(|json| containerd_uses_systemd(json, handler)) {
+            return Ok(response);
         }
         let mut client = self.client();
         let asked = async {
@@ -49,7 +49,7 @@ impl CriRuntime {
                 Err(status) if status.code() == tonic::Code::Unimplemented => {
                     Ok(tonic::Response::new(cri::RuntimeConfigResponse::default()))
                 }
-                answer => answer,
+                response => response,
             }
         };
         let linux = self.call("tell its cgroup driver", asked).await?.linux;

@@ -27,7 +27,7 @@ pub(super) type Listing = (Vec<cri::PodSandbox>, Vec<cri::Container>);
 #[derive(Default)]
 pub(super) struct Tracked {
     state: watch::Sender<PodState>,
-    /// Held during a refresh, so that an older answer cannot replace a newer one.
+    /// Held during a refresh, so that an older response cannot replace a newer one.
     seen: Mutex<Seen>,
 }
 

@@ -1,7 +1,7 @@
 use fairlead_api::address_pool::parse_range;
 use serde_json::{Value, from_value, json};
 
-use super::{Standing::*, *};
+use super::{Stage::*, *};
 use crate::bgp::{view::route, wanted::Peer};
 
 const ANY: &str = "203.0.113.1/32";
@@ -61,8 +61,8 @@ fn wanted(advertisements: &[Value]) -> Wanted {
 }
 
 /// The first peer's routes: the prefix, the weight and the communities.
-fn routes(wanted: &Wanted, standing: Standing) -> Vec<String> {
-    let plan = plan(wanted, &held(), standing);
+fn routes(wanted: &Wanted, stage: Stage) -> Vec<String> {
+    let plan = plan(wanted, &held(), stage);
     let lines = plan.settings.peers[0].routes.iter().map(route).map(|it| {
         let weight = it.weight.map(|weight| format!("x{weight}"));
         let words = [it.prefix].into_iter().chain(weight).chain(it.communities);

@@ -38,8 +38,8 @@ impl Checker<'_> {
         let mut keys = HashSet::new();
         for (index, router) in failover.value.routers.iter().enumerate() {
             let at = format!("failover.routers[{index}]");
-            if let Some((field, place, problem)) = problem_of_router(router) {
-                return Err(self.invalid(format!("{at}.{field}"), place, problem));
+            if let Some((field, location, problem)) = problem_of_router(router) {
+                return Err(self.invalid(format!("{at}.{field}"), location, problem));
             }
             let is_v4 = router.is_v4();
             if !keys.insert((router.interface_on(&node.value), router.id.value, is_v4)) {
@@ -119,9 +119,9 @@ impl Checker<'_> {
     }
 
     fn check_sync(&self, sync: &Spanned<FlowSync>) -> Result<(), Invalid> {
-        let (sync, place) = (&sync.value, sync.referenced);
+        let (sync, location) = (&sync.value, sync.referenced);
         if sync.peers.is_empty() {
-            return Err(self.invalid("failover.sync.peers".to_owned(), place, "is empty"));
+            return Err(self.invalid("failover.sync.peers".to_owned(), location, "is empty"));
         }
         if let Some(port) = &sync.port {
             self.check_port("failover.sync.port".to_owned(), port)?;
@@ -205,7 +205,7 @@ fn problem_of_route(route: &Route) -> Option<&'static str> {
     }
 }
 
-/// The first field of a router that is wrong by itself, with its place and its problem.
+/// The first field of a router that is wrong by itself, with its location and its problem.
 fn problem_of_router(router: &VirtualRouter) -> Option<(&'static str, Location, &'static str)> {
     let (start, is_version_2) = (router.id.referenced, router.is_version_2());
     if router.id.value == 0 {

@@ -13,7 +13,7 @@ use crate::file::{Health, Invalid, Service};
 /// The longest datagram that fits every IPv6 path unfragmented.
 const DATAGRAM_BYTES_MAX: usize = 1232;
 
-/// A key of `health`, its place, and its problem.
+/// A key of `health`, its location, and its problem.
 type Fault = (&'static str, Location, String);
 
 impl Checker<'_> {
@@ -23,20 +23,22 @@ impl Checker<'_> {
         service: &Service,
         health: &Spanned<Health>,
     ) -> Result<(), Invalid> {
-        let (health, place) = (&health.value, health.referenced);
+        let (health, location) = (&health.value, health.referenced);
         if let Some(port) = &health.port {
             self.check_port(format!("{at}.port"), port)?;
         }
-        check_common(health, place)
+        check_common(health, location)
             .and_then(|()| check_kind(health))
             .and_then(|()| check_values(health))
-            .and_then(|()| check_missing(service, health, place))
-            .map_err(|(key, place, problem)| self.invalid(format!("{at}.{key}"), place, &problem))
+            .and_then(|()| check_missing(service, health, location))
+            .map_err(|(key, location, problem)| {
+                self.invalid(format!("{at}.{key}"), location, &problem)
+            })
     }
 }
 
 /// Applies the rules that a Service's annotation has too.
-fn check_common(health: &Health, place: Location) -> Result<(), Fault> {
+fn check_common(health: &Health, location: Location) -> Result<(), Fault> {
     health
         .asked()
         .check()
@@ -48,39 +50,39 @@ fn check_common(health: &Health, place: Location) -> Result<(), Fault> {
                 "fall" => Some(health.fall.referenced),
                 _ => None,
             };
-            (field, told.unwrap_or(place), rule)
+            (field, told.unwrap_or(location), rule)
         })
 }
 
 /// Refuses keys that the kind of check would ignore.
 fn check_kind(health: &Health) -> Result<(), Fault> {
     use CheckKind::{Dns, Http, Https, Script, Udp};
-    let place = |text: &Option<Spanned<String>>| text.as_ref().map(|text| text.referenced);
+    let location_of = |text: &Option<Spanned<String>>| text.as_ref().map(|text| text.referenced);
     let keys: [(_, _, &[CheckKind]); 9] = [
-        ("host", place(&health.host), &[Http, Https]),
+        ("host", location_of(&health.host), &[Http, Https]),
         (
             "status",
             health.status.first().map(|one| one.referenced),
             &[Http, Https],
         ),
-        ("body", place(&health.body), &[Http, Https, Udp, Dns]),
-        ("send", place(&health.send), &[Udp]),
-        ("send_hex", place(&health.send_hex), &[Udp]),
-        ("name", place(&health.name), &[Dns]),
-        ("record", place(&health.record), &[Dns]),
+        ("body", location_of(&health.body), &[Http, Https, Udp, Dns]),
+        ("send", location_of(&health.send), &[Udp]),
+        ("send_hex", location_of(&health.send_hex), &[Udp]),
+        ("name", location_of(&health.name), &[Dns]),
+        ("record", location_of(&health.record), &[Dns]),
         (
             "command",
             health.command.first().map(|one| one.referenced),
             &[Script],
         ),
-        ("user", place(&health.user), &[Script]),
+        ("user", location_of(&health.user), &[Script]),
     ];
     let kind = health.check.0;
-    for (key, place, kinds) in keys {
-        if let Some(place) = place
+    for (key, location, kinds) in keys {
+        if let Some(location) = location
             && !kinds.contains(&kind)
         {
-            return Err((key, place, format!("{kind} has no {key}")));
+            return Err((key, location, format!("{kind} has no {key}")));
         }
     }
     Ok(())
@@ -138,10 +140,10 @@ fn check_values(health: &Health) -> Result<(), Fault> {
     })
 }
 
-fn check_missing(service: &Service, health: &Health, place: Location) -> Result<(), Fault> {
+fn check_missing(service: &Service, health: &Health, location: Location) -> Result<(), Fault> {
     let needs_port = match health.check.0 {
         CheckKind::Script if health.command.is_empty() => {
-            return Err(("command", place, "is missing".to_owned()));
+            return Err(("command", location, "is missing".to_owned()));
         }
         CheckKind::Script => health
             .command
@@ -162,7 +164,7 @@ fn check_missing(service: &Service, health: &Health, place: Location) -> Result<
         has_port || !needs_port,
         "is missing: the service's ports are grouped, so name the one to check",
     )
-    .map_err(|problem| ("port", place, problem))
+    .map_err(|problem| ("port", location, problem))
 }
 
 fn check_text(

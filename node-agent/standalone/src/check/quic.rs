@@ -26,8 +26,8 @@ impl Checker<'_> {
                 },
             };
             let field = format!("{at}.backends[{index}].quic_server_id");
-            let place = id.map_or(address.referenced, |id| id.referenced);
-            return Err(self.invalid(field, place, &problem));
+            let location = id.map_or(address.referenced, |id| id.referenced);
+            return Err(self.invalid(field, location, &problem));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ impl Checker<'_> {
             if program.is_empty() || program.contains('/') && !program.starts_with('/') {
                 let field = format!("{}.{}", script.at, script.key);
                 let problem = "must begin with a program's name or its absolute path";
-                return Err(self.invalid(field, script.place, problem));
+                return Err(self.invalid(field, script.location, problem));
             }
         }
         Ok(())
@@ -38,8 +38,8 @@ impl Checker<'_> {
         }
         let (mut groups, mut members) = (HashSet::new(), HashSet::new());
         for (index, group) in failover.groups.iter().enumerate() {
-            let wrong = |key: &str, place, problem| {
-                Err(self.invalid(format!("failover.groups[{index}].{key}"), place, problem))
+            let wrong = |key: &str, location, problem| {
+                Err(self.invalid(format!("failover.groups[{index}].{key}"), location, problem))
             };
             if !groups.insert(&group.name.value) {
                 return wrong("name", group.name.referenced, "is another group's too");

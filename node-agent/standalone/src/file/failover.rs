@@ -155,7 +155,7 @@ impl Failover {
                 scripts.extend(track.value.script.first().map(|program| Script {
                     at: format!("{at}.track[{position}]"),
                     key: "script",
-                    place: track.referenced,
+                    location: track.referenced,
                     program,
                     user: track.value.user.as_deref(),
                 }));
@@ -171,7 +171,7 @@ impl Failover {
                 scripts.extend(command.first().map(|program| Script {
                     at: format!("{at}.notify"),
                     key,
-                    place: notify.referenced,
+                    location: notify.referenced,
                     program,
                     user: notify.value.user.as_deref(),
                 }));

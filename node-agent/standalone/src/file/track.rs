@@ -73,7 +73,7 @@ pub(crate) struct Script<'a> {
     pub(crate) at: String,
     /// Its key there.
     pub(crate) key: &'static str,
-    pub(crate) place: Location,
+    pub(crate) location: Location,
     pub(crate) program: &'a str,
     pub(crate) user: Option<&'a str>,
 }

@@ -59,7 +59,7 @@ pub(super) fn translate<'a>(
     let index = texts.iter().position(|text| text == chosen)?;
     let applies = format!(
         "a service has one check, so that of {} applies",
-        checkers[index].line.place
+        checkers[index].line.location
     );
     for (checker, text) in checkers.iter().zip(&texts) {
         if text != chosen {
@@ -88,7 +88,7 @@ impl<'a, 's> Checker<'a, 's> {
                 })
             });
         let first = all.next()?;
-        let reason = format!("a server has one check, which is {}", first.line.place);
+        let reason = format!("a server has one check, which is {}", first.line.location);
         all.for_each(|other| other.line.lose(&reason));
         Some(first)
     }

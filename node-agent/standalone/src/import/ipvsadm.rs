@@ -4,7 +4,7 @@ use std::{collections::HashMap, path::Path, rc::Rc};
 
 use super::{
     frontends::split_port,
-    statement::{Place, Statement},
+    statement::{Location, Statement},
 };
 
 /// Options with one value: their names, and keepalived's keyword.
@@ -39,7 +39,7 @@ pub(super) fn parse(path: &Path, text: &str) -> Statement {
     let mut root = Statement::default();
     let mut services: HashMap<Vec<String>, usize> = HashMap::new();
     for (order, line) in text.lines().enumerate() {
-        let place = Place {
+        let location = Location {
             order,
             file: Rc::clone(&file),
             line: order + 1,
@@ -48,40 +48,42 @@ pub(super) fn parse(path: &Path, text: &str) -> Statement {
         let Some((&command, options)) = words.split_first() else {
             continue;
         };
-        let mut rule = Rule::parse(&place, options);
+        let mut rule = Rule::parse(&location, options);
         match (command, options) {
             ("-A" | "--add-service", _) if !rule.service.is_empty() => {
                 services.insert(rule.service.clone(), root.children.len());
-                root.children.push(rule.into_service(&place, command));
+                root.children.push(rule.into_service(&location, command));
             }
             ("-a" | "--add-server", _) => {
-                let mut server = statement(&place, command, &["real_server"]);
+                let mut server = statement(&location, command, &["real_server"]);
                 server.words.append(&mut rule.server);
                 let Some(index) = services.get(&rule.service) else {
                     server.lose("no earlier line adds its service");
                     root.children.push(server);
                     continue;
                 };
-                let mut method = statement(&place, command, &["lb_kind"]);
+                let mut method = statement(&location, command, &["lb_kind"]);
                 method.words.append(&mut rule.method);
                 server.children = rule.settings;
                 server.children.push(method);
                 root.children[*index].children.push(server);
             }
             ("--set", &[tcp, fin, udp]) => {
-                let mut globals = statement(&place, command, &["global_defs"]);
+                let mut globals = statement(&location, command, &["global_defs"]);
                 let words = ["lvs_timeouts", "tcp", tcp, "tcpfin", fin, "udp", udp];
-                globals.children.push(statement(&place, command, &words));
+                globals.children.push(statement(&location, command, &words));
                 root.children.push(globals);
             }
-            _ => root.children.push(statement(&place, command, &[command])),
+            _ => root
+                .children
+                .push(statement(&location, command, &[command])),
         }
     }
     root
 }
 
 impl Rule {
-    fn parse(place: &Place, options: &[&str]) -> Self {
+    fn parse(location: &Location, options: &[&str]) -> Self {
         let mut rule = Self {
             method: vec!["DR".to_owned()],
             ..Self::default()
@@ -90,7 +92,7 @@ impl Rule {
         while let Some(option) = options.next() {
             let value = options.next_if(|next| !next.starts_with('-'));
             let given = value.unwrap_or_default();
-            let mut set = |words: &[&str]| rule.settings.push(statement(place, option, words));
+            let mut set = |words: &[&str]| rule.settings.push(statement(location, option, words));
             let (address, port) = split_port(given);
             let endpoint = |first: &str| Vec::from([first, address, port].map(str::to_owned));
             match option {
@@ -120,8 +122,8 @@ impl Rule {
         rule
     }
 
-    fn into_service(self, place: &Place, label: &str) -> Statement {
-        let mut service = statement(place, label, &["virtual_server"]);
+    fn into_service(self, location: &Location, label: &str) -> Statement {
+        let mut service = statement(location, label, &["virtual_server"]);
         service.children = self.settings;
         let words: Vec<_> = self.service.iter().map(String::as_str).collect();
         let (words, implied) = match words[..] {
@@ -131,14 +133,14 @@ impl Rule {
             _ => return service,
         };
         service.words.extend(words.map(str::to_owned));
-        service.children.push(statement(place, label, &implied));
+        service.children.push(statement(location, label, &implied));
         service
     }
 }
 
-fn statement(place: &Place, label: &str, words: &[&str]) -> Statement {
+fn statement(location: &Location, label: &str, words: &[&str]) -> Statement {
     let words = words.iter().map(|word| (*word).to_owned());
-    let mut statement = Statement::new(place.clone(), words.collect());
+    let mut statement = Statement::new(location.clone(), words.collect());
     label.clone_into(&mut statement.label);
     statement
 }

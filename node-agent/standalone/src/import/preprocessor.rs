@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, ensure};
 
 use super::{
-    statement::{Note, Place},
+    statement::{Location, Note},
     text,
 };
 
@@ -30,11 +30,11 @@ struct Preprocessor<'a> {
     config_id: &'a str,
     variables: HashMap<String, String>,
     steps: usize,
-    lines: Vec<(Place, String)>,
+    lines: Vec<(Location, String)>,
     notes: &'a mut BTreeSet<Note>,
 }
 
-/// The lines that keepalived would parse, each with the place that produced it.
+/// The lines that keepalived would parse, each with the location that produced it.
 ///
 /// # Errors
 /// The expansion does not end, or a loop is malformed.
@@ -43,7 +43,7 @@ pub(super) fn expand(
     text: &str,
     config_id: &str,
     notes: &mut BTreeSet<Note>,
-) -> anyhow::Result<Vec<(Place, String)>> {
+) -> anyhow::Result<Vec<(Location, String)>> {
     let predefined = [("_INSTANCE", config_id), ("_HASH", "#"), ("_BANG", "!")];
     let variables = predefined.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let mut preprocessor = Preprocessor {
@@ -71,12 +71,12 @@ impl Preprocessor<'_> {
                 line.push('\n');
                 line.extend(lines.next().map(|(_, next)| next));
             }
-            let place = Place {
+            let location = Location {
                 order: self.steps,
                 file: Rc::clone(&file),
                 line: index + 1,
             };
-            self.line(&line, &place, folder, depth)?;
+            self.line(&line, &location, folder, depth)?;
         }
         (self.variables).extend(outer.map(|outer| ("_PWD".to_owned(), outer)));
         Ok(())
@@ -85,43 +85,44 @@ impl Preprocessor<'_> {
     fn line(
         &mut self,
         line: &str,
-        place: &Place,
+        location: &Location,
         folder: &Path,
         depth: usize,
     ) -> anyhow::Result<()> {
         self.steps += 1;
         ensure!(
             depth < DEPTH_MAX && self.steps < STEPS_MAX,
-            "{place}: the expansion does not end; look for a file or a variable that uses itself"
+            "{location}: the expansion does not end; look for a file or a variable that uses itself"
         );
         let (line, depth) = (line.trim(), depth + 1);
         let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         if let Some(condition) = first.strip_prefix('@').filter(|id| !id.contains('$')) {
             let (id, config_id) = (condition.trim_start_matches('^'), self.config_id);
             if (id == config_id) != condition.starts_with('^') {
-                return self.line(rest, place, folder, depth);
+                return self.line(rest, location, folder, depth);
             }
-            self.lose(place, first, &format!("--config-id is {config_id}"));
+            self.lose(location, first, &format!("--config-id is {config_id}"));
         } else if let Some((name, value)) = definition(line) {
             (self.variables).insert(name.to_owned(), value.trim().to_owned());
         } else if line.starts_with('~')
             && let Some((head, body)) = line.split_once(')')
             && self.replace_first(head).is_none()
         {
-            let rounds = rounds(head).with_context(|| format!("{place}: {head}) is malformed"))?;
+            let rounds =
+                rounds(head).with_context(|| format!("{location}: {head}) is malformed"))?;
             for round in rounds {
                 self.variables.extend(round);
-                self.line(body, place, folder, depth)?;
+                self.line(body, location, folder, depth)?;
             }
         } else if let Some(replaced) = self.replace_first(line) {
             // A block's later lines may use variables that its earlier lines define.
             for line in replaced.lines() {
-                self.line(line, place, folder, depth)?;
+                self.line(line, location, folder, depth)?;
             }
         } else if INCLUDES.contains(&first) {
-            self.include(rest.trim().trim_matches('"'), place, folder, depth)?;
+            self.include(rest.trim().trim_matches('"'), location, folder, depth)?;
         } else if !line.is_empty() {
-            self.lines.push((place.clone(), line.to_owned()));
+            self.lines.push((location.clone(), line.to_owned()));
         }
         Ok(())
     }
@@ -129,7 +130,7 @@ impl Preprocessor<'_> {
     fn include(
         &mut self,
         pattern: &str,
-        place: &Place,
+        location: &Location,
         folder: &Path,
         depth: usize,
     ) -> anyhow::Result<()> {
@@ -137,12 +138,12 @@ impl Preprocessor<'_> {
         let paths = patterns.iter().flat_map(|one| matches(folder, one));
         let paths: Vec<_> = paths.collect();
         if paths.is_empty() {
-            self.lose(place, "include", &format!("no file matches {pattern}"));
+            self.lose(location, "include", &format!("no file matches {pattern}"));
         }
         for path in paths {
             match text::read(&path) {
                 Ok(text) => self.file(&path, &text, depth)?,
-                Err(error) => self.lose(place, "include", &format!("{error:#}")),
+                Err(error) => self.lose(location, "include", &format!("{error:#}")),
             }
         }
         Ok(())
@@ -161,9 +162,9 @@ impl Preprocessor<'_> {
         })
     }
 
-    fn lose(&mut self, place: &Place, label: &str, reason: &str) {
+    fn lose(&mut self, location: &Location, label: &str, reason: &str) {
         self.notes.insert(Note {
-            place: place.clone(),
+            location: location.clone(),
             text: format!("{}: left out: {reason}", label.escape_debug()),
         });
     }

@@ -15,7 +15,7 @@ const LEFT_OUT: &str = "left out";
 
 /// A line of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// The position among the lines of all files.
     pub(super) order: usize,
     pub(super) file: Rc<str>,
@@ -26,13 +26,13 @@ pub(super) struct Place {
 /// Says why a line was left out, or how its meaning changed.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Note {
-    pub(super) place: Place,
+    pub(super) location: Location,
     pub(super) text: String,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Statement {
-    pub(super) place: Place,
+    pub(super) location: Location,
     /// Names the statement in notes. It has no values, because those may be passwords.
     pub(super) label: String,
     pub(super) words: Vec<String>,
@@ -47,9 +47,9 @@ pub(super) struct Statement {
 pub(super) struct Timer(pub(super) u32);
 
 impl Statement {
-    pub(super) fn new(place: Place, words: Vec<String>) -> Self {
+    pub(super) fn new(location: Location, words: Vec<String>) -> Self {
         Self {
-            place,
+            location,
             label: words.first().cloned().unwrap_or_default(),
             words,
             ..Self::default()
@@ -148,15 +148,18 @@ impl Statement {
             let is_whole = child.is_lost.get() && !child.children.is_empty() && !is_rule;
             let block = if is_whole { " { ... }" } else { "" };
             notes.extend(child.notes.borrow().iter().map(|note| Note {
-                place: child.place.clone(),
+                location: child.location.clone(),
                 text: format!("{}{block}: {note}", child.label.escape_debug()),
             }));
             if is_rule && child.has_loss() {
                 // In ipvsadm's format, a service's servers are in no block that a reader could see.
-                let servers = child.children.iter().filter(|one| one.place != child.place);
+                let servers = child
+                    .children
+                    .iter()
+                    .filter(|one| one.location != child.location);
                 notes.extend(servers.map(|server| Note {
-                    place: server.place.clone(),
-                    text: format!("{}: {LEFT_OUT}: see {}", server.label, child.place),
+                    location: server.location.clone(),
+                    text: format!("{}: {LEFT_OUT}: see {}", server.label, child.location),
                 }));
             }
             if !child.is_lost.get() {
@@ -195,7 +198,7 @@ impl fmt::Display for Timer {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.file, self.line)
     }
@@ -203,6 +206,6 @@ impl fmt::Display for Place {
 
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.text)
+        write!(f, "{}: {}", self.location, self.text)
     }
 }

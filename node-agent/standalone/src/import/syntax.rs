@@ -4,7 +4,7 @@ use std::{iter::Peekable, mem, str::Chars};
 
 use anyhow::ensure;
 
-use super::statement::{Place, Statement};
+use super::statement::{Location, Statement};
 
 /// keepalived's own blocks nest four deep.
 const DEPTH_MAX: usize = 32;
@@ -24,20 +24,23 @@ const ESCAPED: [&str; 8] = [
 ///
 /// # Errors
 /// Blocks nest too deep.
-pub(super) fn parse(lines: Vec<(Place, String)>) -> anyhow::Result<Statement> {
+pub(super) fn parse(lines: Vec<(Location, String)>) -> anyhow::Result<Statement> {
     let (mut block, mut outer) = (Statement::default(), Vec::new());
-    for (place, line) in lines {
+    for (location, line) in lines {
         let mut characters = line.chars().peekable();
         loop {
             let (words, brace) = words_up_to_brace(&mut characters);
             if !words.is_empty() {
-                block.children.push(Statement::new(place.clone(), words));
+                block.children.push(Statement::new(location.clone(), words));
             }
-            let stray = |brace: &str| Statement::new(place.clone(), vec![brace.to_owned()]);
+            let stray = |brace: &str| Statement::new(location.clone(), vec![brace.to_owned()]);
             match brace {
                 // The block's keyword may be on the line before.
                 Some('{') => {
-                    ensure!(outer.len() < DEPTH_MAX, "{place}: too many blocks are open");
+                    ensure!(
+                        outer.len() < DEPTH_MAX,
+                        "{location}: too many blocks are open"
+                    );
                     let head = block.children.pop().unwrap_or_else(|| stray("{"));
                     outer.push(mem::replace(&mut block, head));
                 }

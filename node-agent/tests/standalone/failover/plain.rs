@@ -108,7 +108,7 @@ fn scripts_and_stops_move_a_groups_addresses_beside_keepalived() {
     ours.start_agent();
     wait_for_move(&site, &theirs, &ours);
     assert!(addresses(&ours).contains("eth0:vip"));
-    assert_eq!(site.wait_for_answer(), "server 21");
+    assert_eq!(site.wait_for_response(), "server 21");
     let _own = ours
         .host
         .run(|| TcpListener::bind(("::", OWN_PORT)).unwrap());

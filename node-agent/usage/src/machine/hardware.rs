@@ -27,8 +27,8 @@ pub(super) fn write(page: &mut Page, sys: &Path) {
     let throttles = numbered(&cpus, "cpu").into_iter().filter_map(|cpu| {
         let folder = cpus.join(format!("cpu{cpu}"));
         let count = try_read(&folder, "thermal_throttle/core_throttle_count").ok()?;
-        let place = ["topology/core_id", "topology/physical_package_id"];
-        Some((place.map(|file| read(&folder, file)), number(&count)))
+        let topology = ["topology/core_id", "topology/physical_package_id"];
+        Some((topology.map(|file| read(&folder, file)), number(&count)))
     });
     let help = "The times that a core was slowed for its heat.";
     let mut family = page.family("node_cpu_core_throttles_total", Counter, help);

@@ -129,7 +129,7 @@ pub(super) fn write(page: &mut Page, mounts: &[Mount]) {
     let mut family = page.family("node_filesystem_readonly", Type::Gauge, help);
     for mount in mounts {
         // A file system that turns read-only after an error causes no event.
-        let now = mount.filesystem.map(|answer| answer.is_read_only);
+        let now = mount.filesystem.map(|response| response.is_read_only);
         family.sample(&mount.labels(), now.unwrap_or(mount.is_read_only));
     }
     let help = "Whether it failed to tell its size in time.";

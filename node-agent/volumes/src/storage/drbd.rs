@@ -32,7 +32,7 @@ use super::{Storage, locked};
 
 /// With this file in the data directory, a primary goes on without asking. It shows that tests notice that.
 pub(super) const NO_FENCING_FILE: &str = "unsafe-no-fencing";
-/// How long a mount waits for the promotion, and a growth for the peer's answer.
+/// How long a mount waits for the promotion, and a growth for the peer's response.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const WAIT_PERIOD: Duration = Duration::from_millis(200);
 
@@ -179,8 +179,8 @@ impl Replication {
     }
 
     async fn take_down(&self, name: &str) -> Result<(), String> {
-        // A promotion holds up every other command until it has the answers to all its calls.
-        let refuse = || self.calls.answer(&self.calls.of(name), false);
+        // A promotion holds up every other command until it has the responses to all its calls.
+        let refuse = || self.calls.respond(&self.calls.of(name), false);
         let mut down = std::pin::pin!(resource::down(name));
         loop {
             tokio::select! {

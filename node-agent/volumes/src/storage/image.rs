@@ -16,7 +16,7 @@ use super::{blocking, filesystem, locked, loop_holder, tool};
 pub(super) const FILESYSTEM: &str = "ext4";
 /// Holds the local volumes, in the agent's data directory.
 pub(super) const VOLUMES_DIR: &str = "volumes";
-/// The least that has room for a journal.
+/// The least that has space for a journal.
 const BYTES_MIN: u64 = 16 << 20;
 /// The space that volumes leave free for the logs and writable layers on the same disk.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -238,7 +238,7 @@ impl Image {
                 .await?
                 .into()
         };
-        // While it is open, a deferred detach cannot complete, so the answer below stays true.
+        // While it is open, a deferred detach cannot complete, so the response below stays true.
         let _open = File::open(&device).map_err(|error| self.failed("attach", error))?;
         if self.device().await?.as_ref() != Some(&device) {
             return Err(self.failed("attach", "its loop device was just being detached"));

@@ -12,7 +12,7 @@ use super::image::{FILESYSTEM, Image};
 
 /// The name of the mount point in the pod's data directory, and the stem of the image beside it.
 const NAME: &str = "disk";
-/// Room for the journal, and for what counts towards no limit.
+/// Space for the journal, and for what counts towards no limit.
 const SPARE_BYTES: u64 = 64 << 20;
 /// The loop device goes with the last mount. The blocks of deleted files return to the node.
 const MOUNT_OPTIONS: &str = "loop,discard,noinit_itable,errors=remount-ro";

@@ -12,15 +12,15 @@ use k8s_openapi::api::storage::v1::CSIDriverSpec;
 
 use super::StringMap;
 use super::iscsi::Disk;
+use super::location::Location;
 use super::ownership::Group;
-use super::place::Place;
 use super::pool::check_mount;
 use super::record::Backing;
 
 /// A volume that is ready to be mounted.
 pub(super) struct ResolvedVolume {
     pub(super) source: Source,
-    pub(super) place: Place,
+    pub(super) location: Location,
     pub(super) is_block: bool,
     pub(super) read_only: bool,
     /// Whether only one pod may use it.
@@ -111,7 +111,7 @@ pub(super) fn volume(
     if let Some(source) = &own.nfs {
         return Ok(ResolvedVolume {
             source: Source::Nfs(export(source)),
-            place: Place::inline(Place::NFS, &own.name),
+            location: Location::inline(Location::NFS, &own.name),
             is_block: false,
             read_only: source.read_only == Some(true),
             is_exclusive: false,
@@ -248,7 +248,7 @@ pub(super) fn persistent(
     };
     Ok(ResolvedVolume {
         source,
-        place: Place::of(volume),
+        location: Location::of(volume),
         is_block: storage::is_block(volume),
         read_only,
         is_exclusive: storage::has_mode(volume, "ReadWriteOncePod"),
@@ -303,7 +303,7 @@ fn inline(
     complete(&mut csi, pod, driver, &mut group)?;
     Ok(ResolvedVolume {
         source: Source::Csi(csi),
-        place: Place::inline(Place::CSI, name),
+        location: Location::inline(Location::CSI, name),
         is_block: false,
         read_only: source.read_only == Some(true),
         is_exclusive: false,

@@ -1,4 +1,4 @@
-//! Reads answers (RFC 9112). It refuses one whose end is in doubt, because the next answer is another client's.
+//! Reads responses (RFC 9112). It refuses one whose end is in doubt, because the next response is another client's.
 
 pub(crate) mod whole;
 
@@ -15,11 +15,11 @@ use hyper::{body::Frame, ext::ReasonPhrase};
 use super::Error;
 
 const FIELDS_MAX: usize = 100;
-/// hyper parses the client's next request into an answer's table. With this space, the forwarded headers fit too.
+/// hyper parses the client's next request into a response's table. With this space, the forwarded headers fit too.
 const FIELDS_MIN: usize = 12;
 /// With its extensions.
 const CHUNK_LINE_BYTES_MAX: usize = 1 << 10;
-const INTERIM_ANSWERS_MAX: u32 = 1000;
+const INTERIM_RESPONSES_MAX: u32 = 1000;
 
 pub(super) struct Decoder {
     /// For a head, and for trailers.
@@ -36,7 +36,7 @@ enum Part {
         is_bodiless: bool,
         interim: u32,
     },
-    /// With the bytes that are left. Every answer ends with `Body(0)`.
+    /// With the bytes that are left. Every response ends with `Body(0)`.
     Body(u64),
     UntilClosed,
     ChunkSize,
@@ -69,7 +69,7 @@ impl Decoder {
         }
     }
 
-    /// `is_bodiless` is for the answer to HEAD.
+    /// `is_bodiless` is for the response to HEAD.
     pub(super) fn begin(&mut self, is_bodiless: bool) {
         self.part = Part::Head {
             is_bodiless,
@@ -97,7 +97,7 @@ impl Decoder {
             let (head, framing) = parse_head(&text)?;
             let status = head.status().as_u16();
             self.part = match status {
-                100 | 102..200 if interim == INTERIM_ANSWERS_MAX => {
+                100 | 102..200 if interim == INTERIM_RESPONSES_MAX => {
                     return Err(Error::Malformed("too many interim responses"));
                 }
                 100 | 102..200 => Part::Head {
@@ -191,7 +191,7 @@ impl Decoder {
         }
     }
 
-    /// Whether the answer is complete, and the endpoint takes another request.
+    /// Whether the response is complete, and the endpoint takes another request.
     pub(super) fn is_reusable(&self) -> bool {
         self.is_kept && self.bytes_left() == Some(0)
     }

@@ -50,7 +50,7 @@ pub(super) struct Encoder {
     /// `None` once all of it is among those bytes.
     body: Option<(Upload, Framing)>,
     phase: Phase,
-    /// Whether the answer has begun. The client may then wait for it before it sends more.
+    /// Whether the response has begun. The client may then wait for it before it sends more.
     pub(super) is_answered: bool,
 }
 

@@ -29,7 +29,7 @@ pub(crate) enum Client {
 }
 
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct WholeResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -50,15 +50,15 @@ impl Client {
         Self::Http2(sender)
     }
 
-    pub(crate) async fn get(&mut self, path: &str) -> Answer {
+    pub(crate) async fn get(&mut self, path: &str) -> WholeResponse {
         self.send(request("GET", path, &[], full(""))).await
     }
 
-    pub(crate) async fn send(&mut self, request: Request<Body>) -> Answer {
-        Answer::read(self.begin(request).await.unwrap()).await
+    pub(crate) async fn send(&mut self, request: Request<Body>) -> WholeResponse {
+        WholeResponse::read(self.begin(request).await.unwrap()).await
     }
 
-    /// Returns the answer's head. Without a `Host`, the request is for shop.example.
+    /// Returns the response's head. Without a `Host`, the request is for shop.example.
     pub(crate) async fn begin(
         &mut self,
         mut request: Request<Body>,
@@ -87,7 +87,7 @@ impl Client {
     }
 }
 
-impl Answer {
+impl WholeResponse {
     pub(crate) async fn read(response: Response<Incoming>) -> Self {
         let (head, body) = response.into_parts();
         let collected = in_time(body.collect()).await.unwrap();
@@ -158,8 +158,9 @@ pub(crate) async fn websocket(proxy: &super::Proxy) -> tokio::net::TcpStream {
     let mut stream = proxy.connect(super::HTTP).await;
     let head = "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
     write(&mut stream, head).await;
-    let answer = read_until(&mut stream, "\r\n\r\n").await;
-    let has_agreed = answer.starts_with("HTTP/1.1 101") && answer.contains("\nupgrade: websocket");
-    assert!(has_agreed, "{answer}");
+    let response = read_until(&mut stream, "\r\n\r\n").await;
+    let has_agreed =
+        response.starts_with("HTTP/1.1 101") && response.contains("\nupgrade: websocket");
+    assert!(has_agreed, "{response}");
     stream
 }

@@ -97,23 +97,23 @@ pub(crate) async fn serve_echo(name: &'static str, stream: impl Io) {
     let _proxy_may_cut_it = serving.await;
 }
 
-/// Answers with the request's body and trailers, as they arrive. The answer's headers tell the rest: `pod`, `target`,
+/// Answers with the request's body and trailers, as they arrive. The response's headers tell the rest: `pod`, `target`,
 /// `authority`, `version`, and each header of the request after `got-`.
 ///
-/// `/status/N` has that status, `/bytes/N` that many bytes, `/hang` no answer, and `/collect` waits for the whole
+/// `/status/N` has that status, `/bytes/N` that many bytes, `/hang` no response, and `/collect` waits for the whole
 /// body. `/refuse` has 401 and a cookie. After an upgrade it echoes the bytes.
 async fn echo(name: &str, mut request: Request<Incoming>) -> Response<Body> {
     let uri = request.uri().clone();
-    let mut answer = Response::builder()
+    let mut response = Response::builder()
         .header("pod", name)
         .header("target", uri.path_and_query().map_or("", |p| p.as_str()))
         .header("authority", uri.authority().map_or("", |a| a.as_str()))
         .header("version", format!("{:?}", request.version()));
     for (name, value) in request.headers() {
-        answer = answer.header(HeaderName::try_from(format!("got-{name}")).unwrap(), value);
+        response = response.header(HeaderName::try_from(format!("got-{name}")).unwrap(), value);
     }
     if let Some(names) = request.headers().get("trailer") {
-        answer = answer.header("trailer", names);
+        response = response.header("trailer", names);
     }
     if let Some(protocol) = request.headers().get("upgrade").cloned() {
         tokio::spawn(async move {
@@ -121,17 +121,17 @@ async fn echo(name: &str, mut request: Request<Incoming>) -> Response<Body> {
             let (mut from, mut to) = tokio::io::split(TokioIo::new(upgraded));
             let _proxy_may_cut_it = tokio::io::copy(&mut from, &mut to).await;
         });
-        let answer = answer.status(101).header("connection", "upgrade");
-        return answer.header("upgrade", protocol).body(full("")).unwrap();
+        let response = response.status(101).header("connection", "upgrade");
+        return response.header("upgrade", protocol).body(full("")).unwrap();
     }
     let body = match uri.path().split('/').collect::<Vec<_>>()[..] {
-        ["", "status", status] => return answer.status(status).body(full("")).unwrap(),
+        ["", "status", status] => return response.status(status).body(full("")).unwrap(),
         ["", "refuse"] => {
-            answer = answer.status(401).header("set-cookie", "attempt=1");
+            response = response.status(401).header("set-cookie", "attempt=1");
             full("")
         }
         ["", "bytes", count] if request.method() == "HEAD" => {
-            answer = answer.header("content-length", count);
+            response = response.header("content-length", count);
             full("")
         }
         ["", "bytes", count] => full(vec![b'x'; count.parse().unwrap()]),
@@ -142,7 +142,7 @@ async fn echo(name: &str, mut request: Request<Incoming>) -> Response<Body> {
         },
         _ => Echoed(request.into_body()).boxed_unsync(),
     };
-    answer.body(body).unwrap()
+    response.body(body).unwrap()
 }
 
 /// It stalls if the request breaks off.

@@ -71,10 +71,10 @@ async fn ask(proxy: &mut Proxy, asked: ClientAuthentication) -> String {
 /// A client that has got in, and what the pod was told of it.
 async fn enter(proxy: &Proxy, by: &TlsConnector) -> Option<(Client, String)> {
     let mut client = Client::http1(shake(proxy, by, "shop.example").await.ok()?).await;
-    let answer = client.begin(request("GET", "/", &[], full(""))).await;
-    let answer = Answer::read(answer.ok()?).await;
-    assert_eq!(answer.status, 200);
-    Some((client, answer.header("got-ssl-client-verify").to_owned()))
+    let response = client.begin(request("GET", "/", &[], full(""))).await;
+    let response = WholeResponse::read(response.ok()?).await;
+    assert_eq!(response.status, 200);
+    Some((client, response.header("got-ssl-client-verify").to_owned()))
 }
 
 async fn verdict(proxy: &Proxy, own: &Certificate) -> String {
@@ -295,9 +295,9 @@ async fn error_page_gets_every_request_of_an_unfit_client() {
                 };
                 for path in ["/", "/again"] {
                     let claim = [("ssl-client-verify", "SUCCESS")];
-                    let answer = client.send(request("GET", path, &claim, full(""))).await;
-                    assert_eq!((answer.status, answer.header("location")), expected);
-                    assert_eq!(answer.header("got-ssl-client-verify"), verdict);
+                    let response = client.send(request("GET", path, &claim, full(""))).await;
+                    assert_eq!((response.status, response.header("location")), expected);
+                    assert_eq!(response.header("got-ssl-client-verify"), verdict);
                 }
             }
         }

@@ -1,12 +1,12 @@
-//! Searches for an order of one key's operations that explains their answers and respects real time.
+//! Searches for an order of one key's operations that explains their responses and respects real time.
 //!
 //! The search is todc's (Wing, Gong and Lowe). Its cost grows exponentially with the operations that can take effect at
-//! one moment, and a write without an answer can do so for ever. So this module leaves such writes few choices.
+//! one moment, and a write without a response can do so for ever. So this module leaves such writes few choices.
 
 use todc_utils::{Action, History, Specification, WGLChecker};
 
 use super::{Kind, Register, Violation};
-use crate::history::{Answer, Call, Operation};
+use crate::history::{Call, Operation, Outcome};
 
 /// The number of the write that a key holds, if it exists.
 type Content = Option<u64>;
@@ -21,9 +21,9 @@ enum Condition {
 enum Step {
     Read(Condition),
     Write(Condition, Content),
-    /// A write that may never have taken effect. In that case its place is behind `End`.
+    /// A write that may never have taken effect. In that case its position is behind `End`.
     Maybe(Condition, Content),
-    /// Follows every answer.
+    /// Follows every response.
     End,
 }
 
@@ -73,7 +73,7 @@ pub(super) fn check(register: &Register<'_>) -> Option<Violation> {
         let Some(step) = step(register, operation) else {
             continue;
         };
-        let is_open = matches!(operation.answer, Answer::Unknown(_));
+        let is_open = matches!(operation.answer, Outcome::Unknown(_));
         let ended_us = if is_open {
             NEVER_US
         } else {
@@ -122,25 +122,25 @@ fn step(register: &Register<'_>, operation: &Operation) -> Option<Step> {
     let condition = match (call, &operation.answer) {
         (Call::Create { .. }, _) => Is(None),
         (Call::Swap { old, .. } | Call::Delete { old, .. }, _) => Is(Some(old.write)),
-        (Call::Overwrite { .. }, Answer::Object(stored)) => Is(stored.replaced),
+        (Call::Overwrite { .. }, Outcome::Object(stored)) => Is(stored.replaced),
         (Call::Overwrite { .. }, _) => IsNot(None),
         (Call::Get { .. } | Call::List | Call::LastList | Call::Backup, _) => return None,
     };
     // Only an overwrite can follow an overwrite that nobody saw. So only a conflict can depend on it.
     let is_hidden = |operation: &Operation| match (operation.call, &operation.answer) {
-        (Call::Overwrite { write, .. }, Answer::Unknown(_)) => !register.shows(write),
+        (Call::Overwrite { write, .. }, Outcome::Unknown(_)) => !register.shows(write),
         _ => false,
     };
     match (&operation.answer, condition) {
-        (Answer::Missing, _) => Some(Step::Read(Is(None))),
-        (Answer::Conflict, Is(None)) => Some(Step::Read(IsNot(None))),
-        (Answer::Conflict, Is(expected)) => {
+        (Outcome::Missing, _) => Some(Step::Read(Is(None))),
+        (Outcome::Conflict, Is(None)) => Some(Step::Read(IsNot(None))),
+        (Outcome::Conflict, Is(expected)) => {
             let mut earlier = (register.own.iter()).filter(|o| o.began_us <= operation.ended_us);
             (!earlier.any(|other| is_hidden(other))).then_some(Step::Read(IsNot(expected)))
         }
-        (Answer::Conflict, IsNot(_)) => None,
-        (Answer::Unknown(_), _) if is_hidden(operation) => None,
-        (Answer::Unknown(_), _) if !new.is_some_and(|new| register.shows(new)) => {
+        (Outcome::Conflict, IsNot(_)) => None,
+        (Outcome::Unknown(_), _) if is_hidden(operation) => None,
+        (Outcome::Unknown(_), _) if !new.is_some_and(|new| register.shows(new)) => {
             Some(Step::Maybe(condition, new))
         }
         _ => Some(Step::Write(condition, new)),

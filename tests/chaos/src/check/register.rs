@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Kind, Seen, Violation};
-use crate::history::{Answer, Call, Change, Epoch, Key, Operation, Version, seconds};
+use crate::history::{Call, Change, Epoch, Key, Operation, Outcome, Version, seconds};
 
 /// The part of an epoch that concerns one key.
 pub(super) struct Register<'a> {
@@ -36,7 +36,7 @@ impl<'a> Register<'a> {
         }
     }
 
-    /// Whether any answer proves that this write took effect.
+    /// Whether any response proves that this write took effect.
     pub(super) fn shows(&self, write: u64) -> bool {
         let names = |version: Version| version.write == write || version.replaced == Some(write);
         self.changes.iter().any(|(change, _)| names(change.version))
@@ -56,7 +56,7 @@ impl<'a> Register<'a> {
                 let why = format!("it shows {read:?}, after {missed}");
                 report(Kind::behind(operation), why);
             }
-            if let Answer::Listed(state) = &operation.answer
+            if let Outcome::Listed(state) = &operation.answer
                 && !self.may_be_at(state.revision, read)
             {
                 let why = format!("the key was not {read:?} at that revision");
@@ -117,7 +117,7 @@ impl<'a> Register<'a> {
         let (before, after) = self.changes.split_at(count);
         let last = before.last().filter(|(last, _)| !last.is_deletion);
         match (last.map(|(last, _)| last.version), content) {
-            // A deletion's answer has no revision, and no watch may have seen it.
+            // A deletion's response has no revision, and no watch may have seen it.
             (Some(last), None) => {
                 self.deletions_since(last).next().is_some()
                     && after.iter().all(|(c, _)| c.ends() != Some(last.write))

@@ -16,12 +16,12 @@ fn version(write: u64) -> Version {
     }
 }
 
-fn object(write: u64) -> Answer {
-    Answer::Object(version(write))
+fn object(write: u64) -> Outcome {
+    Outcome::Object(version(write))
 }
 
-fn unknown() -> Answer {
-    Answer::Unknown(String::new())
+fn unknown() -> Outcome {
+    Outcome::Unknown(String::new())
 }
 
 fn state(revision: u64, write: Option<u64>) -> State {
@@ -30,8 +30,8 @@ fn state(revision: u64, write: Option<u64>) -> State {
     State { revision, keys }
 }
 
-fn listed(revision: u64, write: Option<u64>) -> Answer {
-    Answer::Listed(state(revision, write))
+fn listed(revision: u64, write: Option<u64>) -> Outcome {
+    Outcome::Listed(state(revision, write))
 }
 
 fn swap(write: u64, old: u64) -> Call {
@@ -49,13 +49,13 @@ fn delete(old: u64) -> Call {
 }
 
 /// An epoch that begins with the write 1. Each operation begins at the given time, and takes 2 µs.
-fn epoch(operations: Vec<(u64, Call, Answer)>) -> Epoch {
-    let operation = |(began_us, call, answer)| Operation {
+fn epoch(operations: Vec<(u64, Call, Outcome)>) -> Epoch {
+    let operation = |(began_us, call, outcome)| Operation {
         began_us,
         ended_us: began_us + 2,
         member: 0,
         call,
-        answer,
+        answer: outcome,
     };
     Epoch {
         initial: state(10, Some(1)),
@@ -74,26 +74,26 @@ fn expect(epoch: &Epoch, expected: &[Kind]) {
 #[test]
 fn read_may_miss_only_a_write_that_it_overlaps() {
     let after =
-        |at_us, call, answer| epoch(vec![(1, swap(2, 1), object(2)), (at_us, call, answer)]);
+        |at_us, call, outcome| epoch(vec![(1, swap(2, 1), object(2)), (at_us, call, outcome)]);
     expect(&after(2, GET, object(1)), &[]);
     expect(&after(2, GET, object(2)), &[]);
     expect(&after(4, GET, object(1)), &[Stale, NotLinearizable]);
-    expect(&after(4, GET, Answer::Missing), &[Stale, NotLinearizable]);
+    expect(&after(4, GET, Outcome::Missing), &[Stale, NotLinearizable]);
     expect(&after(4, Call::List, listed(15, Some(1))), &[Stale]);
     for last in [Call::LastList, Call::Backup] {
         let lacking = after(4, last, listed(15, Some(1)));
         expect(&lacking, &[Lost, NotLinearizable]);
     }
-    let deleted = vec![(1, delete(1), Answer::Deleted), (4, GET, object(1))];
+    let deleted = vec![(1, delete(1), Outcome::Deleted), (4, GET, object(1))];
     expect(&epoch(deleted), &[Stale, NotLinearizable]);
 }
 
 #[test]
-fn write_without_an_answer_takes_effect_late_or_never() {
+fn write_without_a_response_takes_effect_late_or_never() {
     for (call, effect) in [
         (swap(2, 1), object(2)),
         (overwrite(2), object(2)),
-        (delete(1), Answer::Missing),
+        (delete(1), Outcome::Missing),
     ] {
         let mut operations = vec![(1, call, unknown()), (5, GET, object(1))];
         expect(&epoch(operations.clone()), &[]);
@@ -106,14 +106,14 @@ fn write_without_an_answer_takes_effect_late_or_never() {
 
 #[test]
 fn conflict_needs_another_write() {
-    let mut operations = vec![(5, swap(3, 1), Answer::Conflict)];
+    let mut operations = vec![(5, swap(3, 1), Outcome::Conflict)];
     expect(&epoch(operations.clone()), &[NotLinearizable]);
     operations.push((1, overwrite(2), unknown()));
     expect(&epoch(operations), &[]);
 }
 
 #[test]
-fn many_writes_without_answers_do_not_stall_the_search() {
+fn many_writes_without_responses_do_not_stall_the_search() {
     let create = |write| Call::Create { key: KEY, write };
     let calls =
         (100..130).flat_map(|n| [swap(n, 1), overwrite(n + 100), create(n + 200), delete(1)]);
@@ -124,7 +124,7 @@ fn many_writes_without_answers_do_not_stall_the_search() {
 
 #[test]
 fn refused_write_must_have_no_effect() {
-    let operations = vec![(1, swap(2, 1), Answer::Conflict), (5, GET, object(2))];
+    let operations = vec![(1, swap(2, 1), Outcome::Conflict), (5, GET, object(2))];
     expect(&epoch(operations), &[Doubled, NotLinearizable]);
 }
 
@@ -136,7 +136,7 @@ fn only_one_of_two_racing_swaps_may_win() {
     };
     let both = vec![
         (1, swap(2, 1), object(2)),
-        (1, swap(3, 1), Answer::Object(other)),
+        (1, swap(3, 1), Outcome::Object(other)),
     ];
     expect(&epoch(both), &[Lost, NotLinearizable]);
 }

@@ -10,7 +10,7 @@ pub(crate) struct Summary {
     pub(super) faults: usize,
     /// Acknowledged writes and deletions.
     pub(super) acknowledged: usize,
-    /// Requests without a definite answer.
+    /// Requests without a definite response.
     pub(super) unknown: usize,
     /// The events of all watches.
     pub(super) events: usize,

@@ -1,4 +1,4 @@
-//! The history's calls and answers as requests and replies for ConfigMaps.
+//! The history's calls and outcomes as requests and replies for ConfigMaps.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use crate::api::Api;
-use crate::history::{Answer, Call, Change, Key, State, Version};
+use crate::history::{Call, Change, Key, Outcome, State, Version};
 use crate::wire::Request;
 
 /// A client gives a request up after this time.
@@ -23,16 +23,16 @@ pub(super) struct Maps {
 }
 
 impl Maps {
-    pub(super) async fn perform(&self, member: usize, call: Call) -> Result<Answer> {
+    pub(super) async fn perform(&self, member: usize, call: Call) -> Result<Outcome> {
         let Some(request) = self.request(call) else {
-            return self.list(member).await.map(Answer::Listed);
+            return self.list(member).await.map(Outcome::Listed);
         };
         let (status, reply) = self.api.call(member, request, TIMEOUT).await?;
         Ok(match (status, call) {
-            (200, Call::Delete { .. }) => Answer::Deleted,
-            (200 | 201, _) => Answer::Object(parse(&reply)?.context("not a key")?.version),
-            (404, _) => Answer::Missing,
-            (409, _) => Answer::Conflict,
+            (200, Call::Delete { .. }) => Outcome::Deleted,
+            (200 | 201, _) => Outcome::Object(parse(&reply)?.context("not a key")?.version),
+            (404, _) => Outcome::Missing,
+            (409, _) => Outcome::Conflict,
             _ => bail!("{status}: {}", reply["message"]),
         })
     }

@@ -1,4 +1,4 @@
-//! Clients that read, write and watch, and record every answer.
+//! Clients that read, write and watch, and record every response.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -12,7 +12,7 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::calls::{self, Maps, TIMEOUT};
-use crate::history::{Answer, Call, Change, Epoch, Event, Key, Operation, Version, Watch};
+use crate::history::{Call, Change, Epoch, Event, Key, Operation, Outcome, Version, Watch};
 use crate::wire::{NotSent, Request};
 
 /// All clients send at the same moments, so their requests race although they are few.
@@ -29,11 +29,11 @@ const CALLS_PER_KEYS: u64 = 400;
 pub(super) struct Clients {
     pub(super) maps: Maps,
     pub(super) began: Instant,
-    /// Each request holds it for reading, until its answer is recorded.
+    /// Each request holds it for reading, until its response is recorded.
     pub(super) gate: Arc<RwLock<()>>,
     epochs: Mutex<Vec<Epoch>>,
     calls: AtomicU64,
-    /// The last answer about each key.
+    /// The last response about each key.
     known: Mutex<BTreeMap<Key, Option<Version>>>,
 }
 
@@ -83,32 +83,32 @@ impl Clients {
     }
 
     /// Performs a call, and records it if it was sent. The caller holds the gate.
-    pub(super) async fn record(&self, member: usize, call: Call) -> Option<Answer> {
+    pub(super) async fn record(&self, member: usize, call: Call) -> Option<Outcome> {
         let began_us = self.now_us();
-        let answer = match self.maps.perform(member, call).await {
-            Ok(answer) => answer,
+        let outcome = match self.maps.perform(member, call).await {
+            Ok(outcome) => outcome,
             Err(error) if error.is::<NotSent>() => return None,
-            Err(error) => Answer::Unknown(format!("{error:#}")),
+            Err(error) => Outcome::Unknown(format!("{error:#}")),
         };
         let operation = Operation {
             began_us,
             ended_us: self.now_us(),
             member,
             call,
-            answer: answer.clone(),
+            answer: outcome.clone(),
         };
         if let Some(key) = call.key() {
             let mut known = self.known.lock().expect("no panic");
-            match answer {
-                Answer::Object(version) => _ = known.insert(key, Some(version)),
-                Answer::Deleted | Answer::Missing => _ = known.insert(key, None),
-                Answer::Conflict | Answer::Unknown(_) | Answer::Listed(_) => {}
+            match outcome {
+                Outcome::Object(version) => _ = known.insert(key, Some(version)),
+                Outcome::Deleted | Outcome::Missing => _ = known.insert(key, None),
+                Outcome::Conflict | Outcome::Unknown(_) | Outcome::Listed(_) => {}
             }
         }
         let mut epochs = self.epochs();
         let epoch = epochs.last_mut().expect("there is a first one");
         epoch.operations.push(operation);
-        Some(answer)
+        Some(outcome)
     }
 
     /// Lists and watches for ever, as an informer does. It resumes through a random member, also after a restore.
@@ -118,13 +118,13 @@ impl Clients {
         loop {
             let member = random.random_range(0..self.maps.api.members);
             let lasts_s = random.random_range(1..=6);
-            let Some(place) = current else {
+            let Some(index) = current else {
                 current = self.begin_watch(member, &reached).await;
                 // The watch begins in the past.
                 sleep(TICK).await;
                 continue;
             };
-            let watching = self.watch(member, lasts_s, place, &reached);
+            let watching = self.watch(member, lasts_s, index, &reached);
             match timeout(Duration::from_secs(lasts_s) + TIMEOUT, watching).await {
                 Ok(Ok(End::Expired)) => current = None,
                 Ok(Ok(End::Resumable)) => {}
@@ -133,9 +133,9 @@ impl Clients {
         }
     }
 
-    async fn begin_watch(&self, member: usize, reached: &AtomicU64) -> Option<Place> {
+    async fn begin_watch(&self, member: usize, reached: &AtomicU64) -> Option<WatchIndex> {
         let _open = self.gate.read().await;
-        let Answer::Listed(listed) = self.record(member, Call::List).await? else {
+        let Outcome::Listed(listed) = self.record(member, Call::List).await? else {
             return None;
         };
         reached.store(listed.revision, Relaxed);
@@ -143,14 +143,14 @@ impl Clients {
         let epoch = epochs.len() - 1;
         let (watch, events) = (epochs[epoch].watches.len(), Vec::new());
         epochs[epoch].watches.push(Watch { listed, events });
-        Some(Place { epoch, watch })
+        Some(WatchIndex { epoch, watch })
     }
 
     async fn watch(
         &self,
         member: usize,
         lasts_s: u64,
-        place: Place,
+        index: WatchIndex,
         reached: &AtomicU64,
     ) -> Result<End> {
         let (path, after) = (&self.maps.path, reached.load(Relaxed));
@@ -176,7 +176,7 @@ impl Clients {
                     },
                 };
                 let mut epochs = self.epochs();
-                epochs[place.epoch].watches[place.watch].events.push(event);
+                epochs[index.epoch].watches[index.watch].events.push(event);
             }
             reached.store(calls::revision(object)?, Relaxed);
         }
@@ -186,7 +186,7 @@ impl Clients {
 
 /// The indexes of a watch in the history.
 #[derive(Clone, Copy)]
-struct Place {
+struct WatchIndex {
     epoch: usize,
     watch: usize,
 }

@@ -65,10 +65,10 @@ fn wait_for_pod(cluster: &Cluster, vip: IpAddr, name: &str, id: u32) -> Result<(
             socket.set_read_timeout(Some(Duration::from_secs(2)))?;
             socket.connect((vip, 53))?;
             socket.send(&packet)?;
-            let mut answer = [0; 1_024];
-            let length = socket.recv(&mut answer)?;
-            let answer = String::from_utf8_lossy(&answer[..length]);
-            ensure!(answer.contains(name), "another pod answered: {answer}");
+            let mut reply = [0; 1_024];
+            let length = socket.recv(&mut reply)?;
+            let reply = String::from_utf8_lossy(&reply[..length]);
+            ensure!(reply.contains(name), "another pod answered: {reply}");
         }
         Ok(Some(()))
     })

@@ -200,8 +200,8 @@ fn client(cluster: &Cluster, namespace: &str) -> Result<PodProcess> {
 }
 
 fn resolve(cluster: &Cluster, pod: &PodProcess, question: &str) -> Result<String> {
-    let mut answer = dig(cluster, pod, &format!("@{SERVER} +time=2 {question}"))?;
-    answer.data.pop().context(answer.text)
+    let mut response = dig(cluster, pod, &format!("@{SERVER} +time=2 {question}"))?;
+    response.data.pop().context(response.text)
 }
 
 fn check_reach(cluster: &Cluster, pod: &PodProcess, address: &str, expected: bool) -> Result<()> {

@@ -1,7 +1,7 @@
 //! A node's firewall that closes the proxy's ports, and a switch that loses packets.
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{check_answers, check_contains, netctl, netctl_command};
+use cluster_tests::{check_contains, check_responses, netctl, netctl_command};
 use serde_json::Value;
 use testbed::{
     Deadline,
@@ -38,7 +38,7 @@ fn follow_the_remedy(cluster: &Cluster) -> Result<()> {
             let endpoints = endpoints.into_iter().flatten();
             let ready = endpoints.filter(|it| it["conditions"]["ready"] == true);
             ensure!(ready.count() == count, "{slices}");
-            check_answers(&cluster.traffic(Host::Client, &requests)?, 60, 3).map(Some)
+            check_responses(&cluster.traffic(Host::Client, &requests)?, 60, 3).map(Some)
         })
     };
     wait_for_proxies(1)?;

@@ -67,7 +67,7 @@ pub(super) fn new_pod_starts_slowly(cluster: &mut Cluster) -> Result<()> {
         };
         ensure!(report.failed == 0, "{way}: {:?}", report.errors);
         let own = report.answers.iter().filter(|it| it.pod == name(new));
-        Ok(own.map(|answer| answer.count as f64).sum::<f64>())
+        Ok(own.map(|response| response.count as f64).sum::<f64>())
     };
     let ways = ["Ingress", "TCPRoute", "ClusterIP"];
     let mut total = 0.0;

@@ -42,7 +42,7 @@ fn create(cluster: &mut Cluster) -> Result<()> {
         let applied = kubectl.run_with("apply -f -", &object.to_string())?;
         ensure!(applied.success, "{}", applied.stderr);
     }
-    wait_for_answer(cluster)
+    wait_for_response(cluster)
 }
 
 fn cables_are_pulled(cluster: &mut Cluster) -> Result<()> {
@@ -50,7 +50,7 @@ fn cables_are_pulled(cluster: &mut Cluster) -> Result<()> {
     let pulled = Timestamp::now();
     set_carrier(cluster, &first.node, false)?;
     let second = first.check_taken_over(cluster, MEMBER, VIP, pulled)?;
-    wait_for_answer(cluster)?;
+    wait_for_response(cluster)?;
 
     set_carrier(cluster, &second.node, false)?;
     let events = "get events --field-selector reason=NoCarrier";
@@ -63,7 +63,7 @@ fn cables_are_pulled(cluster: &mut Cluster) -> Result<()> {
     })?;
 
     set_carrier(cluster, &first.node, true)?;
-    wait_for_answer(cluster)?;
+    wait_for_response(cluster)?;
     set_carrier(cluster, &second.node, true)
 }
 
@@ -76,7 +76,7 @@ fn pool_chooses(cluster: &mut Cluster) -> Result<()> {
         let kubectl = cluster.kubectl()?;
         kubectl.ok(&format!("patch addresspool dmz --type merge -p {patch}"))?;
         cluster.wait_for_text(Deadline::seconds(30), &holder, node)?;
-        wait_for_answer(cluster)?;
+        wait_for_response(cluster)?;
     }
     Ok(())
 }
@@ -88,7 +88,7 @@ fn set_carrier(cluster: &Cluster, node: &str, is_on: bool) -> Result<()> {
 }
 
 /// The Service has no pods, so the node that gets the router's connection refuses it.
-fn wait_for_answer(cluster: &Cluster) -> Result<()> {
+fn wait_for_response(cluster: &Cluster) -> Result<()> {
     let (router, target) = (
         cluster.netns(Host::Router)?,
         SocketAddr::new(VIP.parse()?, 80),

@@ -11,7 +11,7 @@ pub(super) type Pods = BTreeMap<String, BTreeMap<u64, Block>>;
 #[derive(Debug)]
 pub(super) struct Block {
     pub(super) sums: Sums,
-    /// The places of its first and last line among all arrivals.
+    /// The positions of its first and last line among all arrivals.
     pub(super) arrivals: (u64, u64),
 }
 

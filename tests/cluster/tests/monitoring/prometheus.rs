@@ -20,15 +20,15 @@ impl<'a> Prometheus<'a> {
         Ok(Self { cluster, url })
     }
 
-    /// The `data` of the answer to `/api/v1/PATH`.
+    /// The `data` of the response to `/api/v1/PATH`.
     pub(super) fn get(&self, path: &str, parameter: &str) -> Result<Value> {
         let url = format!("{}/api/v1/{path}", self.url);
         let curl = "-sSG --noproxy * --max-time 30 --data-urlencode".split(' ');
         let arguments = Vec::from_iter(curl.chain([parameter, url.as_str()]));
         let text = self.cluster.exec(HOME, "curl", &arguments)?;
-        let mut answer: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
-        ensure!(answer["status"] == "success", "{parameter}: {text}");
-        Ok(answer["data"].take())
+        let mut response: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
+        ensure!(response["status"] == "success", "{parameter}: {text}");
+        Ok(response["data"].take())
     }
 
     /// Whether the query's result has a number.

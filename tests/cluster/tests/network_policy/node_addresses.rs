@@ -29,7 +29,7 @@ pub(super) fn further(cluster: &mut Cluster) -> Result<()> {
     let node = cluster.netns(Host::Node(1))?;
     let request = format!("{FURTHER}:9091 --requests 1 --clients 1 --timeout 1");
     // The client, and a pod of node 2.
-    let answers = || -> Result<_> {
+    let count_responses = || -> Result<_> {
         let of_pod = cluster.traffic_from_pod(&world.pods["x/b"].0, &request)?;
         Ok([cluster.traffic(Host::Client, &request)?.ok, of_pod.ok])
     };
@@ -45,16 +45,19 @@ pub(super) fn further(cluster: &mut Cluster) -> Result<()> {
     apply(cluster, &policy(9091))?;
     until("the node has its policy", &|| lists(&["isolated"]))?;
     node.ip(&format!("address add {FURTHER}/24 dev eth0"))?;
-    until("a rule opens the port", &|| Ok(answers()? == [1, 1]))?;
+    until(
+        "a rule opens the port",
+        &|| Ok(count_responses()? == [1, 1]),
+    )?;
     apply(cluster, &policy(22))?;
-    until("the port closes", &|| Ok(answers()? == [0, 0]))?;
+    until("the port closes", &|| Ok(count_responses()? == [0, 0]))?;
 
     node.ip("link add stray up type veth peer name stray-peer")?;
     node.ip("link set stray-peer up")?;
     until("netctl names the link", &|| lists(&["partial", "stray"]))?;
     node.ip("link del stray")?;
     until("the link has gone", &|| lists(&["isolated"]))?;
-    ensure!(answers()? == [0, 0], "the port has opened again");
+    ensure!(count_responses()? == [0, 0], "the port has opened again");
 
     node.ip(&format!("address del {FURTHER}/24 dev eth0"))?;
 

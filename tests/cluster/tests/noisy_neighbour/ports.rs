@@ -44,7 +44,7 @@ pub(super) fn api(cluster: &mut Cluster) -> Result<()> {
         format!("https://{port}/api/v1/namespaces/{namespace}/configmaps?dryRun=All")
     };
     let (noisy, quiet) = (login("noisy")?, login("hello")?);
-    let [answers, body] = ["answers", "body"].map(|name| cluster.layout().folder().join(name));
+    let [responses, body] = ["answers", "body"].map(|name| cluster.layout().folder().join(name));
     let data = "x".repeat(1_000_000);
     // With the spaces it is as large as the bodies that are refused.
     let map = format!(r#"{{"metadata": {{"name": "a"}}, "data": {{"k": "{data}"}}}}"#);
@@ -61,11 +61,11 @@ pub(super) fn api(cluster: &mut Cluster) -> Result<()> {
         .arguments(["-Z", "--parallel-immediate", "-m", "120", "-d", "{"])
         .arguments(["-H", &noisy, "-H", json, "-H", "Content-Length: 3145728"])
         .arguments([format!("{}&fieldManager=[1-50]", url("noisy"))])
-        .start(&answers)?;
+        .start(&responses)?;
     let checked = while_holding(cluster, port, 1_536, || {
         cluster.wait_for(deadline(), "a refused body", || {
-            let answers = fs::read_to_string(&answers)?;
-            Ok(answers.contains("128 MiB of bodies").then_some(()))
+            let responses = fs::read_to_string(&responses)?;
+            Ok(responses.contains("128 MiB of bodies").then_some(()))
         })?;
         let write = [
             "-H",
@@ -100,11 +100,11 @@ fn check_code(cluster: &Cluster, request: &[&str], expected: &str) -> Result<()>
     Ok(())
 }
 
-/// Runs the checks while the noisy pod asks for 100 more connections than the port has `places`, for at most five minutes.
+/// Runs the checks while the noisy pod asks for 100 more connections than the port's `capacity`, for at most five minutes.
 fn while_holding(
     cluster: &Cluster,
     port: SocketAddr,
-    places: usize,
+    capacity: usize,
     check: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
     let noisy = cluster.process_of("noisy", "idle")?;
@@ -117,8 +117,8 @@ fn while_holding(
             held.retain(is_open);
             open.store(held.len(), Ordering::Relaxed);
             // A full port needs only a trickle.
-            let more = if held.len() < places { 40 } else { 2 };
-            for _ in 0..more.min(places + 100 - held.len()) {
+            let more = if held.len() < capacity { 40 } else { 2 };
+            for _ in 0..more.min(capacity + 100 - held.len()) {
                 held.push(TcpStream::connect_timeout(&port, Duration::from_secs(5))?);
             }
             Ok(is_over.load(Ordering::Relaxed).then_some(()))
@@ -127,13 +127,13 @@ fn while_holding(
     std::thread::scope(|scope| {
         let noise = scope.spawn(|| network.run(hold));
         let checked = (|| {
-            // The member's other clients have some places.
+            // The member's other clients use some of the capacity.
             deadline().until("a full port", || {
-                open.load(Ordering::Relaxed) + places / 16 >= places
+                open.load(Ordering::Relaxed) + capacity / 16 >= capacity
             })?;
             check_others_go_on(cluster)?;
             let open = open.load(Ordering::Relaxed);
-            ensure!(open < places + 100, "the port holds {open} connections");
+            ensure!(open < capacity + 100, "the port holds {open} connections");
             check()
         })();
         is_over.store(true, Ordering::Relaxed);

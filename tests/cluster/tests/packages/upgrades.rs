@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testbed::{Deadline, Guide, NetNs, Workspace, skip_without_root};
 
-use super::{check_answer, connect, deploy_example, install};
+use super::{check_response, connect, deploy_example, install};
 
 const STORE: &str = "/var/lib/fairlead/control/store";
 const AGENT: &str = "/var/lib/fairlead/agent";
@@ -370,7 +370,7 @@ impl Site {
         let expected = format!("ii {release}");
         ensure!(lines.all(|line| line.starts_with(&expected)), "{listed}");
         self.run("kubectl get node a | grep ' Ready '")?;
-        check_answer(&self.guide, &self.router, Deadline::seconds(60))
+        check_response(&self.guide, &self.router, Deadline::seconds(60))
     }
 
     /// Writes an order as the folder's owner does.

@@ -84,11 +84,11 @@ impl Repository {
         Ok(git(cluster, "clone", "rev-parse HEAD")?.trim().to_owned())
     }
 
-    /// Sends `body` to a member with the hook's script, and returns the run of the answer.
+    /// Sends `body` to a member with the hook's script, and returns the run of the response.
     pub(super) fn deliver(&self, cluster: &Cluster, member: Host, body: &str) -> Result<Value> {
         send_to(cluster, member)?;
-        let answer = run(cluster, "app.git", &["hooks/deliver", body])?;
-        Ok(serde_json::from_str::<Value>(&answer)?["run"].take())
+        let response = run(cluster, "app.git", &["hooks/deliver", body])?;
+        Ok(serde_json::from_str::<Value>(&response)?["run"].take())
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn serve(folder: PathBuf, machine: &Machine) -> Result<()> {
     let listener = machine.network()?.run(|| TcpListener::bind(address))??;
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            if let Err(error) = answer(&stream, &folder) {
+            if let Err(error) = respond(&stream, &folder) {
                 eprintln!("the web server: {error}");
             }
         }
@@ -28,7 +28,7 @@ pub(super) fn serve(folder: PathBuf, machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-fn answer(mut stream: &TcpStream, folder: &Path) -> io::Result<()> {
+fn respond(mut stream: &TcpStream, folder: &Path) -> io::Result<()> {
     let lines = BufReader::new(stream).lines().map_while(Result::ok);
     let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
     let target = head.first().and_then(|line| line.split(' ').nth(1));

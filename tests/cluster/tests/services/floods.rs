@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{
-    check_answers, check_clients_own_address, check_contains, hello_vip, netctl, netctl_json,
+    check_clients_own_address, check_contains, check_responses, hello_vip, netctl, netctl_json,
 };
 use testbed::Deadline;
 use testbed::cluster::{CLIENT, Cluster, Host};
@@ -74,7 +74,7 @@ pub(super) fn cookies_open_connections(cluster: &mut Cluster) -> Result<()> {
             let before = accepted_cookies(cluster)?;
             let report = cluster.traffic(Host::Client, &arguments)?;
             if report.ok == 90 && accepted_cookies(cluster)? >= before + 90 {
-                check_answers(&report, 90, 3)?;
+                check_responses(&report, 90, 3)?;
                 let sent = sent_cookies(cluster)?;
                 ensure!(sent >= sent_before + 90, "{sent_before} became {sent}");
                 return check_clients_own_address(&report).map(Some);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Running, check_answers, check_lives, netctl_json};
+use cluster_tests::{Running, check_lives, check_responses, netctl_json};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use testbed::cluster::{Cluster, Host, address};
@@ -106,13 +106,13 @@ fn weight_takes_new_connections(cluster: &Cluster, vip: &str) -> Result<()> {
     annotate(&format!("={SECOND}=0"))?;
     in_all_tables(cluster, vip, 1)?;
     let report = cluster.traffic(Host::Client, &requests(vip))?;
-    check_answers(&report, 30, 1)?;
+    check_responses(&report, 30, 1)?;
     ensure!(names(&report) == [name(PORTS[0])].into(), "{report:?}");
 
     annotate("-")?;
     in_all_tables(cluster, vip, 2)?;
     let report = cluster.traffic(Host::Client, &requests(vip))?;
-    check_answers(&report, 30, 2)?;
+    check_responses(&report, 30, 2)?;
     let kept = kept.finish()?;
     let second = name(PORTS[1]);
     ensure!(
@@ -129,7 +129,7 @@ fn checks_decide(cluster: &Cluster, vip: &str, servers: &mut [ProcessId; 2]) -> 
     in_all_tables(cluster, vip, 1)?;
     let left = stopped.elapsed();
     let report = cluster.traffic(Host::Client, &requests(vip))?;
-    check_answers(&report, 30, 1)?;
+    check_responses(&report, 30, 1)?;
     ensure!(names(&report) == [name(PORTS[0])].into(), "{report:?}");
     let backends = netctl_json(cluster, "backend ls hello/outside")?;
     let is_unhealthy =
@@ -146,7 +146,7 @@ fn checks_decide(cluster: &Cluster, vip: &str, servers: &mut [ProcessId; 2]) -> 
     in_all_tables(cluster, vip, 2)?;
     let back = started.elapsed();
     let report = cluster.traffic(Host::Client, &requests(vip))?;
-    check_answers(&report, 30, 2)?;
+    check_responses(&report, 30, 2)?;
     println!(
         "a server that stops is in no table after {left:.1?}, one that starts in all after {back:.1?}"
     );

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Holding, check_answers, check_client_seen};
+use cluster_tests::{Holding, check_client_seen, check_responses};
 use serde_json::{Value, json};
 use testbed::Deadline;
 use testbed::cluster::{CLIENT, Cluster, Host, address, address_v6};
@@ -29,7 +29,7 @@ pub(crate) fn host_port_answers(cluster: &mut Cluster) -> Result<()> {
         let arguments = format!("{at} --requests 10");
         for host in [Host::Client, node, Host::Node(2)] {
             let report = cluster.traffic(host, &arguments)?;
-            check_answers(&report, 10, 1).with_context(|| format!("{at} from {host}"))?;
+            check_responses(&report, 10, 1).with_context(|| format!("{at} from {host}"))?;
             if host == Host::Client && ip.is_ipv4() {
                 check_client_seen(&report, &CLIENT.to_string())?;
             }
@@ -37,11 +37,11 @@ pub(crate) fn host_port_answers(cluster: &mut Cluster) -> Result<()> {
         for name in &inside {
             let pod = cluster.pod_process(name, Deadline::seconds(10))?;
             let report = cluster.traffic_from_pod(&pod, &arguments)?;
-            check_answers(&report, 10, 1).with_context(|| format!("{at} from {name}"))?;
+            check_responses(&report, 10, 1).with_context(|| format!("{at} from {name}"))?;
         }
     }
     let loopback = format!("127.0.0.1:{PORT} --requests 10");
-    check_answers(&cluster.traffic(node, &loopback)?, 10, 1)?;
+    check_responses(&cluster.traffic(node, &loopback)?, 10, 1)?;
     let elsewhere = cluster.traffic(Host::Node(2), &loopback)?;
     ensure!(elsewhere.ok == 0, "a host port is its own node's alone");
 
@@ -59,7 +59,7 @@ pub(crate) fn host_port_answers(cluster: &mut Cluster) -> Result<()> {
     controllers_pod_fails(cluster)?;
     kubectl.ok("delete pod first -n hello --wait")?;
     kubectl.ok("wait pod/second -n hello --for=condition=Ready --timeout=60s")?;
-    check_answers(&cluster.traffic(node, &loopback)?, 10, 1)?;
+    check_responses(&cluster.traffic(node, &loopback)?, 10, 1)?;
     kubectl.ok("delete pod second -n hello --wait")?;
     let closed = cluster.traffic(node, &loopback)?;
     ensure!(closed.ok == 0, "the port of a pod that has gone answers");

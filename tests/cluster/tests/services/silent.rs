@@ -120,10 +120,10 @@ impl Connection {
         }
         let mut body = vec![0; length];
         self.stream.read_exact(&mut body)?;
-        let answer: Value = serde_json::from_slice(&body)?;
-        let pod = answer["pod"].as_str();
+        let response: Value = serde_json::from_slice(&body)?;
+        let pod = response["pod"].as_str();
         Ok(pod
-            .with_context(|| format!("no pod in {answer}"))?
+            .with_context(|| format!("no pod in {response}"))?
             .to_owned())
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Scenario, Step, check_answers};
+use cluster_tests::{Scenario, Step, check_responses};
 use serde_json::Value;
 use testbed::Progress;
 use testbed::cluster::{Cluster, Host, Spec};
@@ -93,7 +93,7 @@ fn sync(cluster: &mut Cluster) -> Result<()> {
     let healths = Vec::from_iter(own.map(|it| it["health"]["status"].as_str()));
     ensure!(healths == [Some("Healthy"); 2], "{status:#}");
     let requests = format!("{}:80 --requests 50", vip(cluster)?);
-    check_answers(&cluster.traffic(Host::Client, &requests)?, 50, 2)
+    check_responses(&cluster.traffic(Host::Client, &requests)?, 50, 2)
 }
 
 fn heal(cluster: &mut Cluster) -> Result<()> {
@@ -124,7 +124,7 @@ fn sleep(cluster: &mut Cluster) -> Result<()> {
     settled(cluster)?;
     ensure!(kubectl.ok(generation)? == asleep, "the sync has woken it");
     let request = format!("{vip}:80 --requests 1 --timeout 60");
-    check_answers(&cluster.traffic(Host::Client, &request)?, 1, 1)?;
+    check_responses(&cluster.traffic(Host::Client, &request)?, 1, 1)?;
     settled(cluster).map(drop)
 }
 

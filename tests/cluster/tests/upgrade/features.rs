@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Answering, check_answers, check_contains};
+use cluster_tests::{Answering, check_contains, check_responses};
 use testbed::Deadline;
 use testbed::cluster::{CLIENT, Cluster, Host};
 
@@ -47,9 +47,9 @@ fn check_policy(cluster: &Cluster) -> Result<()> {
     cluster.wait_for(Deadline::seconds(30), "an answer by name", || {
         let dig = cluster.launch_in_pod(&pod, "dig")?;
         let mut dig = dig.arguments(["@10.96.0.10", "+short", NAME]).command()?;
-        let answer = String::from_utf8(dig.output()?.stdout)?;
-        check_contains(&answer, &[&CLIENT.to_string()])?;
-        check_answers(&cluster.traffic_from_pod(&pod, &request)?, 1, 1).map(Some)
+        let response = String::from_utf8(dig.output()?.stdout)?;
+        check_contains(&response, &[&CLIENT.to_string()])?;
+        check_responses(&cluster.traffic_from_pod(&pod, &request)?, 1, 1).map(Some)
     })
 }
 
@@ -59,5 +59,5 @@ fn check_wake_up(cluster: &Cluster) -> Result<()> {
     kubectl.ok("wait deployment sleeper --for=jsonpath={.spec.replicas}=0 --timeout=60s")?;
     cluster.wait_gone("pods -l app=sleeper", Deadline::seconds(60))?;
     let report = cluster.traffic(NODE, "127.0.0.1:30080 --requests 1 --timeout 30")?;
-    check_answers(&report, 1, 1)
+    check_responses(&report, 1, 1)
 }

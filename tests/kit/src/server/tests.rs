@@ -34,9 +34,9 @@ fn rest_of(stream: impl Read) -> String {
 fn blocking_test_gets_the_reply_and_finds_its_request() {
     let server = Listener::loopback().serve(|request| reply(201, request.body().clone()));
     assert_eq!(server.url(), format!("http://127.0.0.1:{}", server.port()));
-    let answer = exchange(connect(&server), POST);
-    assert!(answer.starts_with("HTTP/1.1 201 "), "{answer}");
-    assert!(answer.ends_with("\r\n\r\nhi"), "{answer}");
+    let response = exchange(connect(&server), POST);
+    assert!(response.starts_with("HTTP/1.1 201 "), "{response}");
+    assert!(response.ends_with("\r\n\r\nhi"), "{response}");
     assert_eq!(server.requests()[0].uri(), "/a?b");
     assert_eq!(server.take().unwrap().body(), "hi");
     assert!(server.take_all().is_empty());
@@ -47,8 +47,8 @@ fn unix_socket_is_served() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("socket");
     let _server = Listener::unix(&path).unwrap().serve(|_| reply(404, ""));
-    let answer = exchange(UnixStream::connect(&path).unwrap(), POST);
-    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+    let response = exchange(UnixStream::connect(&path).unwrap(), POST);
+    assert!(response.starts_with("HTTP/1.1 404 "), "{response}");
 }
 
 #[tokio::test]
@@ -126,10 +126,10 @@ async fn tls_tells_the_handler_the_clients_certificate() {
     let socket = tokio::net::TcpStream::connect(server.address()).await;
     let name = "a.test".try_into().unwrap();
     let stream = TlsConnector::from(Arc::new(config)).connect(name, socket.unwrap());
-    let (mut stream, mut answer) = (stream.await.unwrap(), String::new());
+    let (mut stream, mut response) = (stream.await.unwrap(), String::new());
     stream.write_all(POST.as_bytes()).await.unwrap();
-    stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.ends_with("secret"), "{answer}");
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with("secret"), "{response}");
     let request = server.take().unwrap();
     assert_eq!(request.extensions().get::<ClientChain>().unwrap().0, chain);
 }

@@ -505,7 +505,7 @@ fn bound_socket(netns: &NetNsHandle, at: SocketAddr) -> Result<Socket> {
 fn serve(netns: &NetNsHandle, at: SocketAddr) -> Result<()> {
     let socket = bound_socket(netns, at)?;
     socket.listen(64)?;
-    let answer = move |mut stream: TcpStream| -> io::Result<()> {
+    let respond = move |mut stream: TcpStream| -> io::Result<()> {
         let greeting = format!("{} {}\n", at.ip(), stream.peer_addr()?.ip());
         stream.write_all(greeting.as_bytes())?;
         let mut message = vec![0; MESSAGE_BYTES];
@@ -516,7 +516,7 @@ fn serve(netns: &NetNsHandle, at: SocketAddr) -> Result<()> {
     };
     thread::spawn(move || {
         for stream in TcpListener::from(socket).incoming().flatten() {
-            thread::spawn(move || answer(stream));
+            thread::spawn(move || respond(stream));
         }
     });
     Ok(())

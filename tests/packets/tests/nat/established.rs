@@ -16,7 +16,7 @@ fn service(world: &World, site: &Site) -> u32 {
 }
 
 #[test]
-fn answers_follow_a_client_that_is_behind_another_router() {
+fn replies_follow_a_client_that_is_behind_another_router() {
     const OTHER_ROUTER: [u8; 6] = [0x02, 0, 0, 0, 0, 0x77];
     let Some(mut world) = world(Some(SERVER_MAC)) else {
         return;

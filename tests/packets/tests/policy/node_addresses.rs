@@ -87,14 +87,14 @@ fn assert_isolated(world: &mut World, own: IpAddr) {
     let received = |port| segment((client, 5000), (own, port), SYN);
     let asked = |port| sent(segment((own, 5000), (client, port), SYN));
     let reply = sent(segment((own, OPEN), (client, 5000), SYN | ACK));
-    let answer = segment((client, OPEN), (own, 5000), SYN | ACK);
+    let incoming_reply = segment((client, OPEN), (own, 5000), SYN | ACK);
     for (what, program, frame, verdict) in [
         ("a closed port", IN, received(CLOSED), Drop(PolicyIngress)),
         ("an open one", IN, received(OPEN), Pass),
         ("its reply", OUT, reply, Pass),
         ("to a closed port", OUT, asked(CLOSED), Drop(PolicyEgress)),
         ("to an open one", OUT, asked(OPEN), Pass),
-        ("its answer", IN, answer, Pass),
+        ("its answer", IN, incoming_reply, Pass),
     ] {
         assert_eq!(world.run(program, &frame).verdict, verdict, "{own}: {what}");
     }
@@ -165,7 +165,7 @@ fn pods_of_other_nodes_gain_nothing_at_a_further_address() {
     let of_pod = frame_v6::tcp((POD_2_V6, 5000), (LINK_LOCAL, CLOSED), SYN, b"");
     let of_node = tcp((NODE_2, 5000), (NODE_1, CLOSED), SYN, b"");
     let asked = sent(tcp((FURTHER, 5000), (NODE_2, CLOSED), SYN, b""));
-    let answer = tcp((NODE_2, CLOSED), (FURTHER, 5000), SYN | ACK, b"");
+    let reply = tcp((NODE_2, CLOSED), (FURTHER, 5000), SYN | ACK, b"");
     check(
         &mut world,
         &[
@@ -173,7 +173,7 @@ fn pods_of_other_nodes_gain_nothing_at_a_further_address() {
             ("with its own address", IN, of_pod, Drop(PolicyIngress)),
             ("a node, at the first address", IN, of_node, Pass),
             ("to a node", OUT, asked, Pass),
-            ("its answer", IN, answer, Pass),
+            ("its answer", IN, reply, Pass),
         ],
     );
 }

@@ -33,7 +33,7 @@ pub(crate) enum Fate {
 
 /// Where a packet met a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     /// Where packets for VIPs enter the node, in XDP.
     Entry,
     /// The same in TC, where the stack resolves a frame's next hop.
@@ -51,7 +51,7 @@ pub(crate) fn judge(
     input: &[u8],
     output: &[u8],
     sent: bool,
-    at: Place,
+    at: Location,
 ) -> Result<Fate, String> {
     let before = packet::layers(input);
     let after = packet::layers(output);
@@ -87,16 +87,16 @@ pub(crate) fn judge(
         return Ok(Fate::Other);
     }
     // The request is in the frame, or inside one tunnel. Any further headers are its payload.
-    let place = usize::from(before.len() > 1);
-    let asked = &before[place];
-    if at == Place::Elsewhere {
+    let depth = usize::from(before.len() > 1);
+    let asked = &before[depth];
+    if at == Location::Elsewhere {
         return Ok(Fate::Other);
     }
     if is_returned((input, &before), (output, &after)) {
         return Ok(Fate::Encapsulated);
     }
     if !services.is_vip(asked.destination) {
-        return judge_answer(services, (input, asked), (output, after.last()));
+        return judge_reply(services, (input, asked), (output, after.last()));
     }
     if let [reply] = after[..]
         && reply.destination == asked.source
@@ -114,7 +114,7 @@ pub(crate) fn judge(
         return Err("the payload changed".to_owned());
     }
     let mut backends = backends_for(services, input, asked);
-    if place == 1 && before[0].is_vxlan(input) {
+    if depth == 1 && before[0].is_vxlan(input) {
         // The node that sent it has picked, and names the backend.
         let id = named_backend(input, asked);
         backends.extend(id.and_then(|id| services.by_id.get(&id)));
@@ -192,7 +192,7 @@ fn is_translated_source(services: &Services, now: &Ip, asked: &Ip) -> bool {
 
 /// Judges a packet for an address that is no VIP. It may have a VIP as its source only if it is a reply for that
 /// VIP.
-fn judge_answer(
+fn judge_reply(
     services: &Services,
     (input, asked): (&[u8], &Ip),
     (output, now): (&[u8], Option<&Ip>),
@@ -271,11 +271,11 @@ fn check_forwarded(
     around: &[Ip],
     inner: &Ip,
     backends: &[Backend],
-    at: Place,
+    at: Location,
 ) -> Result<Fate, String> {
     let Some(outer) = around.last() else {
         let destination: [u8; 6] = output[..6].try_into().expect("an Ethernet header");
-        let is_left_to_stack = at == Place::EntryOfStack && output[..6] == input[..6];
+        let is_left_to_stack = at == Location::EntryOfStack && output[..6] == input[..6];
         let is_holder = backends.iter().any(|backend| match backend.holder {
             Holder::Here => false,
             Holder::Node { mac, .. } => mac == destination,

@@ -215,14 +215,14 @@ impl Ip {
         let start = self.transport + 8;
         // The header's own length is that of the whole packet, which the quote cuts off.
         let mut quote = frame.get(..self.end)?.to_vec();
-        let room = self.end.checked_sub(start)?;
+        let remaining = self.end.checked_sub(start)?;
         let ethertype = if self.is_v4() { IPV4 } else { IPV6 };
         if self.is_v4() {
             quote
                 .get_mut(start + 2..start + 4)?
-                .copy_from_slice(&(room as u16).to_be_bytes());
+                .copy_from_slice(&(remaining as u16).to_be_bytes());
         } else {
-            let length = room.checked_sub(40)? as u16;
+            let length = remaining.checked_sub(40)? as u16;
             quote
                 .get_mut(start + 4..start + 6)?
                 .copy_from_slice(&length.to_be_bytes());

@@ -190,7 +190,7 @@ impl Services {
         let node_2 = node(NODE_2, NODE_2_MAC);
         let node_3 = node(NODE_3, [0; 6]);
         let pod_3_v6 = Ipv6Addr::new(0xfd00, 0x10, 0x244, 3, 0, 0, 0, 0x10);
-        let places: [(u32, IpAddr, Holder); 6] = [
+        let locations: [(u32, IpAddr, Holder); 6] = [
             (1, POD_1.into(), Holder::Here),
             (2, POD_2.into(), node_2),
             (3, POD_3.into(), node_3),
@@ -198,7 +198,7 @@ impl Services {
             (12, POD_2_V6.into(), node_2),
             (13, pod_3_v6.into(), node_3),
         ];
-        let by_id = places.map(|(slot, address, holder)| {
+        let by_id = locations.map(|(slot, address, holder)| {
             let id = 100 + slot;
             let backend = Backend {
                 id,

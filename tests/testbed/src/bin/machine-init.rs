@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 use nix::mount::{MsFlags, mount};
 use nix::sys::termios::{SetArg, cfmakeraw, tcgetattr, tcsetattr};
-use testbed::machine::{Answer, MARK, Request};
+use testbed::machine::{MARK, Output, Request};
 use testbed::{NetNsHandle, load_module};
 
 /// Where the modules are that are to be loaded, all of them.
@@ -50,9 +50,9 @@ fn serve() -> Result<()> {
     cfmakeraw(&mut settings);
     tcsetattr(&console, SetArg::TCSANOW, &settings).context("change the console's settings")?;
     let loaded = load_modules(Path::new(MODULES))?;
-    answer(
+    respond(
         &console,
-        &Answer {
+        &Output {
             output: loaded,
             error: None,
         },
@@ -63,22 +63,22 @@ fn serve() -> Result<()> {
             .context("understand a request")
             .and_then(|request| run(&request));
         let done = match done {
-            Ok(output) => Answer {
+            Ok(output) => Output {
                 output,
                 error: None,
             },
-            Err(error) => Answer {
+            Err(error) => Output {
                 output: String::new(),
                 error: Some(format!("{error:#}")),
             },
         };
-        answer(&console, &done)?;
+        respond(&console, &done)?;
     }
     Ok(())
 }
 
-fn answer(mut console: &File, answer: &Answer) -> Result<()> {
-    let json = serde_json::to_string(answer).context("write an answer")?;
+fn respond(mut console: &File, output: &Output) -> Result<()> {
+    let json = serde_json::to_string(output).context("write an answer")?;
     // In a line of its own, whatever the kernel has written last.
     write!(console, "\r\n{MARK}{json}\r\n").context("write to the console")
 }

@@ -19,7 +19,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Kind {
-    /// HTTP requests, each answer counted by pod, node and client address.
+    /// HTTP requests, each response counted by pod, node and client address.
     Http {
         /// Where to, as ADDRESS:PORT.
         target: SocketAddr,
@@ -52,10 +52,10 @@ enum Kind {
         /// How many connections.
         #[arg(long, default_value_t = 64)]
         connections: u32,
-        /// Milliseconds between an answer and the next request.
+        /// Milliseconds between a response and the next request.
         #[arg(long, default_value_t = 20)]
         interval: u64,
-        /// How long an answer may take, in seconds.
+        /// How long a response may take, in seconds.
         #[arg(long, default_value_t = 10)]
         timeout: u64,
     },
@@ -73,7 +73,7 @@ enum Kind {
         #[arg(long, default_value_t = 1)]
         slower: u32,
     },
-    /// Numbered UDP datagrams, whose answers by hello are looked for by number.
+    /// Numbered UDP datagrams, whose replies by hello are looked for by number.
     Datagrams {
         /// Where to, as ADDRESS:PORT.
         target: SocketAddr,
@@ -89,11 +89,11 @@ enum Kind {
         /// Milliseconds between a flow's datagrams.
         #[arg(long, default_value_t = 10)]
         interval: u64,
-        /// How many milliseconds answers are waited for after the last datagram.
+        /// How many milliseconds replies are waited for after the last datagram.
         #[arg(long, default_value_t = 5000)]
         timeout: u64,
     },
-    /// One UDP datagram, given as bytes, and its answer.
+    /// One UDP datagram, given as bytes, and its reply.
     Ask {
         /// Where to, as ADDRESS:PORT.
         target: SocketAddr,
@@ -103,15 +103,15 @@ enum Kind {
         /// Connect the socket first, instead of naming the target with the datagram.
         #[arg(long)]
         connect: bool,
-        /// How many milliseconds the answer may take.
+        /// How many milliseconds the reply may take.
         #[arg(long, default_value_t = 5000)]
         timeout: u64,
     },
-    /// One ICMP echo request, and its answer.
+    /// One ICMP echo request, and its reply.
     Ping {
         /// Whom to ask.
         target: IpAddr,
-        /// How many milliseconds the answer may take.
+        /// How many milliseconds the reply may take.
         #[arg(long, default_value_t = 2000)]
         timeout: u64,
     },

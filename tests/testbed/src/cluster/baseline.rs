@@ -259,7 +259,7 @@ mod tests {
         let client_seen = report
             .answers
             .iter()
-            .any(|answer| answer.client == "198.18.1.10");
+            .any(|response| response.client == "198.18.1.10");
         assert!(!client_seen, "{report:?}");
     }
 }

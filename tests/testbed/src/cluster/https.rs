@@ -147,7 +147,7 @@ impl Cluster {
         })?
     }
 
-    /// Sends one request from the client to the certificate's host at `vip`, and returns the answer's body. With a
+    /// Sends one request from the client to the certificate's host at `vip`, and returns the response's body. With a
     /// `body`, the request is a POST.
     ///
     /// # Errors

@@ -13,11 +13,11 @@ pub struct Ask {
     pub bytes: Vec<u8>,
     /// Whether the socket is connected to the target, or names it when it sends.
     pub connect: bool,
-    /// How long an answer may take.
+    /// How long a reply may take.
     pub timeout: Duration,
 }
 
-/// An answer.
+/// A reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
     /// Where it came from, as the socket sees it.
@@ -27,7 +27,7 @@ pub struct Asked {
 }
 
 impl Ask {
-    /// Sends it and waits for the answer.
+    /// Sends it and waits for the reply.
     ///
     /// # Errors
     /// None came in time.

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::report::{Answer, without_port};
+use super::report::{Reply, without_port};
 
-/// Larger than any answer.
-const ANSWER_BYTES_MAX: usize = 2048;
+/// Larger than any reply.
+const REPLY_BYTES_MAX: usize = 2048;
 
 /// Flows of datagrams to hello, each from a port of its own and with numbers of its own.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub struct Datagrams {
     pub each: Option<u64>,
     /// The time between a flow's datagrams.
     pub interval: Duration,
-    /// How long answers are waited for after the last datagram.
+    /// How long replies are waited for after the last datagram.
     pub timeout: Duration,
 }
 
@@ -46,16 +46,16 @@ pub struct FlowReport {
     pub sent: u64,
     /// How many of them were answered.
     pub answered: u64,
-    /// The numbers without an answer.
+    /// The numbers without a reply.
     pub lost: BTreeSet<u64>,
-    /// Answers that came after one to a higher number.
+    /// Replies that came after one to a higher number.
     pub late: u64,
-    /// The longest time without any answer, between the first and the last, in milliseconds.
+    /// The longest time without any reply, between the first and the last, in milliseconds.
     pub longest_silence_ms: u64,
-    /// The longest that an answer took, in milliseconds.
+    /// The longest that a reply took, in milliseconds.
     pub longest_ms: u64,
-    /// Who answered whom, how often; in the order of their first answers.
-    pub answers: Vec<Answer>,
+    /// Who answered whom, how often; in the order of their first replies.
+    pub answers: Vec<Reply>,
 }
 
 /// What hello says.
@@ -68,7 +68,7 @@ struct Body {
 }
 
 impl Datagrams {
-    /// Sends, and says in a line to `notice` when each flow has had an answer or has waited for one
+    /// Sends, and says in a line to `notice` when each flow has had a reply or has waited for one
     /// in vain. Without a number of datagrams it ends when `until` does.
     ///
     /// # Errors
@@ -125,28 +125,28 @@ impl DatagramsReport {
         self.flows.iter().map(|flow| flow.sent).sum()
     }
 
-    /// How many of them had no answer.
+    /// How many of them had no reply.
     pub fn lost(&self) -> u64 {
         self.flows.iter().map(|flow| flow.lost.len() as u64).sum()
     }
 
     /// Who answered in any flow.
-    pub fn answers(&self) -> impl Iterator<Item = &Answer> {
+    pub fn replies(&self) -> impl Iterator<Item = &Reply> {
         self.flows.iter().flat_map(|flow| &flow.answers)
     }
 
     /// The names of the pods that answered.
     pub fn pods(&self) -> BTreeSet<&str> {
-        self.answers().map(|answer| answer.pod.as_str()).collect()
+        self.replies().map(|reply| reply.pod.as_str()).collect()
     }
 
-    /// The longest that an answer took in any flow.
+    /// The longest that a reply took in any flow.
     pub fn longest(&self) -> Duration {
         let longest = self.flows.iter().map(|flow| flow.longest_ms).max();
         Duration::from_millis(longest.unwrap_or_default())
     }
 
-    /// The longest time that a flow was without any answer.
+    /// The longest time that a flow was without any reply.
     pub fn longest_silence(&self) -> Duration {
         let longest = self.flows.iter().map(|flow| flow.longest_silence_ms).max();
         Duration::from_millis(longest.unwrap_or_default())
@@ -159,7 +159,7 @@ struct Flow {
     report: FlowReport,
     /// When each number was sent.
     sent: Vec<Instant>,
-    /// When the last answer came, and the highest number that has one.
+    /// When the last reply came, and the highest number that has one.
     last: Option<(Instant, u64)>,
 }
 
@@ -198,15 +198,15 @@ impl Flow {
         self.report.sent += 1;
         self.report.lost.insert(number);
         self.sent.push(Instant::now());
-        // An error may be an ICMP answer to the datagram before, which takes this one's place.
+        // An error may come from an ICMP message about the datagram before, which takes this one's place.
         if self.socket.send(number.to_string().as_bytes()).is_err() {
             let _ = self.socket.send(number.to_string().as_bytes());
         }
     }
 
-    /// Takes answers until `deadline`, or until it is `enough`.
+    /// Takes replies until `deadline`, or until it is `enough`.
     fn receive_until(&mut self, deadline: Instant, enough: impl Fn(&Self) -> bool) {
-        let mut buffer = [0; ANSWER_BYTES_MAX];
+        let mut buffer = [0; REPLY_BYTES_MAX];
         while !enough(self) {
             let left = deadline.saturating_duration_since(Instant::now());
             // A timeout of zero would be none.
@@ -219,8 +219,8 @@ impl Flow {
         }
     }
 
-    fn count(&mut self, answer: &[u8]) {
-        let Ok(body) = serde_json::from_slice::<Body>(answer) else {
+    fn count(&mut self, reply: &[u8]) {
+        let Ok(body) = serde_json::from_slice::<Body>(reply) else {
             return;
         };
         let Ok(number) = body.said.parse::<u64>() else {
@@ -245,7 +245,7 @@ impl Flow {
         });
         match known {
             Some(known) => known.count += 1,
-            None => self.report.answers.push(Answer {
+            None => self.report.answers.push(Reply {
                 pod: body.pod,
                 node: body.node,
                 client,
@@ -273,17 +273,17 @@ mod tests {
             while let Ok((count, client)) = socket.recv_from(&mut buffer) {
                 let said = String::from_utf8_lossy(&buffer[..count]).into_owned();
                 let number: u64 = said.parse().expect("a number");
-                let answer =
+                let reply =
                     format!(r#"{{"pod":"p","node":"n","client":"{client}","said":"{said}"}}"#);
                 if silent.contains(&number) {
                     continue;
                 }
                 if number == 7 {
-                    kept = Some(answer);
+                    kept = Some(reply);
                     continue;
                 }
-                for answer in [Some(answer), kept.take()].into_iter().flatten() {
-                    let _ = socket.send_to(answer.as_bytes(), client);
+                for reply in [Some(reply), kept.take()].into_iter().flatten() {
+                    let _ = socket.send_to(reply.as_bytes(), client);
                 }
             }
         });
@@ -304,14 +304,14 @@ mod tests {
     }
 
     #[test]
-    fn numbers_without_an_answer_are_named() {
+    fn numbers_without_a_reply_are_named() {
         let flow = one_flow(serve(&[3, 9]));
         assert_eq!((flow.sent, flow.answered), (10, 8));
         assert_eq!(flow.lost, [3, 9].into());
     }
 
     #[test]
-    fn answers_out_of_order_are_late_and_not_lost() {
+    fn replies_out_of_order_are_late_and_not_lost() {
         let flow = one_flow(serve(&[]));
         assert_eq!((flow.answered, flow.late), (10, 1));
         assert_eq!(flow.answers[0].client, "127.0.0.1");

@@ -1,10 +1,10 @@
-//! As much HTTP/1.1 as a client that counts answers needs: RFC 9112.
+//! As much HTTP/1.1 as a client that counts responses needs: RFC 9112.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// An answer.
+/// A response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The status code.
@@ -25,7 +25,7 @@ pub struct Connection {
 /// Sends one request on a connection of its own.
 ///
 /// # Errors
-/// The connection, the request or the answer failed, or took longer than `timeout`.
+/// The connection, the request or the response failed, or took longer than `timeout`.
 pub fn get(target: SocketAddr, path: &str, timeout: Duration) -> io::Result<Response> {
     Connection::open(target, timeout)?.send(path, "close")
 }
@@ -49,7 +49,7 @@ impl Connection {
     /// Sends a request and leaves the connection open for the next.
     ///
     /// # Errors
-    /// The request or the answer failed.
+    /// The request or the response failed.
     pub fn get(&mut self, path: &str) -> io::Result<Response> {
         self.send(path, "keep-alive")
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::Connection;
-use super::report::Answer;
+use super::report::Reply;
 
 /// Connections to be opened once, each of which sends one request after the other.
 #[derive(Clone, Copy, Debug)]
@@ -19,9 +19,9 @@ pub struct Kept {
     pub target: SocketAddr,
     /// How many.
     pub connections: u32,
-    /// The pause between an answer and the next request.
+    /// The pause between a response and the next request.
     pub interval: Duration,
-    /// How long an answer may take.
+    /// How long a response may take.
     pub timeout: Duration,
 }
 
@@ -47,7 +47,7 @@ pub struct KeptConnection {
     pub end: Option<End>,
     /// When that was seen, in milliseconds since all connections were open.
     pub ended_ms: u64,
-    /// The longest that an answer took, in milliseconds.
+    /// The longest that a response took, in milliseconds.
     pub longest_ms: u64,
 }
 
@@ -58,14 +58,14 @@ pub enum End {
     Closed,
     /// It was reset.
     Reset,
-    /// A request had no answer in time.
+    /// A request had no response in time.
     Stalled,
-    /// Anything else: never opened, or an answer from somebody else.
+    /// Anything else: never opened, or a response from somebody else.
     Other(String),
 }
 
 impl Kept {
-    /// Opens all connections, says in a line to `notice` that each has had an answer or has ended, and
+    /// Opens all connections, says in a line to `notice` that each has had a response or has ended, and
     /// keeps them until `until` ends.
     ///
     /// # Errors
@@ -75,7 +75,7 @@ impl Kept {
         let opened: Vec<_> = (0..self.connections)
             .map(|_| Connection::open(self.target, self.timeout))
             .collect();
-        // Whose a connection is shows in its first answer only.
+        // Whose a connection is shows in its first response only.
         let known = Barrier::new(opened.len() + 1);
         let connections = thread::scope(|scope| {
             let kept: Vec<_> = opened
@@ -129,26 +129,26 @@ impl Kept {
 }
 
 impl KeptConnection {
-    /// Sends one request and waits for its answer.
+    /// Sends one request and waits for its response.
     fn ask(&mut self, connection: &mut Connection) -> Result<(), End> {
         let asked = Instant::now();
-        let answer = connection.get("/");
+        let response = connection.get("/");
         self.longest_ms = self.longest_ms.max(milliseconds(asked.elapsed()));
-        self.count(&answer.map_err(|error| End::of(&error))?.body)
+        self.count(&response.map_err(|error| End::of(&error))?.body)
     }
 
     fn count(&mut self, body: &[u8]) -> Result<(), End> {
-        let answer: Answer =
+        let reply: Reply =
             serde_json::from_slice(body).map_err(|error| End::Other(error.to_string()))?;
-        if self.answers > 0 && answer.pod != self.pod {
+        if self.answers > 0 && reply.pod != self.pod {
             return Err(End::Other(format!(
                 "{} answered for {}",
-                answer.pod, self.pod
+                reply.pod, self.pod
             )));
         }
-        self.pod = answer.pod;
-        self.node = answer.node;
-        self.client = answer.client;
+        self.pod = reply.pod;
+        self.node = reply.node;
+        self.client = reply.client;
         self.answers += 1;
         Ok(())
     }
@@ -179,15 +179,15 @@ mod tests {
 
     const CONNECTIONS: u32 = 3;
 
-    /// Answers `answers` requests on each connection, then closes it; `ended` goes with the last.
-    fn serve(answers: usize, ended: Option<UnixStream>) -> SocketAddr {
+    /// Sends this many `responses` on each connection, then closes it; `ended` goes with the last.
+    fn serve(responses: usize, ended: Option<UnixStream>) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("bound");
         thread::spawn(move || {
             let streams = listener.incoming().map_while(Result::ok);
             let served: Vec<_> = streams
                 .take(CONNECTIONS as usize)
-                .map(|stream| thread::spawn(move || answer(stream, answers)))
+                .map(|stream| thread::spawn(move || respond(stream, responses)))
                 .collect();
             for one in served {
                 one.join().expect("answering does not panic");
@@ -197,10 +197,10 @@ mod tests {
         address
     }
 
-    fn answer(mut stream: TcpStream, answers: usize) {
+    fn respond(mut stream: TcpStream, responses: usize) {
         let lines = BufReader::new(stream.try_clone().expect("clone")).lines();
         let requests = lines.map_while(Result::ok).filter(|line| line.is_empty());
-        for _ in requests.take(answers) {
+        for _ in requests.take(responses) {
             let body = r#"{"pod":"p","node":"n","client":"127.0.0.1:1"}"#;
             let length = body.len();
             let _ = write!(
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_that_its_server_closes_has_ended_after_its_answers() {
+    fn connection_that_its_server_closes_has_ended_after_its_responses() {
         let (until, other) = UnixStream::pair().expect("a pair");
         let report = kept(serve(2, Some(other))).run(until, io::sink());
         for connection in report.expect("a report").connections {

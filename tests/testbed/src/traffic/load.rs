@@ -19,7 +19,7 @@ pub struct Load {
     pub path: String,
     /// How many in all.
     pub requests: u64,
-    /// How many clients send at once, each waiting for its answer before its next request.
+    /// How many clients send at once, each waiting for its response before its next request.
     pub clients: u32,
     /// Whether a client keeps one connection, or makes a new one for each request.
     pub keep_alive: bool,

@@ -20,11 +20,11 @@ const IPV4_HEADER: usize = 20;
 pub struct Ping {
     /// Whom to ask.
     pub target: IpAddr,
-    /// How long the answer may take.
+    /// How long the reply may take.
     pub timeout: Duration,
 }
 
-/// The answer.
+/// The reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
     /// Who sent it.
@@ -32,7 +32,7 @@ pub struct Pong {
 }
 
 impl Ping {
-    /// Sends it and waits for the answer.
+    /// Sends it and waits for the reply.
     ///
     /// # Errors
     /// None came in time.
@@ -61,9 +61,9 @@ impl Ping {
             // Not 0, which would be for ever.
             let time_limit = TimeVal::milliseconds(left.as_millis() as i64 + 1);
             setsockopt(&socket, sockopt::ReceiveTimeout, &time_limit)?;
-            let mut answer = [0; 2048];
-            let (size, from) = recvfrom::<SockaddrStorage>(socket.as_raw_fd(), &mut answer)?;
-            let heard = answer[..size].get(skipped..).unwrap_or_default();
+            let mut buffer = [0; 2048];
+            let (size, from) = recvfrom::<SockaddrStorage>(socket.as_raw_fd(), &mut buffer)?;
+            let heard = buffer[..size].get(skipped..).unwrap_or_default();
             if heard.len() < HEADER || heard[0] != reply || heard[4..6] != identifier {
                 continue;
             }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ask, Connection, get};
 
-/// How long each packet's answer may take. TCP repeats a lost packet once in this time.
+/// How long each packet's response may take. TCP repeats a lost packet once in this time.
 const TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// An emulated processor cannot serve all probes at once. Each step of its slowness puts this time between two.
@@ -38,7 +38,7 @@ pub enum Exchange {
     Http(String),
 }
 
-/// The server's answer.
+/// The server's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reached {
     /// The name of its pod or host.
@@ -47,7 +47,7 @@ pub struct Reached {
     pub client: IpAddr,
 }
 
-/// The answer to a probe, or what went wrong.
+/// The response to a probe, or what went wrong.
 pub type Probed = Result<Reached, String>;
 
 impl Probe {
@@ -72,11 +72,11 @@ impl Probe {
         match &self.exchange {
             Exchange::Tcp => {
                 let mut connection = Connection::open(self.target, timeout).context("connect")?;
-                let answer = connection.get("/").context("a request")?;
+                let response = connection.get("/").context("a request")?;
                 connection.get("/echo").context("a second request")?;
                 let large = "x".repeat(ECHOED_BYTES);
                 connection.echo(&large).context("full segments")?;
-                understand(&answer.body)
+                understand(&response.body)
             }
             Exchange::Udp => {
                 let ask = Ask {
@@ -88,21 +88,21 @@ impl Probe {
                 understand(&ask.run().context("no reply")?.bytes)
             }
             Exchange::Http(path) => {
-                let answer = get(self.target, path, timeout)?;
-                ensure!(answer.status == 200, "status {}", answer.status);
-                understand(&answer.body)
+                let response = get(self.target, path, timeout)?;
+                ensure!(response.status == 200, "status {}", response.status);
+                understand(&response.body)
             }
         }
     }
 }
 
-fn understand(answer: &[u8]) -> Result<Reached> {
+fn understand(response: &[u8]) -> Result<Reached> {
     #[derive(Deserialize)]
     struct Said {
         pod: String,
         client: SocketAddr,
     }
-    let said: Said = serde_json::from_slice(answer).context("understand the answer")?;
+    let said: Said = serde_json::from_slice(response).context("understand the answer")?;
     Ok(Reached {
         server: said.pod,
         client: said.client.ip(),

@@ -19,8 +19,8 @@ pub struct Report {
     /// How often each failure happened.
     pub errors: BTreeMap<String, u64>,
     /// Who answered whom, how often; sorted.
-    pub answers: Vec<Answer>,
-    /// From the first request to the last answer, in milliseconds.
+    pub answers: Vec<Reply>,
+    /// From the first request to the last response, in milliseconds.
     pub elapsed_ms: u64,
     /// The median time of a request that succeeded, in microseconds.
     pub latency_us_p50: u64,
@@ -32,14 +32,14 @@ pub struct Report {
 
 /// What one pod saw of one client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Reply {
     /// The pod that answered.
     pub pod: String,
     /// The node it runs on.
     pub node: String,
     /// The client's address as the pod saw it, without the port.
     pub client: String,
-    /// How many of the answers.
+    /// How many of the responses.
     #[serde(default)]
     pub count: u64,
 }
@@ -55,7 +55,7 @@ impl Report {
         let mut pods: Vec<_> = self
             .answers
             .iter()
-            .map(|answer| answer.pod.as_str())
+            .map(|reply| reply.pod.as_str())
             .collect();
         pods.dedup();
         pods
@@ -66,7 +66,7 @@ impl Report {
             elapsed_ms: u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
             ..Self::default()
         };
-        let mut answers = BTreeMap::new();
+        let mut replies = BTreeMap::new();
         let mut latencies_us = Vec::new();
         for tally in tallies {
             report.ok += tally.ok;
@@ -74,14 +74,14 @@ impl Report {
             for (error, count) in tally.errors {
                 *report.errors.entry(error).or_default() += count;
             }
-            for (who, count) in tally.answers {
-                *answers.entry(who).or_default() += count;
+            for (who, count) in tally.replies {
+                *replies.entry(who).or_default() += count;
             }
             latencies_us.extend(tally.latencies_us);
         }
-        report.answers = answers
+        report.answers = replies
             .into_iter()
-            .map(|((pod, node, client), count)| Answer {
+            .map(|((pod, node, client), count)| Reply {
                 pod,
                 node,
                 client,
@@ -107,11 +107,11 @@ fn percentile(sorted: &[u64], percent: usize) -> u64 {
 pub(super) struct Tally {
     ok: u64,
     errors: BTreeMap<String, u64>,
-    answers: BTreeMap<(String, String, String), u64>,
+    replies: BTreeMap<(String, String, String), u64>,
     latencies_us: Vec<u64>,
 }
 
-/// The part of hello's answer that is counted.
+/// The part of hello's response that is counted.
 #[derive(Deserialize)]
 struct Body {
     #[serde(default)]
@@ -132,7 +132,7 @@ impl Tally {
                 if let Ok(body) = serde_json::from_slice::<Body>(&response.body) {
                     let client = without_port(body.client);
                     *self
-                        .answers
+                        .replies
                         .entry((body.pod, body.node, client))
                         .or_default() += 1;
                 }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_another_status_are_failures_under_their_status() {
+    fn responses_of_another_status_are_failures_under_their_status() {
         let mut tally = Tally::default();
         let response = |status| {
             Ok(Response {

@@ -51,7 +51,7 @@ impl Flood {
         let mut turn = sockets.iter().cycle();
         while started.elapsed() < self.duration {
             for socket in turn.by_ref().take(BATCH) {
-                // A full queue or an ICMP answer is what a flood meets; what counts is what
+                // A full queue or an ICMP error is what a flood meets; what counts is what
                 // arrives.
                 sent += u64::from(socket.send(&PAYLOAD).is_ok());
             }

@@ -154,8 +154,8 @@ critical_seconds = 10"#
 }
 
 fn wait_for_api(server: &mut Server) -> Result<()> {
-    let answer = |server: &mut Server| server.kubectl("get namespace default");
-    server.until("the API answers", answer).map(drop)
+    let response = |server: &mut Server| server.kubectl("get namespace default");
+    server.until("the API answers", response).map(drop)
 }
 
 fn wait_for_node(server: &mut Server) -> Result<()> {

@@ -43,9 +43,9 @@ pub(super) fn check_vip(server: &Server) -> Result<()> {
     let curl = server.guide.command("curl http://203.0.113.1/")?;
     let curl = format!("{curl} --silent --show-error --noproxy '*' --max-time 10 2>&1");
     let done = server.router.command("sh")?.args(["-c", &curl]).output();
-    let answer = String::from_utf8_lossy(&done.context("run curl")?.stdout).into_owned();
-    let mut words = answer.split(|one: char| !one.is_ascii_digit() && one != '.');
-    ensure!(words.any(|word| word == ROUTER), "{answer}");
+    let response = String::from_utf8_lossy(&done.context("run curl")?.stdout).into_owned();
+    let mut words = response.split(|one: char| !one.is_ascii_digit() && one != '.');
+    ensure!(words.any(|word| word == ROUTER), "{response}");
     Ok(())
 }
 

@@ -159,10 +159,10 @@ pub(super) fn ask(site: &Site) -> Result<String> {
     let response = site
         .router
         .run(|| traffic::get(VIP, "/", REQUEST_TIMEOUT))??;
-    let answer: Value = serde_json::from_slice(&response.body)?;
-    let client = answer["client"].as_str().unwrap_or_default();
-    ensure!(client.contains(&format!("{ROUTER}:")), "{answer}");
-    Ok(answer["node"].as_str().unwrap_or_default().to_owned())
+    let parsed: Value = serde_json::from_slice(&response.body)?;
+    let client = parsed["client"].as_str().unwrap_or_default();
+    ensure!(client.contains(&format!("{ROUTER}:")), "{parsed}");
+    Ok(parsed["node"].as_str().unwrap_or_default().to_owned())
 }
 
 /// The machines reach no mirror, and the release has later versions too.

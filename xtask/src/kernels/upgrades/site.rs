@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::sys::{signal::Signal, stat::Mode};
 use serde::{Deserialize, Serialize};
 use testbed::cluster::KUBECTL;
-use testbed::machine::{Answer, MARK, Request};
+use testbed::machine::{MARK, Output, Request};
 use testbed::{Deadline, Kubectl, Launch, NetNs, ProcessId, Workspace};
 
 use super::releases;
@@ -141,10 +141,10 @@ pub(super) fn busybox(workspace: &Workspace) -> PathBuf {
 }
 
 fn services(workspace: &Workspace, folder: &Path) -> Result<[(&'static str, Launch); 2]> {
-    let (first, last, place) = (address("a"), address("c"), folder.display());
+    let (first, last, dir) = (address("a"), address("c"), folder.display());
     let leases = MACHINES.map(|it| format!("static_lease {} {}\n", mac(it), address(it)));
     let settings = format!(
-        "interface eth0\nstart {first}\nend {last}\nmax_leases 3\nlease_file {place}/leases\npidfile {place}/dhcp.pid\n\
+        "interface eth0\nstart {first}\nend {last}\nmax_leases 3\nlease_file {dir}/leases\npidfile {dir}/dhcp.pid\n\
          option subnet 255.255.255.0\noption router {ROUTER}\noption dns {ROUTER}\n{}",
         leases.concat()
     );
@@ -161,7 +161,7 @@ fn services(workspace: &Workspace, folder: &Path) -> Result<[(&'static str, Laun
     ])
 }
 
-/// The first serial port takes requests from `NAME.in`, and writes its answers to `NAME.out`. The second writes
+/// The first serial port takes requests from `NAME.in`, and writes its replies to `NAME.out`. The second writes
 /// `NAME.journal`, which outlasts the machine. A reboot resets the machine, and does not end qemu.
 fn qemu(machine: &str, workspace: &Workspace, folder: &Path) -> Result<Launch> {
     let debian = Debian::Trixie.folder(workspace);
@@ -228,10 +228,10 @@ impl Site {
         processes.any(|(name, process)| name == machine && process.is_running())
     }
 
-    /// How often the machine has come up. Each time, its console gives an empty answer.
+    /// How often the machine has come up. Each time, its console gives an empty reply.
     pub(super) fn boots(&self, machine: &str) -> usize {
-        let answers = self.answers(machine).into_iter();
-        answers
+        let outputs = self.outputs(machine).into_iter();
+        outputs
             .filter(|it| it.output.is_empty() && it.error.is_none())
             .count()
     }
@@ -252,17 +252,17 @@ impl Site {
         let mut pipe = File::options().read(true).write(true).open(pipe)?;
         pipe.write_all(line.as_bytes()).context("send a request")?;
         let deadline = Deadline::seconds(2 * TIMEOUT_S).every_ms(300);
-        let answer = deadline.wait_for(&format!("{machine}: {script}"), || {
-            let is_own = |it: &Answer| it.error.as_ref().unwrap_or(&it.output).contains(&tag);
-            Ok(self.answers(machine).into_iter().find(is_own))
+        let done = deadline.wait_for(&format!("{machine}: {script}"), || {
+            let is_own = |it: &Output| it.error.as_ref().unwrap_or(&it.output).contains(&tag);
+            Ok(self.outputs(machine).into_iter().find(is_own))
         })?;
-        match answer.error {
-            None => Ok(answer.output.replacen(&tag, "", 1).trim().to_owned()),
+        match done.error {
+            None => Ok(done.output.replacen(&tag, "", 1).trim().to_owned()),
             Some(error) => bail!("on {machine}: {error}"),
         }
     }
 
-    fn answers(&self, machine: &str) -> Vec<Answer> {
+    fn outputs(&self, machine: &str) -> Vec<Output> {
         let printed = self.read(&format!("{machine}.out"));
         let lines = printed.lines().filter_map(|line| line.strip_prefix(MARK));
         Vec::from_iter(lines.filter_map(|json| serde_json::from_str(json).ok()))

@@ -14,24 +14,24 @@ use super::equipment::equip;
 use super::site::{self, Site};
 use crate::kernels::wiring::CONTROL;
 
-/// What the answer to a failed order begins with.
+/// What the response to a failed order begins with.
 const FAILED: &str = "\0";
 
 pub(super) fn socket(workspace: &Workspace) -> PathBuf {
     site::folder(workspace).join("orders")
 }
 
-/// Gives an order, and prints its answer.
+/// Gives an order, and prints its response.
 pub(super) fn tell(workspace: &Workspace, order: &str) -> Result<()> {
     let stream = UnixStream::connect(socket(workspace));
     let mut stream = stream.context("no run with --keep has finished its steps")?;
     stream.write_all(order.as_bytes())?;
     stream.shutdown(Shutdown::Write)?;
-    let answer = io::read_to_string(stream).context("read the answer")?;
-    if let Some(error) = answer.strip_prefix(FAILED) {
+    let response = io::read_to_string(stream).context("read the answer")?;
+    if let Some(error) = response.strip_prefix(FAILED) {
         bail!("{error}");
     }
-    print!("{answer}");
+    print!("{response}");
     Ok(())
 }
 
@@ -54,9 +54,9 @@ pub(super) fn serve<'a>(
             ("control", script) => site.admin(script),
             (node, script) => site.shell(node, &format!("exec 2>&1; {script}")),
         };
-        let answer = done.unwrap_or_else(|error| format!("{FAILED}{error:#}"));
+        let response = done.unwrap_or_else(|error| format!("{FAILED}{error:#}"));
         // Whoever gave the order may have stopped waiting.
-        let _ = stream.write_all(answer.as_bytes());
+        let _ = stream.write_all(response.as_bytes());
     }
     fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))
 }

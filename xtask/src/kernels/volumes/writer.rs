@@ -54,11 +54,11 @@ impl Writer {
 
     fn serve(&self, id: usize, mut stream: &TcpStream) -> io::Result<()> {
         let machine = stream.peer_addr()?.ip().to_string();
-        let mut answers = BufReader::new(stream).lines();
+        let mut responses = BufReader::new(stream).lines();
         loop {
             let number = self.history().begin();
             stream.write_all(format!("{number}\n").as_bytes())?;
-            if answers.next().transpose()? != Some(number.to_string()) {
+            if responses.next().transpose()? != Some(number.to_string()) {
                 return Ok(());
             }
             self.history().acknowledge(id, &machine, number);

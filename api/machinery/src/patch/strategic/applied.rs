@@ -7,7 +7,7 @@ const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 static NOTHING: Value = Value::Null;
 
-/// What one place of an object was configured to be before, and is to be now.
+/// What one location of an object was configured to be before, and is to be now.
 #[derive(Clone, Copy)]
 pub(super) struct Applied<'a> {
     pub(super) before: &'a Value,

@@ -23,7 +23,7 @@ const REASONS: &[&str] = &[
 
 /// What the lists and maps above a node mean for it.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Ancestry<'a> {
     /// How many values the node has in one object; `None` if nothing limits that.
     count_max: Option<u64>,
     /// The outermost list whose items have no earlier form.
@@ -43,7 +43,7 @@ pub(in crate::structural) fn check(
     path: &Path<'_>,
     patterns: &Patterns,
 ) -> Vec<FieldError> {
-    let root = Place {
+    let root = Ancestry {
         count_max: Some(1),
         unkeyed_list: None,
     };
@@ -69,19 +69,25 @@ pub(in crate::structural) fn check(
 }
 
 impl Checker {
-    fn node(&mut self, schema: &Structural, rules: &Rules, place: Place<'_>, path: &Path<'_>) {
+    fn node(
+        &mut self,
+        schema: &Structural,
+        rules: &Rules,
+        ancestry: Ancestry<'_>,
+        path: &Path<'_>,
+    ) {
         let errors_before = self.errors.len();
         let bytes_min = rules.typed.as_ref().map_or(0, |typed| typed.bytes_min);
-        let place_here = Place {
-            count_max: place.count_max.or(Some(REQUEST_BYTES / (bytes_min + 1))),
-            ..place
+        let ancestry_here = Ancestry {
+            count_max: ancestry.count_max.or(Some(REQUEST_BYTES / (bytes_min + 1))),
+            ..ancestry
         };
         let list = Path::Field(path, "x-kubernetes-validations");
         for (index, rule) in rules.own.iter().enumerate() {
             let at = Path::Index(&list, index);
             let errors = wording(schema, rule, &at);
             if errors.is_empty() {
-                self.expressions(rule, place_here, &at);
+                self.expressions(rule, ancestry_here, &at);
             }
             self.errors.extend(errors);
         }
@@ -91,7 +97,7 @@ impl Checker {
             self.node(
                 &schema.properties[name],
                 rules,
-                place,
+                ancestry,
                 &Path::Key(&properties, name),
             );
         }
@@ -105,9 +111,12 @@ impl Checker {
                 ),
                 None => ("additionalProperties", limits.max_properties, true),
             };
-            let below = Place {
-                count_max: place.count_max.zip(count).map(|(a, b)| a.saturating_mul(b)),
-                unkeyed_list: place.unkeyed_list.or((!is_keyed).then_some(path)),
+            let below = Ancestry {
+                count_max: ancestry
+                    .count_max
+                    .zip(count)
+                    .map(|(a, b)| a.saturating_mul(b)),
+                unkeyed_list: ancestry.unkeyed_list.or((!is_keyed).then_some(path)),
             };
             self.node(members, rules, below, &Path::Field(path, step));
         }
@@ -123,9 +132,9 @@ impl Checker {
         }
     }
 
-    fn expressions(&mut self, rule: &Rule, place: Place<'_>, at: &Path<'_>) {
+    fn expressions(&mut self, rule: &Rule, ancestry: Ancestry<'_>, at: &Path<'_>) {
         let expressions = [
-            ("rule", Some(&rule.program), place.count_max.unwrap_or(1)),
+            ("rule", Some(&rule.program), ancestry.count_max.unwrap_or(1)),
             ("messageExpression", rule.message.as_ref(), 1),
         ];
         for (member, compiled, count) in expressions {
@@ -149,7 +158,7 @@ impl Checker {
         }
         match (
             rule.is_transition(),
-            place.unkeyed_list,
+            ancestry.unkeyed_list,
             rule.written.get("optionalOldSelf"),
         ) {
             (true, Some(list), _) => {

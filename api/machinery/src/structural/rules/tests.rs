@@ -100,7 +100,7 @@ fn unsound_rules_are_refused_with_their_definition() {
 }
 
 #[test]
-fn place_of_a_rule_decides_whether_it_is_allowed() {
+fn location_of_a_rule_decides_whether_it_is_allowed() {
     let texts = "type: array, RULES: [{rule: \"self.all(s, s == 'string constant')\"}], items: {type: string}";
     let dear = "{type: array, maxItems: 1000, RULES: [{rule: 'self.all(a, self.all(b, a < b))'}], items: {type: integer}}";
     let many: Vec<_> = (0..20).map(|n| format!("p{n}: {dear}")).collect();

@@ -104,7 +104,7 @@ fn deprecation(version: &Value, field: &str) -> Vec<FieldError> {
 
 fn scale(scale: &Value, field: &str) -> Vec<FieldError> {
     let mut errors = Vec::new();
-    for (member, roots, place) in [
+    for (member, roots, location) in [
         ("specReplicasPath", &[".spec."][..], ".spec"),
         ("statusReplicasPath", &[".status."], ".status"),
         (
@@ -119,7 +119,7 @@ fn scale(scale: &Value, field: &str) -> Vec<FieldError> {
         }
         let at = format!("{field}.scale.{member}");
         errors.extend(simple_path(path, at.clone()).or_else(|| {
-            let rule = format!("should be a json path under {place}");
+            let rule = format!("should be a json path under {location}");
             let is_below = roots.iter().any(|root| path.starts_with(root));
             (!is_below).then(|| FieldError::invalid(at, path, &rule))
         }));

@@ -1,4 +1,4 @@
-//! The places where a persistent volume can live.
+//! The locations where a persistent volume can live.
 
 use fairlead_api::names;
 use fairlead_api::status::FieldError;

@@ -90,9 +90,9 @@ fn containers_totals(pod: &Value) -> [Amounts; 2] {
 }
 
 fn fill(resources: &mut Value, side: &str, name: &str, amount: Quantity) {
-    let place = &mut resources[side][name];
-    if place.is_null() {
-        *place = amount.to_string().into();
+    let slot = &mut resources[side][name];
+    if slot.is_null() {
+        *slot = amount.to_string().into();
     }
 }
 

@@ -66,7 +66,7 @@ impl AddressRange {
         }
     }
 
-    /// A free address, from a random place on so that concurrent writers seldom collide.
+    /// A free address, from a random position on so that concurrent writers seldom collide.
     pub(super) fn choose(&self, taken: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
         let band = (self.count / 16)
             .clamp(16, STATIC_BAND_MAX)

@@ -178,8 +178,8 @@ async fn prepare(administrator: &Login) -> Result<String> {
     }
     fill(administrator, MAPS, CLIENTS).await?;
     let ask = Call::post(format!("{ACCOUNTS}/bench/token"), json!({"spec": {}}));
-    let answer = connection.json(ask).await?;
-    let token = answer["status"]["token"].as_str();
+    let response = connection.json(ask).await?;
+    let token = response["status"]["token"].as_str();
     Ok(token.context("a TokenRequest has a token")?.to_owned())
 }
 

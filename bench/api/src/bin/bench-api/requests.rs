@@ -1,4 +1,4 @@
-//! Requests per second, from clients that each send the next request when they have the last answer.
+//! Requests per second, from clients that each send the next request when they have the last response.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -49,7 +49,7 @@ pub(crate) struct Rate {
     pub(crate) verb: Verb,
     pub(crate) per_second: u64,
     pub(crate) p99_ms: f64,
-    /// The servers' CPU time for one request, including the work that follows its answer.
+    /// The servers' CPU time for one request, including the work that follows its response.
     pub(crate) cpu_us: f64,
 }
 

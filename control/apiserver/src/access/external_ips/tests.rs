@@ -30,7 +30,7 @@ fn verdict(vpc: &str, old: fn() -> Claim, new: &Claim, verbs: &[&str]) -> &'stat
         vpc: vpc.to_owned(),
         ranges: vec![("10.96.0.0/16".parse().unwrap(), "ClusterIPs".to_owned())],
         nodes: [(NODE.parse().unwrap(), "n1".to_owned())].into(),
-        standing: Standing::Trusted,
+        trust_level: TrustLevel::Trusted,
         closed_pools: Vec::new(),
         own_pools: Vec::new(),
         services: vec![
@@ -93,7 +93,7 @@ fn address_of_the_api_is_shared_with_nobody() {
             vpc: DEFAULT_VPC.to_owned(),
             ranges: Vec::new(),
             nodes: [(NODE.parse().unwrap(), "n1".to_owned())].into(),
-            standing: Standing::Trusted,
+            trust_level: TrustLevel::Trusted,
             closed_pools: Vec::new(),
             own_pools: Vec::new(),
             services: vec![

@@ -60,19 +60,19 @@ impl Oidc {
         request.headers_mut().extend(host_as_written(&endpoint));
         let outbound = outbound.clone();
         let asking = async move {
-            let answer = timeout(FETCH_WAIT, outbound.send(&target, request)).await;
-            let answer = answer.map_err(failed)?.map_err(failed)?;
-            let code = answer.status();
-            let answer = whole_body::read(answer.into_body(), Some(FETCH_WAIT)).await;
-            Ok::<_, Status>((code, answer.map_err(failed)?))
+            let response = timeout(FETCH_WAIT, outbound.send(&target, request)).await;
+            let response = response.map_err(failed)?.map_err(failed)?;
+            let code = response.status();
+            let response = whole_body::read(response.into_body(), Some(FETCH_WAIT)).await;
+            Ok::<_, Status>((code, response.map_err(failed)?))
         };
-        let (code, answer) = in_turn(&EXCHANGES, asking).await??;
-        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
+        let (code, response) = in_turn(&EXCHANGES, asking).await??;
+        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
         // RFC 6749 §5.2.
-        match (answer["id_token"].as_str(), answer["error"].as_str()) {
+        match (response["id_token"].as_str(), response["error"].as_str()) {
             (Some(token), None) => Ok(token.to_owned()),
             (_, Some(error)) => {
-                let detail = answer["error_description"]
+                let detail = response["error_description"]
                     .as_str()
                     .unwrap_or("begin again");
                 Err(refusal(format!(
@@ -139,13 +139,13 @@ mod tests {
     #[tokio::test]
     async fn cancelled_sign_in_keeps_its_turn_until_the_provider_answers() {
         static TURNS: Semaphore = Semaphore::const_new(1);
-        let (answer, answered) = oneshot::channel::<()>();
+        let (release, answered) = oneshot::channel::<()>();
         assert!(in_turn(&TURNS, answered).now_or_never().is_none());
         assert_eq!(TURNS.available_permits(), 0);
 
         let mut next = pin!(in_turn(&TURNS, ready(7)));
         assert!(next.as_mut().now_or_never().is_none());
-        answer.send(()).unwrap();
+        release.send(()).unwrap();
         assert_eq!(next.await.ok(), Some(7));
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use fairlead_api::NodeName;
 use fairlead_stream::Receiver;
-use fairlead_views::logs::{Decoder, Item, Line, Place, SEARCH, Search};
+use fairlead_views::logs::{Decoder, Item, Line, Position, SEARCH, Search};
 use futures::{
     StreamExt,
     stream::{self, BoxStream},
@@ -37,7 +37,7 @@ struct Asking {
     ready: VecDeque<Item>,
     /// A later attempt asks for no line before this time.
     earliest: Option<Timestamp>,
-    place: Place,
+    position: Position,
     /// The last attempt has failed, and the client knows it.
     has_failed: bool,
 }
@@ -48,7 +48,7 @@ pub(super) fn open(nodes: Arc<dyn Agents>, node: String, search: Search, begun: 
         nodes,
         node,
         earliest: search.tail.map(|_| begun).max(search.since),
-        place: Place::default(),
+        position: Position::default(),
         search,
         reply: None,
         ready: VecDeque::new(),
@@ -81,8 +81,8 @@ impl Asking {
                     return None;
                 }
                 sleep(RETRY_INTERVAL).await;
-                self.place.rewind();
-                self.search.since = self.earliest.max(self.place.time());
+                self.position.rewind();
+                self.search.since = self.earliest.max(self.position.time());
                 self.search.tail = None;
             }
             match self.receive().await {
@@ -127,7 +127,7 @@ impl Asking {
     fn take(&mut self, mut item: Item) {
         match &mut item {
             Item::Line(line) => {
-                if !has_short_names(line) || !self.place.advance(line.time) {
+                if !has_short_names(line) || !self.position.advance(line.time) {
                     return;
                 }
                 line.node.clone_from(&self.node);

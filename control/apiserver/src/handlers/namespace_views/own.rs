@@ -1,4 +1,4 @@
-//! Cuts a node's answers down to what one namespace may see.
+//! Cuts a node's responses down to what one namespace may see.
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@ use super::{Node, own};
 use crate::{api::Api, response};
 
 /// Where a pod is connected.
-struct Place {
+struct Location {
     node: String,
     vni: u32,
 }
@@ -23,13 +23,13 @@ pub(super) async fn follow(
     packet: query::Trace,
 ) -> Result<Trace, Status> {
     let api = node.api;
-    let sender = place(api, namespace, packet.from.as_deref()).await?;
+    let sender = locate(api, namespace, packet.from.as_deref()).await?;
     let sender = sender.ok_or_else(|| {
         let why =
             format!("from: no pod of the namespace {namespace} has this address; use --from-pod");
         Status::bad_request(why)
     })?;
-    let receiver = place(api, namespace, packet.to.as_deref()).await?;
+    let receiver = locate(api, namespace, packet.to.as_deref()).await?;
     let sent = query::Trace {
         vpc: Some(sender.vni.to_string()),
         pod: query::yes(),
@@ -65,7 +65,7 @@ pub(super) async fn follow(
 
 /// Finds the namespace's pod at `ADDRESS` or `ADDRESS:PORT`. Its node must agree, because the status of a pod
 /// outlasts its address.
-async fn place(api: &Api, namespace: &str, end: Option<&str>) -> Result<Option<Place>, Status> {
+async fn locate(api: &Api, namespace: &str, end: Option<&str>) -> Result<Option<Location>, Status> {
     let end = end.unwrap_or_default();
     let with_port = end.parse::<SocketAddr>().map(|socket| socket.ip());
     let Ok(address) = with_port.or_else(|_| end.trim_matches(['[', ']']).parse::<IpAddr>()) else {
@@ -78,7 +78,7 @@ async fn place(api: &Api, namespace: &str, end: Option<&str>) -> Result<Option<P
     let endpoints = Node { api, name }.ask(&query::Endpoints {}).await?;
     let mut endpoints = endpoints.into_iter();
     let own = endpoints.find(|it| it.address == address && it.name.as_ref() == Some(&pod));
-    Ok(own.map(|own| Place { node, vni: own.vpc }))
+    Ok(own.map(|own| Location { node, vni: own.vpc }))
 }
 
 /// The `NAMESPACE/NAME` and the node of the pod whose status has the address.

@@ -6,10 +6,10 @@ use super::links::Links;
 use crate::response::{self, Response};
 
 /// Call this after the links have been rewritten. `is_below` tells whether the request's path goes on after the prefix.
-pub(super) fn confine(mut answer: Response, links: &Links, is_below: bool) -> Response {
+pub(super) fn confine(mut response: Response, links: &Links, is_below: bool) -> Response {
     // client-go follows a redirect with its token, even to another host.
-    let mut locations = answer.headers().get_all(header::LOCATION).iter();
-    if answer.status().is_redirection()
+    let mut locations = response.headers().get_all(header::LOCATION).iter();
+    if response.status().is_redirection()
         && !locations.all(|url| url.to_str().is_ok_and(|url| stays(url, links, is_below)))
     {
         let message = "a tenant's pod may redirect only to its own paths: reach it by `kubectl port-forward` instead";
@@ -17,9 +17,9 @@ pub(super) fn confine(mut answer: Response, links: &Links, is_below: bool) -> Re
     }
     // Behind `kubectl proxy`, every request of a page has its visitor's rights.
     let policy = HeaderValue::from_static("sandbox allow-downloads");
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     headers.append(header::CONTENT_SECURITY_POLICY, policy);
-    answer
+    response
 }
 
 /// Whether every client resolves `url` to a path below the proxy.

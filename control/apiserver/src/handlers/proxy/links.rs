@@ -1,4 +1,4 @@
-//! Points the links in a pod's answer back at the proxy.
+//! Points the links in a pod's response back at the proxy.
 
 use std::{cell::Cell, io::Read, sync::Arc};
 
@@ -32,7 +32,7 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Rewrites `Location`, or else the links of an HTML page. A page passes unchanged if its reader has no room.
+    /// Rewrites `Location`, or else the links of an HTML page. A page passes unchanged if its reader has no capacity.
     pub(super) async fn rewrite(
         self,
         response: Response,
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unread_page_takes_its_readers_room() {
+    async fn unread_page_takes_its_readers_capacity() {
         let budget = Budget::new(crate::budget::Limits {
             of_one: WORK_BYTES_MAX,
             ..crate::forwarding::BUFFERS
@@ -214,8 +214,8 @@ mod tests {
             links().rewrite(page, &budget, Some(Payer::User("jane".to_owned())))
         };
         let (first, second) = (get().await.unwrap(), get().await.unwrap());
-        for (answer, expected) in [(first, "<a href=/p/proxy/a>"), (second, "<a href=/a>")] {
-            let page = answer.into_body().collect().await.unwrap();
+        for (response, expected) in [(first, "<a href=/p/proxy/a>"), (second, "<a href=/a>")] {
+            let page = response.into_body().collect().await.unwrap();
             assert_eq!(page.to_bytes(), expected);
         }
     }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Answers for `path` on a node.
-pub(super) async fn answer(
+pub(super) async fn respond(
     api: &Api,
     node: &Subject<'_>,
     method: &Method,

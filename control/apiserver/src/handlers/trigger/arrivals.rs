@@ -10,29 +10,29 @@ use tokio::sync::oneshot;
 
 pub(super) struct Arrivals {
     /// The oldest is first.
-    places: Mutex<Vec<(IpAddr, oneshot::Sender<()>)>>,
-    places_max: usize,
+    slots: Mutex<Vec<(IpAddr, oneshot::Sender<()>)>>,
+    slots_max: usize,
 }
 
 impl Arrivals {
-    pub(super) const fn new(places_max: usize) -> Self {
+    pub(super) const fn new(slots_max: usize) -> Self {
         Self {
-            places: Mutex::new(Vec::new()),
-            places_max,
+            slots: Mutex::new(Vec::new()),
+            slots_max,
         }
     }
 
-    /// Takes a place until the result is dropped. The result completes if the request is displaced, which happens to
+    /// Takes a slot until the result is dropped. The result completes if the request is displaced, which happens to
     /// the oldest one of the source that has the most.
     pub(super) fn enter(&self, source: IpAddr) -> oneshot::Receiver<()> {
         let (sender, displaced) = oneshot::channel();
-        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
-        places.retain(|(_, sender)| !sender.is_closed());
-        places.push((source, sender));
-        if places.len() > self.places_max {
-            let share = |index: usize| places.iter().filter(|it| it.0 == places[index].0).count();
-            let oldest = (0..places.len()).min_by_key(|index| Reverse(share(*index)));
-            places.remove(oldest.unwrap_or_default());
+        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.retain(|(_, sender)| !sender.is_closed());
+        slots.push((source, sender));
+        if slots.len() > self.slots_max {
+            let share = |index: usize| slots.iter().filter(|it| it.0 == slots[index].0).count();
+            let oldest = (0..slots.len()).min_by_key(|index| Reverse(share(*index)));
+            slots.remove(oldest.unwrap_or_default());
         }
         displaced
     }
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn busiest_source_loses_its_oldest_place() {
+    fn busiest_source_loses_its_oldest_slot() {
         let arrivals = Arrivals::new(3);
         let enter = |host: u8| arrivals.enter(IpAddr::from([192, 0, 2, host]));
         let first = enter(1);

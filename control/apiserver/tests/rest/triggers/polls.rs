@@ -84,9 +84,9 @@ fn refer(request: &Request<Incoming>, url: &str) -> Reply {
 }
 
 fn with_header(status: u16, body: &'static str, name: &'static str, value: &str) -> Reply {
-    let mut answer = reply(status, body);
-    answer.headers_mut().insert(name, value.parse().unwrap());
-    answer
+    let mut response = reply(status, body);
+    response.headers_mut().insert(name, value.parse().unwrap());
+    response
 }
 
 /// Opens only these addresses to the namespace.

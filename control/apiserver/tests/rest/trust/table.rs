@@ -25,9 +25,9 @@ impl Table {
                     section = *first;
                     sections.extend(words.iter().map(|it| (it.to_string(), section.to_owned())));
                 }
-                ["rule", name, class, place, ..] => {
+                ["rule", name, class, path, ..] => {
                     assert!(CLASSES.contains(class), "{line}: no such class");
-                    assert!(super::root().join(place).exists(), "{line}: no such file");
+                    assert!(super::root().join(path).exists(), "{line}: no such file");
                     assert!(rules.insert(*name), "{line}: the rule is there twice");
                 }
                 [named, fields @ ..] => {

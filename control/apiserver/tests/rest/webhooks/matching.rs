@@ -120,9 +120,9 @@ async fn failed_condition_follows_the_failure_policy() {
             &[hooks.webhook("deny", &["*"], settings)],
         )
         .await;
-        let answer = client.post(MAPS, &map).await;
-        assert_eq!(answer.text.contains("resulted in error"), code == 403);
-        answer.expect(code);
+        let response = client.post(MAPS, &map).await;
+        assert_eq!(response.text.contains("resulted in error"), code == 403);
+        response.expect(code);
     }
     assert_eq!(hooks.take(), []);
 }

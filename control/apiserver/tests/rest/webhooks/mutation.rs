@@ -284,8 +284,8 @@ async fn proxy_asks_for_the_mutated_path() {
         &[hooks.webhook("patch", &["pods/proxy"], json!({}))],
     )
     .await;
-    let answer = client.get(&format!("{PODS}/web/proxy/secret?c")).await;
-    assert_eq!(answer.text, "/a%20b?c");
+    let response = client.get(&format!("{PODS}/web/proxy/secret?c")).await;
+    assert_eq!(response.text, "/a%20b?c");
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 
 use super::Plan;
 use crate::{
-    storage::{PROVISIONED_BY, leftovers, pool_volume::check_room, remove_annotation},
+    storage::{PROVISIONED_BY, leftovers, pool_volume::check_capacity, remove_annotation},
     workload::identity,
 };
 
@@ -161,7 +161,7 @@ fn check_source(
 ) -> Result<(), String> {
     let bytes = pools::footprint_bytes(claim, parameters);
     match pools::source(claim, cache)? {
-        Some(source) => check_room(cache, &source.status.primary, bytes),
+        Some(source) => check_capacity(cache, &source.status.primary, bytes),
         None => Ok(()),
     }
 }

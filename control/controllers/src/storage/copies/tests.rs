@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::plan::Seen;
 
-/// The nodes `n1` to `n3`, each with its seconds of silence. `n3` has a pool with room. The claim has one pod.
+/// The nodes `n1` to `n3`, each with its seconds of silence. `n3` has a pool with space. The claim has one pod.
 fn cluster(silences: [i64; 3], pod_node: &str) -> Cache {
     let mut cache = world();
     for (name, seconds) in ["n1", "n2", "n3"].into_iter().zip(silences) {

@@ -35,7 +35,7 @@ pub(super) fn place(
         return Err(format!("its data source is on node {home}"));
     }
     let (bytes, is_replicated) = (storage::capacity_bytes(volume), parameters.replicas == 2);
-    check_room(cache, node, copies::footprint_bytes(bytes, is_replicated))?;
+    check_capacity(cache, node, copies::footprint_bytes(bytes, is_replicated))?;
     check_backlog(cache, node, claim.namespace_name())?;
     let mut record = PoolVolume::default();
     record.metadata.name = pool::handle(volume).map(str::to_owned);
@@ -60,8 +60,12 @@ pub(super) fn place(
 
 /// # Errors
 /// Why a node's pool cannot promise `bytes` more, and what to do.
-pub(in crate::storage) fn check_room(cache: &Cache, node: &str, bytes: i64) -> Result<(), String> {
-    let room = pools::room_bytes(cache, node);
+pub(in crate::storage) fn check_capacity(
+    cache: &Cache,
+    node: &str,
+    bytes: i64,
+) -> Result<(), String> {
+    let capacity = pools::capacity_bytes(cache, node);
     match cache.storage_pools.get(&ObjectName::cluster(node)) {
         None => Err(format!(
             "node {node} has no pool: run `fairlead disk add` there"
@@ -70,15 +74,15 @@ pub(in crate::storage) fn check_room(cache: &Cache, node: &str, bytes: i64) -> R
             "the pool of node {node} fails: {}",
             found.status.problem
         )),
-        Some(_) if room < bytes => Err(format!(
+        Some(_) if capacity < bytes => Err(format!(
             "the pool of node {node} lacks {} MiB: delete volumes or snapshots, or add a disk",
-            (bytes - room).unsigned_abs().div_ceil(1 << 20)
+            (bytes - capacity).unsigned_abs().div_ceil(1 << 20)
         )),
         Some(_) => Ok(()),
     }
 }
 
-/// A deleted record counts towards no quota, but holds its room and its port until its nodes have answered.
+/// A deleted record counts towards no quota, but holds its space and its port until its nodes have answered.
 ///
 /// # Errors
 /// Why a tenant must wait for a new volume or snapshot on `node`.

@@ -13,7 +13,7 @@ use fairlead_objects::{Cache, Object, ObjectName, annotate, annotation, pools, t
 use fairlead_writer::EventType::{self, Normal, Warning};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
 
-use super::placement::{check_room, place};
+use super::placement::{check_capacity, place};
 use crate::{
     storage::{remove_annotation, set_finalizer},
     workload::{Identity, PlannedEvent, identity, planned_event},
@@ -190,7 +190,7 @@ impl Plan {
                 copies::footprint_bytes(wanted, record.is_replicated()) - record.footprint_bytes();
             let nodes = record.spec.nodes.iter();
             let mut nodes = nodes.filter(|node| exists(node, cache));
-            match nodes.try_for_each(|node| check_room(cache, node, more)) {
+            match nodes.try_for_each(|node| check_capacity(cache, node, more)) {
                 Ok(()) => self.record.get_or_insert_default().spec.size_bytes = wanted,
                 Err(why) => self.tell(Warning, "VolumeResizeFailed", why),
             }

@@ -271,7 +271,7 @@ fn claim_from_a_snapshot_takes_no_free_volume_with_other_data() {
 }
 
 #[test]
-fn restore_without_room_says_so_before_a_pod_finds_a_node() {
+fn restore_without_capacity_says_so_before_a_pod_finds_a_node() {
     let mut cache = with_pools(&[1, 4]);
     add_snapshot(&mut cache, "n1");
     let own = claim(&[of_class("pool"), from_snapshot()]);
@@ -280,7 +280,7 @@ fn restore_without_room_says_so_before_a_pod_finds_a_node() {
 }
 
 #[test]
-fn second_copy_goes_to_another_zone_then_to_most_room() {
+fn second_copy_goes_to_another_zone_then_to_most_capacity() {
     let first = ["n1".to_owned()];
     let mut cache = with_pools(&[9, 4, 8]);
     let best = |cache: &Cache, port| pools::second_node(cache, None, GIB, port, &first);

@@ -169,7 +169,7 @@ fn new_record(
     let namespace = snapshot_name(content).namespace;
     check_share(&namespace, size_bytes, cache)?;
     check_backlog(cache, node, &namespace)?;
-    if pools::room_bytes(cache, node) < copies::footprint_bytes(size_bytes, false) {
+    if pools::capacity_bytes(cache, node) < copies::footprint_bytes(size_bytes, false) {
         return Err(format!(
             "the pool of the node {node} has no capacity for {} MiB: delete snapshots, or add a disk; see `netctl volume pools`",
             size_bytes >> 20

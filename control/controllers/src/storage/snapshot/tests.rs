@@ -11,7 +11,7 @@ use super::{Drivers, binding, content};
 const GIB: i64 = 1 << 30;
 const FOREIGN: &str = "disk.example.com";
 
-/// The claim `shop/data` of a driver, the snapshot `shop/s` of it, and room for that on `n1`.
+/// The claim `shop/data` of a driver, the snapshot `shop/s` of it, and space for that on `n1`.
 fn cluster(driver: &str, class: Value) -> Cache {
     let mut cache = world();
     let source = spec(json!({"csi": {"driver": driver, "volumeHandle": "v"}}));
@@ -26,8 +26,8 @@ fn cluster(driver: &str, class: Value) -> Cache {
     put(&mut cache.volume_snapshots, snapshot(json!({})));
     let record = json!({"metadata": {"name": "v"}, "spec": {"nodes": ["n1"], "sizeBytes": GIB}});
     put(&mut cache.pool_volumes, patched(record, &[made()]));
-    let room = json!({"metadata": {"name": "n1"}, "status": {"sizeBytes": 2 * GIB}});
-    put(&mut cache.storage_pools, patched(room, &[]));
+    let capacity = json!({"metadata": {"name": "n1"}, "status": {"sizeBytes": 2 * GIB}});
+    put(&mut cache.storage_pools, patched(capacity, &[]));
     cache
 }
 
@@ -170,11 +170,11 @@ fn refusal_says_what_is_in_the_way() {
 }
 
 #[test]
-fn snapshot_needs_room_in_the_pool_and_the_quota() {
+fn snapshot_needs_capacity_in_the_pool_and_the_quota() {
     for (pool_bytes, quota, expected) in [(GIB, "1Gi", "no capacity"), (2 * GIB, "1Mi", "quota")] {
         let mut cache = cluster(pool::DRIVER, json!({}));
-        let room = json!({"metadata": {"name": "n1"}, "status": {"sizeBytes": pool_bytes}});
-        put(&mut cache.storage_pools, patched(room, &[]));
+        let capacity = json!({"metadata": {"name": "n1"}, "status": {"sizeBytes": pool_bytes}});
+        put(&mut cache.storage_pools, patched(capacity, &[]));
         let metadata = json!({"namespace": "shop", "name": "fairlead-tenant"});
         let quota = json!({"metadata": metadata, "spec": {"hard": {"requests.storage": quota}}});
         put(&mut cache.resource_quotas, patched(quota, &[]));

@@ -18,7 +18,7 @@ fn backup_waits_until_its_pod_is_ready() {
             &shop.state(&run),
             "Pending waiting until the pod db-0 is ready",
         );
-        // It holds no place meanwhile.
+        // It holds no slot meanwhile.
         shop.ask("other", "Check", "data");
         shop.end("other", 0, json!({}));
         // The node's clock is ahead.

@@ -1,4 +1,4 @@
-//! Why a node does not get a container's image. The node's message is all that is known of the registry's answer.
+//! Why a node does not get a container's image. The node's message is all that is known of the registry's response.
 
 use fairlead_objects::Object;
 use fairlead_store::Key;
@@ -41,11 +41,11 @@ impl Suspect<'_> {
         let image = self.container(container).and_then(|it| it.image.as_deref());
         let image = image.unwrap_or_default();
         // The image's own name must not decide.
-        let answer = message.replace(image.split(':').next().unwrap_or_default(), "");
+        let response = message.replace(image.split(':').next().unwrap_or_default(), "");
         let says = |parts: &[&str]| {
             parts
                 .iter()
-                .any(|part| answer.to_lowercase().contains(part))
+                .any(|part| response.to_lowercase().contains(part))
         };
         let other = |text: String, what: &str| {
             let remedy = self.fix(what, container, json!({"image": "IMAGE"}));

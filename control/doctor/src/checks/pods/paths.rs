@@ -43,13 +43,13 @@ impl Suspect<'_> {
                 let key = keys.iter().find(|key| key.contains('.') && path.rsplit('/').next() == Some(key.as_str()))?;
                 (!mounts(container).any(|it| holds(it, path))).then_some((path, key))
             })?;
-            let place = match mounts(container).find(|it| it.name == *name) {
+            let location = match mounts(container).find(|it| it.name == *name) {
                 // It copies the file.
                 Some(own) if named.iter().any(|path| holds(own, path)) => return None,
                 Some(own) => format!("is mounted at {}", own.mount_path),
                 None => "is not mounted in that container".to_owned(),
             };
-            let text = format!("it looks for {key} in a folder of its image, but the volume {name} with that file {place}");
+            let text = format!("it looks for {key} in a folder of its image, but the volume {name} with that file {location}");
             let mount = json!([{"name": name, "mountPath": path, "subPath": key}]);
             Some(Cause::new(Odds::Likely, text, self.fix_mounts("Mount the file there", container, mount)))
         })

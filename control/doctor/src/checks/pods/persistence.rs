@@ -21,7 +21,7 @@ const DATABASES: [&str; 6] = [
 ];
 
 impl Suspect<'_> {
-    /// Files that the node has seen beside an empty claim, and whether their place is named like a program's state.
+    /// Files that the node has seen beside an empty claim, and whether their location is named like a program's state.
     pub(super) fn beside_claim(&self) -> Option<(Cause, bool)> {
         let reading = self.facts.nodes.readings.get(pod_state::node(self.pod)?)?;
         let mut all = reading.vitals.strains.unsaved.iter();
@@ -37,7 +37,7 @@ impl Suspect<'_> {
             })?;
             Some((container, mount))
         })?;
-        let (place, folder) = if unsaved.container == container.name {
+        let (location, folder) = if unsaved.container == container.name {
             (format!("{} of its container", unsaved.folder), "FOLDER")
         } else {
             let mut mounts = container.volume_mounts.iter().flatten();
@@ -48,7 +48,7 @@ impl Suspect<'_> {
             )
         };
         let text = format!(
-            "its files end with the pod: it writes to {place}, while the claim that it mounts at {} stays empty",
+            "its files end with the pod: it writes to {location}, while the claim that it mounts at {} stays empty",
             mount.mount_path
         );
         let moved = json!([{"name": mount.name, "mountPath": folder}, {"mountPath": mount.mount_path, "$patch": "delete"}]);

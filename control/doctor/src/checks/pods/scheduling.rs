@@ -186,7 +186,7 @@ impl Suspect<'_> {
         };
         let or_lost =
             |cause: Cause| lost().fold(cause, |it, node| it.follows(Check::NodeNotReady, node));
-        let place = |all: &'static str| self.tie().map_or(all, |_| "its volume's node");
+        let location = |all: &'static str| self.tie().map_or(all, |_| "its volume's node");
         if says("cannot allocate all claims") || says("trying to allocate devices") {
             return Some(or_lost(self.without_devices(says("a pool "))));
         }
@@ -198,12 +198,12 @@ impl Suspect<'_> {
         if says("anti-affinity") {
             let text = format!(
                 "its anti-affinity allows no further pod on {}",
-                place("any node")
+                location("any node")
             );
             return Some(or_lost(self.crowded(&text)));
         }
         if says("free ports") {
-            let text = format!("its hostPort is in use on {}", place("every node"));
+            let text = format!("its hostPort is in use on {}", location("every node"));
             return Some(or_lost(self.crowded(&text)));
         }
         if says("topology spread") {

@@ -168,8 +168,8 @@ fn member_that_shares_its_disk_with_a_tenants_pod_is_found() {
             let disk = json!({"disk": {"capacityBytes": size_gib << 30}});
             "n1".clone_into(&mut facts.members[0].name);
             facts.members[0].reading = Some(reading(disk));
-            let place = json!({"metadata": {"namespace": namespace}});
-            put(&mut facts.objects.pods, pod("writer", &[place]));
+            let location = json!({"metadata": {"namespace": namespace}});
+            put(&mut facts.objects.pods, pod("writer", &[location]));
         };
         with_tenant(share, &expected);
     }

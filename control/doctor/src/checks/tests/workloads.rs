@@ -90,10 +90,10 @@ fn ended(restarts: i32, reason: &str, code: i32, message: &str) -> Value {
 
 #[test]
 fn container_that_cannot_run_has_its_cause_and_remedy() {
-    let pull = |answer: &str| {
+    let pull = |response: &str| {
         waits(
             "ImagePullBackOff",
-            &format!("Failed to pull image \"shop/web:2\": {answer}"),
+            &format!("Failed to pull image \"shop/web:2\": {response}"),
         )
     };
     let memory = |limit: &str| json!({"resources": {"limits": {"memory": limit}}});

@@ -16,7 +16,7 @@ use super::{
     CANDIDATES_MAX, Survey, is_headless, is_ready, name,
     ports::ports,
     set,
-    settings::Place,
+    settings::Location,
     workloads::{Workload, declared_ports},
 };
 use crate::{
@@ -141,10 +141,10 @@ impl<'a> Case<'a, '_> {
                 .or_else(|| self.survey.setting(&self.client, alone))
         };
         Some(match with(self.port) {
-            Some(place) => {
-                let is_bare = matches!(&place, Place::Variable(_, it) if !it.contains(':'));
+            Some(location) => {
+                let is_bare = matches!(&location, Location::Variable(_, it) if !it.contains(':'));
                 let colon = if is_bare { "" } else { ":" };
-                place.replace(
+                location.replace(
                     &self.client,
                     &what,
                     &format!("{colon}{}", self.port),
@@ -154,11 +154,11 @@ impl<'a> Case<'a, '_> {
             // It has been fixed.
             None if with(right).is_some() => return None,
             None => {
-                let (place, host) = (self.survey.naming(&self.client, service), name(service));
-                let Some(place) = place else {
+                let (location, host) = (self.survey.naming(&self.client, service), name(service));
+                let Some(location) = location else {
                     return Some(format!("{what}."));
                 };
-                let value = if let Place::Variable(_, value) = &place {
+                let value = if let Location::Variable(_, value) = &location {
                     value.as_str()
                 } else {
                     ""
@@ -168,7 +168,7 @@ impl<'a> Case<'a, '_> {
                     .filter(|it| !it.scheme.is_empty());
                 let old = urls.find(|it| it.host.starts_with(host)).map(|it| it.host);
                 let new = old.map_or(String::new(), |old| format!("{old}:{right}"));
-                place.replace(&self.client, &what, old.unwrap_or_default(), &new)
+                location.replace(&self.client, &what, old.unwrap_or_default(), &new)
             }
         })
     }
@@ -323,14 +323,14 @@ impl<'a> Case<'a, '_> {
     fn dead_address(&self, address: IpAddr) -> Option<Symptom> {
         let (written, port, client) = (address.to_string(), self.port, &self.client);
         let is_node = self.end.server.name.contains('/');
-        let (place, named, remedy) = match self
+        let (location, named, remedy) = match self
             .survey
             .setting(client, |text| has_host(text, &written))
         {
-            Some(place) => {
+            Some(location) => {
                 let what = "Start that server, or name another. Addresses in the cluster change, so name a Service";
-                let remedy = place.replace(client, what, &written, "HOST");
-                (place, "address", remedy)
+                let remedy = location.replace(client, what, &written, "HOST");
+                (location, "address", remedy)
             }
             None if [53, 80, 443].contains(&port) || is_node => return None,
             None => {
@@ -346,14 +346,14 @@ impl<'a> Case<'a, '_> {
         let server = format!("TCP port {port} of {address}");
         let message = format!(
             "Its pods keep connecting to {}, which {}. That is {}, and {} names this {named}.",
-            place.quote(&server, "a server"),
+            location.quote(&server, "a server"),
             self.outcome(),
             if is_node {
                 "a node"
             } else {
                 "no address of a Service or a pod"
             },
-            place.title()
+            location.title()
         );
         Some(self.symptom(client.subject(), &message, &remedy))
     }

@@ -87,7 +87,7 @@ fn is_clients(sum: &RouteErrors) -> bool {
     (400..500).contains(&sum.status) || is_misled(sum)
 }
 
-/// Whether most errors are redirects, refusals or answers in the wrong protocol.
+/// Whether most errors are redirects, refusals or responses in the wrong protocol.
 fn is_misled(sum: &RouteErrors) -> bool {
     mishaps::of(sum).is_some_and(|it| !it.is_server_error())
 }

@@ -5,7 +5,7 @@ use fairlead_objects::{Object, ObjectName, pod_state};
 use fairlead_views::vitals::UnknownName;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Survey, name, settings::Place};
+use super::{Survey, name, settings::Location};
 use crate::{
     checks::{address::has_host, workload::containers},
     remedy::{kubectl, word},
@@ -50,7 +50,7 @@ pub(super) fn unknown<'a>(
         named.namespace,
         if is_local { "" } else { ".svc" }
     );
-    let place = survey.setting(&client, |it| {
+    let location = survey.setting(&client, |it| {
         has_host(it, &long) || (is_local && has_host(it, &short))
     })?;
     let other = survey
@@ -72,7 +72,7 @@ pub(super) fn unknown<'a>(
     } else if is_beside && has_others {
         (
             "that is a container of the same pod, and has no name in the DNS".to_owned(),
-            place.replace(
+            location.replace(
                 &client,
                 "Containers of one pod share localhost",
                 own,
@@ -98,25 +98,25 @@ pub(super) fn unknown<'a>(
         };
         (
             why.to_owned(),
-            place.replace(&client, &format!("Call {right}"), own, &right),
+            location.replace(&client, &format!("Call {right}"), own, &right),
         )
     } else if other.is_none()
         && pod_state::is_ready(pod)
-        && matches!(place, Place::Variable(..) | Place::Secret(_))
+        && matches!(location, Location::Variable(..) | Location::Secret(_))
     {
         // A pod that is not ready has a finding that names the Service.
         is_optional = OPTIONAL.iter().any(|it| own.contains(it));
         (
             "no such Service exists".to_owned(),
-            place.replace(&client, "Install that server, or name another", own, "HOST"),
+            location.replace(&client, "Install that server, or name another", own, "HOST"),
         )
     } else {
         return None;
     };
     let message = format!(
         "Its pods keep looking up {}, which {} names, but {why}.",
-        place.quote(&short, "a host"),
-        place.title()
+        location.quote(&short, "a host"),
+        location.title()
     );
     let symptom = Symptom::new(Check::NameUnresolved, client.subject(), &message, &remedy);
     Some(symptom.affects(subject_of(pod)).info_if(is_optional))

@@ -269,9 +269,9 @@ fn fix(survey: &Survey<'_>, ingress: &Ingress, notice: &Notice) -> Option<String
         let host = rule.host.as_deref().unwrap_or("*");
         for (index, path) in rule.http.iter().flat_map(|it| &it.paths).enumerate() {
             let pointer = format!("/spec/rules/{at}/http/paths/{index}/path");
-            let place = format!("{host}{}:", path.path.as_deref().unwrap_or_default());
+            let location = format!("{host}{}:", path.path.as_deref().unwrap_or_default());
             let field = format!("spec.rules[{at}].http.paths[{index}].path:");
-            if remark.starts_with(&field) || remark.starts_with(&place) {
+            if remark.starts_with(&field) || remark.starts_with(&location) {
                 let command = set(&subject, [(pointer, json!("PATH"))]);
                 return Some(format!("Give the rule another path: {command}."));
             }

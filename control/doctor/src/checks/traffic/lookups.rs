@@ -73,17 +73,17 @@ pub(super) fn unknown<'a>(
     let mut forms = [whole]
         .into_iter()
         .chain(short.filter(|it| it.ends_with(".svc")));
-    let (written, place) = forms
+    let (written, location) = forms
         .find_map(|form| Some((form, survey.setting(&client, |text| has_host(text, form))?)))?;
     let lead = format!(
         "Its pods keep looking up {}, which {} names",
-        place.quote(written, "a host"),
-        place.title()
+        location.quote(written, "a host"),
+        location.title()
     );
     let (message, remedy) = match meant {
         Some(meant) => {
             let right = full_name(&meant);
-            let remedy = place.replace(&client, "Use that name", written, word(&right));
+            let remedy = location.replace(&client, "Use that name", written, word(&right));
             (
                 format!("{lead}, and which does not exist. Service {meant} is called {right}."),
                 remedy,
@@ -93,11 +93,11 @@ pub(super) fn unknown<'a>(
             format!(
                 "{lead}, and which does not exist. A Service is called NAME.NAMESPACE.svc.{DOMAIN}."
             ),
-            place.replace(&client, "Correct the name", written, "HOST"),
+            location.replace(&client, "Correct the name", written, "HOST"),
         ),
         None => (
             format!("{lead}, but {why}."),
-            place.replace(&client, advice, written, "HOST"),
+            location.replace(&client, advice, written, "HOST"),
         ),
     };
     let symptom = Symptom::new(Check::NameUnresolved, client.subject(), &message, &remedy);

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{
     CANDIDATES_MAX, Labels, Survey, create, is_typo, pairs, selects, set,
-    settings::Place,
+    settings::Location,
     workloads::{Workload, declared_ports, labels},
 };
 use crate::{
@@ -180,10 +180,10 @@ impl<'a, 's> Case<'a, 's> {
     /// Why traffic that has never passed seems to be meant.
     fn purpose(&self, mut policies: impl Iterator<Item = &'a NetworkPolicy>) -> Option<String> {
         let (survey, denial, port) = (self.survey, self.denial, i32::from(self.denial.port));
-        let names = |place: Place| {
+        let names = |location: Location| {
             Some(format!(
                 "The client names that server in {}.",
-                place.title()
+                location.title()
             ))
         };
         if let Some(address) = denial.peer.address.filter(|_| denial.is_egress) {
@@ -202,9 +202,10 @@ impl<'a, 's> Case<'a, 's> {
             {
                 return Some("That is the cluster's API.".to_owned());
             }
-            if let Some(place) = survey.setting(&self.own, |it| has_host(it, &address.to_string()))
+            if let Some(location) =
+                survey.setting(&self.own, |it| has_host(it, &address.to_string()))
             {
-                return names(place);
+                return names(location);
             }
             // Any URL fits these ports. If a rule admits some servers there, the others are as likely telemetry.
             let mut rules =
@@ -217,9 +218,9 @@ impl<'a, 's> Case<'a, 's> {
             if is_served && [80, 443].contains(&port) {
                 return None;
             }
-            let place = survey.naming_outside(&self.own, port)?.title();
+            let location = survey.naming_outside(&self.own, port)?.title();
             return Some(format!(
-                "The client names an outside server at that port in {place}."
+                "The client names an outside server at that port in {location}."
             ));
         }
         let (client, server) = match denial.is_egress {
@@ -227,7 +228,7 @@ impl<'a, 's> Case<'a, 's> {
             false => (self.peer?, self.own),
         };
         let services = survey.services_of(&server);
-        let place = services
+        let location = services
             .into_iter()
             .find_map(|it| survey.naming(&client, it))?;
         // People test a rule that admits some clients by a script in another pod.
@@ -244,9 +245,9 @@ impl<'a, 's> Case<'a, 's> {
             })
         };
         let is_test = !denial.is_egress
-            && matches!(place, Place::Command | Place::Arguments)
+            && matches!(location, Location::Command | Location::Arguments)
             && admits_some();
-        names(place).filter(|_| !is_test)
+        names(location).filter(|_| !is_test)
     }
 
     /// Such as `the traffic from Deployment web to TCP port 5432 of StatefulSet db`.
@@ -664,13 +665,13 @@ fn describe_peer(given: &NetworkPolicyPeer) -> String {
         .pod_selector
         .as_ref()
         .map_or("all pods".to_owned(), |it| chosen("pods", it));
-    let place = given
+    let location = given
         .namespace_selector
         .as_ref()
         .map_or("its own namespace".to_owned(), |it| {
             chosen("namespaces", it)
         });
-    format!("{pods} in {place}")
+    format!("{pods} in {location}")
 }
 
 fn has_pods(given: &NetworkPolicyPeer, peer: &Workload<'_>) -> bool {

@@ -245,8 +245,8 @@ impl<'a, 's> Case<'a, 's> {
 
     /// A redirect to another port may be meant, unless the pods listen there.
     fn inner_redirect(&self) -> Option<Account> {
-        let (survey, place) = (self.survey, self.seen.detail.as_str());
-        let (host, port) = place.split_once(':').unwrap_or((place, ""));
+        let (survey, location) = (self.survey, self.seen.detail.as_str());
+        let (host, port) = location.split_once(':').unwrap_or((location, ""));
         let name = ObjectName::new(&self.route.namespace, &self.route.name);
         let own = match self.ingress {
             Some(ingress) => backends::of_ingress(ingress),
@@ -273,7 +273,7 @@ impl<'a, 's> Case<'a, 's> {
             );
         }
         Some((
-            format!("Its pods redirect to {place}, which is {what}, so clients cannot follow."),
+            format!("Its pods redirect to {location}, which is {what}, so clients cannot follow."),
             remedy,
         ))
     }

@@ -28,7 +28,7 @@ const SEARCHED_BYTES_MAX: usize = 256 << 10;
 const CALLERS_MAX: usize = 50;
 
 /// Where a workload's settings have a text.
-pub(super) enum Place {
+pub(super) enum Location {
     Variable(String, String),
     ConfigMap(String),
     /// A finding must not quote what it holds.
@@ -45,7 +45,7 @@ struct Stored {
     spec: Option<PodSpec>,
 }
 
-impl Place {
+impl Location {
     /// Such as `its variable API`.
     pub(super) fn title(&self) -> String {
         match self {
@@ -96,7 +96,7 @@ impl<'a> Survey<'a> {
         &self,
         client: &Workload<'a>,
         fits: impl Fn(&str) -> bool,
-    ) -> Option<Place> {
+    ) -> Option<Location> {
         let key = |plural: &str, name: &str| Key::object("", plural, Some(client.namespace), name);
         // The cache has pods without their settings.
         let whole: Option<Arc<Stored>> = (client.subject().kind == "Pod")
@@ -121,7 +121,7 @@ impl<'a> Survey<'a> {
         let mut telling = variables().filter(|it| !it.name.eq_ignore_ascii_case("no_proxy"));
         let variable = telling.find_map(|it| {
             let value = it.value.as_ref().filter(|value| fits(value))?;
-            Some(Place::Variable(it.name.clone(), value.clone()))
+            Some(Location::Variable(it.name.clone(), value.clone()))
         });
         let has = |list: &Option<Vec<String>>| list.iter().flatten().any(fits);
         let in_maps = || {
@@ -142,7 +142,7 @@ impl<'a> Survey<'a> {
                 map.data
                     .values()
                     .any(fits)
-                    .then(|| Place::ConfigMap(name.clone()))
+                    .then(|| Location::ConfigMap(name.clone()))
             })
         };
         let in_secrets = || {
@@ -161,7 +161,7 @@ impl<'a> Survey<'a> {
                     .iter()
                     .filter(|it| wanted.is_none_or(|key| *key == it.0));
                 read.any(|it| fits(&it.1))
-                    .then(|| Place::Secret(name.clone()))
+                    .then(|| Location::Secret(name.clone()))
             })
         };
         let mut aliases = spec.host_aliases.iter().flatten();
@@ -170,19 +170,23 @@ impl<'a> Survey<'a> {
             .or_else(|| {
                 containers(spec)
                     .any(|it| has(&it.args))
-                    .then_some(Place::Arguments)
+                    .then_some(Location::Arguments)
             })
             .or_else(|| {
                 containers(spec)
                     .any(|it| has(&it.command))
-                    .then_some(Place::Command)
+                    .then_some(Location::Command)
             })
-            .or_else(|| aliases.any(|it| fits(&it.ip)).then_some(Place::HostAliases))
+            .or_else(|| {
+                aliases
+                    .any(|it| fits(&it.ip))
+                    .then_some(Location::HostAliases)
+            })
             .or_else(in_secrets)
     }
 
     /// Where `client` names a Service.
-    pub(super) fn naming(&self, client: &Workload<'a>, service: &Service) -> Option<Place> {
+    pub(super) fn naming(&self, client: &Workload<'a>, service: &Service) -> Option<Location> {
         let namespace = service.metadata.namespace.as_deref()?;
         let (short, long) = (name(service), format!("{}.{namespace}", name(service)));
         self.setting(client, |text| {
@@ -191,7 +195,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Where `client` names a server outside the cluster at `port`.
-    pub(super) fn naming_outside(&self, client: &Workload<'a>, port: i32) -> Option<Place> {
+    pub(super) fn naming_outside(&self, client: &Workload<'a>, port: i32) -> Option<Location> {
         let Some((_, scheme)) = [(80, "http://"), (443, "https://")]
             .into_iter()
             .find(|it| it.0 == port)

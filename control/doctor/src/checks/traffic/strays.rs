@@ -165,7 +165,7 @@ fn rules<'a>(survey: &Survey<'a>) -> BTreeMap<&'a str, Vec<Rule<'a>>> {
                 .filter_map(|(index, it)| Some((index, it.path.as_ref()?)))
             {
                 let field = |name: &str| format!("/spec/rules/{at}/matches/{index}/path/{name}");
-                for (place, host) in route.spec.hostnames.iter().enumerate() {
+                for (host_index, host) in route.spec.hostnames.iter().enumerate() {
                     all.entry(host.as_str()).or_default().push(Rule {
                         route: subject_of(route),
                         path: path.value.as_deref().unwrap_or("/"),
@@ -174,7 +174,7 @@ fn rules<'a>(survey: &Survey<'a>) -> BTreeMap<&'a str, Vec<Rule<'a>>> {
                         is_rewritten: !rule.filters.is_empty(),
                         sign_in: "",
                         fields: [
-                            format!("/spec/hostnames/{place}"),
+                            format!("/spec/hostnames/{host_index}"),
                             field("value"),
                             field("type"),
                         ],

@@ -64,8 +64,11 @@ async fn round_over_30_000_pods() {
             "{broken} workloads crash: least {:?}, median {:?}",
             times[0], times[7]
         );
-        let answer = doctor.answer(None).unwrap();
-        assert_eq!(answer.iter().any(|it| it.check == "CrashLoop"), broken > 0);
+        let response = doctor.respond(None).unwrap();
+        assert_eq!(
+            response.iter().any(|it| it.check == "CrashLoop"),
+            broken > 0
+        );
     }
 }
 

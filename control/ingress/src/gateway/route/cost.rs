@@ -51,7 +51,7 @@ pub(super) fn of(sketch: &Sketch<'_>, endpoints: &Endpoints) -> usize {
 /// What the attachments add to the routes of one group.
 fn of_group(sketch: &Sketch<'_>, group: &Group<'_>) -> usize {
     let field = |length: usize| 1 + length_delimiter_len(length) + length;
-    let (mut encoded, mut places, mut texts) = (0, 0, 0);
+    let (mut encoded, mut sites, mut texts) = (0, 0, 0);
     for (site, slot) in &group.sites {
         let (mut length, mut names) = (field(site.len()), 0_usize);
         for name in sketch.route.hostnames_on(slot) {
@@ -60,14 +60,14 @@ fn of_group(sketch: &Sketch<'_>, group: &Group<'_>) -> usize {
             names += 1;
         }
         encoded += field(length);
-        places += names.max(1);
+        sites += names.max(1);
         texts += names.max(1) * site.len();
     }
     let mut bytes = group.routes.len() * encoded;
     if sketch.is_tenants {
         for (_, matches) in &group.routes {
-            // The route and the index each have a place's texts.
-            bytes += places * (1 + matches.max(&1)) * ENTRY_BYTES + 2 * texts;
+            // The route and the index each have a site's texts.
+            bytes += sites * (1 + matches.max(&1)) * ENTRY_BYTES + 2 * texts;
         }
     }
     bytes

@@ -37,7 +37,7 @@ pub(super) fn pages(
     let mut status_changes = Vec::new();
     for (text, &to) in &given.status_rewrites {
         let from = range(text).map_err(|why| format!("spec.errors.statusRewrites {why}"))?;
-        // These have no body, so the page's would be lost or read as the next answer.
+        // These have no body, so the page's would be lost or read as the next response.
         if !(200..600).contains(&to) || matches!(to, 204 | 205 | 304) {
             return Err(format!(
                 "spec.errors.statusRewrites cannot lead to {to}; choose a status with a body"

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::ingress::snippets::header;
 
-/// The flags that stand for a header of the answers, with its value.
+/// The flags that stand for a header of the responses, with its value.
 const FLAGS: [(&str, &str, &str); 3] = [
     ("browserXssFilter", "x-xss-protection", "1; mode=block"),
     ("contentTypeNosniff", "x-content-type-options", "nosniff"),
@@ -71,9 +71,9 @@ pub(super) fn apply(fields: Map<String, Value>, filters: &mut Filters) -> Result
             change(changes, &name, &value)?;
         }
     }
-    let mut of_answers = fields.headers("customResponseHeaders")?;
+    let mut of_responses = fields.headers("customResponseHeaders")?;
     for (field, name, value) in FLAGS {
-        of_answers.extend(
+        of_responses.extend(
             fields
                 .take::<bool>(field)?
                 .then(|| (name.to_owned(), value.to_owned())),
@@ -81,16 +81,16 @@ pub(super) fn apply(fields: Map<String, Value>, filters: &mut Filters) -> Result
     }
     for (field, name) in TEXTS {
         let value = Some(fields.take::<String>(field)?).filter(|text| !text.is_empty());
-        of_answers.extend(value.map(|value| (name.to_owned(), value)));
+        of_responses.extend(value.map(|value| (name.to_owned(), value)));
     }
     let (policy, is_forced) = (fields.transport_security()?, fields.take("forceSTSHeader")?);
     if is_forced {
-        of_answers.extend(policy.map(|value| ("strict-transport-security".to_owned(), value)));
+        of_responses.extend(policy.map(|value| ("strict-transport-security".to_owned(), value)));
     } else if filters.strict_transport_security.is_empty() {
         filters.strict_transport_security = policy.unwrap_or_default();
     }
-    // An answer passes the Middlewares backwards, so an earlier one has the last word.
-    for (name, value) in of_answers {
+    // A response passes the Middlewares backwards, so an earlier one has the last word.
+    for (name, value) in of_responses {
         let changes = filters.response_headers.get_or_insert_default();
         if !changes.remove.contains(&name) && changes.set.iter().all(|one| one.name != name) {
             change(changes, &name, &value)?;

@@ -22,7 +22,7 @@ pub(super) enum Spec {
         #[serde(default, rename = "memRequestBodyBytes")]
         _request_memory: IgnoredAny,
         #[serde(default, rename = "memResponseBodyBytes")]
-        _answer_memory: IgnoredAny,
+        _response_memory: IgnoredAny,
     },
     Chain {
         middlewares: Vec<Link>,

@@ -11,7 +11,7 @@ use crate::ingress::aliases::Inherited;
 
 impl Reading {
     pub(super) fn imply_rules(&mut self) {
-        self.add_own_answers();
+        self.add_own_responses();
         if self.imitates_nginx && !self.options.is_on(Key::RewriteTarget) {
             self.add_slashes();
         }
@@ -49,7 +49,7 @@ impl Reading {
         }
     }
 
-    fn add_own_answers(&mut self) {
+    fn add_own_responses(&mut self) {
         let root = self.options.text(Key::AppRoot).filter(|root| *root != "/");
         let snippet = self.options.snippet(Key::ServerSnippet);
         for (host, request) in &mut self.hosts {

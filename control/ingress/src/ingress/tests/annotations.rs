@@ -138,7 +138,7 @@ fn canary_goes_by_value_pattern_or_total() {
     for (name, value, header, expected) in cases {
         let canary = json!({"canary": "true", "canary-by-header": "x-try", "canary-weight": "10", name: value});
         world.ingress("shop/b", canary, prefix("/", "new"));
-        let answer = world.ask("http://shop.example/", &[("x-try", header)]);
-        assert_eq!(answer, expected, "{name}: {header}");
+        let response = world.ask("http://shop.example/", &[("x-try", header)]);
+        assert_eq!(response, expected, "{name}: {header}");
     }
 }

@@ -182,12 +182,12 @@ fn chain_gives_its_guards_and_headers_to_the_route() {
     let limit = guards.rate_limit.unwrap();
     assert_eq!((limit.per_minute, limit.burst_multiplier), (10, 3));
     assert_eq!(filters.strict_transport_security, "max-age=60; preload");
-    let for_answers = filters.response_headers.unwrap();
+    let for_responses = filters.response_headers.unwrap();
     assert_eq!(
-        Vec::from_iter(for_answers.set.iter().map(|one| &one.value)),
+        Vec::from_iter(for_responses.set.iter().map(|one| &one.value)),
         ["SAMEORIGIN"]
     );
-    assert_eq!(for_answers.remove, ["server"]);
+    assert_eq!(for_responses.remove, ["server"]);
     assert_eq!(filters.request_headers.unwrap().set[0].value, "/app");
 }
 
@@ -271,7 +271,7 @@ fn short_address_is_a_service_unless_it_is_listed() {
 }
 
 #[test]
-fn server_gets_the_earlier_headers_and_its_answer_replaces_them() {
+fn server_gets_the_earlier_headers_and_its_response_replaces_them() {
     let earlier =
         json!({"X-Mode": "strict", "X-Role": "guest", "X-User": "", "X-Forwarded-Proto": "https"});
     let specs = [

@@ -130,8 +130,8 @@ fn locations_of_a_server_snippet_hold_for_the_whole_host() {
         ("http://shop.example/OLD/a", "shop/web 1 /OLD/a"),
         ("http://shop.example/b", "shop/api 1 /b"),
     ]);
-    let for_answers = world.route("shop/a").filters.unwrap().response_headers;
-    assert_eq!(for_answers.unwrap().set[0].name, "x-robots-tag");
+    let for_responses = world.route("shop/a").filters.unwrap().response_headers;
+    assert_eq!(for_responses.unwrap().set[0].name, "x-robots-tag");
     assert!(world.plan().notices.is_empty());
 }
 

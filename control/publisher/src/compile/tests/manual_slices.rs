@@ -59,7 +59,7 @@ fn published(memory: &mut Memory, cache: &Cache) -> Vec<String> {
 }
 
 #[test]
-fn namespaces_standing_decides_whose_pods_count() {
+fn namespaces_trust_level_decides_whose_pods_count() {
     let (mut memory, mut cache) = (Memory::default(), shop());
     let all = [OWN, FOREIGN, NAMED, OUTSIDE];
     assert_eq!(published(&mut memory, &cache), all);

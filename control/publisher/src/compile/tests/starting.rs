@@ -4,8 +4,8 @@ use super::{agent::Agent, *};
 use crate::{delta, update::Encodings};
 
 /// Two nodes, and a pod with this node and address.
-fn cluster_with(place: Option<(&str, Option<&str>)>) -> Cache {
-    let pod = place.map(|(node, address)| {
+fn cluster_with(location: Option<(&str, Option<&str>)>) -> Cache {
+    let pod = location.map(|(node, address)| {
         let mut pod = pod("new", node, json!({}));
         let status = json!({"podIPs": address.map(|ip| [json!({"ip": ip})])});
         pod.status = serde_json::from_value(status).unwrap();
@@ -22,17 +22,17 @@ fn cluster_with(place: Option<(&str, Option<&str>)>) -> Cache {
 fn pod_without_an_address_is_no_news_to_other_nodes() {
     let mut memory = Memory::default();
     let mut before = compiled_with(&cluster_with(None), &mut memory);
-    for (place, told) in [
+    for (location, told) in [
         (Some(("n1", None)), [true, false]),
         (None, [true, false]),
         (Some(("n1", Some("10.244.0.9"))), [true, true]),
     ] {
-        let now = compiled_with(&cluster_with(place), &mut memory);
+        let now = compiled_with(&cluster_with(location), &mut memory);
         let is_told = |node| {
             let [old, new] = [&before, &now].map(|state| state.of_node(node).unwrap());
             delta::diff(&old, &new, &Encodings::default()).is_some()
         };
-        assert_eq!(["n1", "n2"].map(is_told), told, "{place:?}");
+        assert_eq!(["n1", "n2"].map(is_told), told, "{location:?}");
         // Otherwise a node that was told nothing would need a snapshot after a reconnection.
         assert_eq!(before.dataplane.digest != now.dataplane.digest, told[1]);
         before = now;
@@ -41,19 +41,22 @@ fn pod_without_an_address_is_no_news_to_other_nodes() {
 
 #[test]
 fn node_knows_its_own_pods_and_those_with_an_address() {
-    let places = [
+    let locations = [
         None,
         Some(("n1", None)),
         Some(("n2", None)),
         Some(("n1", Some("10.244.0.9"))),
         Some(("n2", Some("10.244.1.9"))),
     ];
-    for steps in places.iter().flat_map(|from| places.map(|to| [*from, to])) {
+    for steps in locations
+        .iter()
+        .flat_map(|from| locations.map(|to| [*from, to]))
+    {
         let mut memory = Memory::default();
         let mut agent = Agent::new("n1");
-        for place in steps {
-            agent.receive(&compiled_with(&cluster_with(place), &mut memory));
-            let expected = place.filter(|(node, address)| *node == "n1" || address.is_some());
+        for location in steps {
+            agent.receive(&compiled_with(&cluster_with(location), &mut memory));
+            let expected = location.filter(|(node, address)| *node == "n1" || address.is_some());
             let expected = expected.map(|(_, address)| address.iter().count());
             assert_eq!(agent.addresses_of("shop", "new"), expected, "{steps:?}");
         }

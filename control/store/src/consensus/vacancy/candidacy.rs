@@ -59,8 +59,8 @@ impl Consensus {
         let mut voter = self.shared.network.clone().new_client(id, node).await;
         loop {
             let option = RPCOption::new(self.shared.timing.election);
-            let answer = voter.pre_vote(request.clone(), option).await;
-            if answer.is_ok_and(|answer| answer.vote_granted) {
+            let response = voter.pre_vote(request.clone(), option).await;
+            if response.is_ok_and(|response| response.vote_granted) {
                 return id;
             }
             sleep(self.turn()).await;
@@ -72,9 +72,12 @@ impl Consensus {
     }
 }
 
-/// Whether a voter with this answer would elect the candidate, if no lease protected the leader.
-pub(super) fn is_fit(request: &VoteRequest<TypeConfig>, answer: &VoteResponse<TypeConfig>) -> bool {
-    request.vote > answer.vote && request.last_log_id >= answer.last_log_id
+/// Whether a voter with this response would elect the candidate, if no lease protected the leader.
+pub(super) fn is_fit(
+    request: &VoteRequest<TypeConfig>,
+    response: &VoteResponse<TypeConfig>,
+) -> bool {
+    request.vote > response.vote && request.last_log_id >= response.last_log_id
 }
 
 /// In the first turn, the others notice the loss too. The highest id stands next: within a term its vote outranks the
@@ -100,12 +103,12 @@ mod tests {
         // The voter follows member 1 in term 7, and has 20 entries.
         let leader = Vote::new_committed(7, 1);
         let last = |index| Some(LogId::new(leader.leader_id, index));
-        let answer = VoteResponse::new(leader, last(20), false);
+        let response = VoteResponse::new(leader, last(20), false);
         for (term, index, expected) in
             [(8, 20, true), (8, 21, true), (8, 19, false), (6, 20, false)]
         {
             let request = VoteRequest::new(Vote::new(term, 2), last(index));
-            assert_eq!(is_fit(&request, &answer), expected, "{term} {index}");
+            assert_eq!(is_fit(&request, &response), expected, "{term} {index}");
         }
     }
 

@@ -16,7 +16,7 @@ use crate::Timing;
 
 const DIALS_PER_HEARTBEAT: u32 = 2;
 
-/// The dials during one silence. Dropping it ends those that have no answer.
+/// The dials during one silence. Dropping it ends those that have no response.
 pub(super) struct Dials<'a> {
     endpoint: &'a str,
     timing: &'a Timing,
@@ -40,7 +40,7 @@ enum Event {
 
 #[derive(Debug, Default)]
 struct Findings {
-    /// The dials that were sent since the last answer.
+    /// The dials that were sent since the last response.
     unanswered: u32,
     /// Nothing undoes it: a process that listens there later has been restarted, and does not lead.
     was_refused: bool,

@@ -29,7 +29,7 @@ pub(super) struct Tier {
     passes: bool,
 }
 
-/// A policy with its place among the others.
+/// A policy with its position among the others.
 pub(super) struct Ranked {
     pub(super) tier: Tier,
     /// `None` comes last.

@@ -370,7 +370,7 @@ fn maps_from_before_there_was_a_plan_of_ports_keep_their_flows() {
         let tables = &mut state.loaded.tables;
         tables.snat_out.insert(&flow, &entry, 0).unwrap();
     });
-    let pins = fixture.config.place().pins().join("maps");
+    let pins = fixture.config.location().pins().join("maps");
     for name in [maps::PORT_PLAN, maps::SOURCE_PORTS, maps::PORT_TURNS] {
         fs::remove_file(pins.join(name)).unwrap();
     }

@@ -310,11 +310,11 @@ fn life<T: Send>(
     work: impl AsyncFnOnce(Dataplane) -> T + Send,
 ) -> T {
     fixture.agent(async |config| {
-        let place = Place {
+        let location = Location {
             version,
-            ..config.place()
+            ..config.location()
         };
-        work(Dataplane::open_at(config, place).await.unwrap()).await
+        work(Dataplane::open_at(config, location).await.unwrap()).await
     })
 }
 
@@ -443,12 +443,12 @@ fn programs_whose_links_have_moved_keep_their_tails() {
         served.fixture.agent(async |config| {
             // The takeover opens the cgroup after it has moved the links, and before it replaces a
             // program.
-            let place = Place {
+            let location = Location {
                 version: NEW,
                 cgroup: served.folder(NEW).join("absent"),
-                ..config.place()
+                ..config.location()
             };
-            let mut loaded = Loaded::open(&place).unwrap();
+            let mut loaded = Loaded::open(&location).unwrap();
             loaded.take_over().unwrap_err();
         });
         assert_eq!(served.attachments(OLD), Attachments::new());

@@ -105,7 +105,7 @@ fn read_elements<V: Pod>(
     if count == 0 {
         return Ok(values);
     }
-    // SAFETY: the layout is `bpf_attr.batch`; keys and values have room for `count` elements of the
+    // SAFETY: the layout is `bpf_attr.batch`; keys and values have space for `count` elements of the
     // map's own sizes and outlive the call, as do the two cursors.
     match unsafe { bpf_mut(MAP_LOOKUP_BATCH, &mut attributes) } {
         Ok(_) => {}

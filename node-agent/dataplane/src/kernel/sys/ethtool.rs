@@ -54,13 +54,13 @@ pub(crate) fn turn_features_off(interface: &str, unwanted: &[&str]) -> io::Resul
     // `struct ethtool_sset_info`, whose mask has 64 bits, and one count.
     const _: () = assert!(cfg!(target_endian = "little"));
     let mut info = [COUNT_NAMES, 0, 1 << FEATURES, 0, 0];
-    // SAFETY: the mask names one set, and its count has a place.
+    // SAFETY: the mask names one set, and its count has a slot.
     unsafe { call(interface, &raw mut info) }?;
     let count = info[4] as usize;
     // `struct ethtool_gstrings`.
     let mut names = vec![0; 3 + count * NAME_WORDS];
     names[..3].copy_from_slice(&[GET_NAMES, FEATURES, info[4]]);
-    // SAFETY: every name has a place, and their number is a constant of the kernel.
+    // SAFETY: every name has a slot, and their number is a constant of the kernel.
     unsafe { call(interface, names.as_mut_ptr()) }?;
     // `struct ethtool_sfeatures`: for each 32 features, those to change and their new values.
     let blocks = count.div_ceil(32);

@@ -32,11 +32,11 @@ pub(crate) fn read_hash<K: Pod, V: Pod>(
     cursor: Option<u32>,
     count: usize,
 ) -> io::Result<Entries<K, V>> {
-    let mut room = count;
+    let mut capacity = count;
     loop {
-        match try_read_hash(map, cursor, room) {
+        match try_read_hash(map, cursor, capacity) {
             // Rarely, a single bucket holds more entries than the buffer.
-            Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => room *= 2,
+            Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => capacity *= 2,
             other => return other,
         }
     }
@@ -64,7 +64,7 @@ fn try_read_hash<K: Pod, V: Pod>(
         element_flags: 0,
         flags: 0,
     };
-    // SAFETY: the layout is `bpf_attr.batch`; keys and values have room for `count` elements of the
+    // SAFETY: the layout is `bpf_attr.batch`; keys and values have space for `count` elements of the
     // map's own sizes (`K` and `V` are the types the map was opened with), a hash map's cursor is a
     // `u32`, and all outlive the call.
     let is_last = match unsafe { bpf_mut(MAP_LOOKUP_BATCH, &mut attributes) } {

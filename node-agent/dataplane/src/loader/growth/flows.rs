@@ -49,7 +49,7 @@ impl Loaded {
     fn change_of_flows(&self, cells: u32, former_cells: u32) -> Option<Growth> {
         let is_settled = self.switch.is_none() && self.predecessor.is_none();
         is_settled.then(|| Growth {
-            folder: self.place.folder(),
+            folder: self.location.folder(),
             from: self.sizes.clone(),
             to: self.sizes.with_flows(cells, former_cells),
         })
@@ -72,7 +72,7 @@ impl Loaded {
         }
         match self.sizes.former_cells() {
             Some(_) => Ok(()),
-            None => remove_directory(&self.place.folder().former()),
+            None => remove_directory(&self.location.folder().former()),
         }
     }
 }

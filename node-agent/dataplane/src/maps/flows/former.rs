@@ -48,7 +48,7 @@ impl Flows {
         former.for_each_cell(|index, key, entry| {
             match target.receive(key, entry, key_in(&cells, index)) {
                 Ok(()) => {}
-                // Only a sweep makes room in `flows`, and sweeps wait for this move.
+                // Only a sweep frees capacity in `flows`, and sweeps wait for this move.
                 Err(error) if error.raw_os_error() == Some(libc::E2BIG) => lost += 1,
                 Err(error) => result = Err(error),
             }

@@ -12,16 +12,16 @@ use crate::maps::SweptMaps;
 use crate::maps::entries::Entries;
 
 impl SweptMaps {
-    /// Removes the flows of the former pods at `places`, which are addresses with their VPCs.
-    pub(crate) fn forget_flows_of(&self, places: &[(u32, Address)]) -> io::Result<()> {
-        let is_sender = |flow: &FlowKey| places.contains(&(flow.vpc, flow.source));
+    /// Removes the flows of the former pods at `locations`, which are addresses with their VPCs.
+    pub(crate) fn forget_flows_of(&self, locations: &[(u32, Address)]) -> io::Result<()> {
+        let is_sender = |flow: &FlowKey| locations.contains(&(flow.vpc, flow.source));
         remove_all(&self.newcomers, |flow, _| is_sender(flow))?;
         remove_all(&self.replies, |flow, _| is_sender(flow))?;
         remove_all(&self.policy_flows, |flow, _| is_sender(flow))?;
         remove_all(&self.snat_out, |flow, _| is_sender(flow))?;
         // In this map, `backend` holds the pod's VPC.
         remove_all(&self.snat_in, |_, entry| {
-            places.contains(&(entry.backend, entry.address))
+            locations.contains(&(entry.backend, entry.address))
         })
     }
 }

@@ -108,7 +108,7 @@ impl Selection {
         Ok(traffic)
     }
 
-    /// Returns how many services have no place.
+    /// Returns how many services have no slot.
     fn admit_services(
         &mut self,
         state: &State,

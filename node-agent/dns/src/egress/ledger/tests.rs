@@ -4,14 +4,14 @@ use super::*;
 
 const CAPACITY: usize = 8_192;
 
-fn place(number: u32) -> Place {
+fn location(number: u32) -> Location {
     (0, Ipv4Addr::from_bits(number).into())
 }
 
 /// Client 0 stands for the cache.
 fn grant(ledger: &mut Ledger, client: u8, number: u32, pattern: u64, until: u32) -> Granted {
     let key = Key {
-        place: place(number),
+        location: location(number),
         pattern,
         client: (client != 0).then(|| [10, 244, 0, client].into()),
     };
@@ -25,14 +25,14 @@ fn address_lasts_as_long_as_its_longest_lease() {
         assert_eq!(grant(&mut ledger, client, 1, pattern, until), Granted::Yes);
     }
     grant(&mut ledger, 1, 2, 9, 60);
-    for (now, places, expected) in [
+    for (now, locations, expected) in [
         (19, 0, vec![(7, 60), (8, 20)]),
         (20, 1, vec![(7, 60)]),
         (59, 1, vec![(7, 60)]),
         (60, 2, vec![]),
     ] {
-        assert_eq!(ledger.expire(now).len(), places, "{now}");
-        assert_eq!(Vec::from_iter(ledger.slots(place(1))), expected, "{now}");
+        assert_eq!(ledger.expire(now).len(), locations, "{now}");
+        assert_eq!(Vec::from_iter(ledger.slots(location(1))), expected, "{now}");
     }
     assert!(ledger.of_clients.is_empty());
 }
@@ -50,14 +50,14 @@ fn flood_displaces_only_the_flooders_oldest_leases() {
     let share = (CAPACITY - 100) / SHARE_DIVISOR;
     assert_eq!(ledger.len(), 100 + share);
     for number in 0..100 {
-        assert_eq!(ledger.slots(place(number)), [(7, 10)].into());
+        assert_eq!(ledger.slots(location(number)), [(7, 10)].into());
     }
     assert_eq!(grant(&mut ledger, 1, 100, 7, 10), Granted::Yes);
     // A lease that is asked for again becomes the newest.
     let oldest = 20_000 - u32::try_from(share).unwrap();
     assert_eq!(grant(&mut ledger, 2, oldest, 7, 3_600), Granted::Yes);
     let granted = grant(&mut ledger, 2, 20_000, 7, 3_600);
-    assert!(matches!(granted, Granted::Instead(lost) if lost.place == place(oldest + 1)));
+    assert!(matches!(granted, Granted::Instead(lost) if lost.location == location(oldest + 1)));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn only_uncovered_slots_of_the_map_are_adopted() {
     grant(&mut ledger, 1, 1, 7, 60);
     grant(&mut ledger, 1, 1, 8, 60);
     let held = Slots::from([(7, 60), (8, 90), (9, 30)]);
-    ledger.adopt(place(1), &held);
-    assert_eq!(ledger.slots(place(1)), held);
+    ledger.adopt(location(1), &held);
+    assert_eq!(ledger.slots(location(1)), held);
     assert_eq!(ledger.len(), 4);
 }

@@ -67,7 +67,7 @@ impl Maps {
                 Some(service) => (service.id, table(service)),
                 None => (0, Vec::new()),
             };
-            (place_of(&entry.key), seen)
+            (location_of(&entry.key), seen)
         });
         let backends = observed.backend_ids.iter().map(|(id, slot)| {
             let mut entry = *observed.backends.get(*slot).unwrap();

@@ -60,7 +60,7 @@ fn shared_or_missing_id_concerns_only_its_backends() {
 }
 
 #[test]
-fn full_table_of_an_unknown_service_makes_room_at_once() {
+fn full_table_of_an_unknown_service_frees_capacity_at_once() {
     let mut maps = Maps::default();
     let stray = |id| {
         (

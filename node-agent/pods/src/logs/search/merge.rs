@@ -155,7 +155,7 @@ impl Cursor {
         })
     }
 
-    /// Returns the time of the next line, if there is one. `due` is the cursor's place in the queue.
+    /// Returns the time of the next line, if there is one. `due` is the cursor's position in the queue.
     fn read(&mut self, due: Timestamp) -> io::Result<Option<Timestamp>> {
         let is_first_look = self.reader.is_none() && due == Timestamp::MIN;
         if self.reader.is_none() {

@@ -81,8 +81,8 @@ impl Reader {
     /// Reads the next line. Returns false at the log's present end. Unless the log `grows`, an unfinished line counts.
     pub(super) fn advance(&mut self, grows: bool) -> io::Result<bool> {
         loop {
-            let room = PART_BYTES_MAX - self.raw.len();
-            let mut file = self.file.by_ref().take(room as u64);
+            let capacity = PART_BYTES_MAX - self.raw.len();
+            let mut file = self.file.by_ref().take(capacity as u64);
             file.read_until(b'\n', &mut self.raw)?;
             if self.raw.ends_with(b"\n") || self.raw.len() == PART_BYTES_MAX {
                 if self.take_part() {

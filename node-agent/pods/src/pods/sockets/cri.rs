@@ -27,7 +27,7 @@ const CHANGING: [&str; 12] = [
     "Update",
 ];
 
-pub(super) fn answer(pods: &Pods, call: Call) -> BoxFuture<'_, ()> {
+pub(super) fn respond(pods: &Pods, call: Call) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let reply = if call.path == "/runtime.v1.RuntimeService/GetContainerEvents" {
             Err(events::follow(pods, &call.replies).await)

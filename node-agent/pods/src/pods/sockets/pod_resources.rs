@@ -22,7 +22,7 @@ use crate::{Pods, PreparedClaim};
 /// The devices of the connected plugins, by resource.
 type Offered = BTreeMap<String, Arc<[Device]>>;
 
-pub(super) fn answer(pods: &Pods, call: Call) -> BoxFuture<'_, ()> {
+pub(super) fn respond(pods: &Pods, call: Call) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let reply = reply(pods, &call).await;
         call.finish(reply).await;

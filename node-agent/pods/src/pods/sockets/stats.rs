@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use fairlead_usage::{ContainerPlace, Counters, PodPlace, tree_size_while};
+use fairlead_usage::{ContainerLocation, Counters, PodLocation, tree_size_while};
 use fairlead_views::usage::Usage;
 use jiff::Timestamp;
 use k8s_cri::v1 as cri;
@@ -21,7 +21,7 @@ static TURN: Semaphore = Semaphore::const_new(1);
 /// Where the node's running containers are counted, and their latest rates.
 struct Meter {
     views: Vec<PodView>,
-    places: Vec<Arc<PodPlace>>,
+    locations: Vec<Arc<PodLocation>>,
     usage: Usage,
     client: mpsc::Sender<Reply>,
 }
@@ -99,7 +99,7 @@ async fn measured(
     let _turn = turn(&call.replies).await?;
     let meter = Meter {
         views: view::all(pods).await?,
-        places: pods.places().await,
+        locations: pods.locations().await,
         usage: pods.usage(),
         client: call.replies.clone(),
     };
@@ -115,12 +115,14 @@ async fn turn(client: &mpsc::Sender<Reply>) -> Result<SemaphorePermit<'static>, 
 }
 
 impl Meter {
-    fn place(&self, pod: &PodView) -> Option<&Arc<PodPlace>> {
-        self.places.iter().find(|place| place.uid == pod.uid)
+    fn location(&self, pod: &PodView) -> Option<&Arc<PodLocation>> {
+        self.locations
+            .iter()
+            .find(|location| location.uid == pod.uid)
     }
 
     /// The latest rate of a container's processor time, if it has run for two samples.
-    fn nanocores(&self, pod: &PodPlace, container: &ContainerPlace) -> Option<u64> {
+    fn nanocores(&self, pod: &PodLocation, container: &ContainerLocation) -> Option<u64> {
         let mut pods = self.usage.pods.iter();
         let own = pods.find(|one| one.namespace == pod.namespace && one.name == pod.name)?;
         let (_, rates) = own
@@ -131,10 +133,16 @@ impl Meter {
     }
 
     fn container(&self, run: RunView<'_>) -> Option<cri::ContainerStats> {
-        let pod = self.place(run.pod)?;
-        let place = pod.containers.iter().find(|place| place.id == run.id())?;
-        let (counters, timestamp) = (place.group.counters().ok()?, nanoseconds(Timestamp::now()));
-        let (bytes, inodes) = tree_size_while(&place.writable, || !self.client.is_closed());
+        let pod = self.location(run.pod)?;
+        let location = pod
+            .containers
+            .iter()
+            .find(|location| location.id == run.id())?;
+        let (counters, timestamp) = (
+            location.group.counters().ok()?,
+            nanoseconds(Timestamp::now()),
+        );
+        let (bytes, inodes) = tree_size_while(&location.writable, || !self.client.is_closed());
         let container = run.container(&ImageIds::new());
         Some(cri::ContainerStats {
             attributes: Some(cri::ContainerAttributes {
@@ -143,12 +151,12 @@ impl Meter {
                 labels: container.labels,
                 annotations: container.annotations,
             }),
-            cpu: Some(cpu(&counters, self.nanocores(pod, place), timestamp)),
+            cpu: Some(cpu(&counters, self.nanocores(pod, location), timestamp)),
             memory: Some(memory(&counters, timestamp)),
             writable_layer: Some(cri::FilesystemUsage {
                 timestamp,
                 fs_id: Some(cri::FilesystemIdentifier {
-                    mountpoint: place.writable.to_string_lossy().into_owned(),
+                    mountpoint: location.writable.to_string_lossy().into_owned(),
                 }),
                 used_bytes: Some(wrapped(bytes)),
                 inodes_used: Some(wrapped(inodes)),
@@ -162,12 +170,15 @@ impl Meter {
     }
 
     fn sandbox(&self, pod: &PodView) -> Option<cri::PodSandboxStats> {
-        let place = self.place(pod)?;
-        let (counters, timestamp) = (place.group.counters().ok()?, nanoseconds(Timestamp::now()));
-        let rates = place
+        let location = self.location(pod)?;
+        let (counters, timestamp) = (
+            location.group.counters().ok()?,
+            nanoseconds(Timestamp::now()),
+        );
+        let rates = location
             .containers
             .iter()
-            .map(|one| self.nanocores(place, one));
+            .map(|one| self.nanocores(location, one));
         let nanocores: Option<u64> = rates.sum();
         let sandbox = pod.sandbox();
         Some(cri::PodSandboxStats {
@@ -183,7 +194,7 @@ impl Meter {
                 network: None,
                 process: Some(cri::ProcessUsage {
                     timestamp,
-                    process_count: Some(wrapped(place.group.tasks())),
+                    process_count: Some(wrapped(location.group.tasks())),
                 }),
                 containers: pod
                     .runs()

@@ -5,7 +5,7 @@ use testkit::{Listener, Server};
 use super::*;
 
 /// Answers by TLS, with a certificate that nobody has signed and that has expired.
-fn serve(answer: &'static str) -> Server<String> {
+fn serve(response: &'static str) -> Server<String> {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut parameters = rcgen::CertificateParams::new(["elsewhere.example".to_owned()]).unwrap();
     parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
@@ -18,7 +18,7 @@ fn serve(answer: &'static str) -> Server<String> {
         )
         .unwrap();
     let listener = Listener::loopback().tls(Arc::new(config));
-    listener.serve_raw(move |_| answer.to_owned())
+    listener.serve_raw(move |_| response.to_owned())
 }
 
 fn action(scheme: &str) -> HTTPGetAction {

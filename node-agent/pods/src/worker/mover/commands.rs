@@ -69,8 +69,8 @@ impl Commands {
     }
 
     /// Serves one request. Only a dump ends early if the mover leaves.
-    pub(super) async fn answer(&self, socket: UnixStream) -> io::Result<()> {
-        let (mut requests, mut answers) = socket.into_split();
+    pub(super) async fn respond(&self, socket: UnixStream) -> io::Result<()> {
+        let (mut requests, mut responses) = socket.into_split();
         let result = match Hook::receive(&mut requests).await? {
             Hook::Before => self.before().await,
             Hook::After if self.owed_file.exists() => self.after().await,
@@ -78,11 +78,11 @@ impl Commands {
                 "the command of {AFTER} ran before the backup had ended: make another backup"
             )),
             Hook::Dump => tokio::select! {
-                dumped = self.dump(&mut answers) => dumped.map_err(|why| self.failure(COMMAND, &why)),
+                dumped = self.dump(&mut responses) => dumped.map_err(|why| self.failure(COMMAND, &why)),
                 _ = requests.read_u8() => return Ok(()),
             },
         };
-        send_end(&mut answers, result).await
+        send_end(&mut responses, result).await
     }
 
     async fn before(&self) -> Result<(), String> {
@@ -126,7 +126,7 @@ impl Commands {
     }
 
     /// Passes the output on as fast as the mover reads it.
-    async fn dump(&self, answers: &mut OwnedWriteHalf) -> Result<(), String> {
+    async fn dump(&self, responses: &mut OwnedWriteHalf) -> Result<(), String> {
         let Hooks { pod_uid, dump, .. } = &self.hooks;
         if dump.is_empty() {
             return Err("it is empty".to_owned());
@@ -139,7 +139,7 @@ impl Commands {
         };
         let (ours, theirs) = Stream::pair();
         let (copied, ()) = tokio::join!(
-            copy(ours, answers),
+            copy(ours, responses),
             runtime.serve(pod_uid, &run, dump, stdio, theirs)
         );
         copied
@@ -182,13 +182,13 @@ fn time_left(stamp: &Path) -> Duration {
 }
 
 /// The command ends if `stream` is dropped.
-async fn copy(mut stream: Stream, answers: &mut OwnedWriteHalf) -> Result<(), String> {
+async fn copy(mut stream: Stream, responses: &mut OwnedWriteHalf) -> Result<(), String> {
     let mut errors = Vec::<u8>::new();
     loop {
         let output = Output::recv(&mut stream.receiver).await;
         match output.map_err(|error| error.to_string())? {
             Output::Stdout(data) => {
-                let sent = send_output(answers, &data).await;
+                let sent = send_output(responses, &data).await;
                 sent.map_err(|error| error.to_string())?;
             }
             Output::Stderr(data) => {

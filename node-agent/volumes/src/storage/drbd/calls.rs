@@ -1,4 +1,4 @@
-//! The handler that DRBD calls before it writes without its peer, and the agent's answers.
+//! The handler that DRBD calls before it writes without its peer, and the agent's responses.
 //!
 //! The handler is a shell script, and each call is a file. A call therefore outlasts restarts and upgrades of the agent.
 //! To refuse it, the agent removes the file. To grant it, the agent renames the file.
@@ -65,7 +65,7 @@ exit 1
         calls
     }
 
-    pub(super) fn answer(&self, calls: &BTreeSet<String>, may_go_on: bool) -> Result<(), String> {
+    pub(super) fn respond(&self, calls: &BTreeSet<String>, may_go_on: bool) -> Result<(), String> {
         for call in calls {
             let path = self.0.join(call);
             let answered = if may_go_on {
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn each_call_waits_for_its_own_answer() {
+    fn each_call_waits_for_its_own_response() {
         let dir = tempfile::tempdir().unwrap();
         let calls = Calls(dir.path().join("fence"));
         assert_eq!(code(call(&calls, "fence-peer", "a")), Some(1));
@@ -114,10 +114,10 @@ mod tests {
         let (first, granted) = begin("a");
         let (second, refused) = begin("a");
         let (other, _) = begin("a.b");
-        calls.answer(&granted, true).unwrap();
+        calls.respond(&granted, true).unwrap();
         assert_eq!(calls.of("a"), refused);
         assert_eq!(code(first), Some(5));
-        calls.answer(&refused, false).unwrap();
+        calls.respond(&refused, false).unwrap();
         assert_eq!(code(second), Some(1));
         assert_eq!(calls.all().len(), 1);
         calls.close().unwrap();

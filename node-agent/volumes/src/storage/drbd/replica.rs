@@ -74,7 +74,7 @@ struct Attempts {
     connect: Timer,
     refusal: Timer,
     fix: Timer,
-    /// The answer to a promotion of a former agent, which may call again.
+    /// The response to a promotion of a former agent, which may call again.
     inherited: Timer,
 }
 
@@ -217,7 +217,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The connection to end now. Calls come first, because a command may wait for their answers.
+    /// The connection to end now. Calls come first, because a command may wait for their responses.
     fn stale_connection(&self, node: &str) -> Option<Connection> {
         let (held, link) = (self.memory.connection.as_ref()?, self.kernel()?.link);
         let is_free = self.calls.is_empty() && !self.is_promoting() && !self.is_rolled_back();
@@ -230,7 +230,7 @@ impl Replica {
 
     fn next(&self, host: &Replication) -> Step {
         if !self.calls.is_empty() && host.root.join(NO_FENCING_FILE).exists() {
-            return Step::Answer { may_go_on: true };
+            return Step::Respond { may_go_on: true };
         }
         let mut view = self.view(&host.node);
         let step = node::next(&view);
@@ -267,9 +267,9 @@ impl Replica {
                 return Ok(false);
             }
             Step::DrawCall => self.draw_call(),
-            Step::Answer { may_go_on } => self.answer(host, may_go_on),
+            Step::Respond { may_go_on } => self.respond(host, may_go_on),
             Step::Promote { by_force } => return self.promote(host, by_force),
-            // A command would wait for the promotion, and that may wait for this task's answer.
+            // A command would wait for the promotion, and that may wait for this task's response.
             _ if self.is_promoting() => return Ok(false),
             Step::Wait => return self.keep_up(host, copy).await,
             Step::Up => self.resource.up().await,
@@ -304,12 +304,12 @@ impl Replica {
         Ok(())
     }
 
-    fn answer(&mut self, host: &Replication, may_go_on: bool) -> Result<(), String> {
+    fn respond(&mut self, host: &Replication, may_go_on: bool) -> Result<(), String> {
         if self.promotion.is_none() && self.kernel().is_some_and(|it| !it.is_primary) {
             self.last.inherited.start();
         }
         (self.call, self.since.unasked) = (None, Timer::default());
-        host.calls.answer(&self.calls, may_go_on)
+        host.calls.respond(&self.calls, may_go_on)
     }
 
     /// The rules decide what follows from a failure.
@@ -337,7 +337,7 @@ impl Replica {
         self.resource.connect(&connection, secret, discards).await
     }
 
-    /// Begins a promotion, unless one runs. It runs beside the passes, because it waits for their answers.
+    /// Begins a promotion, unless one runs. It runs beside the passes, because it waits for their responses.
     fn promote(&mut self, host: &Replication, by_force: bool) -> Result<bool, String> {
         if self.promotion.is_none() && !self.last.refusal.is_within(RETRY_PAUSE) {
             let (resource, events) = (self.resource.clone(), Arc::clone(&host.events));

@@ -90,10 +90,10 @@ impl Resource {
     pub(super) async fn attach(&self) -> Result<(), String> {
         let (minor, data) = (self.minor, Lvm::device(&self.name));
         let metadata = Lvm::device(&metadata_name(&self.name));
-        let place = format!("{minor} v08 {} flex-external", metadata.display());
-        if let Err(error) = run("drbdmeta", format!("{place} apply-al")).await {
+        let location = format!("{minor} v08 {} flex-external", metadata.display());
+        if let Err(error) = run("drbdmeta", format!("{location} apply-al")).await {
             // Without `--force`, it overwrites no valid metadata.
-            let made = run("drbdmeta", format!("{place} create-md")).await;
+            let made = run("drbdmeta", format!("{location} create-md")).await;
             made.map_err(|other| format!("{error}; {other}"))?;
         }
         if let Some(limit) = attribute(&data, "queue/discard_max_bytes")
@@ -128,7 +128,7 @@ impl Resource {
         .await
     }
 
-    /// It waits for the answers to the handler's calls. Meanwhile the kernel takes no other command for this resource.
+    /// It waits for the responses to the handler's calls. Meanwhile the kernel takes no other command for this resource.
     pub(super) async fn promote(&self, by_force: bool) -> Result<(), Refusal> {
         let line = format!("primary {} {}", self.minor, flag(by_force, "--force"));
         let words = Vec::from_iter(line.split_whitespace());

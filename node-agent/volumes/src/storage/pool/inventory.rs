@@ -103,20 +103,20 @@ impl Inventory {
     }
 
     /// Checks that the volumes may become larger by `more_bytes`.
-    pub(super) fn check_room(
+    pub(super) fn check_space(
         &self,
         more_bytes: i64,
         overcommit_percent: u32,
     ) -> Result<(), String> {
         let limit = self.pool.bytes().saturating_mul(overcommit_percent.into()) / 100;
         let sizes = self.volumes.iter().map(Row::bytes);
-        let room = limit - sizes.fold(0, i64::saturating_add).min(limit);
-        if more_bytes <= room {
+        let space = limit - sizes.fold(0, i64::saturating_add).min(limit);
+        if more_bytes <= space {
             return Ok(());
         }
         Err(format!(
             "the pool has room for {} MiB, and {} MiB are needed: add a disk with `fairlead disk add`, or delete volumes or snapshots",
-            room >> 20,
+            space >> 20,
             more_bytes >> 20
         ))
     }
@@ -176,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_count_against_the_room() {
+    fn snapshots_count_against_the_space() {
         for (more_mib, percent, expected) in [
             (832, 100, true),
             (833, 100, false),
             (833, 200, true),
             (0, 1, true),
         ] {
-            let checked = inventory("").check_room(more_mib << 20, percent);
+            let checked = inventory("").check_space(more_mib << 20, percent);
             assert_eq!(checked.is_ok(), expected, "{more_mib} {percent}");
         }
     }

@@ -162,7 +162,7 @@ impl Keeper {
             // Metadata from before would vouch for the new, empty volume.
             self.remove_replication(volume).await?;
         }
-        // A volume that has no room to grow must still be activated, so that comes first.
+        // A volume that has no space to grow must still be activated, so that comes first.
         let is_known = matches!(self.progress.borrow().found, Found::Blank | Found::Used);
         let bytes = if is_known || origin.is_some() {
             backing_bytes(volume.spec.size_bytes)

@@ -25,7 +25,7 @@ pub(in crate::storage) struct Lvm {
     /// The marker's text, and the filter that admits only these disks. A pod can write a volume group of any name into
     /// a block volume, so LVM must not look at other devices.
     filter: Arc<Mutex<Option<(String, String)>>>,
-    /// Two volumes must not count on the same room.
+    /// Two volumes must not count on the same space.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -85,7 +85,7 @@ impl Lvm {
         let own = logical(name);
         let present_bytes = inventory.thin(&own).map_or(0, |thin| thin.bytes);
         if let Some(percent) = overcommit_percent {
-            inventory.check_room(bytes - present_bytes, percent)?;
+            inventory.check_space(bytes - present_bytes, percent)?;
         }
         if let (0, Some(origin)) = (present_bytes, origin) {
             self.run(&creation(name, bytes, origin)).await?;

@@ -42,7 +42,7 @@ fn decode(text: &str) -> Option<String> {
 }
 
 #[test]
-fn answer_ends_where_its_framing_says() {
+fn response_ends_where_its_framing_says() {
     for (text, expected) in [
         ("HTTP/1.1 200 OK|Content-Length: 2||ab", "200 ab kept"),
         ("|HTTP/1.1 200\ncontent-length:2 \n\nab", "200 ab kept"),
@@ -85,7 +85,7 @@ fn answer_ends_where_its_framing_says() {
 }
 
 #[test]
-fn unclear_or_cut_answer_is_refused() {
+fn unclear_or_cut_response_is_refused() {
     let with = |fields: &str| format!("HTTP/1.1 200 OK|{fields}||0||");
     for text in [
         "SSH-2.0||".to_owned(),
@@ -115,7 +115,7 @@ fn unclear_or_cut_answer_is_refused() {
 }
 
 #[test]
-fn damaged_answer_is_the_same_in_any_pieces() {
+fn damaged_response_is_the_same_in_any_pieces() {
     let samples = [
         "HTTP/1.1 200 OK|Content-Length: 5|Empty:||hello",
         "|HTTP/1.0 200 Fine\nServer: a\n\nuntil the end",

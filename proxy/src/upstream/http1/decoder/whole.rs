@@ -1,4 +1,4 @@
-//! Reads one whole answer from memory, for tests and the fuzzer.
+//! Reads one whole response from memory, for tests and the fuzzer.
 
 use bytes::BytesMut;
 use http::{HeaderMap, StatusCode};
@@ -8,7 +8,7 @@ use super::{Decoder, Piece};
 /// So small that a short input can exceed it.
 const HEAD_BYTES_MAX: usize = 200;
 
-/// All that the proxy learns of a pod's answer, also of one that fails.
+/// All that the proxy learns of a pod's response, also of one that fails.
 #[derive(Debug, Default, PartialEq)]
 pub struct Decoded {
     /// The final head.
@@ -17,12 +17,12 @@ pub struct Decoded {
     pub body: Vec<u8>,
     /// The fields after the last chunk.
     pub trailers: Option<HeaderMap>,
-    /// Whether the connection is reusable, and the bytes after the answer. `None` if the answer fails.
+    /// Whether the connection is reusable, and the bytes after the response. `None` if the response fails.
     pub end: Option<(bool, Vec<u8>)>,
 }
 
 impl Decoded {
-    /// The answer of a pod that sends these pieces, and then closes its connection.
+    /// The response of a pod that sends these pieces, and then closes its connection.
     pub fn of(pieces: &[&[u8]]) -> Self {
         let mut decoded = Self::default();
         decoded.end = decoded.read(pieces);

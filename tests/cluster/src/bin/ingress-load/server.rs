@@ -49,7 +49,7 @@ pub(crate) async fn run() -> Result<()> {
 async fn serve_http(stream: TcpStream, mut stop: Stop) -> Result<()> {
     stream.set_nodelay(true)?;
     let builder = auto::Builder::new(TokioExecutor::new());
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service_fn(answer)));
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service_fn(respond)));
     tokio::select! {
         _ = connection.as_mut() => return Ok(()),
         _ = stop.changed() => {}
@@ -61,7 +61,9 @@ async fn serve_http(stream: TcpStream, mut stop: Stop) -> Result<()> {
 }
 
 /// A POST is a call of gRPC, and gets its message back. Any other request gets its query.
-async fn answer(request: Request<Incoming>) -> hyper::Result<Response<BoxBody<Bytes, Infallible>>> {
+async fn respond(
+    request: Request<Incoming>,
+) -> hyper::Result<Response<BoxBody<Bytes, Infallible>>> {
     if request.method() != Method::POST {
         let query = request.uri().query().unwrap_or_default().to_owned();
         return Ok(Response::new(BoxBody::new(Full::new(Bytes::from(query)))));

@@ -2,7 +2,7 @@
 //! It is a program of its own, so that it also runs in a virtual machine.
 
 mod oracle;
-mod place;
+mod origin;
 mod table;
 mod workloads;
 
@@ -13,7 +13,7 @@ use testbed::Deadline;
 use testbed::cluster::{Cluster, Host, Interface, Medium, NetworkLayout, Spec};
 use testbed::traffic::Exchange;
 
-use self::place::Place;
+use self::origin::Origin;
 use self::workloads::OPEN_PORT;
 
 /// Checks every path in one layout.
@@ -77,8 +77,8 @@ fn interrupt(
     let links = links(cluster);
     // A VLAN would go with the bond beneath it.
     links.iter().rev().try_for_each(cut)?;
-    let probe = place::probe(links[0].addresses()[0], OPEN_PORT, Exchange::Tcp);
-    let outcomes = Place::Host(CALM).send(cluster, &[probe]);
+    let probe = origin::probe(links[0].addresses()[0], OPEN_PORT, Exchange::Tcp);
+    let outcomes = Origin::Host(CALM).send(cluster, &[probe]);
     links.iter().try_for_each(fix)?;
     ensure!(outcomes?[0].is_err(), "{DISTURBED} was not cut off");
     let interfaces = cluster.spec().interfaces();

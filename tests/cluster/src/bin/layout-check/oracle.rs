@@ -7,7 +7,7 @@ use testbed::cluster::{Cluster, Host, Interface, Medium, NetworkLayout};
 use testbed::traffic::{Exchange, Reached};
 
 use super::DISTURBED;
-use super::place::{self, Place};
+use super::origin::{self, Origin};
 use super::workloads::{OPEN_PORT, PUBLISHED_PORT};
 
 /// A connection that a host's process has made to a server outside of pods.
@@ -33,10 +33,10 @@ pub(super) fn ask(cluster: &Cluster, interfaces: &[Interface]) -> Result<Vec<Way
     let tries = hosts.flat_map(|from| targets.iter().map(move |(name, to)| (from, name, *to)));
     let tries = Vec::from_iter(tries);
     let probes = Vec::from_iter(tries.iter().map(|(from, _, to)| {
-        let probe = place::probe(to.ip(), to.port(), Exchange::Tcp);
-        (Place::Host(*from), probe)
+        let probe = origin::probe(to.ip(), to.port(), Exchange::Tcp);
+        (Origin::Host(*from), probe)
     }));
-    let outcomes = tries.into_iter().zip(place::send_all(cluster, &probes)?);
+    let outcomes = tries.into_iter().zip(origin::send_all(cluster, &probes)?);
     let ways = outcomes.filter_map(|((from, name, target), outcome)| {
         Some(Way {
             from,

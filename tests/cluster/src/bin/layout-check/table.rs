@@ -9,7 +9,7 @@ use testbed::traffic::{Exchange, Probe, Probed};
 use testbed::{Deadline, SLOWNESS};
 
 use super::oracle::{self, Way};
-use super::place::{self, Place};
+use super::origin::{self, Origin};
 use super::workloads::{
     CLOSED_PORT, GUARDED, HOST_PORT, OPEN_PORT, POD_PORT, Workload, Workloads, web,
 };
@@ -49,7 +49,7 @@ pub(super) fn check(cluster: &Cluster, interfaces: &[Interface]) -> Result<()> {
 
 /// One probe, and what must come of it.
 struct Path {
-    from: Place,
+    from: Origin,
     /// The target in words.
     to: String,
     probe: Probe,
@@ -59,7 +59,7 @@ struct Path {
 #[derive(Clone)]
 enum Expect {
     /// This pod or host answers. If there is an address, the server sees it as the source.
-    Answer(String, Option<IpAddr>),
+    Reply(String, Option<IpAddr>),
     /// A policy lets nothing through.
     Silence,
 }
@@ -69,11 +69,11 @@ impl Expect {
         match (self, outcome) {
             (Self::Silence, Err(_)) => None,
             (Self::Silence, Ok(_)) => Some("answered in spite of a policy".to_owned()),
-            (Self::Answer(..), Err(error)) => Some(error),
-            (Self::Answer(server, _), Ok(reached)) if reached.server != *server => {
+            (Self::Reply(..), Err(error)) => Some(error),
+            (Self::Reply(server, _), Ok(reached)) if reached.server != *server => {
                 Some(format!("{} answered", reached.server))
             }
-            (Self::Answer(_, source), Ok(reached)) => source
+            (Self::Reply(_, source), Ok(reached)) => source
                 .filter(|source| *source != reached.client)
                 .map(|source| format!("seen as {}, not as {source}", reached.client)),
         }
@@ -95,8 +95,8 @@ impl<'a> Table<'a> {
         let paths = Vec::new();
         let mut table = Self { workloads, paths };
         for node in NODES {
-            table.add_inner_paths(Place::Host(node));
-            table.add_inner_paths(Place::PodOn(node));
+            table.add_inner_paths(Origin::Host(node));
+            table.add_inner_paths(Origin::PodOn(node));
         }
         let leads_out =
             |it: &Interface| it.host == DISTURBED && it.segment == 0 && it.has_default_route;
@@ -113,9 +113,9 @@ impl<'a> Table<'a> {
             // Whoever reaches the client's segment has a route to the VIPs.
             if way.to() == Host::Client && !NODES.contains(&way.from) {
                 // The oracle has tried only TCP, and a container's way leads through its node.
-                let probe = place::probe(way.target.ip(), OPEN_PORT, Exchange::Udp);
-                let answer = Expect::Answer(way.reached.server.clone(), None);
-                table.push(Place::Host(way.from), &way.name, probe, answer);
+                let probe = origin::probe(way.target.ip(), OPEN_PORT, Exchange::Udp);
+                let reply = Expect::Reply(way.reached.server.clone(), None);
+                table.push(Origin::Host(way.from), &way.name, probe, reply);
                 let is_seen = way.from == Host::Client && !layout.filters_sources();
                 table.add_outer_paths(way, is_seen.then_some(way.reached.client));
             }
@@ -124,7 +124,7 @@ impl<'a> Table<'a> {
     }
 
     /// From a node or its pod to pods, ClusterIPs, VIPs and the Ingress.
-    fn add_inner_paths(&mut self, from: Place) {
+    fn add_inner_paths(&mut self, from: Origin) {
         let workloads = self.workloads;
         for workload in workloads.all() {
             for (kind, addresses, port) in [
@@ -134,10 +134,10 @@ impl<'a> Table<'a> {
             ] {
                 for address in addresses {
                     let source = match from {
-                        Place::PodOn(node) => {
+                        Origin::PodOn(node) => {
                             like(&workloads.named(&web(node)).addresses, *address)
                         }
-                        Place::Host(_) => None,
+                        Origin::Host(_) => None,
                     };
                     let to = format!("{kind} {}", workload.name);
                     self.add(from, &to, (*address, port), expect(from, workload, source));
@@ -156,9 +156,9 @@ impl<'a> Table<'a> {
             for address in &workloads.named(&pod).cluster_ips {
                 let (to, expect) = (
                     format!("ClusterIP of {pod}"),
-                    Expect::Answer(pod.clone(), None),
+                    Expect::Reply(pod.clone(), None),
                 );
-                self.add(Place::Host(Host::Neighbour), &to, (*address, 80), expect);
+                self.add(Origin::Host(Host::Neighbour), &to, (*address, 80), expect);
             }
         }
     }
@@ -177,11 +177,11 @@ impl<'a> Table<'a> {
         } else {
             (leaves && address.is_ipv4()).then_some(way.reached.client)
         };
-        let expect = Expect::Answer(way.reached.server.clone(), source);
-        let from = Place::PodOn(way.from);
+        let expect = Expect::Reply(way.reached.server.clone(), source);
+        let from = Origin::PodOn(way.from);
         if NODES.contains(&way.to()) || port != OPEN_PORT {
             // A server with several addresses may reply to a datagram from another one.
-            let probe = place::probe(address, port, Exchange::Tcp);
+            let probe = origin::probe(address, port, Exchange::Tcp);
             self.push(from, &way.name, probe, expect);
         } else {
             self.add(from, &way.name, (address, port), expect);
@@ -191,15 +191,15 @@ impl<'a> Table<'a> {
     /// Whoever reaches a node's process at an address, reaches the node ports and the host port there.
     fn add_ports_of_node(&mut self, way: &Way) {
         let (workloads, address) = (self.workloads, way.target.ip());
-        let mut places = vec![Place::Host(way.from)];
+        let mut origins = vec![Origin::Host(way.from)];
         if NODES.contains(&way.from) {
-            places.push(Place::PodOn(way.from));
+            origins.push(Origin::PodOn(way.from));
         } else if way.to() == DISTURBED {
             let to = format!("closed port at {}", way.name);
-            let probe = place::probe(address, CLOSED_PORT, Exchange::Tcp);
-            self.push(Place::Host(way.from), &to, probe, Expect::Silence);
+            let probe = origin::probe(address, CLOSED_PORT, Exchange::Tcp);
+            self.push(Origin::Host(way.from), &to, probe, Expect::Silence);
         }
-        for from in places {
+        for from in origins {
             for workload in workloads.all() {
                 // Inside, the source on the way to a node port is not defined, and so neither is the policy's verdict.
                 if workload.name != GUARDED || !NODES.contains(&way.from) {
@@ -208,19 +208,14 @@ impl<'a> Table<'a> {
                     self.add(from, &to, target, expect(from, workload, None));
                 }
             }
-            let (to, answer) = (format!("host port at {}", way.name), web(way.to()));
-            self.add(
-                from,
-                &to,
-                (address, HOST_PORT),
-                Expect::Answer(answer, None),
-            );
+            let (to, server) = (format!("host port at {}", way.name), web(way.to()));
+            self.add(from, &to, (address, HOST_PORT), Expect::Reply(server, None));
         }
     }
 
     /// From outside to VIPs, to the Ingress, and to pods' routed addresses, in the family of `way`.
     fn add_outer_paths(&mut self, way: &Way, source: Option<IpAddr>) {
-        let (workloads, from) = (self.workloads, Place::Host(way.from));
+        let (workloads, from) = (self.workloads, Origin::Host(way.from));
         let family = way.target.ip();
         for _ in 0..FLOWS_PER_VIP {
             for workload in workloads.all() {
@@ -247,23 +242,23 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn add_ingress(&mut self, from: Place, vip: IpAddr) {
+    fn add_ingress(&mut self, from: Origin, vip: IpAddr) {
         for pod in NODES.map(web) {
-            let probe = place::probe(vip, 80, Exchange::Http(format!("/{pod}")));
+            let probe = origin::probe(vip, 80, Exchange::Http(format!("/{pod}")));
             let to = format!("Ingress to {pod}");
-            self.push(from, &to, probe, Expect::Answer(pod, None));
+            self.push(from, &to, probe, Expect::Reply(pod, None));
         }
     }
 
     /// Adds a path for TCP and one for UDP.
-    fn add(&mut self, from: Place, to: &str, (address, port): (IpAddr, u16), expect: Expect) {
+    fn add(&mut self, from: Origin, to: &str, (address, port): (IpAddr, u16), expect: Expect) {
         for exchange in [Exchange::Tcp, Exchange::Udp] {
-            let probe = place::probe(address, port, exchange);
+            let probe = origin::probe(address, port, exchange);
             self.push(from, to, probe, expect.clone());
         }
     }
 
-    fn push(&mut self, from: Place, to: &str, probe: Probe, expect: Expect) {
+    fn push(&mut self, from: Origin, to: &str, probe: Probe, expect: Expect) {
         let to = to.to_owned();
         self.paths.push(Path {
             from,
@@ -273,10 +268,10 @@ impl<'a> Table<'a> {
         });
     }
 
-    /// Sends all probes. Returns a line for each pair of place and target that has a fault, with the first one's details.
+    /// Sends all probes. Returns a line for each pair of origin and target that has a fault, with the first one's details.
     fn faults(&self, cluster: &Cluster) -> Result<Vec<String>> {
         let mut failed = try_paths(cluster, Vec::from_iter(&self.paths))?;
-        // An emulated machine misses some answers when it is busy. A wrong answer gets no second try.
+        // An emulated machine misses some replies when it is busy. A wrong reply gets no second try.
         if std::env::var_os(SLOWNESS).is_some() {
             let (late, wrong): (Vec<_>, _) = failed.into_iter().partition(|it| it.1.is_err());
             failed = try_paths(cluster, late.into_iter().map(|it| it.0).collect())?;
@@ -306,19 +301,19 @@ impl<'a> Table<'a> {
 /// The paths that fail, each with its outcome.
 fn try_paths<'a>(cluster: &Cluster, paths: Vec<&'a Path>) -> Result<Vec<(&'a Path, Probed)>> {
     let probes = paths.iter().map(|path| (path.from, path.probe.clone()));
-    let outcomes = place::send_all(cluster, &Vec::from_iter(probes))?;
+    let outcomes = origin::send_all(cluster, &Vec::from_iter(probes))?;
     let tried = paths.into_iter().zip(outcomes);
     let failed = tried.filter(|(path, outcome)| path.expect.fault(outcome.clone()).is_some());
     Ok(failed.collect())
 }
 
 /// What `from` gets from a workload. A pod always admits its own node's processes.
-fn expect(from: Place, workload: &Workload, source: Option<IpAddr>) -> Expect {
-    let is_admitted = [Place::PodOn(DISTURBED), Place::Host(CALM)].contains(&from);
+fn expect(from: Origin, workload: &Workload, source: Option<IpAddr>) -> Expect {
+    let is_admitted = [Origin::PodOn(DISTURBED), Origin::Host(CALM)].contains(&from);
     if workload.name == GUARDED && !is_admitted {
         Expect::Silence
     } else {
-        Expect::Answer(workload.name.clone(), source)
+        Expect::Reply(workload.name.clone(), source)
     }
 }
 

@@ -37,7 +37,7 @@ async fn review(request: Request<Incoming>) -> Result<Response<String>> {
     let request = &review["request"];
     let annotations = json!({"example.com/creator": request["userInfo"]["username"]});
     let patch = json!([{"op": "add", "path": "/metadata/annotations", "value": annotations}]);
-    let answer = json!({
+    let reviewed = json!({
         "apiVersion": review["apiVersion"], "kind": "AdmissionReview",
         "response": {
             "uid": request["uid"], "allowed": true,
@@ -45,5 +45,5 @@ async fn review(request: Request<Incoming>) -> Result<Response<String>> {
         },
     });
     let response = Response::builder().header("content-type", "application/json");
-    Ok(response.body(answer.to_string())?)
+    Ok(response.body(reviewed.to_string())?)
 }

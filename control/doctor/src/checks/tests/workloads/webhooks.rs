@@ -18,7 +18,7 @@ fn failed_call_has_its_cause() {
         ("connection refused", json!([]), "pods are refused."),
         ("invalid peer certificate: certificate expired", json!([]), "has expired"),
     ];
-    for (answer, rules, part) in cases {
+    for (response, rules, part) in cases {
         let change = |facts: &mut Facts| {
             let metadata = json!({"namespace": "shop", "name": "web-1", "labels": {"kubernetes.io/service-name": "web"}});
             let endpoint =
@@ -38,7 +38,7 @@ fn failed_call_has_its_cause() {
             );
             let webhook = json!({"name": "a.example", "clientConfig": {"service": {"namespace": "shop", "name": "web"}}});
             store(facts, &key, json!({"webhooks": [webhook]}));
-            let message = format!("failed calling webhook \"a.example\": {answer}");
+            let message = format!("failed calling webhook \"a.example\": {response}");
             event(facts, ("db", "db"), "FailedCreate", &message);
         };
         later(change, part);

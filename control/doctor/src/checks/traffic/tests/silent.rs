@@ -52,12 +52,13 @@ fn rebuff_points_to_a_setting_unless_its_client_is_a_stranger() {
 
 #[test]
 fn redirect_counts_if_it_leads_behind_the_proxy() {
-    for (place, parts) in [
+    for (location, parts) in [
         ("shop.example:8080", &["their own port"][..]),
         ("web.shop.svc", &["inside the cluster"]),
         ("shop.example:9443", &[]),
     ] {
-        let seen = json!({"kind": "InnerRedirect", "route": "Ingress/shop/shop", "detail": place});
+        let seen =
+            json!({"kind": "InnerRedirect", "route": "Ingress/shop/shop", "detail": location});
         expect(&[shop(&[])], json!({"rebuffed": [seen]}), parts);
     }
 }

@@ -200,12 +200,12 @@ impl Model {
         for one in &self.connections {
             let candidates = self.candidates(one.hash);
             assert!(candidates.len() <= 4, "{at}: {candidates:?}");
-            let place = candidates.iter().position(|id| *id == one.backend);
+            let position = candidates.iter().position(|id| *id == one.backend);
             assert!(
-                place.is_some() || !self.is_findable(one),
+                position.is_some() || !self.is_findable(one),
                 "{at}: {one:?} is not among {candidates:?}"
             );
-            in_between += usize::from(place.is_some_and(|place| place > 1));
+            in_between += usize::from(position.is_some_and(|position| position > 1));
         }
         in_between
     }

@@ -102,7 +102,7 @@ fn call_is_put_to_the_control_plane_unless_fencing_is_off() {
     let call = replica.call.clone().unwrap();
     assert_eq!(replica.next(&host), Step::Ask(Request::Alone { call }));
     fs::write(dir.path().join(NO_FENCING_FILE), "").unwrap();
-    assert_eq!(replica.next(&host), Step::Answer { may_go_on: true });
+    assert_eq!(replica.next(&host), Step::Respond { may_go_on: true });
 }
 
 #[test]
