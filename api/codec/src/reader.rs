@@ -225,6 +225,10 @@ impl<'de> Deserializer<'de> for &mut Reader<'_> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
+        // Stored annotations and users' files may have `[]` for `{}`, or a list of the fields' values.
+        if matches!(self.tokens[self.next], Token::List) {
+            return self.deserialize_seq(visitor);
+        }
         self.deserialize_map(visitor)
     }
 
@@ -346,9 +350,9 @@ impl<'de> VariantAccess<'de> for Variant<'_, '_> {
 
     fn struct_variant<V: Visitor<'de>>(
         self,
-        _: &'static [&'static str],
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        self.content()?.deserialize_map(visitor)
+        self.content()?.deserialize_struct("", fields, visitor)
     }
 }

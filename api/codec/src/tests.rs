@@ -46,7 +46,7 @@ fn result_is_that_of_serde_json() {
         Pod::deserialize(&pod).unwrap()
     );
     let drawing = json!({
-        "shapes": ["Point", {"Point": null}, {"Circle": 1.5}, {"Line": [-1, 2]}, {"Named": {"name": "a"}}],
+        "shapes": ["Point", {"Point": null}, {"Circle": 1.5}, {"Line": [-1, 2]}, {"Named": {"name": "a"}}, {"Named": ["b"]}],
         "corner": [1, 2], "layers": {"-1": 2, "3": 4}, "more": {"a": [null, u64::MAX]},
     });
     assert_eq!(

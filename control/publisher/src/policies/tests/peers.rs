@@ -104,7 +104,7 @@ fn long_texts_are_not_copied_into_rules() {
     let zeros = "0".repeat(1000);
     let (cidr, part) = (format!("10.0.0.0/{zeros}8"), format!("10.1.0.0/+{zeros}16"));
     let peer = json!({ "ipBlock": { "cidr": cidr, "except": [part] } });
-    let ports = json!([{ "port": 80 }, { "port": "a".repeat(1000) }]);
+    let ports = json!([{ "port": 80 }, ["TCP", "a".repeat(1000)]]);
     let mut policy = own(&json!({ "egress": [{ "to": [peer], "ports": ports }] }).to_string());
     policy["spec"]["ingress"] = json!([{ "from": [peer] }]);
     let mut memory = Memory::default();
