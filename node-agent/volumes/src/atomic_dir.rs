@@ -123,7 +123,8 @@ impl Content<'_> {
             && self.files.iter().all(|(path, file)| {
                 let path = version.join(path);
                 let bits = path.metadata().map(|found| found.mode() & 0o7777);
-                bits.is_ok_and(|bits| bits == self.mode_of(file))
+                // 0.1.0 left the mode alone. A new version would empty a running pod's `subPath` mounts.
+                bits.is_ok_and(|bits| bits == self.mode_of(file) || bits == file.mode)
                     && read(&path).is_ok_and(|content| content == *file.content)
             })
     }
@@ -220,6 +221,20 @@ mod tests {
         content(&[("sub/a", "1")], &[]).write(&volume).unwrap();
         let bits = |path| volume.join(path).metadata().unwrap().mode() & 0o7777;
         assert_eq!(["", "sub", "sub/a"].map(bits), [0o2755, 0o2755, 0o440]);
+    }
+
+    /// Release 0.1.0 wrote a file as if the pod had no `fsGroup`.
+    #[test]
+    fn version_with_the_old_modes_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut files = content(&[("a", "1")], &[]);
+        let group = files.group.take();
+        files.write(dir.path()).unwrap();
+        let version = || fs::read_link(dir.path().join(DATA)).unwrap();
+        let before = version();
+        files.group = group;
+        files.write(dir.path()).unwrap();
+        assert_eq!(version(), before);
     }
 
     #[test]
