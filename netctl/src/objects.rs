@@ -97,8 +97,10 @@ pub(crate) async fn for_each_item(
     mut take: impl FnMut(Value),
 ) -> Result<(), Error> {
     let mut position = String::new();
+    let joint = if path.contains('?') { '&' } else { '?' };
     loop {
-        let mut page = client.get(&format!("{path}?limit=500{position}")).await?;
+        let page = format!("{path}{joint}limit=500{position}");
+        let mut page = client.get(&page).await?;
         if let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) {
             items.into_iter().for_each(&mut take);
         }

@@ -6,6 +6,7 @@
 
 mod backups;
 mod client_checks;
+mod keys;
 mod objects;
 mod pods;
 mod report;
@@ -31,6 +32,7 @@ use crate::output::{self, Output};
 const TOPICS: &[&[Change]] = &[
     backups::CHANGES,
     client_checks::CHANGES,
+    keys::CHANGES,
     pods::CHANGES,
     shims::CHANGES,
 ];

@@ -45,6 +45,16 @@ impl Objects {
         })
     }
 
+    /// Like [`Self::list`], but only the objects that a field selector picks.
+    pub(super) fn select<K: Resource>(&self, selector: &str) -> &[Value] {
+        let (all, selector) = (collection::<K>(None), escaped(selector));
+        self.read(Request {
+            kind: K::KIND,
+            path: format!("{all}?fieldSelector={selector}"),
+            object: None,
+        })
+    }
+
     /// One object, if it exists. Use it for Secrets and ConfigMaps, whose lists are large. A kind without namespaces
     /// takes an empty one.
     pub(super) fn get<K: Resource>(&self, namespace: &str, name: &str) -> Option<&Value> {
