@@ -19,8 +19,9 @@ use crate::identities::PortKey;
 
 /// Whether an unready endpoint can still serve its connections at a port of a Service in `namespace`.
 ///
-/// Nothing but a new backend ends a flow of datagrams, so those leave a pod at the first doubt. A node that is declared
-/// dead without being silent was lost together with most others, and probably only the leader cannot hear it.
+/// Nothing but a new backend ends a flow of datagrams, so those leave at the first doubt, and stay only with a pod that
+/// runs. A node that is declared dead without being silent was lost together with most others, and probably only the
+/// leader cannot hear it.
 pub(super) fn may_serve(
     cache: &Cache,
     namespace: &str,
@@ -34,7 +35,7 @@ pub(super) fn may_serve(
         return !is_gone;
     }
     let pod = pod_of(endpoint, namespace).and_then(|name| cache.pods.get(&name));
-    !is_dead && pod.is_none_or(|pod| runs(pod))
+    !is_dead && pod.is_some_and(|pod| runs(pod))
 }
 
 /// The Services with an unready endpoint whose pod has stopped, or whose node was lost. Their slices do not change.

@@ -118,3 +118,19 @@ fn unready_endpoint_leaves_once_it_cannot_serve() {
         assert_eq!(leader.publish(), expected);
     }
 }
+
+#[test]
+fn unready_server_without_a_pod_keeps_no_udp_flows() {
+    let mut leader = Leader::new();
+    for (ready, expected) in [(true, [1, 1]), (false, [0, 1])] {
+        let slice = json!({
+            "metadata": {"name": "web-x", "namespace": "shop", "labels": {SERVICE_LABEL: "web"}},
+            "addressType": "IPv4",
+            "ports": [{"name": "http", "port": 8080}, {"name": "dns", "port": 53, "protocol": "UDP"}],
+            "endpoints": [{"addresses": ["192.0.2.13"], "conditions": {"ready": ready}}],
+        });
+        set::<EndpointSlice>(&mut leader.cache.endpoint_slices, slice);
+        let counts = leader.publish().map(|it| it.split_whitespace().count());
+        assert_eq!(counts, expected, "ready: {ready}");
+    }
+}
