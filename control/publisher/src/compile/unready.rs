@@ -85,10 +85,18 @@ fn pod_of(endpoint: &Endpoint, namespace: &str) -> Option<ObjectName> {
     Some(ObjectName::new(namespace, target.name.as_deref()?))
 }
 
-/// Whether all its containers run.
+/// Whether all its containers and sidecars run.
 fn runs(pod: &Pod) -> bool {
-    let status = pod.status.iter();
-    let mut containers = status.flat_map(|it| it.container_statuses.iter().flatten());
+    let is_sidecar = |name: &str| {
+        let spec = pod.spec.iter();
+        let mut init = spec.flat_map(|it| it.init_containers.iter().flatten());
+        init.any(|it| it.name == name && it.restart_policy.as_deref() == Some("Always"))
+    };
+    let mut containers = pod.status.iter().flat_map(|status| {
+        let init = status.init_container_statuses.iter().flatten();
+        let main = status.container_statuses.iter().flatten();
+        main.chain(init.filter(|it| is_sidecar(&it.name)))
+    });
     containers.all(|it| {
         it.state
             .as_ref()

@@ -106,11 +106,7 @@ fn unready_endpoint_leaves_once_it_cannot_serve() {
         (dead(json!({})), ["a1", "a3 (b4)"]),
         (dead(silent), ["a1", "a3"]),
     ] {
-        let (mut leader, ready) = (Leader::new(), json!({"ready": true}));
-        leader.set_conditions(&ready, &ready);
-        leader.publish();
-        leader.set_conditions(&ready, &json!({"ready": false}));
-        assert_eq!(leader.publish(), ["a1 (b2)", "a3 (b4)"]);
+        let mut leader = leader_with_draining_pod();
         match object["kind"].as_str() {
             Some("Pod") => set::<Pod>(&mut leader.cache.pods, object),
             _ => set::<Node>(&mut leader.cache.nodes, object),
@@ -132,5 +128,43 @@ fn unready_server_without_a_pod_keeps_no_udp_flows() {
         set::<EndpointSlice>(&mut leader.cache.endpoint_slices, slice);
         let counts = leader.publish().map(|it| it.split_whitespace().count());
         assert_eq!(counts, expected, "ready: {ready}");
+    }
+}
+
+/// The pod `b` with the states of its container and of its sidecar. Its init container has ended.
+fn pod_in(main: &str, sidecar: &str) -> Value {
+    let status = |name: &str, state: &str| {
+        json!({
+            "name": name, "image": "c", "imageID": "", "ready": false, "restartCount": 1,
+            "state": {state: {"exitCode": 0}},
+        })
+    };
+    let init = json!([{"name": "init"}, {"name": "side", "restartPolicy": "Always"}]);
+    let mut object = json!(pod("b", "n2", json!({"initContainers": init})));
+    object["status"]["containerStatuses"] = json!([status("c", main)]);
+    object["status"]["initContainerStatuses"] =
+        json!([status("init", "terminated"), status("side", sidecar)]);
+    object
+}
+
+/// A leader for which `b` was ready, and is unready now.
+fn leader_with_draining_pod() -> Leader {
+    let (mut leader, ready) = (Leader::new(), json!({"ready": true}));
+    leader.set_conditions(&ready, &ready);
+    leader.publish();
+    leader.set_conditions(&ready, &json!({"ready": false}));
+    assert_eq!(leader.publish(), ["a1 (b2)", "a3 (b4)"]);
+    leader
+}
+
+#[test]
+fn udp_flows_leave_a_pod_whose_sidecar_has_stopped() {
+    let mut leader = leader_with_draining_pod();
+    for (sidecar, expected) in [
+        ("running", ["a1 (b2)", "a3 (b4)"]),
+        ("waiting", ["a1", "a3 (b4)"]),
+    ] {
+        set::<Pod>(&mut leader.cache.pods, pod_in("running", sidecar));
+        assert_eq!(leader.publish(), expected, "{sidecar}");
     }
 }
