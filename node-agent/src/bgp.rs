@@ -88,7 +88,7 @@ impl Bgp {
         let (mut wanted, mut stopping) =
             (self.wanted.subscribe(), self.is_shutting_down.subscribe());
         let (mut in_force, mut unhealthy) = (self.dataplane.in_force(), self.dataplane.unhealthy());
-        let mut judged = self.judged.subscribe();
+        let (mut judged, mut drain_ends) = (self.judged.subscribe(), self.dataplane.drain_ends());
         let mut departure = Departure::default();
         loop {
             let begun = Instant::now();
@@ -108,6 +108,7 @@ impl Bgp {
                 _ = stopping.changed() => {}
                 _ = in_force.changed(), if is_in_use => {}
                 _ = unhealthy.changed(), if is_in_use => {}
+                _ = drain_ends.changed(), if is_in_use => {}
                 _ = judged.changed(), if is_in_use => {}
                 () = sleep_until(notice_end.unwrap_or(begun)), if notice_end.is_some() => {}
             }
@@ -139,7 +140,7 @@ impl Bgp {
         }
         let dataplane = Arc::clone(&self.dataplane);
         let planning = spawn_blocking(move || {
-            let unhealthy = dataplane.unhealthy().borrow().clone();
+            let lapsed = dataplane.lapsed();
             let (desired, is_below) = (dataplane.applied()?, |id| dataplane.is_below_quorum(id));
             if let Some(judged) = judged
                 && !server_checks(&desired)
@@ -148,7 +149,7 @@ impl Bgp {
             {
                 return None;
             }
-            let held = Held::of(&desired, &unhealthy, is_below, &wanted.failover_vips);
+            let held = Held::of(&desired, &lapsed, is_below, &wanted.failover_vips);
             Some(plan(&wanted, &held, stage))
         });
         planning.await.ok().flatten()

@@ -462,6 +462,16 @@ impl Dataplane {
         self.state().is_below_quorum(service)
     }
 
+    /// The backends that count as removed, because they have drained or are unhealthy. The call may block.
+    pub fn lapsed(&self) -> BTreeSet<BackendId> {
+        self.state().lapsed()
+    }
+
+    /// Subscribes to the ends of drain times, which add to [`Self::lapsed`]. The call may block.
+    pub fn drain_ends(&self) -> watch::Receiver<()> {
+        self.state().drain_ends.subscribe()
+    }
+
     /// Subscribes to the real servers that [fail their checks](Self::set_unhealthy).
     pub fn unhealthy(&self) -> watch::Receiver<BTreeSet<BackendId>> {
         self.unhealthy.subscribe()

@@ -75,6 +75,8 @@ pub(crate) struct State {
     /// The origin of [`Self::now`].
     pub(crate) started: Instant,
     drains: Drains,
+    /// Signals that time has changed [`Local::drained`].
+    pub(crate) drain_ends: watch::Sender<()>,
     /// The counts of the last sweep.
     pub(crate) swept: Swept,
     /// The sweeps' memory of the demand for flow entries. A sweep holds this lock throughout, and takes it
@@ -155,6 +157,7 @@ impl State {
             policies_left_out: LeftOut::default(),
             started: Instant::now(),
             drains: Drains::default(),
+            drain_ends: watch::Sender::new(()),
             swept: Swept::default(),
             flow_growth: Arc::new(Mutex::new(flow_growth)),
             revision: RandomState::new().hash_one(()) as u32,

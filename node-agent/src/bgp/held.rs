@@ -28,17 +28,18 @@ pub(super) enum Backing {
     BelowQuorum,
     /// The VIP is a virtual router's, whose master is another balancer.
     Backup,
-    /// Any node's, or real servers. A draining one counts, because it still has connections. So does one that a
-    /// packet would wake.
+    /// Any node's, or real servers. A draining one counts until its drain time ends, because it may have connections.
+    /// So does one that a packet would wake.
     Any,
     /// With a local traffic policy: so many pods of this node take new connections.
     Local(u32),
 }
 
 impl Held {
+    /// `lapsed` are the backends that have drained or are unhealthy.
     pub(super) fn of(
         desired: &Desired,
-        unhealthy: &BTreeSet<BackendId>,
+        lapsed: &BTreeSet<BackendId>,
         is_below_quorum: impl Fn(ServiceId) -> bool,
         failover_vips: &[IpAddr],
     ) -> Self {
@@ -47,9 +48,7 @@ impl Held {
         for (id, service) in &desired.services {
             let needs_sorry = service.quorum.is_some() && is_below_quorum(*id);
             let backends = service.backends.iter();
-            let mut healthy = backends
-                .filter(|(id, _)| !unhealthy.contains(*id))
-                .peekable();
+            let mut healthy = backends.filter(|(id, _)| !lapsed.contains(*id)).peekable();
             let own = if service.holds() {
                 Backing::Any
             } else if healthy.peek().is_none() {

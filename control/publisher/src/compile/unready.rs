@@ -31,11 +31,13 @@ pub(super) fn may_serve(
     let node = endpoint.node_name.as_deref().map(ObjectName::cluster);
     let node = node.and_then(|name| cache.nodes.get(&name));
     let (is_dead, is_gone) = node.map_or((false, false), |node| loss(node));
-    if port.protocol != "UDP" {
-        return !is_gone;
-    }
     let pod = pod_of(endpoint, namespace).and_then(|name| cache.pods.get(&name));
-    !is_dead && pod.is_some_and(|pod| runs(pod))
+    let (is_in_doubt, has_stopped) = pod.map_or((true, false), |pod| stoppage(pod));
+    if port.protocol == "UDP" {
+        !is_dead && !is_in_doubt
+    } else {
+        !is_gone && !has_stopped
+    }
 }
 
 /// The Services with an unready endpoint whose pod has stopped, or whose node was lost. Their slices do not change.
@@ -52,7 +54,7 @@ pub(super) fn bereft_services(before: &Cache, now: &Cache) -> BTreeSet<ObjectNam
         .since(&before.pods)
         .filter_map(|(name, then, now)| {
             let (then, now) = (then?, now?);
-            (runs(then) && !runs(now) && !now.is_terminating()).then_some(name)
+            (stoppage(now) > stoppage(then) && !now.is_terminating()).then_some(name)
         });
     let (nodes, pods) = (BTreeSet::from_iter(nodes), BTreeSet::from_iter(pods));
     if nodes.is_empty() && pods.is_empty() {
@@ -85,21 +87,24 @@ fn pod_of(endpoint: &Endpoint, namespace: &str) -> Option<ObjectName> {
     Some(ObjectName::new(namespace, target.name.as_deref()?))
 }
 
-/// Whether all its containers and sidecars run.
-fn runs(pod: &Pod) -> bool {
+/// Whether one of its containers and sidecars has stopped, and whether all have. A silent node reports no stop.
+fn stoppage(pod: &Pod) -> (bool, bool) {
     let is_sidecar = |name: &str| {
         let spec = pod.spec.iter();
         let mut init = spec.flat_map(|it| it.init_containers.iter().flatten());
         init.any(|it| it.name == name && it.restart_policy.as_deref() == Some("Always"))
     };
-    let mut containers = pod.status.iter().flat_map(|status| {
+    let containers = pod.status.iter().flat_map(|status| {
         let init = status.init_container_statuses.iter().flatten();
         let main = status.container_statuses.iter().flatten();
         main.chain(init.filter(|it| is_sidecar(&it.name)))
     });
-    containers.all(|it| {
-        it.state
-            .as_ref()
-            .is_some_and(|state| state.running.is_some())
-    })
+    let (mut one_runs, mut one_stopped) = (false, false);
+    for container in containers {
+        let state = container.state.as_ref();
+        let is_running = state.is_some_and(|it| it.running.is_some());
+        one_runs |= is_running;
+        one_stopped |= !is_running;
+    }
+    (one_stopped, one_stopped && !one_runs)
 }

@@ -40,7 +40,10 @@ impl State {
             return Ok(0);
         }
         self.settle()?;
-        self.local.drained = over;
+        if self.local.drained != over {
+            self.local.drained = over;
+            self.drain_ends.send_replace(());
+        }
         let scope = Scope::Services(desired.touching(services));
         self.enter_at(now, &desired, scope, self.observed.generation, swept)
     }
@@ -68,6 +71,12 @@ impl State {
         })
     }
 
+    /// The backends that count as removed, because they have drained or are unhealthy.
+    pub(crate) fn lapsed(&self) -> BTreeSet<BackendId> {
+        let local = &self.local;
+        local.drained.union(&local.unhealthy).copied().collect()
+    }
+
     /// The rules for the next sweep. `None` until the control plane sends a state.
     pub(crate) fn rules(&self) -> Option<Rules> {
         let active = self.observed.services(self.observed.active());
@@ -78,12 +87,7 @@ impl State {
             .filter_map(|slot| active.get(*slot));
         Some(Rules {
             desired: self.desired.clone()?,
-            lapsed: self
-                .local
-                .drained
-                .union(&self.local.unhealthy)
-                .copied()
-                .collect(),
+            lapsed: self.lapsed(),
             waiting: waiting
                 .map(|entry| (ServiceId(entry.id), entry.flags))
                 .collect(),

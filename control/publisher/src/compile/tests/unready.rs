@@ -102,7 +102,7 @@ fn unready_endpoint_leaves_once_it_cannot_serve() {
     }]);
     let silent = json!({SILENT_SINCE: "2026-01-01T00:00:00Z"});
     for (object, expected) in [
-        (crashed, ["a1", "a3 (b4)"]),
+        (crashed, ["a1", "a3"]),
         (dead(json!({})), ["a1", "a3 (b4)"]),
         (dead(silent), ["a1", "a3"]),
     ] {
@@ -166,5 +166,19 @@ fn udp_flows_leave_a_pod_whose_sidecar_has_stopped() {
     ] {
         set::<Pod>(&mut leader.cache.pods, pod_in("running", sidecar));
         assert_eq!(leader.publish(), expected, "{sidecar}");
+    }
+}
+
+#[test]
+fn tcp_endpoint_leaves_with_the_last_container_of_its_pod() {
+    let mut leader = leader_with_draining_pod();
+    for (main, sidecar, expected) in [
+        ("waiting", "running", ["a1", "a3 (b4)"]),
+        ("waiting", "terminated", ["a1", "a3"]),
+        // A restart brings no connection back.
+        ("running", "running", ["a1", "a3"]),
+    ] {
+        set::<Pod>(&mut leader.cache.pods, pod_in(main, sidecar));
+        assert_eq!(leader.publish(), expected, "{main}, {sidecar}");
     }
 }

@@ -193,10 +193,14 @@ fn backend_that_has_drained_is_gone_for_the_programs() {
             state.observed.backend_ids.contains_key(&11)
         };
         assert!(has_slot(&dataplane), "it keeps its connections at first");
+        let drain_ends = dataplane.drain_ends();
+        assert_eq!(dataplane.lapsed().len(), 0);
         sweep_until(&dataplane, "the end of its time", |dataplane| {
             !has_slot(dataplane)
         })
         .await;
+        assert!(drain_ends.has_changed().unwrap(), "BGP must plan again");
+        assert_eq!(dataplane.lapsed(), [fairlead_types::BackendId(11)].into());
         state.services[0].backends[0].state = BackendState::Active.into();
         dataplane.apply(whole(&state), Generation(3)).await.unwrap();
         assert!(has_slot(&dataplane));
