@@ -1,10 +1,10 @@
 //! Changes to the hosts whose Ingresses ask for client certificates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use fairlead_api::{
-    codec,
-    ingress::{Key, Options},
+    codec, host_claims,
+    ingress::{Key, Options, class_name},
     k8s_openapi::api::networking::v1::Ingress,
 };
 use serde_json::Value;
@@ -22,25 +22,28 @@ pub(super) const CHANGES: &[Change] = &[Change {
     find: doubtful_checks,
 }];
 
-/// An Ingress that is not served has no address. One that shares its host with another namespace may not be the owner's.
+/// An Ingress that is not served has no address, and may close an IngressRoute too. One that shares its host with another
+/// namespace may not be the owner's. Rules without a host can have no check.
 fn doubtful_checks(objects: &Objects) -> Vec<Concerned> {
     let mut hosts = BTreeMap::<_, Vec<&Value>>::new();
     for ingress in objects.list::<Ingress>() {
-        let rules = items(&ingress["spec"]["rules"]).iter();
-        for host in BTreeSet::from_iter(rules.map(|it| text(&it["host"]))) {
-            let class = text(&ingress["spec"]["ingressClassName"]);
+        let Ok(decoded) = codec::from_value::<Ingress>(ingress) else {
+            continue;
+        };
+        for host in host_claims::hosts(&decoded).into_keys() {
+            let class = class_name(&decoded).map(str::to_owned);
             hosts.entry((class, host)).or_default().push(ingress);
         }
     }
     let mut found = Vec::new();
-    for ((_, host), all) in hosts.into_iter().filter(|(_, all)| all.len() > 1) {
+    for ((_, host), all) in hosts {
         let is_shared =
             (all.iter()).any(|it| it["metadata"]["namespace"] != all[0]["metadata"]["namespace"]);
         let doubtful = all.into_iter().filter(|it| {
             let has_address = !items(&it["status"]["loadBalancer"]["ingress"]).is_empty();
-            (is_shared || !has_address) && asks_for_certificates(it)
+            (is_shared || host.is_empty() || !has_address) && asks_for_certificates(it)
         });
-        let host = if host.is_empty() { "*" } else { host };
+        let host = if host.is_empty() { "*" } else { host.as_str() };
         found.extend(doubtful.map(|it| Concerned::of(it).with(host)));
     }
     found
@@ -79,7 +82,8 @@ mod tests {
             (&options, &none, "shop/b", "a.example", true),
             (&guard, &some, "bank/b", "a.example", true),
             (&guard, &some, "shop/b", "a.example", false),
-            (&guard, &none, "shop/b", "b.example", false),
+            (&guard, &none, "shop/b", "b.example", true),
+            (&guard, &some, "bank/b", "b.example", false),
             (&json!({}), &none, "shop/b", "a.example", false),
         ] {
             let stored = [
@@ -88,6 +92,47 @@ mod tests {
             ];
             let expected = is_named.then_some("Ingress shop/a: a.example");
             check(doubtful_checks, &stored, expected.as_slice());
+        }
+    }
+
+    #[test]
+    fn check_with_an_address_is_named_however_its_host_is_shared() {
+        let spec = |host: &str| json!({"ingressClassName": "web", "rules": [{"host": host}]});
+        let classless = json!({"rules": [{"host": "a.example"}]});
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let fallback = json!({"ingressClassName": "web", "defaultBackend": backend});
+        let class = |name: &str| json!({"kubernetes.io/ingress.class": name});
+        let alias = json!({"nginx.ingress.kubernetes.io/server-alias": "a.example"});
+        for (host, other, annotations, others_spec, named) in [
+            (
+                "a.example",
+                "bank/b",
+                class("web"),
+                classless.clone(),
+                Some("a.example"),
+            ),
+            ("a.example", "bank/b", class("other"), classless, None),
+            (
+                "a.example",
+                "bank/b",
+                alias,
+                spec("b.example"),
+                Some("a.example"),
+            ),
+            ("", "shop/b", json!({}), spec(""), Some("*")),
+            ("", "shop/b", json!({}), fallback, Some("*")),
+        ] {
+            let guard = json!({
+                "metadata": {"annotations": {"nginx.ingress.kubernetes.io/auth-tls-secret": "ca"}},
+                "spec": spec(host), "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}},
+            });
+            let fields = json!({"metadata": {"annotations": annotations}, "spec": others_spec});
+            let stored = [
+                object("Ingress", "shop/a", guard),
+                object("Ingress", other, fields),
+            ];
+            let expected = named.map(|host| format!("Ingress shop/a: {host}"));
+            check(doubtful_checks, &stored, expected.as_deref().as_slice());
         }
     }
 }
