@@ -67,6 +67,7 @@ impl Saving<'_> {
         let saved = Saving { series, ..*self }.save().await;
         let resumed = self.call(Hook::After).await;
         let mut outcome = saved?;
+        let first_id = outcome.backup.clone();
         let mut warnings = Vec::from_iter(resumed.err());
         let unready_pod = self.unready_pod();
         if let Some(pod) = unready_pod.as_ref().filter(|_| was_ready) {
@@ -80,7 +81,7 @@ impl Saving<'_> {
         if !outcome.warning.is_empty() {
             // A doubtful backup must not displace a whole one.
             warnings.push(outcome.warning);
-            match Backup::mark_partial(self.restic, &outcome.backup).await {
+            match Backup::mark_partial(self.restic, &outcome.backup, &first_id).await {
                 Ok(id) => outcome.backup = id,
                 Err(error) => warnings.push(format!("its restore may not warn of that: {error}")),
             }

@@ -77,7 +77,7 @@ pub(crate) struct Backup {
     pub(crate) short_id: String,
     pub(crate) time: Timestamp,
     tags: Option<Vec<String>>,
-    /// The id that it had before its tags changed.
+    /// The id that it had before its tags first changed.
     original: Option<String>,
     /// The short id of a newer backup that was not chosen, because its pod was not ready.
     #[serde(skip)]
@@ -99,10 +99,14 @@ impl Backup {
         choose(Self::list(restic).await?, wanted)
     }
 
-    /// Notes that the backup `id` lacks files. Returns its new short id.
-    pub(crate) async fn mark_partial(restic: &Restic, id: &str) -> Result<String, String> {
+    /// Notes that the backup `id` lacks files. Returns its new short id. Of its former ids, restic keeps only `first_id`.
+    pub(crate) async fn mark_partial(
+        restic: &Restic,
+        id: &str,
+        first_id: &str,
+    ) -> Result<String, String> {
         restic.run(&["tag", "--add", PARTIAL, id]).await?;
-        Ok(Self::find(restic, id).await?.short_id)
+        Ok(Self::find(restic, first_id).await?.short_id)
     }
 
     /// Moves the backup `id` from `series` to its [`unready_series`]. Returns its new short id.

@@ -247,6 +247,31 @@ async fn backup_of_an_unready_pod_displaces_no_good_one() {
 
 #[tokio::test]
 #[ignore = "runs restic: cargo xtask test --long backups"]
+async fn backup_that_is_unready_and_partial_is_reported_by_its_last_id() {
+    let pod = Pod::new();
+    fs::write(pod.file("top"), "excluded").unwrap();
+    let listener = UnixListener::bind(Path::new(&pod.paths.hooks).join(SOCKET)).unwrap();
+    let mut save = backup("a");
+    save.hooks = Some(Hooks {
+        after: vec!["resume".to_owned()],
+        ..Hooks::default()
+    });
+    let node = async {
+        for (hook, unready_pod) in [(Hook::Before, ""), (Hook::After, "db-0")] {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            assert_eq!(Hook::receive(&mut socket).await.unwrap(), hook);
+            fs::write(&pod.paths.unready_pod, unready_pod).unwrap();
+            send_end(&mut socket, Ok(())).await.unwrap();
+        }
+    };
+    let (result, ()) = tokio::join!(pod.perform(&save), node);
+    let record = pod.in_repository("snapshots").remove(0);
+    let id = record.file_name().unwrap().to_str().unwrap();
+    check_error(result, &format!("saved as {}", &id[..8]));
+}
+
+#[tokio::test]
+#[ignore = "runs restic: cargo xtask test --long backups"]
 async fn device_comes_back_only_onto_one_that_is_large_enough() {
     let pod = Pod::new();
     let content = Vec::from_iter((0..3_000_000_u32).map(|index| (index % 251) as u8));
