@@ -46,13 +46,24 @@ fn result_is_that_of_serde_json() {
         Pod::deserialize(&pod).unwrap()
     );
     let drawing = json!({
-        "shapes": ["Point", {"Point": null}, {"Circle": 1.5}, {"Line": [-1, 2]}, {"Named": {"name": "a"}}, {"Named": ["b"]}],
+        "shapes": ["Point", {"Point": null}, {"Circle": 1.5}, {"Line": [-1, 2]}, {"Named": {"name": "a"}}],
         "corner": [1, 2], "layers": {"-1": 2, "3": 4}, "more": {"a": [null, u64::MAX]},
     });
     assert_eq!(
         decode::<Drawing>(&drawing).unwrap(),
         Drawing::deserialize(&drawing).unwrap()
     );
+}
+
+#[test]
+fn list_of_values_stands_for_a_struct() {
+    #[derive(Debug, Default, PartialEq, Deserialize)]
+    #[serde(default)]
+    struct Port {
+        number: u16,
+    }
+    assert_eq!(decode(&json!([80])), Ok(Port { number: 80 }));
+    assert_eq!(decode(&json!([])), Ok(Port::default()));
 }
 
 #[test]
