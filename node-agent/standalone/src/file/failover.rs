@@ -71,7 +71,8 @@ pub(crate) struct VirtualRouter {
     /// The other machines' addresses, for advertisements by unicast [default: multicast].
     #[serde(default)]
     pub(crate) peers: Vec<Spanned<IpAddr>>,
-    /// Whether this machine takes the VIPs from a master of lower priority [default: `true`].
+    /// Whether this machine takes the VIPs from a master of lower priority. If it does not, a `weight` under the
+    /// master's `track` moves no VIP [default: `true`].
     #[serde(default)]
     pub(crate) preempt: Option<bool>,
     /// How long it leaves them to such a master first [default: no delay].
