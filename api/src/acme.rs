@@ -22,42 +22,46 @@ const NAMESPACE_LIMIT: usize = 25;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "AcmeIssuer", rename_all = "camelCase")]
 pub struct Issuer {
-    /// The https URL of the issuer's ACME directory. An order accepts the issuer's terms. After a change, all
-    /// certificates are ordered again. Defaults to that of Let's Encrypt.
+    /// The https URL of the issuer's ACME directory. By ordering a certificate, Fairlead accepts the issuer's terms. If
+    /// you change the URL, all certificates are ordered again. Defaults to the directory of Let's Encrypt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
-    /// The address to which the issuer may write. Defaults to none.
+    /// The e-mail address at which the issuer may contact you. Defaults to none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
     /// The PEM certificates of the authorities that the directory's server is checked against. A value without a
-    /// certificate is refused. Defaults to those of the members' machines.
+    /// certificate is refused. Defaults to those that the machines of the control plane use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_bundle: Option<ByteString>,
     /// The challenge to try first: `http-01` or `tls-alpn-01`. Defaults to `http-01`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub challenge: Option<String>,
-    /// The objects whose missing TLS Secrets are ordered. `Annotated` means those with the annotation
-    /// `net.fairlead.io/acme`. `All` means all but those with cert-manager's annotations. `None` stops all orders and
-    /// renewals. Defaults to `Annotated`.
+    /// Selects the objects for which a certificate is ordered if their TLS Secret is missing. `Annotated` selects the
+    /// objects with the annotation `net.fairlead.io/acme`. `All` selects all objects, except those with cert-manager's
+    /// annotations. `None` stops all orders and renewals. Defaults to `Annotated`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// For each namespace, the limit on orders in 3 hours, and on different certificates in 7 days; at most 500.
-    /// Defaults to 25.
+    /// Sets two limits for each namespace: the number of orders in 3 hours, and the number of different certificates in
+    /// 7 days. The value is at most 500. Defaults to 25.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace_limit: Option<i32>,
-    /// The account at the issuer to which new ACME accounts are bound, if the issuer demands that. Defaults to none.
+    /// Your existing account at the issuer, for issuers that require External Account Binding. New ACME accounts are
+    /// bound to this account. Defaults to none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external_account: Option<ExternalAccount>,
-    /// The names of cert-manager's Issuers and ClusterIssuers, and of Traefik's resolvers, that this issuer replaces.
-    /// Objects that name one get certificates, and its Secrets are renewed. Defaults to none.
+    /// The names of cert-manager's Issuers and ClusterIssuers, and of Traefik's resolvers, that Fairlead replaces.
+    /// Fairlead orders certificates for the objects that name a listed issuer or resolver, and renews the Secrets that
+    /// a listed issuer has written. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cert_manager_issuers: Vec<String>,
-    /// The DNS zones in which the challenge `dns-01` is answered. A host that a zone can prove is proved in no other
-    /// way, unless its object names a challenge. Defaults to none.
+    /// The DNS zones in which the challenge `dns-01` is answered. If one of these zones can prove control of a host,
+    /// only `dns-01` is used for that host. The object that asks for the certificate can override this by naming a
+    /// challenge. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns_zones: Vec<Zone>,
     /// The resolvers that find the zones' name servers and the CNAMEs of delegated domains, each as an address with an
-    /// optional port. They must give the answers that the issuer gets. Defaults to those of the members' machines.
+    /// optional port. They must give the answers that the issuer gets. Defaults to those that the machines of the
+    /// control plane use.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns_resolvers: Vec<String>,
 }
@@ -69,7 +73,7 @@ pub struct ExternalAccount {
     /// Required. The identifier of the key.
     #[serde(rename = "keyID")]
     pub key_id: String,
-    /// Required. The entry that holds the HMAC key, in base64url as the issuer shows it.
+    /// Required. The entry of a Secret that holds the HMAC key, in base64url as the issuer shows it.
     pub secret: SecretEntry,
 }
 

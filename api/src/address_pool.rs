@@ -29,16 +29,19 @@ pub struct AddressPoolSpec {
     /// Required. Up to 256 CIDRs, ranges and single addresses of both families, such as `203.0.113.0/28` or
     /// `203.0.113.20-203.0.113.29`.
     pub addresses: Vec<String>,
-    /// Whether Services that name neither the pool nor one of its addresses get addresses from it. Defaults to true.
+    /// Whether the pool assigns addresses automatically. If false, a Service gets an address from the pool only if it
+    /// names the pool or one of the pool's addresses. Defaults to true.
     #[serde(skip_serializing_if = "is_default")]
     pub auto_assign: Option<bool>,
     /// Whether IPv4 addresses that end in .0 or .255 stay unused.
     #[serde(rename = "avoidBuggyIPs", skip_serializing_if = "is_default")]
     pub avoid_buggy_ips: bool,
-    /// Of the pools that fit a Service, the lowest number is used first. A pool without one comes last.
+    /// If several pools fit a Service, the pool with the lowest number is used first. A pool without a priority comes
+    /// last.
     #[serde(skip_serializing_if = "is_default")]
     pub priority: Option<i32>,
-    /// The namespaces that may use it, besides those of namespaceSelector. With neither, all may.
+    /// The namespaces that may use the pool, in addition to those that `namespaceSelector` selects. If neither field is
+    /// set, all namespaces may use the pool.
     #[serde(skip_serializing_if = "is_default")]
     pub namespaces: Vec<String>,
     /// The labels of further namespaces that may use it.
@@ -47,8 +50,9 @@ pub struct AddressPoolSpec {
     /// The labels of the Services that may use it. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub service_selector: Option<LabelSelector>,
-    /// The nodes and interfaces that may answer ARP and neighbour discovery for its addresses. Each item adds some.
-    /// Defaults to all that are in an address's subnet. It has no effect on BGP.
+    /// The nodes and interfaces that may answer ARP and neighbour discovery for its addresses. A node may answer if any
+    /// item selects it. Defaults to all nodes and interfaces that are in the subnet of the address. This field has no
+    /// effect on BGP.
     #[serde(skip_serializing_if = "is_default")]
     pub announcers: Vec<Announcer>,
 }
@@ -60,7 +64,8 @@ pub struct Announcer {
     /// The labels of the nodes. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub node_selector: Option<LabelSelector>,
-    /// The names of uplinks, which then need no address in the pool's subnet. Defaults to the uplinks that have one.
+    /// The names of the interfaces that answer. Each must be one of the `uplinks` in the node's `agent.toml`, and needs
+    /// no address in the pool's subnet. Defaults to the uplinks that have an address in that subnet.
     #[serde(skip_serializing_if = "is_default")]
     pub interfaces: Vec<String>,
 }
@@ -69,7 +74,8 @@ pub struct Announcer {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AddressPoolStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The addresses that Services have.

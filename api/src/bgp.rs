@@ -34,7 +34,7 @@ kind! {
     BGPPeer, "bgppeers", BGPPeerSpec, BGPPeerStatus
 }
 kind! {
-    /// A choice of addresses that nodes announce to their BGPPeers.
+    /// Selects the addresses that nodes announce to their BGPPeers.
     /// [topic: docs/reference/network/bgp.md#bgpadvertisement]
     BGPAdvertisement, "bgpadvertisements", BGPAdvertisementSpec, BGPAdvertisementStatus
 }
@@ -55,8 +55,8 @@ pub struct BGPPeerSpec {
     /// `IPv4` or `IPv6`: the router is each node's default gateway of that family, so one object serves all racks.
     #[serde(skip_serializing_if = "is_default")]
     pub default_gateway: String,
-    /// A routing table of the kernel that gets the routes instead of a session, for nodes that run FRR or BIRD. With
-    /// it, only nodeSelector may be set.
+    /// For nodes that run FRR or BIRD: the number of a kernel routing table. The nodes write the routes into this
+    /// table, and open no BGP session. The only other field that you may then set is `nodeSelector`.
     #[serde(skip_serializing_if = "is_default")]
     pub kernel_table: Option<i64>,
     /// The router's port. Defaults to 179.
@@ -77,10 +77,11 @@ pub struct BGPPeerSpec {
     /// The password for TCP-MD5, of 1 to 80 bytes. Trailing white space is dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub password: Option<SecretKey>,
-    /// How long a silent session lasts. Defaults to 90.
+    /// How long a session stays up while no message arrives from the router. Defaults to 90.
     #[serde(skip_serializing_if = "is_default")]
     pub hold_time_seconds: Option<i32>,
-    /// How long the router keeps the routes of a speaker that restarts. 0 switches that off. Defaults to 30.
+    /// How long the router keeps a node's routes while the node's BGP speaker restarts. 0 switches graceful restart
+    /// off. Defaults to 30.
     #[serde(skip_serializing_if = "is_default")]
     pub graceful_restart_seconds: Option<i32>,
     /// Whether a router of another AS may be more than one hop away.
@@ -110,19 +111,21 @@ pub struct Bfd {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPPeerStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The selected nodes that report to the control plane.
+    /// The number of selected nodes that report to the control plane.
     pub nodes: u64,
-    /// Those of them whose session is established, or whose table is written.
+    /// How many of the reporting nodes have an established session, or have written their routes into `kernelTable`.
     pub established: u64,
     /// Ready: whether all sessions are established.
     #[serde(skip_serializing_if = "is_default")]
     pub conditions: Vec<Condition>,
 }
 
-/// The routes, their nodes, their peers and their attributes. An empty one announces all VIPs to all peers.
+/// The routes, their nodes, their peers and their attributes. An empty spec announces all VIPs, which are the external
+/// addresses of LoadBalancer Services, to all peers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPAdvertisementSpec {
@@ -141,14 +144,15 @@ pub struct BGPAdvertisementSpec {
     /// The labels of those Services' namespaces. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub namespace_selector: Option<LabelSelector>,
-    /// The AddressPools whose VIPs are announced, besides those of poolSelector. With neither, all VIPs are, also those
-    /// of `--vip-pool`.
+    /// The AddressPools whose VIPs are announced, in addition to the pools that `poolSelector` selects. If neither
+    /// field is set, all VIPs are announced, including those from `--vip-pool`.
     #[serde(skip_serializing_if = "is_default")]
     pub pools: Vec<String>,
     /// The labels of further AddressPools.
     #[serde(skip_serializing_if = "is_default")]
     pub pool_selector: Option<LabelSelector>,
-    /// The prefixes that are announced in place of single VIPs. A VIP with externalTrafficPolicy Local stays single.
+    /// The prefixes that are announced in place of single VIPs. The VIP of a Service with
+    /// `externalTrafficPolicy: Local` is never merged into a prefix.
     #[serde(skip_serializing_if = "is_default")]
     pub aggregation: Option<Aggregation>,
     /// Up to 32 communities of the routes, such as `64512:100`, `4200000000:1:2` or `no-export`.
@@ -178,10 +182,11 @@ pub struct Aggregation {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BGPAdvertisementStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The selected nodes that have one of its peers.
+    /// The number of selected nodes to which at least one of the advertisement's BGPPeers applies.
     pub nodes: u64,
     /// The selected VIPs.
     pub vips: u64,

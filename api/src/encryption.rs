@@ -20,7 +20,7 @@ pub const KEY_LIFETIME_SECONDS_MIN: i64 = 60;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct EncryptionSpec {
-    /// Whether nodes encrypt. It can change under load.
+    /// Whether nodes encrypt. You can change this while the cluster carries traffic.
     pub enabled: bool,
     /// The age at which all nodes replace their keys; at least 60. Defaults to 604800, a week.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -34,18 +34,19 @@ pub struct EncryptionSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct EncryptionStatus {
-    /// `Plain` or `Encrypted`. While encryption starts: `MakingKeys`, `AddingPeers`, `Greeting`, `Switching` and
-    /// `Enforcing`. While it ends: `AcceptingPlain` and `SendingPlain`.
+    /// `Plain` or `Encrypted`. While encryption is being turned on, the phases are `MakingKeys`, `AddingPeers`,
+    /// `Greeting`, `Switching` and `Enforcing`. While it is being turned off, they are `AcceptingPlain` and
+    /// `SendingPlain`.
     pub phase: Phase,
-    /// Counts the phases. Each node reports the last one that it has finished, in its annotation
+    /// A counter that rises with each new phase. Each node reports the last step that it has finished in its annotation
     /// `net.fairlead.io/encryption-step`.
     pub step: u64,
     /// When the phase began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
-    /// The number of the newest keys.
+    /// A counter that rises each time the nodes are told to make new keys.
     pub key_generation: u64,
-    /// When the newest keys were ordered.
+    /// When the nodes were last told to make new keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_made_at: Option<Time>,
     /// Whether the previous keys are still in use.

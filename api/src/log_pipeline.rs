@@ -21,8 +21,8 @@ pub const LABEL: &str = "fairlead.io/log-pipeline";
 pub const EXCLUDE: &str = "net.fairlead.io/exclude-logs";
 
 kind! {
-    /// Sends the logs of a namespace's pods to a receiver. It connects only where those pods may connect.
-    /// [topic: docs/reference/observability/log-pipelines.md]
+    /// Sends the logs of a namespace's pods to a receiver. The pipeline can reach only the receivers that the
+    /// namespace's pods may connect to. [topic: docs/reference/observability/log-pipelines.md]
     LogPipeline, "logpipelines", LogPipelineSpec, LogPipelineStatus, NamespaceResourceScope
 }
 kind! {
@@ -35,26 +35,28 @@ kind! {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LogPipelineSpec {
-    /// The labels of the namespaces whose pods and records are sent. Defaults to all. Only a ClusterLogPipeline has it.
+    /// The labels of the namespaces whose pods and records are sent. Defaults to all. Only a ClusterLogPipeline has
+    /// this field.
     #[serde(skip_serializing_if = "is_default")]
     pub namespace_selector: Option<LabelSelector>,
-    /// The labels of the pods to follow. An empty selector selects all pods, and an absent one none.
+    /// The labels of the pods whose logs are sent. An empty selector selects all pods. If the field is absent, no pod
+    /// is selected.
     #[serde(skip_serializing_if = "is_default")]
     pub pod_selector: Option<LabelSelector>,
     /// Whether a pod with the annotation `net.fairlead.io/exclude-logs` is left out. Defaults to true in a LogPipeline,
     /// and to false in a ClusterLogPipeline.
     #[serde(skip_serializing_if = "is_default")]
     pub allow_opt_out: Option<bool>,
-    /// Whether the output of those pods' containers is sent. Defaults to true.
+    /// Whether the output of the selected pods' containers is sent. Defaults to true.
     #[serde(skip_serializing_if = "is_default")]
     pub container_logs: Option<bool>,
     /// The names of the containers whose output is sent. Defaults to all, including init containers.
     #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<String>,
-    /// The names of the containers whose output is not sent, instead of containers.
+    /// The names of the containers whose output is not sent. Set either this field or `containers`.
     #[serde(skip_serializing_if = "is_default")]
     pub exclude_containers: Vec<String>,
-    /// Files that those pods write in their volumes; at most 16 entries.
+    /// Log files to send, which the selected pods write in their volumes. The list has at most 16 entries.
     #[serde(skip_serializing_if = "is_default")]
     pub files: Vec<VolumeFiles>,
     /// Whether the proxy's access log is sent, for the Ingresses and routes of the pipeline's namespaces.
@@ -69,7 +71,7 @@ pub struct LogPipelineSpec {
     /// Whether a pod's line that is a JSON object is sent as fields. Defaults to true.
     #[serde(skip_serializing_if = "is_default")]
     pub json: Option<bool>,
-    /// The records that are counted instead of sent.
+    /// Selects records that are not sent. They are counted in `status.droppedLines`.
     #[serde(skip_serializing_if = "is_default")]
     pub drop: Option<DropRules>,
     /// Required. The receiver, and the credentials for it. Set exactly one receiver, and at most one of basicAuth,
@@ -111,7 +113,7 @@ pub struct VolumeFiles {
     /// skipped.
     #[serde(skip_serializing_if = "is_default")]
     pub volume: String,
-    /// Required. A path within the volume. `*` and `?` match within one name: `app/*.log`.
+    /// Required. A path within the volume. `*` and `?` match within one file or directory name, as in `app/*.log`.
     #[serde(skip_serializing_if = "is_default")]
     pub path: String,
 }
@@ -120,14 +122,15 @@ pub struct VolumeFiles {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "LogMultiline", rename_all = "camelCase")]
 pub struct Multiline {
-    /// `StackTraces`, `None` or `Pattern`. Defaults to `Pattern` if there is an expression, and to `StackTraces`
-    /// otherwise.
+    /// `StackTraces`, `None` or `Pattern`. Defaults to `Pattern` if `continuation` or `firstLine` is set, and to
+    /// `StackTraces` otherwise.
     #[serde(skip_serializing_if = "is_default")]
     pub mode: String,
     /// A regular expression. A line that it matches continues the record before it.
     #[serde(skip_serializing_if = "is_default")]
     pub continuation: String,
-    /// A regular expression, instead of continuation. A line that it does not match continues the record before it.
+    /// A regular expression for the first line of a record. Any other line continues the record before it. Set either
+    /// this field or `continuation`.
     #[serde(skip_serializing_if = "is_default")]
     pub first_line: String,
 }
@@ -139,7 +142,8 @@ pub struct DropRules {
     /// Up to 16 regular expressions. A record is dropped if one matches a part of its text.
     #[serde(skip_serializing_if = "is_default")]
     pub patterns: Vec<String>,
-    /// `Debug`, `Info`, `Warning` or `Error`. A record with a lower level is dropped, and one without a level is not.
+    /// `Debug`, `Info`, `Warning` or `Error`. A record with a lower level is dropped. A record that has no level is
+    /// kept.
     #[serde(skip_serializing_if = "is_default")]
     pub below_level: String,
 }
@@ -148,21 +152,23 @@ pub struct DropRules {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LogPipelineStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The number of nodes that run it.
     pub nodes: u64,
     /// The lines that the receiver has accepted.
     pub sent_lines: u64,
-    /// The lines that will never be sent, because they were rotated away or refused.
+    /// The number of lines that will never be sent, because log rotation deleted them first, or because they were
+    /// refused.
     pub missed_lines: u64,
     /// The records that `spec.drop` has dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub dropped_lines: u64,
-    /// The bytes that wait on the nodes.
+    /// The number of bytes on the nodes that have not been sent yet.
     pub lag_bytes: u64,
-    /// The age of the oldest line that waits.
+    /// The age of the oldest line that has not been sent yet.
     pub lag_seconds: u64,
     /// The newest error of any node. It stays after the pipeline has recovered.
     #[serde(skip_serializing_if = "is_default")]

@@ -13,8 +13,9 @@ use crate::readiness::AcceptedStatus;
 pub const CLUSTER_NAMESPACE: &str = "kube-system";
 
 kind! {
-    /// Keeps some of the doctor's findings in its namespace from alerting, for a time. One in `kube-system` also covers the
-    /// subjects without a namespace, such as nodes and members. [topic: docs/reference/doctor.md#mute-a-finding]
+    /// Stops the alerts for selected findings of `netctl doctor` in the Mute's namespace, for a limited time. A Mute in
+    /// `kube-system` also covers findings about things that have no namespace, such as nodes and members of the control
+    /// plane. [topic: docs/reference/doctor.md#mute-a-finding]
     Mute, "mutes", MuteSpec, AcceptedStatus, NamespaceResourceScope
 }
 
@@ -25,16 +26,17 @@ pub struct MuteSpec {
     /// Required. The name of the doctor's check.
     #[serde(skip_serializing_if = "is_default")]
     pub check: String,
-    /// The kind of the finding's subject, as the doctor names it, in any case. Defaults to all.
+    /// The kind of the object that the finding is about, as the doctor prints it. Upper and lower case are treated
+    /// alike. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub kind: String,
-    /// The name of the finding's subject. It needs kind. Defaults to all.
+    /// The name of the object that the finding is about. If you set it, you must also set `kind`. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
-    /// Required. The end. A finding that still lasts then alerts again.
+    /// Required. When the Mute expires. If the finding still exists at that time, it alerts again.
     #[serde(skip_serializing_if = "is_default")]
     pub until: Option<Time>,
-    /// Required. Why nobody needs to act. The finding shows it.
+    /// Required. Why nobody needs to act. This text is shown with the finding.
     #[serde(skip_serializing_if = "is_default")]
     pub reason: String,
 }

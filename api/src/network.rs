@@ -68,18 +68,19 @@ pub const IN_USE_FINALIZER: &str = "net.fairlead.io/in-use";
 
 kind! {
     /// A separate network for the pods of some namespaces. Two VPCs may use the same addresses and never see each
-    /// other. A namespace names its VPC in the label `net.fairlead.io/vpc`, and is in `default` without it.
-    /// [topic: docs/reference/network/vpcs.md]
+    /// other. A namespace names its VPC in the label `net.fairlead.io/vpc`. A namespace without that label is in the
+    /// VPC `default`. [topic: docs/reference/network/vpcs.md]
     Vpc, "vpcs", VpcSpec, VpcStatus
 }
 kind! {
-    /// A range of a Vpc that pods get their addresses from. Nodes get it in blocks, as they need them. A namespace
-    /// names its subnet in the label `net.fairlead.io/subnet`, and uses the VPC's oldest subnet without it.
-    /// [topic: docs/reference/network/vpcs.md#addresses]
+    /// A range of a Vpc that pods get their addresses from. The range is divided into blocks, and each node gets blocks
+    /// as its pods need addresses. A namespace names its subnet in the label `net.fairlead.io/subnet`. A namespace
+    /// without that label uses the oldest subnet of its VPC. [topic: docs/reference/network/vpcs.md#addresses]
     Subnet, "subnets", SubnetSpec, SubnetStatus
 }
 kind! {
-    /// A static route for the packets that the pods of a Vpc send. The longest prefix wins, and then the lowest metric.
+    /// A static route for the packets that the pods of a Vpc send. If several routes match a packet, the route with the
+    /// longest prefix wins. Among routes with the same prefix, the lowest metric wins.
     /// [topic: docs/reference/network/vpcs.md#routes]
     VpcRoute, "vpcroutes", VpcRouteSpec, VpcRouteStatus
 }
@@ -95,7 +96,7 @@ kind! {
     NatGateway, "natgateways", NatGatewaySpec, NatGatewayStatus
 }
 kind! {
-    /// Maps an external address to one pod, in both directions. The pod's node answers for the address.
+    /// Maps an external address to one pod, in both directions. The pod's node announces the address on its network.
     /// [topic: docs/reference/network/vpcs.md#floating-ips]
     FloatingIp, "floatingips", FloatingIpSpec, FloatingIpStatus
 }
@@ -110,10 +111,12 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub struct VpcSpec {
     /// Required. The IPv4 and IPv6 ranges that contain its subnets, such as `10.0.0.0/16`.
     pub cidrs: Vec<String>,
-    /// Whether its pods reach the outside from their node's address. Defaults to true.
+    /// Whether packets from the VPC's pods to destinations outside the cluster get the node's address as their source.
+    /// Defaults to true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub masquerade: Option<bool>,
-    /// Destinations outside the cluster that see the pods' own addresses. Only the VPC `default` may set it.
+    /// Ranges outside the cluster for which packets are not masqueraded, so that these destinations see the pods' own
+    /// addresses. Only the VPC `default` may set it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmasqueraded_cidrs: Vec<String>,
     /// Encrypts the packets of all VPCs between nodes, with the kernel's WireGuard. Only the VPC `default` may set it.
@@ -121,11 +124,12 @@ pub struct VpcSpec {
     pub encryption: Option<EncryptionSpec>,
 }
 
-/// The VPC's number and its use.
+/// The VPC's VXLAN id, its numbers of subnets and pods, and the state of encryption.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The VXLAN id of its packets between nodes (RFC 7348). It is assigned when the VPC is created.
@@ -160,12 +164,12 @@ pub struct SubnetSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BlockPrefixes {
-    /// The prefix length of an IPv4 block. Defaults to 26, which is 62 addresses, or to a longer one if the subnet
-    /// would have fewer than four blocks.
+    /// The prefix length of an IPv4 block. Defaults to 26, which gives 62 addresses. If the subnet would then have
+    /// fewer than four blocks, the default is a longer prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipv4: Option<i32>,
-    /// The prefix length of an IPv6 block. Defaults to 112, or to a longer one if the subnet would have fewer than four
-    /// blocks.
+    /// The prefix length of an IPv6 block. Defaults to 112. If the subnet would then have fewer than four blocks, the
+    /// default is a longer prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipv6: Option<i32>,
 }
@@ -174,7 +178,8 @@ pub struct BlockPrefixes {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SubnetStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The blocks that nodes have. [key: cidr]
@@ -193,9 +198,10 @@ pub struct SubnetStatus {
 pub struct Block {
     /// The block's range.
     pub cidr: String,
-    /// The node that gives pods addresses from it.
+    /// The node whose pods get their addresses from this block.
     pub node: String,
-    /// Whether the node is giving it back, because another node needs it. New pods then get no address from it.
+    /// Whether the node is giving the block back, because another node needs a block. New pods then get no address from
+    /// this block.
     #[serde(skip_serializing_if = "is_default")]
     pub releasing: bool,
 }
@@ -204,9 +210,10 @@ pub struct Block {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubnetAddresses {
-    /// The pods that have an address, or wait for one.
+    /// The number of pods that have an address, or wait for one.
     pub used: u64,
-    /// The pods that fit, in the family with fewer addresses.
+    /// The number of pods that the subnet has addresses for. With both IPv4 and IPv6, the family with fewer addresses
+    /// sets this number.
     pub total: u64,
 }
 
@@ -258,7 +265,8 @@ pub struct PodSelection {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcRouteStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The addresses that packets are sent to now.
@@ -281,7 +289,8 @@ pub struct VpcPeeringSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VpcPeeringStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Ready: whether both VPCs exist and have subnets.
@@ -295,13 +304,14 @@ pub struct VpcPeeringStatus {
 pub struct NatGatewaySpec {
     /// Required. The name of the Vpc whose pods use it. It cannot be changed.
     pub vpc: String,
-    /// Required. The source addresses that the outside sees. The gateway's node answers for them, so nothing else may
-    /// have them.
+    /// Required. The source addresses that the outside sees. The gateway's node announces these addresses on its
+    /// network, so nothing else may use them.
     pub addresses: Vec<String>,
     /// The labels of the nodes that may host it. Defaults to all nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
-    /// The ranges that pods reach through it. Defaults to everything outside, in the families of its addresses.
+    /// The ranges that pods reach through it. Defaults to all destinations outside the cluster, in each IP family in
+    /// which the gateway has an address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub destinations: Vec<String>,
 }
@@ -310,7 +320,8 @@ pub struct NatGatewaySpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NatGatewayStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The node that hosts it.
@@ -345,13 +356,14 @@ pub struct PodReference {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct FloatingIpStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The VPC of the pod.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub vpc: String,
-    /// The pod's own address of the same family.
+    /// The pod's own address, in the IP family of `spec.address`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pod_address: String,
     /// The node of the pod.

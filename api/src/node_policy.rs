@@ -25,8 +25,8 @@ pub struct NodePolicySpec {
     /// to both if there are egress rules.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub policy_types: Vec<String>,
-    /// Whether the ingress rules also decide who may use the node ports of Services from outside the cluster. A rule
-    /// then names the node port, not the port of a pod. Defaults to false, which leaves node ports open.
+    /// Whether the ingress rules also apply to clients outside the cluster that connect to the node ports of Services.
+    /// A rule must then name the node port, not the port of a pod. Defaults to false, which leaves node ports open.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub covers_node_ports: bool,
     /// The sources that may reach the nodes, and the ports.

@@ -14,19 +14,20 @@ use crate::network::{GROUP, VERSION, is_default, kind};
 pub const TEST: &str = "net.fairlead.io/test";
 
 kind! {
-    /// Sends the changes of the doctor's findings, and chosen Events, to a webhook or by e-mail.
+    /// Reports changes in the findings of `netctl doctor`, and selected Events, to a webhook or by e-mail.
     /// [topic: docs/reference/observability/notifiers.md]
     Notifier, "notifiers", NotifierSpec, NotifierStatus
 }
 
-/// The selection, the receiver and the pace.
+/// What is sent, to which receiver, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NotifierSpec {
-    /// The doctor's findings to send. {} selects all warnings and critical ones. If it is absent, none is sent.
+    /// The doctor's findings to send. `{}` selects all findings of the severities `warning` and `critical`. If the
+    /// field is absent, no finding is sent.
     #[serde(skip_serializing_if = "is_default")]
     pub findings: Option<Findings>,
-    /// The Events to send. {} selects all warnings. If it is absent, none is sent.
+    /// The Events to send. `{}` selects all Events of the type `Warning`. If the field is absent, no Event is sent.
     #[serde(skip_serializing_if = "is_default")]
     pub events: Option<Events>,
     /// A receiver of HTTP requests. Set this or email.
@@ -41,13 +42,15 @@ pub struct NotifierSpec {
     /// A token for the webhook.
     #[serde(skip_serializing_if = "is_default")]
     pub bearer_token: Option<SecretKey>,
-    /// The PEM authorities that the receiver is checked against. Defaults to those of the leader's machine.
+    /// The PEM authorities that the receiver is checked against. Defaults to the authorities that the machine of the
+    /// control plane's leader trusts.
     #[serde(skip_serializing_if = "is_default")]
     pub ca: Option<SecretKey>,
     /// A name for this cluster, which every message shows.
     #[serde(skip_serializing_if = "is_default")]
     pub cluster_name: String,
-    /// How long a change waits for others to share its message. Defaults to 30.
+    /// How long the Notifier waits after a change, so that it can send further changes in the same message. Defaults
+    /// to 30.
     #[serde(skip_serializing_if = "is_default")]
     pub group_wait_seconds: Option<i32>,
     /// The rate limit, after a burst of up to 5 messages. Defaults to 30.
@@ -62,11 +65,12 @@ pub struct Findings {
     /// The lowest severity that is sent: `info`, `warning` or `critical`. Defaults to `warning`.
     #[serde(skip_serializing_if = "is_default")]
     pub min_severity: String,
-    /// The names of the doctor's checks, except those that only netctl finds. Defaults to all.
+    /// The names of the doctor's checks whose findings are sent. You cannot name a check that only netctl reports, such
+    /// as `NoQuorum`. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub checks: Vec<String>,
-    /// The namespaces of the findings' subjects. Defaults to all, and to subjects without one, such as nodes and
-    /// members.
+    /// Only findings about objects in these namespaces are sent. By default, the findings of all namespaces are sent,
+    /// and so are findings about things that have no namespace, such as nodes and members of the control plane.
     #[serde(skip_serializing_if = "is_default")]
     pub namespaces: Vec<String>,
 }
@@ -84,7 +88,7 @@ pub struct Events {
     /// The kinds of the objects that the Events are about. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub kinds: Vec<String>,
-    /// The namespaces of the Events. Those about nodes are in `default`. Defaults to all.
+    /// The namespaces of the Events. Events about nodes are in the namespace `default`. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub namespaces: Vec<String>,
 }
@@ -93,7 +97,7 @@ pub struct Events {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "NotifierWebhook", rename_all = "camelCase")]
 pub struct Webhook {
-    /// Its URL. The host NAME.NAMESPACE.svc is a Service.
+    /// Its URL. A host name of the form NAME.NAMESPACE.svc refers to a Service.
     #[serde(skip_serializing_if = "is_default")]
     pub url: String,
     /// Its URL, from a Secret.
@@ -108,7 +112,7 @@ pub struct Webhook {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "NotifierEmail", rename_all = "camelCase")]
 pub struct Email {
-    /// Required. Its `host:port`. The host NAME.NAMESPACE.svc is a Service.
+    /// Required. Its `host:port`. A host name of the form NAME.NAMESPACE.svc refers to a Service.
     #[serde(skip_serializing_if = "is_default")]
     pub server: String,
     /// `StartTLS`, `TLS` or `None`. Defaults to `StartTLS`.
@@ -147,16 +151,18 @@ pub struct OAuth2 {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NotifierStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The messages that the receiver has accepted.
     pub sent_messages: u64,
     /// The attempts that failed.
     pub failed_attempts: u64,
-    /// The findings and Events that were left out, or that a recipient never took.
+    /// The number of findings and Events that were never delivered, because they were left out of the messages or a
+    /// recipient did not accept them.
     pub left_out: u64,
-    /// The findings that were sent as raised, and not yet as resolved.
+    /// The number of findings that the Notifier has reported, and has not yet reported as resolved.
     pub open_findings: u64,
     /// When the receiver last accepted a message.
     #[serde(skip_serializing_if = "is_default")]
@@ -167,7 +173,7 @@ pub struct NotifierStatus {
     /// The time of that error.
     #[serde(skip_serializing_if = "is_default")]
     pub last_error_time: Option<Time>,
-    /// The value of the annotation net.fairlead.io/test whose message was last accepted.
+    /// The value that the annotation `net.fairlead.io/test` had for the last test message that the receiver accepted.
     #[serde(skip_serializing_if = "is_default")]
     pub last_test: String,
     /// Ready: False while it cannot deliver.

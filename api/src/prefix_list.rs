@@ -10,9 +10,9 @@ use crate::readiness::AcceptedStatus;
 
 kind! {
     /// A list of source addresses. Services and Nodes name it in the annotations `net.fairlead.io/block-lists`,
-    /// `allow-lists` and `exempt-lists`. All objects with the same label `net.fairlead.io/prefix-list` form one list of
-    /// that name. Without the label, the list has the object's name.
-    /// [topic: docs/reference/network/flood-protection.md#lists]
+    /// `allow-lists` and `exempt-lists`. All PrefixLists with the same value in the label `net.fairlead.io/prefix-list`
+    /// form one list. The label's value is the list's name. An object without the label forms a list that has the
+    /// object's name. [topic: docs/reference/network/flood-protection.md#lists]
     PrefixList, "prefixlists", PrefixListSpec, AcceptedStatus
 }
 

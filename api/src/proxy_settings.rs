@@ -27,7 +27,8 @@ kind! {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProxySettingsSpec {
-    /// The labels of the nodes that run a proxy, and so get the TLS keys. With none, all nodes do.
+    /// The labels of the nodes that run a proxy. These nodes get the TLS keys. If no labels are given, every node runs
+    /// a proxy.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub node_selector: BTreeMap<String, String>,
     /// The TLS Secret for Ingresses' hosts that have no certificate of their own. Defaults to a self-signed
@@ -38,8 +39,9 @@ pub struct ProxySettingsSpec {
     /// annotation net.fairlead.io/acme.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme: Option<Issuer>,
-    /// The hosts outside the cluster that Ingresses of the default VPC may send requests to, by `auth-url` or an
-    /// ExternalName Service: `login.example`, `*.example`, or an address. Defaults to none.
+    /// The hosts outside the cluster to which Ingresses of the default VPC may send requests, through the annotation
+    /// `auth-url` or an ExternalName Service. An entry is a name such as `login.example`, a wildcard such as
+    /// `*.example`, or an address. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub external_hosts: Vec<String>,
     /// The CIDRs of the peers whose `X-Forwarded-*` headers and PROXY protocol are trusted. Defaults to none.
@@ -48,16 +50,16 @@ pub struct ProxySettingsSpec {
     /// Whether peers in trustedNetworks may begin a connection with the PROXY protocol. Defaults to false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_protocol: Option<bool>,
-    /// The size of all header fields of a request together. Defaults to 65536.
+    /// The maximum size of all header fields of a request together. Defaults to 65536.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_header_bytes: Option<i32>,
-    /// The time for a TLS handshake, and for a request's head. Defaults to 10.
+    /// The time limit for a client to complete the TLS handshake, and to send the headers of a request. Defaults to 10.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_timeout_seconds: Option<i32>,
-    /// The time for which a client's connection may have no request. Defaults to 75.
+    /// How long a client's connection may stay open without a request. Defaults to 75.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_idle_seconds: Option<i32>,
-    /// The open connections of clients, on each proxy. Defaults to 50000.
+    /// The maximum number of open client connections on each proxy. Defaults to 50000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_connections: Option<i32>,
     /// Whether each request is logged. Defaults to true.
@@ -68,14 +70,15 @@ pub struct ProxySettingsSpec {
     pub compression: Option<bool>,
 }
 
-/// Whether the settings have their Secrets.
+/// Whether the Secrets that the settings name exist.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ProxySettingsStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Ready: False while a Secret that they name is missing.
+    /// Ready: False while a Secret that the settings name is missing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }

@@ -19,14 +19,14 @@ use crate::network::READY;
 const STALLED: &str = "Stalled";
 const OBSERVED: &str = "observedGeneration";
 
-/// Its condition, for tools that wait for one.
+/// Holds only the condition Ready, for tools that wait until an object is ready.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct AcceptedStatus {
     /// The generation of the spec that the conditions are about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Ready: always True, because a valid object needs nothing else.
+    /// Ready: always True, because the object depends on nothing else once the API has accepted it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }

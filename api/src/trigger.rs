@@ -25,11 +25,12 @@ kind! {
     Trigger, "triggers", TriggerSpec, TriggerStatus, NamespaceResourceScope
 }
 
-/// The causes and the actions.
+/// What starts a run, and the actions that each run performs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TriggerSpec {
-    /// Required. The account whose rights the actions have. The Trigger's writer must be allowed to impersonate it.
+    /// Required. The service account whose permissions the actions use. Whoever creates or changes the Trigger must be
+    /// allowed to impersonate this account.
     #[serde(skip_serializing_if = "is_default")]
     pub service_account_name: String,
     /// Whether new runs are refused. Queued runs wait.
@@ -38,14 +39,15 @@ pub struct TriggerSpec {
     /// Starts a run for a signed request to /hooks/NAMESPACE/NAME.
     #[serde(skip_serializing_if = "is_default")]
     pub webhook: Option<Webhook>,
-    /// Starts a run for a new tag or digest of the image. {} follows the image's own tag.
+    /// Polls the registry, and starts a run when the image has a new tag or digest. With `{}`, the Trigger watches the
+    /// digest of the tag in `spec.image.tag`.
     #[serde(skip_serializing_if = "is_default")]
     pub poll: Option<Poll>,
-    /// The image that is polled, that a registry reports, and that setImage sets.
+    /// The Trigger's image. It is used by `poll`, by webhooks from a registry, and by the action `setImage`.
     #[serde(skip_serializing_if = "is_default")]
     pub image: Option<Image>,
-    /// Required. The actions of each run, in order. Each sets one of job, setImage and restart. A run ends at the first
-    /// one that fails.
+    /// Required. The actions of each run, in order. Each action sets one of `job`, `setImage` and `restart`. A run ends
+    /// at the first action that fails.
     #[serde(skip_serializing_if = "is_default")]
     pub actions: Vec<Action>,
 }
@@ -60,13 +62,15 @@ pub struct Webhook {
     /// Required. The secret that the sender signs with.
     #[serde(skip_serializing_if = "is_default")]
     pub secret: SecretKey,
-    /// The repository on the forge, such as `acme/shop`. Pushes to others are ignored. A system hook of GitLab needs it.
+    /// The repository on the git server, such as `acme/shop`. Pushes to other repositories are ignored. With a GitLab
+    /// system hook, you must set this field.
     #[serde(skip_serializing_if = "is_default")]
     pub project: String,
-    /// Patterns of branches, with `*` and `?`. If neither branches nor tags is set, everything passes.
+    /// Patterns of the branches whose pushes start a run, with `*` and `?`. If neither `branches` nor `tags` is set,
+    /// all branches and tags are accepted.
     #[serde(skip_serializing_if = "is_default")]
     pub branches: Vec<String>,
-    /// Patterns of git's tags, or of the image's.
+    /// Patterns of the git tags or image tags that start a run.
     #[serde(skip_serializing_if = "is_default")]
     pub tags: Vec<String>,
 }
@@ -78,17 +82,19 @@ pub struct Poll {
     /// A range of versions as Flux and helm read it, such as `1.4.x` or `>=1.2 <2`. The highest version in it is chosen.
     #[serde(skip_serializing_if = "is_default")]
     pub range: String,
-    /// As range, but in Cargo's syntax, where `1.4.0` means `^1.4.0`.
+    /// A range of versions like `range`, but in Cargo's syntax, where `1.4.0` means `^1.4.0`.
     #[serde(skip_serializing_if = "is_default")]
     pub semver: String,
     /// A pattern with `*` and `?` that a tag must match.
     #[serde(skip_serializing_if = "is_default")]
     pub pattern: String,
-    /// A regular expression that a tag must match, and the part of the tag that range or order judges.
+    /// A regular expression that a tag must match, and the part of the tag that is compared with `range` or sorted by
+    /// `order`.
     #[serde(skip_serializing_if = "is_default")]
     pub filter_tags: Option<TagFilter>,
-    /// Without a range, the last tag in this order is chosen: `Natural`, `Numerical` or `Alphabetical`. Defaults to
-    /// `Natural`, which compares digits as numbers and skips the hashes of commits.
+    /// If no range is set, the tags are sorted in this order, and the last tag is chosen. The orders are `Natural`,
+    /// `Numerical` or `Alphabetical`. Defaults to `Natural`, which compares digits as numbers and ignores commit hashes
+    /// within a tag.
     #[serde(skip_serializing_if = "is_default")]
     pub order: String,
     /// The time between polls. Defaults to 60.
@@ -118,14 +124,14 @@ pub struct Image {
     /// The tag for a run that names no digest, tag or commit. Defaults to `latest`.
     #[serde(skip_serializing_if = "is_default")]
     pub tag: String,
-    /// The registry's URL for the control plane. The host NAME.NAMESPACE.svc is a Service, as in
-    /// `http://registry.ci.svc:5000`. Defaults to HTTPS at the repository's host.
+    /// The URL at which the control plane reaches the registry. A host name of the form NAME.NAMESPACE.svc refers to a
+    /// Service, as in `http://registry.ci.svc:5000`. Defaults to HTTPS at the repository's host.
     #[serde(skip_serializing_if = "is_default")]
     pub server: String,
     /// The name of a Secret of the type `kubernetes.io/dockerconfigjson`, with an entry for the repository.
     #[serde(skip_serializing_if = "is_default")]
     pub pull_secret: String,
-    /// PEM authorities to trust, besides those of the leader's machine.
+    /// PEM authorities to trust, in addition to those that the machine of the control plane's leader trusts.
     #[serde(skip_serializing_if = "is_default")]
     pub ca: Option<SecretKey>,
 }
@@ -134,7 +140,7 @@ pub struct Image {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "TriggerAction", rename_all = "camelCase")]
 pub struct Action {
-    /// Runs a Job, with the run's values in its environment.
+    /// Runs a Job. The Job gets the run's values, such as the commit and the branch, as environment variables.
     #[serde(skip_serializing_if = "is_default")]
     pub job: Option<JobTemplateSpec>,
     /// Sets the image of containers by digest, and waits for the rollout.
@@ -152,18 +158,19 @@ pub struct Action {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "TriggerWorkload", rename_all = "camelCase")]
 pub struct Workload {
-    /// `Deployment`, `StatefulSet`, `DaemonSet`, or for `setImage` also `CronJob`. Defaults to `Deployment`, and with
-    /// `all` to every kind.
+    /// `Deployment`, `StatefulSet`, `DaemonSet`, or for `setImage` also `CronJob`. Defaults to `Deployment`. If `all`
+    /// is set, the default is every kind.
     #[serde(skip_serializing_if = "is_default")]
     pub kind: String,
-    /// Its name. Set this or `all`.
+    /// The workload's name. Set this or `all`.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
     /// Only for `setImage`: changes every workload of the namespace that uses the repository, one after another.
     #[serde(skip_serializing_if = "is_default")]
     pub all: bool,
     /// Only for `setImage`: the one container whose image is set. Defaults to all containers and init containers that
-    /// use the repository, or else to the only container.
+    /// use the image's repository. If none uses it and the workload has only one container, that container is the
+    /// default.
     #[serde(skip_serializing_if = "is_default")]
     pub container: String,
     /// Whether the change is undone if its rollout fails.

@@ -23,8 +23,9 @@ pub const IF_REQUIRED: &str = "IfRequired";
 pub const ALWAYS: &str = "Always";
 
 kind! {
-    /// Installs a release of Fairlead on the cluster's machines, or reboots them, one at a time. It runs once, and only
-    /// one runs at a time. Delete it to cancel it. [topic: docs/reference/cluster/upgrades.md]
+    /// Installs a release of Fairlead on the cluster's machines, or reboots them, one at a time. An Upgrade runs once,
+    /// and only one Upgrade runs at a time. To cancel an Upgrade, delete it.
+    /// [topic: docs/reference/cluster/upgrades.md]
     Upgrade, "upgrades", UpgradeSpec, UpgradeStatus
 }
 
@@ -37,7 +38,7 @@ pub struct UpgradeSpec {
     #[serde(skip_serializing_if = "is_default")]
     pub version: String,
     /// `IfRequired` reboots the machines that have /var/run/reboot-required when the Upgrade begins. `Always` reboots
-    /// all. The reboots follow the last installation. It cannot be changed.
+    /// all. The reboots begin after the release is installed on the last machine. This field cannot be changed.
     #[serde(skip_serializing_if = "is_default")]
     pub reboot: String,
     /// The names of the members and nodes to include. Defaults to all. It cannot be changed.
@@ -49,26 +50,28 @@ pub struct UpgradeSpec {
     /// When an installation or a reboot may begin. Defaults to any time.
     #[serde(skip_serializing_if = "is_default")]
     pub window: Option<UpgradeWindow>,
-    /// Whether it begins nothing new. A machine finishes an installation or a reboot that it has begun.
+    /// Whether the Upgrade is paused, so that it starts no further step. A machine finishes an installation or a reboot
+    /// that it has begun.
     #[serde(skip_serializing_if = "is_default")]
     pub paused: bool,
-    /// Whether it only asks the machines, and lists them in its status. It cannot be changed.
+    /// Whether the Upgrade only queries the machines and lists them in its status, without installing or rebooting
+    /// anything. This field cannot be changed.
     #[serde(skip_serializing_if = "is_default")]
     pub dry_run: bool,
     /// Whether the installations begin without a new backup of the control plane.
     #[serde(skip_serializing_if = "is_default")]
     pub skip_backup: bool,
-    /// Whether a drain also evicts pods with emptyDir volumes, whose data is then lost. Otherwise they stay, and are
-    /// down during the reboot.
+    /// Whether a drain also evicts pods with emptyDir volumes, whose data is then lost. If false, these pods stay on
+    /// the node, and are down during the reboot.
     #[serde(skip_serializing_if = "is_default")]
     pub delete_empty_dir_data: bool,
-    /// Conditions of your own. All must hold before a machine's turn begins. [key: name]
+    /// Conditions of your own. All must be true before the Upgrade starts on the next machine. [key: name]
     #[serde(skip_serializing_if = "is_default")]
     pub checks: Vec<UpgradeCheck>,
-    /// How long a machine runs after its return, before the next turn. Defaults to 10.
+    /// How long the Upgrade waits after a machine has come back, before it starts on the next machine. Defaults to 10.
     #[serde(skip_serializing_if = "is_default")]
     pub settle_seconds: Option<i32>,
-    /// How long each wait may take. The Upgrade fails after that.
+    /// Time limits for the steps. If a step exceeds its limit, the Upgrade fails.
     #[serde(skip_serializing_if = "is_default")]
     pub limits: UpgradeLimits,
 }
@@ -77,10 +80,11 @@ pub struct UpgradeSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UpgradeCheck {
-    /// Required. The name by which the status calls it.
+    /// Required. The check's name, as the Upgrade's status shows it.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
-    /// Required. The plural and the group, such as `pods` or `statefulsets.apps`.
+    /// Required. The resource whose objects the check reads, given by its plural name and its API group, such as `pods`
+    /// or `statefulsets.apps`.
     #[serde(skip_serializing_if = "is_default")]
     pub resource: String,
     /// The objects' namespace. Defaults to all.
@@ -96,20 +100,21 @@ pub struct UpgradeCheck {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UpgradeLimits {
-    /// For a machine's download. Defaults to 1800.
+    /// The time limit for a machine's download. Defaults to 1800.
     #[serde(skip_serializing_if = "is_default")]
     pub download_seconds: Option<i32>,
-    /// For the backup, for the checks before a machine's turn, and for the leader's hand-over. Defaults to 1800.
+    /// The time limit for each of these waits: for the backup, for the checks before the next machine, and for the
+    /// leader of the control plane to hand its role to another member. Defaults to 1800.
     #[serde(skip_serializing_if = "is_default")]
     pub wait_seconds: Option<i32>,
-    /// For the new programs to become healthy. After that, the machine goes back to its former release. Defaults to
-    /// 300.
+    /// The time limit for the new programs to become healthy. If they take longer, the machine goes back to its former
+    /// release. Defaults to 300.
     #[serde(skip_serializing_if = "is_default")]
     pub healthy_seconds: Option<i32>,
-    /// For a drain. Defaults to 900.
+    /// The time limit for draining a node. Defaults to 900.
     #[serde(skip_serializing_if = "is_default")]
     pub drain_seconds: Option<i32>,
-    /// For a machine's return from its reboot. Defaults to 900.
+    /// The time limit for a machine to come back from its reboot. Defaults to 900.
     #[serde(skip_serializing_if = "is_default")]
     pub reboot_seconds: Option<i32>,
 }

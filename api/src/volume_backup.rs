@@ -57,8 +57,8 @@ pub const DEFAULT_TIMEOUT_SECONDS: i32 = 86_400;
 pub const DEFAULT_MEMORY_LIMIT: &str = "1Gi";
 
 kind! {
-    /// Saves claims of its namespace with restic, on a schedule. New claims restore from it.
-    /// [topic: docs/reference/storage/volume-backups.md]
+    /// Backs up the PersistentVolumeClaims of its namespace with restic, on a schedule. To restore a backup, create a
+    /// new claim that names the VolumeBackup as its data source. [topic: docs/reference/storage/volume-backups.md]
     VolumeBackup, "volumebackups", VolumeBackupSpec, VolumeBackupStatus, NamespaceResourceScope
 }
 
@@ -73,10 +73,10 @@ pub struct VolumeBackupSpec {
     /// When to save them, as in a CronJob. Without it, only a VolumeBackupRun starts a backup.
     #[serde(skip_serializing_if = "is_default")]
     pub schedule: String,
-    /// The time zone of both schedules. Defaults to UTC.
+    /// The time zone of `schedule` and `checkSchedule`. Defaults to UTC.
     #[serde(skip_serializing_if = "is_default")]
     pub time_zone: String,
-    /// Stops both schedules. Restores and manual runs go on.
+    /// Stops the backups of `schedule` and the checks of `checkSchedule`. Restores and manual runs go on.
     #[serde(skip_serializing_if = "is_default")]
     pub suspend: bool,
     /// Required. Where the backups go. Each claim has a restic repository there, in the folder NAMESPACE/CLAIM.
@@ -86,7 +86,8 @@ pub struct VolumeBackupSpec {
     /// of the password outside the cluster.
     #[serde(skip_serializing_if = "is_default")]
     pub secret_name: String,
-    /// The backups of each claim that stay. A backup stays if any rule keeps it. Defaults to all.
+    /// The rules for which backups of each claim are kept. A backup is kept if any rule keeps it. By default, all
+    /// backups are kept.
     #[serde(skip_serializing_if = "is_default")]
     pub keep: Option<BackupRetention>,
     /// Files that are left out, as patterns of restic. A leading / stands for the volume's root.
@@ -96,10 +97,11 @@ pub struct VolumeBackupSpec {
     /// Defaults to `IfPossible`.
     #[serde(skip_serializing_if = "is_default")]
     pub snapshot: Option<SnapshotUse>,
-    /// When to read the backups back. Defaults to `0 5 * * 0`, which is once a week.
+    /// When to check the stored backups for damage, as a cron schedule. Defaults to `0 5 * * 0`, which is once a week.
     #[serde(skip_serializing_if = "is_default")]
     pub check_schedule: String,
-    /// The random part of the data that each check reads. With 0, it checks only the structure. Defaults to 10.
+    /// The percentage of the stored data that each check reads, chosen at random. With 0, a check verifies only the
+    /// repository's structure. Defaults to 10.
     #[serde(skip_serializing_if = "is_default")]
     pub check_percent: Option<i32>,
     /// The time after which a backup or a check fails. A restore has no such limit. Defaults to 86400.
@@ -108,11 +110,12 @@ pub struct VolumeBackupSpec {
     /// The memory limit of the pods that run restic. Defaults to 1Gi.
     #[serde(skip_serializing_if = "is_default")]
     pub memory_limit: String,
-    /// Their CPU limit. Defaults to that of the namespace's LimitRange.
+    /// The CPU limit of the pods that run restic. Defaults to that of the namespace's LimitRange.
     #[serde(skip_serializing_if = "is_default")]
     pub cpu_limit: String,
-    /// The labels that their nodes must have, because those see the data and the Secret. No node can give itself a label
-    /// below `node-restriction.kubernetes.io`. Defaults to all nodes.
+    /// The labels of the nodes on which the restic pods may run. These nodes see the data and the Secret. To select
+    /// trusted nodes, use a label with the prefix `node-restriction.kubernetes.io`, because no node can give itself
+    /// such a label. Defaults to all nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub node_selector: BTreeMap<String, String>,
 }
@@ -154,7 +157,7 @@ pub struct S3Destination {
     /// The bucket's region. By default the server is asked.
     #[serde(skip_serializing_if = "is_default")]
     pub region: String,
-    /// Whether requests name the bucket in the host name. The url names it in its path either way.
+    /// Whether requests name the bucket in the host name. In `url`, always write the bucket in the path.
     #[serde(skip_serializing_if = "is_default")]
     pub virtual_hosted: bool,
 }
@@ -190,22 +193,22 @@ pub struct DirectoryDestination {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "VolumeBackupKeep", rename_all = "camelCase")]
 pub struct BackupRetention {
-    /// This many of the newest backups.
+    /// Keeps this many of the newest backups.
     #[serde(skip_serializing_if = "is_default")]
     pub last: Option<i32>,
-    /// The newest backup of each of this many hours that have one.
+    /// Keeps the newest backup of each hour, for this many of the latest hours. Hours without a backup do not count.
     #[serde(skip_serializing_if = "is_default")]
     pub hourly: Option<i32>,
-    /// The same for days.
+    /// Keeps the newest backup of each day, for this many of the latest days that have a backup.
     #[serde(skip_serializing_if = "is_default")]
     pub daily: Option<i32>,
-    /// The same for weeks.
+    /// Keeps the newest backup of each week, for this many of the latest weeks that have a backup.
     #[serde(skip_serializing_if = "is_default")]
     pub weekly: Option<i32>,
-    /// The same for months.
+    /// Keeps the newest backup of each month, for this many of the latest months that have a backup.
     #[serde(skip_serializing_if = "is_default")]
     pub monthly: Option<i32>,
-    /// The same for years.
+    /// Keeps the newest backup of each year, for this many of the latest years that have a backup.
     #[serde(skip_serializing_if = "is_default")]
     pub yearly: Option<i32>,
 }
@@ -214,7 +217,8 @@ pub struct BackupRetention {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VolumeBackupStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The selected claims.
@@ -238,7 +242,7 @@ pub struct ClaimBackups {
     /// When it was first selected. The schedules count from then.
     #[serde(skip_serializing_if = "is_default")]
     pub since: Option<Time>,
-    /// When its last backup was ordered, whatever the result.
+    /// When the claim's last backup was requested, whatever the result.
     #[serde(skip_serializing_if = "is_default")]
     pub last_attempt_time: Option<Time>,
     /// The start of its last good backup.
@@ -250,10 +254,11 @@ pub struct ClaimBackups {
     /// The size of the data in that backup.
     #[serde(skip_serializing_if = "is_default")]
     pub bytes: u64,
-    /// Why the last backup failed, or why old ones were not removed. A flawless backup clears it.
+    /// Why the last backup failed, or why old backups were not removed. The next backup without any error clears this
+    /// field.
     #[serde(skip_serializing_if = "is_default")]
     pub backup_error: String,
-    /// When its last check was ordered, whatever the result.
+    /// When the claim's last check was requested, whatever the result.
     #[serde(skip_serializing_if = "is_default")]
     pub last_check_time: Option<Time>,
     /// Why that check failed. A good check clears it.

@@ -12,18 +12,19 @@ const PORT: u16 = 53;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "AcmeZone", rename_all = "camelCase")]
 pub struct Zone {
-    /// Required. The zone's name, such as `shop.example`. It proves this host and all below it.
+    /// Required. The zone's name, such as `shop.example`. The zone is used for the challenges of this name and of all
+    /// names below it.
     pub name: String,
-    /// Other domains whose hosts the zone proves. For each host, `_acme-challenge.HOST` must be a CNAME of a name in
-    /// the zone. Defaults to none.
+    /// Other domains whose `dns-01` challenges are answered in this zone. For each host, `_acme-challenge.HOST` must be
+    /// a CNAME of a name in the zone. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub delegated_domains: Vec<String>,
-    /// The namespaces that may prove hosts which are granted to nobody. Any other namespace can prove only the hosts
-    /// in its annotation `fairlead.io/hosts`. Defaults to none.
+    /// A namespace can normally use the zone only for the hosts that its annotation `fairlead.io/hosts` grants to it.
+    /// The namespaces in this list may also use the zone for hosts that are granted to no namespace. Defaults to none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<String>,
-    /// The servers that must have a record before the issuer looks for it, each as an address with an optional port.
-    /// Defaults to the servers in the zone's NS records.
+    /// The name servers that must serve the challenge's TXT record before the issuer is asked to check it. Give each as
+    /// an address with an optional port. Defaults to the servers in the zone's NS records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub name_servers: Vec<String>,
     /// Writes the records by dynamic updates. Set either this or cloudflare.
@@ -45,7 +46,7 @@ pub struct Rfc2136 {
     /// The key's algorithm: `hmac-sha256`, `hmac-sha384` or `hmac-sha512`. Defaults to `hmac-sha256`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub algorithm: Option<String>,
-    /// Required. The entry that holds the key, in base64 as `tsig-keygen` prints it.
+    /// Required. The entry of a Secret that holds the TSIG key, in base64 as `tsig-keygen` prints it.
     pub secret: SecretEntry,
 }
 
@@ -53,7 +54,8 @@ pub struct Rfc2136 {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename = "AcmeCloudflare")]
 pub struct Cloudflare {
-    /// Required. The entry that holds an API token, which may read the zone and edit its DNS records.
+    /// Required. The entry of a Secret that holds an API token. The token must be allowed to read the zone and edit its
+    /// DNS records.
     pub secret: SecretEntry,
 }
 

@@ -169,7 +169,7 @@ pub struct Header {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SecretKey {
-    /// The Secret's namespace. A LogPipeline or a Trigger must leave it out, and the other kinds need it.
+    /// The Secret's namespace. Omit this field in a LogPipeline or a Trigger. In all other kinds, it is required.
     #[serde(skip_serializing_if = "is_default")]
     pub namespace: String,
     /// Required. The Secret's name.

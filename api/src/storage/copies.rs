@@ -29,13 +29,14 @@ kind! {
     PoolVolume, "poolvolumes", PoolVolumeSpec, PoolVolumeStatus
 }
 
-/// What the nodes are to keep.
+/// The volume's size and settings, and the nodes that must store it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PoolVolumeSpec {
-    /// Required. The one or two nodes that have a copy. To move a copy of a replicated volume, replace its node.
+    /// Required. The one or two nodes that have a copy. To move a copy of a replicated volume, replace that copy's node
+    /// in this list.
     pub nodes: Vec<String>,
-    /// Required. The size that it is to have.
+    /// Required. The requested size of the volume.
     pub size_bytes: i64,
     /// The namespace of its claim or its VolumeSnapshot.
     #[serde(skip_serializing_if = "is_default")]
@@ -46,26 +47,30 @@ pub struct PoolVolumeSpec {
     /// Whether it is a snapshot, which nobody writes to.
     #[serde(skip_serializing_if = "is_default")]
     pub is_snapshot: bool,
-    /// The PoolVolume on the first node whose content it starts with. Without one, it starts empty.
+    /// The PoolVolume from which this volume gets its initial content. The source is on the first node in `nodes`.
+    /// Without a source, the volume starts empty.
     #[serde(skip_serializing_if = "is_default")]
     pub source: String,
     /// The TCP port at which the copies of a replicated volume connect to each other.
     #[serde(skip_serializing_if = "is_default")]
     pub port: Option<u32>,
-    /// A node gets a new copy only if it meets one of these terms, or if there are none. They are the rules of the
-    /// volume's last pods about labels below `node-restriction.kubernetes.io`, or else those of its source.
+    /// Restricts which nodes may get a new copy: a node must match one of these terms. An empty list allows all nodes.
+    /// The terms are copied from the node selection rules of the volume's last pods, but only for labels with the
+    /// prefix `node-restriction.kubernetes.io`. Otherwise the volume inherits the terms of its source.
     #[serde(skip_serializing_if = "is_default")]
     pub trusted_nodes: Vec<NodeSelectorTerm>,
-    /// How long a copy may stay away before another is made. With 0, none is made.
+    /// How long a copy may be unavailable before another node gets a new copy. With 0, an unavailable copy is not
+    /// replaced automatically.
     #[serde(skip_serializing_if = "is_default")]
     pub rebuild_after_seconds: u64,
     /// The time between two comparisons of the copies. With 0, none is scheduled.
     #[serde(skip_serializing_if = "is_default")]
     pub verify_every_seconds: u64,
-    /// Asks for a comparison, unless one has ended since this time.
+    /// Requests a comparison of the copies. The request is met once a comparison has ended after this time.
     #[serde(skip_serializing_if = "is_default")]
     pub verify_after: Option<Time>,
-    /// A person's order to go on with a copy that may lack writes. `netctl volume promote` sets it.
+    /// A user's order to continue with one copy as the primary, although that copy may lack some writes.
+    /// `netctl volume promote` sets it.
     #[serde(skip_serializing_if = "is_default")]
     pub force: Option<ForcedPrimary>,
     /// Whether the nodes are to delete the data. Nothing else makes them delete the last copy.
@@ -77,7 +82,7 @@ pub struct PoolVolumeSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ForcedPrimary {
-    /// The node whose copy goes on.
+    /// The node whose copy becomes the primary.
     pub node: String,
     /// The order counts only while `status.epoch` has this value.
     pub epoch: u64,
@@ -87,25 +92,27 @@ pub struct ForcedPrimary {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PoolVolumeStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Rises with each decision about the copies. It is 0 before the first.
+    /// A counter that rises each time the control plane makes a decision about the copies, such as choosing the
+    /// primary. It is 0 before the first decision.
     pub epoch: u64,
-    /// The node that may write.
+    /// The primary, which is the node that may write to the volume.
     #[serde(skip_serializing_if = "is_default")]
     pub primary: String,
-    /// The former primary, until the new one's kernel has accepted its copy. Meanwhile no pod mounts the volume, and no
-    /// copy is overwritten.
+    /// The former primary, while the primary is changing. The field is cleared once the new primary reports that it has
+    /// taken over. Until then, no pod mounts the volume, and no copy is overwritten.
     #[serde(skip_serializing_if = "is_default")]
     pub previous: String,
     /// The nodes whose copies have every acknowledged write.
     #[serde(skip_serializing_if = "is_default")]
     pub current: Vec<String>,
-    /// Identifies the primary's last granted request to go on alone.
+    /// Identifies the last granted request of the primary to continue writing without the second copy.
     #[serde(skip_serializing_if = "is_default")]
     pub call: String,
-    /// Whether a person has chosen the primary, and it has not taken over yet.
+    /// Whether a user has chosen the primary with `spec.force`, and that node has not taken over yet.
     #[serde(skip_serializing_if = "is_default")]
     pub is_forced: bool,
     /// The nodes that have still to delete a copy that was replaced.
@@ -153,12 +160,13 @@ pub struct CopyStatus {
     pub node: String,
     /// The highest epoch that the node has seen.
     pub epoch: u64,
-    /// Missing, Diskless, Inconsistent, Outdated, Consistent, UpToDate or Deleted. A copy that is cut off still says
-    /// UpToDate: only `current` tells whether it has every write.
+    /// Missing, Diskless, Inconsistent, Outdated, Consistent, UpToDate or Deleted. A copy that has lost its connection
+    /// to the other copy still reports UpToDate. Only `status.current` tells whether a copy has every write.
     pub disk: Disk,
     /// The size that a pod can use. It is 0 until the copy is made.
     pub size_bytes: i64,
-    /// The size of its thin volume, which grows first.
+    /// The size of the LVM thin volume that holds the copy. When the volume is expanded, this size grows before
+    /// `sizeBytes` does.
     pub backing_bytes: i64,
     /// Whether it is open for writing.
     #[serde(skip_serializing_if = "is_default")]
@@ -175,7 +183,7 @@ pub struct CopyStatus {
     /// When the last comparison ended.
     #[serde(skip_serializing_if = "is_default")]
     pub verified_time: Option<Time>,
-    /// The differences that it found.
+    /// The number of bytes that differed in the last comparison.
     #[serde(skip_serializing_if = "is_default")]
     pub out_of_sync_bytes: i64,
     /// What fails on the node, and what to do.

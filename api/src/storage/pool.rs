@@ -27,8 +27,8 @@ pub const MARKER_FILE: &str = "pool";
 const MINUTE: Duration = Duration::from_secs(60);
 
 kind! {
-    /// The thin pool of the node of the same name. It appears after `fairlead disk add`.
-    /// [topic: docs/reference/storage/storage-pools.md]
+    /// A node's LVM thin pool, which holds volumes. The object has the node's name, and appears after
+    /// `fairlead disk add`. [topic: docs/reference/storage/storage-pools.md]
     StoragePool, "storagepools", StoragePoolSpec, StoragePoolStatus
 }
 
@@ -36,8 +36,9 @@ kind! {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StoragePoolSpec {
-    /// How much of the pool's size its volumes and snapshots may add up to, from 1 to 10000. Defaults to 100. Above
-    /// that the pool can fill, and then writes to all its volumes fail.
+    /// The limit on the total size of the pool's volumes and snapshots, as a percentage of the pool's size, from 1
+    /// to 10000. Defaults to 100. With more than 100, the pool can become full, and then writes to all its volumes
+    /// fail.
     #[serde(skip_serializing_if = "is_default")]
     pub overcommit_percent: Option<u32>,
 }
@@ -46,12 +47,13 @@ pub struct StoragePoolSpec {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct StoragePoolStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The space for data.
     pub size_bytes: i64,
-    /// The space that is written.
+    /// The space that holds written data.
     pub used_bytes: i64,
     /// The sum of the sizes of its volumes and snapshots.
     pub promised_bytes: i64,

@@ -9,7 +9,8 @@ use crate::network::is_default;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct TriggerStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// The last 20 runs, the newest first.
@@ -21,7 +22,8 @@ pub struct TriggerStatus {
     /// The digest of that tag.
     #[serde(skip_serializing_if = "is_default")]
     pub polled_digest: String,
-    /// The last 100 deliveries as FINGERPRINT:RUN, by which a repeated one is recognised.
+    /// The last 100 webhook deliveries, each as FINGERPRINT:RUN. The Trigger uses this list to recognise a repeated
+    /// delivery.
     #[serde(skip_serializing_if = "is_default")]
     pub deliveries: Vec<String>,
     /// Ready: False if it is suspended, lacks its account or a Secret, or cannot poll.
@@ -42,32 +44,32 @@ pub struct Run {
     /// The user who started a manual run.
     #[serde(skip_serializing_if = "is_default")]
     pub user: String,
-    /// The values that the cause gave. The digest may be added later.
+    /// The values from the webhook, poll or user that started the run. The digest may be added later.
     pub values: Values,
     /// `Queued`, `Running`, `Succeeded`, `Failed`, `RolledBack` or `Skipped`.
     pub result: RunResult,
-    /// The reason for its wait, or for its result.
+    /// Why the run is waiting, or why it has its result.
     #[serde(skip_serializing_if = "is_default")]
     pub message: String,
-    /// The time of its cause.
+    /// When the run was requested.
     #[serde(skip_serializing_if = "is_default")]
     pub queue_time: Option<Time>,
     /// The start of its first action.
     #[serde(skip_serializing_if = "is_default")]
     pub start_time: Option<Time>,
-    /// The time of its result.
+    /// When the run ended.
     #[serde(skip_serializing_if = "is_default")]
     pub end_time: Option<Time>,
     /// The time from its start to its end.
     #[serde(skip_serializing_if = "is_default")]
     pub duration_seconds: Option<i64>,
-    /// The Trigger's generation at its start.
+    /// The Trigger's generation when the run started.
     #[serde(skip_serializing_if = "is_default")]
     pub generation: Option<i64>,
-    /// The actions that it has begun, in order.
+    /// The actions that the run has begun, in order.
     #[serde(skip_serializing_if = "is_default")]
     pub steps: Vec<Step>,
-    /// The workloads, as KIND/NAME, that an action with `all` has not reached.
+    /// The workloads, as KIND/NAME, that an action with `all` has yet to change.
     #[serde(skip_serializing_if = "is_default")]
     pub remaining: Vec<String>,
 }
@@ -102,7 +104,7 @@ pub struct Step {
     /// Its name.
     #[serde(skip_serializing_if = "is_default")]
     pub name: String,
-    /// Whether it belongs to the same action as the step before it.
+    /// Whether this step belongs to the same action as the step before it.
     #[serde(skip_serializing_if = "is_default")]
     pub continues: bool,
     /// The container whose image is set.
@@ -116,7 +118,7 @@ pub struct Step {
     /// The start of the action, or of its rollback.
     #[serde(skip_serializing_if = "is_default")]
     pub start_time: Option<Time>,
-    /// The time that it may take.
+    /// The step's time limit.
     #[serde(skip_serializing_if = "is_default")]
     pub timeout_seconds: i32,
     /// Whether a failed rollout is undone.

@@ -24,10 +24,11 @@ pub struct UpgradeStatus {
     /// When it succeeded or failed.
     #[serde(skip_serializing_if = "is_default")]
     pub completion_time: Option<Time>,
-    /// The member and the file of the backup that preceded the installations.
+    /// Where the backup from before the installations is: the member of the control plane, and the file.
     #[serde(skip_serializing_if = "is_default")]
     pub backup: String,
-    /// The machines, in the order that was planned. The member that leads at the time goes after the other members.
+    /// The machines, in the order that was planned. Whichever member is the leader of the control plane at the time is
+    /// handled after the other members.
     #[serde(skip_serializing_if = "is_default")]
     pub machines: Vec<UpgradeMachine>,
     /// Complete and Ready: True once it has succeeded. Failed and Stalled: True once it has stopped for good.
@@ -68,9 +69,9 @@ impl UpgradePhase {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UpgradeMachine {
-    /// The name of its node, or else that of its member.
+    /// The machine's node name. If the machine is not a node, this is its name as a member of the control plane.
     pub name: String,
-    /// The name of its member, if it has one.
+    /// The machine's name as a member of the control plane, if it is a member.
     #[serde(skip_serializing_if = "is_default")]
     pub member: String,
     /// Whether it is a node.
@@ -91,10 +92,12 @@ pub struct UpgradeMachine {
     /// Whether the Upgrade reboots it.
     #[serde(skip_serializing_if = "is_default")]
     pub reboots: bool,
-    /// Its boot id at the beginning, if it reboots. Another id shows that it has rebooted.
+    /// For a machine that is to reboot, its boot id when the Upgrade began. A different id later shows that the machine
+    /// has rebooted.
     #[serde(skip_serializing_if = "is_default")]
     pub boot_id: String,
-    /// The pods that its reboot interrupts, each with the reason, as they were at the beginning.
+    /// The pods that the machine's reboot interrupts, each with the reason. The list shows the state when the Upgrade
+    /// began.
     #[serde(skip_serializing_if = "is_default")]
     pub down_pods: Vec<String>,
 }

@@ -14,13 +14,14 @@ pub const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UpgradeWindow {
-    /// The days on which it opens: `Mon`, `Tue`, `Wed`, `Thu`, `Fri`, `Sat` or `Sun`. Defaults to all.
+    /// The days on which the window opens: `Mon`, `Tue`, `Wed`, `Thu`, `Fri`, `Sat` or `Sun`. Defaults to all.
     #[serde(skip_serializing_if = "is_default")]
     pub days: Vec<String>,
-    /// Required. When it opens, such as 22:00.
+    /// Required. The time of day at which the window opens, such as 22:00.
     #[serde(skip_serializing_if = "is_default")]
     pub start: String,
-    /// Required. When it closes. A time that is not after the start is on the next day.
+    /// Required. The time of day at which the window closes. If this time is earlier than `start` or equal to it, the
+    /// window closes on the next day.
     #[serde(skip_serializing_if = "is_default")]
     pub end: String,
     /// A name such as Europe/Berlin. Defaults to UTC.

@@ -11,19 +11,20 @@ use crate::names;
 use crate::network::{GROUP, VERSION, is_default, kind};
 
 kind! {
-    /// One piece of work on the backups of one claim. Schedules, new claims and `netctl volume` create these.
-    /// [topic: docs/reference/storage/volume-backups.md]
+    /// Runs one operation for one PersistentVolumeClaim: a backup, a check, a restore, or a listing of backups or
+    /// files. A run is created by the schedules of a VolumeBackup, for a new claim that restores a backup, or by
+    /// `netctl volume`. [topic: docs/reference/storage/volume-backups.md]
     VolumeBackupRun, "volumebackupruns", VolumeBackupRunSpec, VolumeBackupRunStatus, NamespaceResourceScope
 }
 
-/// The work. It cannot be changed.
+/// The operation and its claim. They cannot be changed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VolumeBackupRunSpec {
-    /// Required. The VolumeBackup with the destination.
+    /// Required. The VolumeBackup whose destination the run uses.
     #[serde(skip_serializing_if = "is_default")]
     pub volume_backup_name: String,
-    /// Required. The claim. Only Backup and Restore need it to exist.
+    /// Required. The claim's name. The claim must exist only for the operations Backup and Restore.
     #[serde(skip_serializing_if = "is_default")]
     pub claim_name: String,
     /// `Backup`, `Check`, `Restore`, `List` or `Browse`. Defaults to `Backup`. Restore fills only a new claim whose
@@ -32,8 +33,8 @@ pub struct VolumeBackupRunSpec {
     /// For Restore, List and Browse: the claim that was saved, as CLAIM or NAMESPACE/CLAIM. Defaults to claimName.
     #[serde(skip_serializing_if = "is_default")]
     pub source: String,
-    /// For Restore and Browse: a backup's id, or a time such as 2030-01-31T12:00:00Z for the last backup until then.
-    /// Defaults to the newest.
+    /// For Restore and Browse: a backup's id, or a time such as 2030-01-31T12:00:00Z. A time selects the last backup up
+    /// to that time. Defaults to the newest.
     #[serde(skip_serializing_if = "is_default")]
     pub backup: String,
     /// For Browse: a directory, such as /uploads. Defaults to the volume's root.
@@ -61,7 +62,8 @@ pub enum BackupOperation {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct VolumeBackupRunStatus {
-    /// The generation of the spec that the conditions are about. It is 0 until the object has been looked at.
+    /// The `metadata.generation` that the conditions describe. It is 0 until the control plane has processed the
+    /// object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// `Pending`, `Running`, `Succeeded` or `Failed`.
@@ -73,7 +75,7 @@ pub struct VolumeBackupRunStatus {
     /// The pod that runs restic. Its log shows the progress.
     #[serde(skip_serializing_if = "is_default")]
     pub pod_name: String,
-    /// When it left the queue.
+    /// When the run stopped waiting in the queue and began.
     #[serde(skip_serializing_if = "is_default")]
     pub start_time: Option<Time>,
     /// When it ended.
